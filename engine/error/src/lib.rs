@@ -10,6 +10,7 @@ mod sqlstate;
 pub use sqlstate::{SqlState, code};
 
 use std::fmt;
+use std::panic::Location;
 
 /// How loud a report is. Errors abort the statement, `Fatal` ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,15 +85,50 @@ pub struct Report {
     pub constraint: Option<String>,
     /// The statement of the server's own (a function's) that the report is about, and where in it, in bytes.
     pub internal_query: Option<(String, Option<usize>)>,
+    /// Where in the server's source it was made.
+    pub source: Source,
+}
+
+/// Where a report was made. Reports that say the same are equal, wherever they were made.
+#[derive(Clone, Copy, Debug, Eq)]
+pub struct Source {
+    location: &'static Location<'static>,
+    routine: Option<&'static str>,
+}
+
+impl PartialEq for Source {
+    fn eq(&self, _: &Source) -> bool {
+        true
+    }
+}
+
+impl Source {
+    /// The source file.
+    pub fn file(&self) -> &'static str {
+        self.location.file()
+    }
+
+    /// The line in it.
+    pub fn line(&self) -> u32 {
+        self.location.line()
+    }
+
+    /// The name given by [`PgError::routine`], or else the module's.
+    pub fn routine(&self) -> &'static str {
+        let name = self.file().rsplit('/').next().unwrap_or_default();
+        self.routine.unwrap_or(name.trim_end_matches(".rs"))
+    }
 }
 
 impl PgError {
     /// An `ERROR` with a code and a primary message.
+    #[track_caller]
     pub fn new(code: SqlState, message: impl Into<String>) -> Self {
         Self::report(Severity::Error, code, message)
     }
 
     /// A report of any severity.
+    #[track_caller]
     pub fn report(severity: Severity, code: SqlState, message: impl Into<String>) -> Self {
         PgError(Box::new(Report {
             severity,
@@ -108,17 +144,26 @@ impl PgError {
             data_type: None,
             constraint: None,
             internal_query: None,
+            source: Source { location: Location::caller(), routine: None },
         }))
     }
 
     /// `0A000`: a feature that is not built yet, named.
+    #[track_caller]
     pub fn unsupported(feature: impl fmt::Display) -> Self {
         Self::new(code::FEATURE_NOT_SUPPORTED, format!("{feature} is not supported yet"))
     }
 
     /// `XX000`: something that should not be possible at run time but is not worth a crash.
+    #[track_caller]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(code::INTERNAL_ERROR, message)
+    }
+
+    /// Names the routine of PostgreSQL's that reports the same, where drivers act on that name.
+    pub fn routine(mut self, name: &'static str) -> Self {
+        self.0.source.routine = Some(name);
+        self
     }
 
     /// Adds the DETAIL line.
