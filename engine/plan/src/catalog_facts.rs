@@ -212,7 +212,7 @@ impl<'a> CatalogFacts<'a> {
                 Some(redoubt_analyze::analyze_index_predicate(&raw, &shape, self.analysis())?)
             }
         };
-        let (pages, height) = self.host.index_size(index)?;
+        let (pages, height) = if relation.kind == 'p' { (0, 0) } else { self.host.index_size(index)? };
         Ok(IndexFacts {
             oid: index.oid,
             name: index.name.clone(),

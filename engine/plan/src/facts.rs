@@ -338,6 +338,8 @@ pub struct TableRules {
     pub referenced_by: Vec<Arc<ForeignKey>>,
     /// The triggers that fire, in the order of their names.
     pub triggers: Vec<Arc<PgTrigger>>,
+    /// The table as the catalogs have it, with its constraints and their internal triggers.
+    pub relation: Arc<redoubt_catalog::Relation>,
 }
 
 /// What happens to referencing rows when the referenced one goes or changes.
@@ -378,6 +380,8 @@ pub struct ForeignKey {
     pub referenced_name: Arc<str>,
     /// Its schema's name.
     pub referenced_schema: Arc<str>,
+    /// Whether it is partitioned: `index` then has no entries.
+    pub referenced_is_partitioned: bool,
     /// The referenced columns.
     pub referenced_columns: Vec<i16>,
     /// The referenced table's columns.

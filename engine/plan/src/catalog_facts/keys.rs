@@ -46,6 +46,7 @@ impl CatalogFacts<'_> {
             referenced: row.confrelid,
             referenced_name: referenced.name.clone(),
             referenced_schema: self.schema_name(referenced.namespace)?,
+            referenced_is_partitioned: referenced.kind == 'p',
             referenced_columns: row.confkey.clone().unwrap_or_default(),
             referenced_desc: referenced.desc.clone(),
             desc: table.desc.clone(),

@@ -12,6 +12,7 @@ impl CatalogFacts<'_> {
         let shape = self.shape(relation);
         let mut rules = TableRules {
             relid: relation.oid,
+            relation: self.relation(relation.oid)?,
             desc: relation.desc.clone(),
             indexes: Vec::new(),
             checks: Vec::new(),
