@@ -71,6 +71,8 @@ pub struct Settings {
     pub array_nulls: bool,
     /// `quote_all_identifiers`.
     pub quote_all_identifiers: bool,
+    /// Whether the database's LC_CTYPE knows letters beyond ASCII.
+    pub unicode_letters: bool,
 }
 
 impl Default for Settings {
@@ -84,6 +86,7 @@ impl Default for Settings {
             bytea_output: ByteaOutput::Hex,
             array_nulls: true,
             quote_all_identifiers: false,
+            unicode_letters: false,
         }
     }
 }

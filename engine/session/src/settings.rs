@@ -154,6 +154,13 @@ impl Settings {
         self.note_report(parameter);
     }
 
+    /// States the locale of the session's database.
+    pub(crate) fn set_locale(&mut self, collate: &str, ctype: &str) {
+        self.set_fact(Parameter::LcCollate, collate);
+        self.set_fact(Parameter::LcCtype, ctype);
+        self.refresh();
+    }
+
     /// SET or SET LOCAL at a transaction nesting level (0: outside a block, 1: in one, ...).
     /// `None` is DEFAULT or RESET.
     pub fn set(
@@ -386,6 +393,7 @@ impl Settings {
             bytea_output,
             array_nulls: self.bool(Parameter::ArrayNulls),
             quote_all_identifiers: self.bool(Parameter::QuoteAllIdentifiers),
+            unicode_letters: !matches!(self.text(Parameter::LcCtype), "C" | "POSIX"),
         });
         self.search_path =
             split_identifiers(self.text(Parameter::SearchPath)).expect("checked when it was set").into();

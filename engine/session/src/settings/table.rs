@@ -209,7 +209,7 @@ parameters! {
     Geqo "geqo" Kind::Only(&["off"]), "off", User, false, "Query Tuning / Genetic Query Optimizer", "Plans large joins by a genetic search; every join is searched in full up to join_collapse_limit.";
     MaxParallelWorkers "max_parallel_workers" Kind::Int(0, 1024, Unit::None), "8", User, false, PARALLEL, "Most parallel workers at once; a statement takes none yet.";
     MaxParallelWorkersPerGather "max_parallel_workers_per_gather" Kind::Int(0, 1024, Unit::None), "2", User, false, PARALLEL, "Most parallel workers of a plan node; a statement takes none yet.";
-    SessionReplicationRole "session_replication_role" Kind::Only(&["origin"]), "origin", Superuser, false, BEHAVIOR, "For which rows triggers and rules fire.";
+    SessionReplicationRole "session_replication_role" Kind::Enum(&["origin", "replica", "local"]), "origin", Superuser, false, BEHAVIOR, "For which rows triggers and rules fire.";
     TransformNullEquals "transform_null_equals" Kind::Only(&["off"]), "off", User, false, COMPATIBILITY, "Reads expr = NULL as expr IS NULL.";
     CheckFunctionBodies "check_function_bodies" Kind::Bool, "on", User, false, BEHAVIOR, "Check routine bodies during CREATE FUNCTION and CREATE PROCEDURE.";
     SynchronizeSeqscans "synchronize_seqscans" Kind::Only(&["off"]), "off", User, false, COMPATIBILITY, "Scans start where another one is; here every scan starts at the first page.";
