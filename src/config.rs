@@ -1,6 +1,14 @@
 //! `postgresql.conf`: one `name = value` per line, values quoted or plain, `#` starts a comment
 //! (documentation, "Parameter Interaction via the Configuration File").
 
+use redoubt_session::SystemChange;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+/// What ALTER SYSTEM has set. It is read after `postgresql.conf`, and need not be there.
+pub const AUTO_FILE: &str = "postgresql.auto.conf";
+
 /// One assignment of the file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assignment {
@@ -29,6 +37,43 @@ pub fn parse_argument(argument: &str) -> Result<Assignment, String> {
         }
         _ => Err(format!("-c {argument} requires a value")),
     }
+}
+
+/// Writes [`AUTO_FILE`] anew with a change. A crash leaves the old file or the new.
+pub fn alter_system(directory: &Path, change: &SystemChange<'_>) -> Result<(), String> {
+    let path = directory.join(AUTO_FILE);
+    let failed = |error: String| format!("could not change \"{}\": {error}", path.display());
+    let mut kept = Vec::new();
+    if let SystemChange::Set(name, _) | SystemChange::Reset(name) = change
+        && path.exists()
+    {
+        kept = fs::read_to_string(&path)
+            .map_err(|error| error.to_string())
+            .and_then(|text| parse(&text))
+            .map_err(failed)?;
+        kept.retain(|assignment| !assignment.name.eq_ignore_ascii_case(name));
+    }
+    if let SystemChange::Set(name, value) = change {
+        kept.push(Assignment { name: name.to_string(), value: value.to_string() });
+    }
+    let mut text = "# ALTER SYSTEM writes this file anew each time.\n".to_string();
+    for Assignment { name, value } in &kept {
+        text +=
+            &format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n"));
+    }
+    // The name of a custom parameter may be one that a file cannot hold; the server would not start again.
+    if parse(&text) != Ok(kept) {
+        return Err(failed("invalid parameter name".into()));
+    }
+    let replace = || -> io::Result<()> {
+        let beside = path.with_extension("tmp");
+        let mut file = File::create(&beside)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(beside, &path)?;
+        File::open(directory)?.sync_all()
+    };
+    replace().map_err(|error| failed(error.to_string()))
 }
 
 fn parse_line(line: &str) -> Result<Option<Assignment>, String> {

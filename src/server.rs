@@ -6,7 +6,7 @@
 use crate::control::Control;
 use crate::directory::{self, Found, Mode};
 use crate::metrics::MetricsServer;
-use crate::{Start, ctl, settings, signals};
+use crate::{Start, config, ctl, settings, signals};
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
 use redoubt_catalog::Catalog;
@@ -24,9 +24,6 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
-
-/// Sessions run on stacks of this size: statements nest as deeply as PostgreSQL's do.
-const STACK_BYTES: usize = 16 << 20;
 
 /// What a new data directory's `postgresql.conf` says: everything is at its default.
 pub(crate) const DEFAULT_CONFIGURATION: &str = "\
@@ -78,12 +75,13 @@ pub(crate) fn serve(
 ) -> Result<(), String> {
     let started = Instant::now();
     let (settings, rules) = settings::load(start, found)?;
+    settings::warn_of_unknown(&settings);
+    // For accepting, signals and metrics. Connections have threads of their own, which come with the listeners.
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .thread_stack_size(STACK_BYTES)
+        .worker_threads(1)
         .enable_all()
         .build()
         .map_err(|error| format!("could not start threads: {error}"))?;
-    redoubt_session::set_blocking_hook(|wait| tokio::task::block_in_place(wait));
     let listeners = runtime.block_on(bind(&settings)).map_err(|error| error.to_string())?;
     let metrics_address = settings.text(Parameter::MetricsAddress);
     let metrics = match metrics_address {
@@ -112,6 +110,8 @@ pub(crate) fn serve(
     instance.on_reload(move |instance| reload(&again, instance, &entrance));
     let directory = start.directory.clone();
     instance.on_files_asked(move || settings::describe_files(&directory));
+    let directory = start.directory.clone();
+    instance.on_alter_system(move |change| config::alter_system(&directory, change));
     instance.start_autovacuum().map_err(|error| format!("could not start threads: {error}"))?;
     let shown = volume.clone();
     let control = Control::serve(home, move || ctl::describe(&shown, &zones, port));
@@ -131,7 +131,7 @@ pub(crate) fn serve(
         }
     };
     let reloads = runtime.spawn(reload_when_told(instance.clone()));
-    runtime.block_on(listeners.serve(instance.clone(), door, ended));
+    let workers = runtime.block_on(listeners.serve(instance.clone(), door, ended));
     reloads.abort();
 
     let fenced = volume.ended();
@@ -143,6 +143,7 @@ pub(crate) fn serve(
     drop(control);
     instance.shut_down();
     // Sessions end at their next check; what they had not committed is undone.
+    drop(workers);
     runtime.shutdown_timeout(std::time::Duration::from_secs(10));
     drop(instance);
     // Commits that were answered without waiting are in the log when a clean stop ends.
@@ -168,6 +169,7 @@ impl Durability for VolumeEnd {
 fn reload(start: &Start, instance: &Instance, door: &Door) {
     match settings::load_again(start) {
         Ok((settings, rules)) => {
+            settings::warn_of_unknown(&settings);
             for parameter in instance.adopt_settings(&settings) {
                 tracing::warn!(parameter, "cannot be changed without restarting the server");
             }

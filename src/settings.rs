@@ -7,12 +7,12 @@ use redoubt_embedded::EmbeddedOptions;
 use redoubt_io::{Choice, IoMethod};
 use redoubt_node::ShardOptions;
 use redoubt_protocol::VolumeGeometry;
-use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_session::settings::{DEFINITIONS, Parameter, Settings, Source};
 use redoubt_session::{ConfigurationFiles, FileSetting, Unreadable};
 use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, Rules, Tls};
 use std::fs;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use sysinfo::System;
 
 /// Settings in order of weight (defaults, the configuration file, the command line), and who may connect.
@@ -107,33 +107,47 @@ pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Se
     Ok(settings)
 }
 
+/// The files with settings, the weakest first.
+fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    let altered = Some(directory.join(config::AUTO_FILE)).filter(|path| path.exists());
+    std::iter::once(directory.join("postgresql.conf")).chain(altered)
+}
+
 fn load_file(settings: &mut Settings, directory: &Path) -> Result<(), String> {
-    let path = directory.join("postgresql.conf");
-    let text = read(&path)?;
-    for assignment in config::parse(&text).map_err(|error| format!("{}: {error}", path.display()))? {
+    for path in files(directory) {
         let place = format!("{}: ", path.display());
-        set(settings, &assignment.name, &assignment.value, Source::ConfigurationFile, &place)?;
+        for assignment in config::parse(&read(&path)?).map_err(|error| format!("{place}{error}"))? {
+            set(settings, &assignment.name, &assignment.value, Source::ConfigurationFile, &place)?;
+        }
     }
     Ok(())
 }
 
-/// Both files as they are now, line by line. One that cannot be read has nothing in it.
+/// Any name with a dot may be set, so that a slip in one of ours would go unnoticed.
+pub(crate) fn warn_of_unknown(settings: &Settings) {
+    for name in settings.custom_names().filter(|name| name.starts_with("redoubt.")) {
+        let known = DEFINITIONS.iter().map(|definition| definition.name);
+        let nearest = known.min_by_key(|known| strsim::osa_distance(known, name)).unwrap_or_default();
+        tracing::warn!(
+            "unrecognized configuration parameter \"{name}\" is ignored; the nearest is \"{nearest}\""
+        );
+    }
+}
+
+/// The files as they are now, line by line. One that cannot be read has nothing in it.
 pub(crate) fn describe_files(directory: &Path) -> ConfigurationFiles {
-    let path = directory.join("postgresql.conf");
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
-    let file = text(&path);
-    let mut scratch = Settings::default();
-    let settings = config::lines(&file).map(|(line, assignment)| match assignment {
-        Ok(Assignment { name, value }) => {
-            let taken = scratch.set_base(&name, &value, Source::ConfigurationFile);
-            let error = taken.err().map(|error| error.message().to_string());
-            Ok(FileSetting { line, name, value, error })
+    let (mut scratch, mut settings) = (Settings::default(), Vec::new());
+    for path in files(directory) {
+        for (line, assignment) in config::lines(&text(&path)) {
+            let setting = assignment.map(|Assignment { name, value }| {
+                let taken = scratch.set_base(&name, &value, Source::ConfigurationFile);
+                FileSetting { line, name, value, error: taken.err().map(|error| error.message().to_string()) }
+            });
+            settings.push((path.display().to_string(), setting.map_err(|error| Unreadable { line, error })));
         }
-        Err(error) => Err(Unreadable { line, error }),
-    });
-    let settings = settings.collect();
-    let rules = HbaRules::describe(&text(&directory.join("pg_hba.conf")));
-    ConfigurationFiles { settings_path: path.display().to_string(), settings, rules }
+    }
+    ConfigurationFiles { settings, rules: HbaRules::describe(&text(&directory.join("pg_hba.conf"))) }
 }
 
 fn load_arguments(settings: &mut Settings, arguments: &[String]) -> Result<(), String> {

@@ -219,7 +219,7 @@ fn rules_and_settings_are_read_again() {
     assert_eq!(server.psql("SHOW work_mem"), "9MB");
     assert_ne!(server.psql("SHOW port"), "1");
     // Rules that cannot be read leave the old ones in force.
-    write("pg_hba.conf", "host all all all md5\n");
+    write("pg_hba.conf", "host all all all ldap\n");
     assert_eq!(server.psql("SELECT pg_reload_conf()"), "t");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), failed);
     write("pg_hba.conf", "host all all all trust\n");
@@ -228,4 +228,25 @@ fn rules_and_settings_are_read_again() {
     while log_in(&server, "bob", "wrong", "", "SELECT 1").is_err() {}
     let denied = log_in(&server, "bob", "x", "", "SELECT pg_reload_conf()");
     assert!(denied.is_err_and(|error| error.contains("permission denied for function pg_reload_conf")));
+}
+
+#[test]
+fn md5_takes_either_kind_of_stored_password() {
+    let rules = "host all postgres all trust\nhost all strict all scram-sha-256\nhost all all all md5\n";
+    let server = start("md5", rules, &[]);
+    server.psql(
+        "CREATE ROLE newer LOGIN PASSWORD 'x'; SET password_encryption = md5; CREATE ROLE older LOGIN PASSWORD 'x';
+         CREATE ROLE strict LOGIN PASSWORD 'x'; CREATE ROLE late LOGIN PASSWORD 'x' VALID UNTIL '2001-01-01'",
+    );
+    assert_eq!(
+        server.psql("SELECT rolname FROM pg_authid WHERE rolpassword = 'md5' || md5('xolder')"),
+        "older"
+    );
+    for user in ["newer", "older"] {
+        assert_eq!(log_in(&server, user, "x", "", "SELECT current_user").as_deref(), Ok(user));
+    }
+    for (user, password) in [("newer", "y"), ("older", "y"), ("strict", "x"), ("late", "x"), ("ghost", "x")] {
+        let refused = log_in(&server, user, password, "", "SELECT 1").expect_err(user);
+        assert!(refused.starts_with("password authentication failed"), "{user}: {refused}");
+    }
 }

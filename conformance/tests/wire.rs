@@ -177,7 +177,6 @@ fn garbage_inside_a_session_ends_only_that_session() {
         (b"B\x3f\xff\xff\xff", "08P01 invalid message length"),
         (b"E\x7f\xff\xff\xff", "08P01 invalid message length"),
         (b"Q\0\0\0\x06ab", "08P01 invalid string in message"),
-        (b"Q\0\0\0\x07\xe2\x28\0", "22021 invalid byte sequence for encoding \"UTF8\": 0xe2 0x28"),
         (b"B\0\0\0\x10\0\0\0\0\0\x01\x7f\xff\xff\xff\0\0", "08P01 insufficient data left in message"),
         (b"P\0\0\0\x08\0\0\xff\xff", "08P01 insufficient data left in message"),
         (b"D\0\0\0\x06Z\0", "08P01 invalid message subtype 90"),

@@ -1,5 +1,5 @@
 //! One client's connection: everything that has arrived is decoded and carried out, the answers
-//! gather in one buffer, and the buffer is written once before the next read.
+//! gather in one buffer, and the buffer is written at each Sync or Flush and before the next read.
 //!
 //! A session is synchronous; the task awaits in four places only: for bytes, for the volume to be
 //! durable up to what the answers tell of, for the socket to take them, and for a dependency of
@@ -8,29 +8,33 @@
 use crate::encode::{Drain, Output, Receive};
 use crate::frame::{next_copy_data, next_message};
 use crate::startup::connection_lost;
+use crate::workers::wait_for;
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::Lsn;
-use redoubt_session::{Client, CopyData, Instance, Session};
+use redoubt_session::{Client, CopyData, Instance, Lifeline, Session};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 /// Buffers that one large message or result has grown are given back above this size.
 const KEEP_BYTES: usize = 64 * 1024;
 
+/// How often a write that waits looks whether its session has been terminated.
+const LOOK_AROUND: Duration = Duration::from_millis(50);
+
 /// The stream's half for answers, through which long results and notices leave early.
 struct Outgoing<S> {
     half: WriteHalf<S>,
+    lifeline: Lifeline,
     instance: Arc<Instance>,
 }
 
 impl<S: AsyncWrite + Send + 'static> Drain for Outgoing<S> {
     fn drain(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()> {
-        redoubt_session::blocking(|| Handle::current().block_on(self.write(buffer, hold)))
+        wait_for(self.write(buffer, hold))
     }
 }
 
@@ -39,7 +43,22 @@ impl<S: AsyncWrite> Outgoing<S> {
     /// cannot promise that any more (fenced), nothing is written: a commit in doubt is never told.
     async fn write(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()> {
         self.instance.wait_durable(hold).await?;
-        self.half.write_all(buffer).await.map_err(connection_lost)?;
+        let Outgoing { half, lifeline, .. } = self;
+        let written = async {
+            half.write_all(buffer).await?;
+            // TLS keeps what the socket has not taken.
+            half.flush().await
+        };
+        let terminated = async {
+            while !lifeline.is_terminated() {
+                tokio::time::sleep(LOOK_AROUND).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            written = written => written.map_err(connection_lost)?,
+            () = terminated => return Err(connection_lost(std::io::ErrorKind::Interrupted.into())),
+        }
         buffer.clear();
         if buffer.capacity() > KEEP_BYTES {
             *buffer = BytesMut::with_capacity(8192);
@@ -62,13 +81,11 @@ impl<S: AsyncRead + Send> Receive for Incoming<S> {
                 return Ok(found);
             }
             let Incoming { half, bytes, woken } = self;
-            let read = redoubt_session::blocking(|| {
-                Handle::current().block_on(async {
-                    tokio::select! {
-                        read = half.read_buf(bytes) => Some(read),
-                        () = woken.notified() => None,
-                    }
-                })
+            let read = wait_for(async {
+                tokio::select! {
+                    read = half.read_buf(bytes) => Some(read),
+                    () = woken.notified() => None,
+                }
             });
             match read {
                 None => return Ok(CopyData::Interrupted),
@@ -99,6 +116,8 @@ fn begins_statement(message: &PgWireFrontendMessage) -> bool {
 /// What to do after a message.
 enum Next {
     Continue,
+    /// The client waits for the answers so far, whatever it has sent behind.
+    Answer,
     Close,
 }
 
@@ -115,17 +134,18 @@ where
         let woken = Arc::new(Notify::new());
         let notify = woken.clone();
         session.on_interrupt(move || notify.notify_one());
-        let outgoing = Outgoing { half, instance: instance.clone() };
+        let outgoing = Outgoing { half, lifeline: session.lifeline(), instance: instance.clone() };
         let incoming = Incoming { half: reader, bytes: input, woken };
         Connection { output: Output::new(outgoing, incoming), session, instance, decode, skip_to_sync: false }
     }
 
     /// Serves it until it ends.
     pub async fn run(mut self) {
+        self.session.log_connection();
         self.greet();
         loop {
             match self.round().await {
-                Ok(Next::Continue) => {}
+                Ok(Next::Continue | Next::Answer) => {}
                 Ok(Next::Close) => break,
                 Err(error) => {
                     self.farewell(&error).await;
@@ -133,24 +153,28 @@ where
                 }
             }
         }
-        let session = self.session;
-        // Rolling back may wait for latches and locks of others.
-        redoubt_session::blocking(|| drop(session));
+        self.session.log_disconnection();
+        // The session ends before the client sees its socket closed.
+        drop(self.session);
     }
 
     /// Writes what is due, reads, and carries out every whole message that has arrived.
     async fn round(&mut self) -> PgResult<Next> {
         self.flush().await?;
         self.read().await?;
-        while let Some(message) = next_message(&mut self.output.input().bytes, &self.decode)? {
+        while let Some(message) = self.next_message()? {
             if begins_statement(&message)
                 && let Some(lsn) = self.session.dependency()
             {
                 self.instance.wait_durable(lsn).await?;
             }
-            if let Next::Close = self.handle(message)? {
-                self.flush().await?;
-                return Ok(Next::Close);
+            match self.handle(message)? {
+                Next::Continue => {}
+                Next::Answer => self.flush().await?,
+                Next::Close => {
+                    self.flush().await?;
+                    return Ok(Next::Close);
+                }
             }
         }
         let input = &mut self.output.input().bytes;
@@ -158,6 +182,26 @@ where
             *input = BytesMut::with_capacity(8192);
         }
         Ok(Next::Continue)
+    }
+
+    /// The next whole message. One whose text is not in the client's encoding fails as its statement would.
+    fn next_message(&mut self) -> PgResult<Option<PgWireFrontendMessage>> {
+        loop {
+            let bytes = &mut self.output.input().bytes;
+            let is_query = bytes.first() == Some(&b'Q');
+            match next_message(bytes, &self.decode, self.session.client_encoding()) {
+                Err(error) if error.fields().severity < Severity::Fatal => {
+                    if is_query || !self.skip_to_sync {
+                        self.session.refuse(error, "", &mut self.output)?;
+                    }
+                    self.skip_to_sync = !is_query;
+                    if is_query {
+                        self.ready_for_query();
+                    }
+                }
+                other => return other,
+            }
+        }
     }
 
     async fn flush(&mut self) -> PgResult<()> {
@@ -195,6 +239,7 @@ where
     }
 
     fn greet(&mut self) {
+        self.output.set_encoding(self.session.client_encoding());
         self.output.message(b'R', |body| body.put_i32(0));
         for (name, value) in self.session.reports() {
             self.output.parameter_status(name, &value);
@@ -209,6 +254,7 @@ where
     }
 
     fn ready_for_query(&mut self) {
+        self.output.set_encoding(self.session.client_encoding());
         self.session.deliver_notifications(&mut self.output);
         for (name, value) in self.session.take_reports() {
             self.output.parameter_status(name, &value);
@@ -224,6 +270,7 @@ where
             return;
         }
         let fatal = error.clone().with_severity(Severity::Fatal);
+        self.session.log(&fatal, "");
         self.output.report(&fatal, "");
         if let Err(error) = self.flush().await {
             tracing::debug!(%error, "the client could not be told why its connection ends");
@@ -235,6 +282,7 @@ where
         if let M::Terminate(_) = message {
             return Ok(Next::Close);
         }
+        let is_awaited = matches!(message, M::Query(_) | M::Sync(_) | M::Flush(_));
         match message {
             M::Query(query) => {
                 // A simple query ends the skipping as well: it carries its own Sync.
@@ -247,14 +295,13 @@ where
                 self.session.sync(&mut self.output)?;
                 self.ready_for_query();
             }
-            // Everything is flushed before the next read anyway.
             M::Flush(_) => {}
             // Outside a COPY these mean nothing; PostgreSQL ignores them too.
             M::CopyData(_) | M::CopyDone(_) | M::CopyFail(_) => {}
             other if self.skip_to_sync => drop(other),
             other => self.handle_extended(other)?,
         }
-        Ok(Next::Continue)
+        Ok(if is_awaited { Next::Answer } else { Next::Continue })
     }
 
     fn handle_extended(&mut self, message: PgWireFrontendMessage) -> PgResult<()> {

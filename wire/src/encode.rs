@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity};
-use redoubt_functions::{Datum, Env, Oid, io};
+use redoubt_functions::{Datum, Encoding, Env, Oid, io};
 use redoubt_page::Lsn;
 use redoubt_session::{Client, CopyData, Format, OutputColumn};
 use std::sync::Arc;
@@ -33,6 +33,8 @@ struct Pending<D> {
     hold: Lsn,
     /// None while they are being written.
     drain: Option<D>,
+    /// That of [`Output`], for notices.
+    encoding: Encoding,
 }
 
 impl<D: Drain> Pending<D> {
@@ -49,14 +51,15 @@ pub struct Output<D, R> {
     /// The row that is being encoded: functions of types may have notices to tell.
     row: Vec<u8>,
     receive: R,
+    encoding: Encoding,
 }
 
 impl<D: Drain, R: Receive> Output<D, R> {
     /// An empty buffer whose overflow goes to `drain`.
     pub fn new(drain: D, receive: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
-        let pending = Pending { buffer, hold: Lsn::ZERO, drain: Some(drain) };
-        Output { pending: Arc::new(Mutex::new(pending)), row: Vec::new(), receive }
+        let pending = Pending { buffer, hold: Lsn::ZERO, drain: Some(drain), encoding: Encoding::UTF8 };
+        Output { pending: Arc::new(Mutex::new(pending)), row: Vec::new(), receive, encoding: Encoding::UTF8 }
     }
 
     /// Takes what is to be written: the bytes, the position that must be durable before they are, and the way out.
@@ -87,7 +90,8 @@ impl<D: Drain, R: Receive> Output<D, R> {
         let pending = self.pending.clone();
         move |report, statement| {
             let mut pending = pending.lock();
-            message(&mut pending.buffer, b'N', |buffer| put_report(buffer, report, statement));
+            let encoding = pending.encoding;
+            message(&mut pending.buffer, b'N', |buffer| put_report(buffer, report, statement, encoding));
             if let Err(error) = pending.drain() {
                 // The statement goes on, as PostgreSQL's does. The answer to it will meet the same error.
                 tracing::debug!(%error, "a notice could not be sent");
@@ -96,7 +100,7 @@ impl<D: Drain, R: Receive> Output<D, R> {
     }
 
     /// Appends a message: type byte, length, and what `body` writes.
-    pub fn message(&mut self, kind: u8, body: impl FnOnce(&mut BytesMut)) {
+    pub fn message(&self, kind: u8, body: impl FnOnce(&mut BytesMut)) {
         message(&mut self.pending.lock().buffer, kind, body);
     }
 
@@ -125,13 +129,22 @@ pub fn put_cstring(buffer: &mut BytesMut, text: &str) {
     buffer.put_u8(0);
 }
 
+/// As [`put_cstring`], in the client's encoding. A name or a message cannot fail: what the encoding lacks becomes `?`.
+fn put_text(buffer: &mut BytesMut, text: &str, encoding: Encoding) {
+    if !encoding.is_converted() {
+        return put_cstring(buffer, text);
+    }
+    buffer.extend(encoding.encode_lossy(text).into_iter().filter(|byte| *byte != 0));
+    buffer.put_u8(0);
+}
+
 /// Encodes an ErrorResponse or NoticeResponse body (documentation, "Error and Notice Message
 /// Fields"). The position counts characters from one.
-pub fn put_report(buffer: &mut BytesMut, report: &PgError, statement: &str) {
+pub fn put_report(buffer: &mut BytesMut, report: &PgError, statement: &str, encoding: Encoding) {
     let fields = report.fields();
     let mut field = |kind: u8, text: &str| {
         buffer.put_u8(kind);
-        put_cstring(buffer, text);
+        put_text(buffer, text, encoding);
     };
     field(b'S', fields.severity.as_str());
     field(b'V', fields.severity.as_str());
@@ -156,6 +169,9 @@ pub fn put_report(buffer: &mut BytesMut, report: &PgError, statement: &str) {
     optional(b'c', &fields.column);
     optional(b'd', &fields.data_type);
     optional(b'n', &fields.constraint);
+    field(b'F', fields.source.file());
+    field(b'L', &fields.source.line().to_string());
+    field(b'R', fields.source.routine());
     buffer.put_u8(0);
 }
 
@@ -165,11 +181,18 @@ fn character_position(statement: &str, offset: usize) -> usize {
 }
 
 impl<D: Drain, R: Receive> Client for Output<D, R> {
+    fn set_encoding(&mut self, encoding: Encoding) {
+        if encoding != self.encoding {
+            self.encoding = encoding;
+            self.pending.lock().encoding = encoding;
+        }
+    }
+
     fn row_description(&mut self, columns: &[OutputColumn]) {
         self.message(b'T', |buffer| {
             buffer.put_i16(columns.len() as i16);
             for column in columns {
-                put_cstring(buffer, &column.name);
+                put_text(buffer, &column.name, self.encoding);
                 buffer.put_u32(column.table_oid);
                 buffer.put_i16(column.attribute);
                 buffer.put_u32(column.type_oid);
@@ -186,7 +209,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
         self.row.put_slice(&[b'D', 0, 0, 0, 0]);
         self.row.put_i16(values.len() as i16);
         for (column, value) in columns.iter().zip(values) {
-            put_value(&mut self.row, column, value, env)?;
+            put_value(&mut self.row, column, value, env, self.encoding)?;
         }
         let length = i32::try_from(self.row.len() - 1).map_err(|_| {
             PgError::new(redoubt_error::code::PROGRAM_LIMIT_EXCEEDED, "result row is too large")
@@ -210,13 +233,13 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
 
     fn report(&mut self, report: &PgError, statement: &str) {
         let kind = if report.fields().severity >= Severity::Error { b'E' } else { b'N' };
-        self.message(kind, |buffer| put_report(buffer, report, statement));
+        self.message(kind, |buffer| put_report(buffer, report, statement, self.encoding));
     }
 
     fn parameter_status(&mut self, name: &str, value: &str) {
         self.message(b'S', |buffer| {
             put_cstring(buffer, name);
-            put_cstring(buffer, value);
+            put_text(buffer, value, self.encoding);
         });
     }
 
@@ -282,8 +305,8 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     fn notification(&mut self, process_id: i32, channel: &str, payload: &str) {
         self.message(b'A', |buffer| {
             buffer.put_i32(process_id);
-            put_cstring(buffer, channel);
-            put_cstring(buffer, payload);
+            put_text(buffer, channel, self.encoding);
+            put_text(buffer, payload, self.encoding);
         });
     }
 
@@ -293,7 +316,13 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 }
 
-fn put_value(row: &mut Vec<u8>, column: &OutputColumn, value: &Datum, env: &dyn Env) -> PgResult<()> {
+fn put_value(
+    row: &mut Vec<u8>,
+    column: &OutputColumn,
+    value: &Datum,
+    env: &dyn Env,
+    encoding: Encoding,
+) -> PgResult<()> {
     if matches!(value, Datum::Null) {
         row.put_i32(-1);
         return Ok(());
@@ -301,7 +330,10 @@ fn put_value(row: &mut Vec<u8>, column: &OutputColumn, value: &Datum, env: &dyn 
     let start = row.len();
     row.put_i32(0);
     match column.format {
-        Format::Text => io::output(value, column.type_oid, env, row)?,
+        Format::Text => {
+            io::output(value, column.type_oid, env, row)?;
+            encoding.encode_tail(row, start + 4)?;
+        }
         Format::Binary => io::send(value, column.type_oid, env, row)?,
     }
     let length = (row.len() - start - 4) as i32;

@@ -6,11 +6,13 @@ use crate::encode::{message, put_report};
 use crate::frame::violation;
 use crate::hba::{Method, Origin};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
+use crate::socket::Socket;
 use crate::startup::{Encryption, Opening, StartupPacket, connection_lost, open};
 use crate::tls::{Tls, version_and_cipher};
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_session::{EncryptionFacts, Instance, Session, SessionStart};
+use redoubt_functions::Encoding;
+use redoubt_session::{EncryptionFacts, Instance, LoginSecret, Session, SessionStart, scram};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -18,6 +20,8 @@ use tokio_rustls::server::TlsStream;
 
 /// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
 const SASL_MESSAGE_BYTES: usize = 1024;
+/// AuthenticationMD5Password.
+const MD5_PASSWORD: i32 = 5;
 /// AuthenticationSASL, AuthenticationSASLContinue and AuthenticationSASLFinal.
 const SASL_START: i32 = 10;
 const SASL_CONTINUE: i32 = 11;
@@ -38,15 +42,13 @@ enum Entered<S> {
 
 /// Serves one accepted stream until it ends. Errors are told to the client, not to the caller: nobody else can
 /// do anything about them.
-pub async fn serve<S>(stream: S, origin: Origin, instance: Arc<Instance>, door: Arc<Door>)
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+pub(crate) async fn serve(socket: Socket, origin: Origin, instance: Arc<Instance>, door: Arc<Door>) {
     let limit = Duration::from_secs(instance.authentication_timeout_s());
+    instance.log_arrival(origin.peer());
     let rules = door.rules();
     let visit = door.visit();
     let entered = tokio::select! {
-        entered = tokio::time::timeout(limit, enter(stream, origin, &instance, &rules)) => entered,
+        entered = tokio::time::timeout(limit, enter(socket.clone(), origin, &instance, &rules)) => entered,
         () = visit.shown_out() => {
             tracing::warn!(?origin, "a client that had not said who it is gave way to others");
             return;
@@ -54,15 +56,16 @@ where
     };
     drop(visit);
     match entered {
-        Ok(Some(Entered::Plain(guest))) => guest.stay(instance).await,
-        Ok(Some(Entered::Encrypted(guest))) => guest.stay(instance).await,
+        Ok(Some(Entered::Plain(guest))) => guest.stay(socket, instance).await,
+        Ok(Some(Entered::Encrypted(guest))) => guest.stay(socket, instance).await,
         // PostgreSQL closes without a word when the time is over: the client has not said who it is.
         Ok(None) | Err(_) => {}
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Guest<S> {
-    async fn stay(self, instance: Arc<Instance>) {
+    async fn stay(self, socket: Socket, instance: Arc<Instance>) {
+        socket.serves(&self.session);
         Connection::new(self.stream, self.input, self.session, instance).run().await;
     }
 }
@@ -128,6 +131,7 @@ impl Threshold<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let (instance, peer) = (self.instance, self.origin.peer());
         let entered = match opening {
             Ok(Opening::Gone | Opening::Tls) => return None,
             Ok(Opening::Cancel { pid, secret }) => {
@@ -140,6 +144,9 @@ impl Threshold<'_> {
         match entered {
             Ok(session) => Some(session),
             Err(error) => {
+                if error.code() != code::CONNECTION_FAILURE {
+                    instance.log(peer, &error.clone().with_severity(Severity::Fatal));
+                }
                 refuse(stream, &error).await;
                 None
             }
@@ -150,8 +157,14 @@ impl Threshold<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        if self.method(&packet)? == Method::ScramSha256 {
-            self.scram(stream, input, packet.get("user").unwrap_or_default()).await?;
+        let method = self.method(&packet)?;
+        if method != Method::Trust {
+            let user = packet.get("user").unwrap_or_default();
+            let found = self.instance.login_secret(user)?;
+            match &found.md5 {
+                Some(hash) if method == Method::Md5 => challenge_md5(stream, input, user, hash).await?,
+                _ => self.scram(stream, input, user, found).await?,
+            }
         }
         let (client_address, server_address) = match self.origin {
             Origin::Local => (None, None),
@@ -195,11 +208,16 @@ impl Threshold<'_> {
     }
 
     /// Asks for a proof of the password.
-    async fn scram<S>(&self, stream: &mut S, input: &mut BytesMut, user: &str) -> PgResult<()>
+    async fn scram<S>(
+        &self,
+        stream: &mut S,
+        input: &mut BytesMut,
+        user: &str,
+        found: LoginSecret,
+    ) -> PgResult<()>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let found = redoubt_session::blocking(|| self.instance.login_secret(user))?;
         let binding = self.tls.and_then(Tls::binding).map(<[u8]>::to_vec);
         let mut offer = Vec::new();
         for mechanism in binding.iter().map(|_| SCRAM_PLUS).chain([SCRAM]) {
@@ -224,23 +242,41 @@ impl Threshold<'_> {
             match exchange.take(&said)? {
                 Answer::Continue(text) => send(stream, SASL_CONTINUE, text.as_bytes()).await?,
                 Answer::Success(text) => return send(stream, SASL_FINAL, text.as_bytes()).await,
-                Answer::Failure => {
-                    let reason = found.doomed.unwrap_or("the proof does not fit the password");
-                    tracing::warn!(user, reason, "password authentication failed");
-                    let message = format!("password authentication failed for user \"{user}\"");
-                    return Err(PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message));
-                }
+                Answer::Failure => return Err(wrong_password(user, found.doomed)),
             }
             said = read_response(stream, input).await?;
         }
     }
 }
 
+/// Asks for the hash of the stored hash and a salt.
+async fn challenge_md5<S>(stream: &mut S, input: &mut BytesMut, user: &str, hash: &str) -> PgResult<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut salt = [0; 4];
+    getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
+    send(stream, MD5_PASSWORD, &salt).await?;
+    let said = read_response(stream, input).await?;
+    let expected = scram::md5(hash, &salt) + "\0";
+    // Digests are compared, so that the time taken tells nothing of the answer.
+    let digest = |answer: &[u8]| scram::hmac(hash.as_bytes(), &[answer]);
+    if digest(&said) == digest(expected.as_bytes()) { Ok(()) } else { Err(wrong_password(user, None)) }
+}
+
+/// The log has the reason; the client must not learn it.
+fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
+    let reason = reason.unwrap_or("the proof does not fit the password");
+    tracing::warn!(user, reason, "password authentication failed");
+    let message = format!("password authentication failed for user \"{user}\"");
+    PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message).routine("auth_failed")
+}
+
 /// Says why and closes. The client may be gone already, which is its own affair.
 async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, error: &PgError) {
     let mut buffer = BytesMut::new();
     let fatal = error.clone().with_severity(Severity::Fatal);
-    message(&mut buffer, b'E', |body| put_report(body, &fatal, ""));
+    message(&mut buffer, b'E', |body| put_report(body, &fatal, "", Encoding::UTF8));
     if stream.write_all(&buffer).await.is_ok() {
         let _closed = stream.shutdown().await;
     }

@@ -5,9 +5,10 @@
 //! length checked against PostgreSQL's limits (src/include/libpq/libpq.h), its structure walked,
 //! and only then is pgwire given exactly the frame's bytes.
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Encoding;
 use redoubt_session::CopyData;
 
 /// Length limit of messages that carry data or statements: PostgreSQL's 1 GB less one.
@@ -20,8 +21,13 @@ const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// Takes the next whole message off the front of `buf`; `None` until it has all arrived.
 ///
-/// Errors are fatal: after one the stream cannot be trusted any more (08P01).
-pub fn next_message(buf: &mut BytesMut, context: &DecodeContext) -> PgResult<Option<PgWireFrontendMessage>> {
+/// After a fatal error the stream cannot be trusted any more (08P01). Others are about the encoding of a message's
+/// text; that message has been taken.
+pub fn next_message(
+    buf: &mut BytesMut,
+    context: &DecodeContext,
+    encoding: Encoding,
+) -> PgResult<Option<PgWireFrontendMessage>> {
     if buf.len() < 5 {
         return Ok(None);
     }
@@ -38,6 +44,7 @@ pub fn next_message(buf: &mut BytesMut, context: &DecodeContext) -> PgResult<Opt
     }
     let mut frame = buf.split_to(total);
     check_shape(kind, &frame[5..])?;
+    convert_texts(&mut frame, encoding)?;
     PgWireFrontendMessage::decode(&mut frame, context)
         .map_err(|error| violation(&format!("invalid message: {error}")))
 }
@@ -183,9 +190,6 @@ impl Cursor<'_> {
             .iter()
             .position(|byte| *byte == 0)
             .ok_or_else(|| violation("invalid string in message"))?;
-        if let Err(error) = std::str::from_utf8(&self.body[..end]) {
-            return Err(invalid_utf8(&self.body[..end], error.valid_up_to()));
-        }
         self.skip(end + 1)
     }
 
@@ -207,19 +211,34 @@ impl Cursor<'_> {
     }
 }
 
-/// 22021, naming the offending bytes as PostgreSQL's `report_invalid_encoding` does.
-fn invalid_utf8(text: &[u8], at: usize) -> PgError {
-    let expected = match text[at] {
-        0xC0..=0xDF => 2,
-        0xE0..=0xEF => 3,
-        0xF0..=0xF7 => 4,
-        _ => 1,
+/// Checks the strings that a well-formed message begins with, and makes them UTF-8.
+fn convert_texts(frame: &mut BytesMut, encoding: Encoding) -> PgResult<()> {
+    let (start, count) = match frame[0] {
+        b'Q' | b'E' => (5, 1),
+        b'P' | b'B' => (5, 2),
+        b'D' | b'C' => (6, 1),
+        _ => return Ok(()),
     };
-    let shown: Vec<String> = text[at..].iter().take(expected).map(|byte| format!("0x{byte:02x}")).collect();
-    PgError::new(
-        code::CHARACTER_NOT_IN_REPERTOIRE,
-        format!("invalid byte sequence for encoding \"UTF8\": {}", shown.join(" ")),
-    )
+    let mut parts = frame[start..].splitn(count + 1, |byte| *byte == 0);
+    if !encoding.is_converted() {
+        return parts.take(count).try_for_each(|text| encoding.decode(text).map(drop));
+    }
+    let mut converted = BytesMut::from(&frame[..start]);
+    for text in parts.by_ref().take(count) {
+        converted.put_slice(encoding.decode(text)?.as_bytes());
+        converted.put_u8(0);
+    }
+    converted.put_slice(parts.next().unwrap_or_default());
+    let length = converted.len() - 1;
+    if length > LARGE_MESSAGE_BYTES {
+        return Err(PgError::new(
+            code::PROGRAM_LIMIT_EXCEEDED,
+            "message is too long after encoding conversion",
+        ));
+    }
+    converted[1..5].copy_from_slice(&(length as i32).to_be_bytes());
+    *frame = converted;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -235,7 +254,7 @@ mod tests {
     }
 
     fn decode(bytes: &[u8]) -> String {
-        match next_message(&mut BytesMut::from(bytes), &context()) {
+        match next_message(&mut BytesMut::from(bytes), &context(), Encoding::UTF8) {
             Ok(None) => "incomplete".into(),
             Ok(Some(message)) => format!("{message:?}").split(['(', ' ']).next().unwrap_or("").into(),
             Err(error) => format!("{} {}", error.code(), error.message()),

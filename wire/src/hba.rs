@@ -22,6 +22,16 @@ pub enum Origin {
     },
 }
 
+impl Origin {
+    /// The client's address and port, if it has any.
+    pub(crate) fn peer(self) -> Option<(IpAddr, u16)> {
+        match self {
+            Origin::Local => None,
+            Origin::Host { address, port, .. } => Some((address, port)),
+        }
+    }
+}
+
 /// How the client must authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
@@ -29,8 +39,10 @@ pub enum Method {
     Trust,
     /// Refused.
     Reject,
-    /// SCRAM-SHA-256 (the `md5` and `password` methods are refused at load).
+    /// SCRAM-SHA-256.
     ScramSha256,
+    /// The same, or an MD5 challenge for a role whose password is stored as an MD5 hash.
+    Md5,
 }
 
 /// One rule.
@@ -132,6 +144,7 @@ impl Rule {
         let method = match self.method {
             Method::Trust => "trust",
             Method::Reject => "reject",
+            Method::Md5 => "md5",
             Method::ScramSha256 => "scram-sha-256",
         };
         AccessRule { line, kind, databases: self.databases, users: self.users, address, netmask, method }
@@ -205,6 +218,7 @@ fn parse_rule(line: &str) -> Result<Rule, String> {
     let method = match words.get(rest) {
         Some(&"trust") => Method::Trust,
         Some(&"reject") => Method::Reject,
+        Some(&"md5") => Method::Md5,
         Some(&"scram-sha-256") => Method::ScramSha256,
         Some(other) => return Err(format!("authentication method \"{other}\" is not supported yet")),
         None => return Err("end-of-line before authentication method".into()),
@@ -283,8 +297,8 @@ mod tests {
         assert_eq!(rules.method(Origin::Local, "bob", "bob"), None);
         let error = |text: &str| HbaRules::parse(text).expect_err(text);
         assert_eq!(
-            error("\nhost all all all md5"),
-            "line 2: authentication method \"md5\" is not supported yet"
+            error("\nhost all all all ldap"),
+            "line 2: authentication method \"ldap\" is not supported yet"
         );
         assert_eq!(
             error("host all all 10.0.0.0/33 trust"),
@@ -296,7 +310,7 @@ mod tests {
 
     #[test]
     fn lines_are_described() {
-        let text = "# nothing\nlocal all all trust\nhost a,b c 10.0.0.0/9 reject\nhost all all all md5\n\
+        let text = "# nothing\nlocal all all trust\nhost a,b c 10.0.0.0/9 reject\nhost all all all ldap\n\
                     hostssl all all ::1/128 scram-sha-256\n";
         let shown: Vec<String> = HbaRules::describe(text)
             .into_iter()
@@ -313,7 +327,7 @@ mod tests {
             [
                 r#"2 local ["all"] ["all"] None None trust"#,
                 r#"3 host ["a", "b"] ["c"] Some("10.0.0.0") Some("255.128.0.0") reject"#,
-                r#"4 authentication method "md5" is not supported yet"#,
+                r#"4 authentication method "ldap" is not supported yet"#,
                 r#"5 hostssl ["all"] ["all"] Some("::1") Some("ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff") scram-sha-256"#,
             ]
         );

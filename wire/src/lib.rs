@@ -11,11 +11,14 @@ mod frame;
 mod hba;
 mod listener;
 mod sasl;
+mod socket;
 mod startup;
 mod tls;
+mod workers;
 
 pub use door::{Door, Rules};
 pub use encode::{Drain, Output, Receive};
 pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
 pub use listener::Listeners;
 pub use tls::Tls;
+pub use workers::Workers;

@@ -3,26 +3,29 @@
 use crate::door::Door;
 use crate::entry::serve;
 use crate::hba::Origin;
+use crate::socket::Socket;
+use crate::workers::{Spawner, Workers};
 use redoubt_session::Instance;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 /// The sockets of one server, bound but not served yet.
-#[derive(Debug)]
 pub struct Listeners {
     tcp: Vec<TcpListener>,
     unix: Vec<(UnixListener, PathBuf)>,
+    workers: Workers,
 }
 
 impl Listeners {
     /// Binds every address and a socket file `.s.PGSQL.<port>` in every directory. A socket file
     /// that a dead server left behind is replaced; one that answers is an error.
     pub async fn bind(addresses: &[IpAddr], directories: &[PathBuf], port: u16) -> io::Result<Listeners> {
-        let mut listeners = Listeners { tcp: Vec::new(), unix: Vec::new() };
+        let workers = Workers::start(std::thread::available_parallelism().map_or(1, usize::from))?;
+        let mut listeners = Listeners { tcp: Vec::new(), unix: Vec::new(), workers };
         for address in addresses {
             let socket = SocketAddr::new(*address, port);
             let listener = TcpListener::bind(socket).await.map_err(|error| {
@@ -41,16 +44,22 @@ impl Listeners {
     }
 
     /// Accepts connections, each served by a task of its own, until `stop` completes. The socket
-    /// files are removed then.
-    pub async fn serve(self, instance: Arc<Instance>, door: Arc<Door>, stop: impl Future<Output = ()>) {
+    /// files are removed then. Connections go on until what is returned is dropped.
+    pub async fn serve(
+        self,
+        instance: Arc<Instance>,
+        door: Arc<Door>,
+        stop: impl Future<Output = ()>,
+    ) -> Workers {
+        let host = Host { instance, door, spawner: self.workers.spawner() };
         let mut tasks = tokio::task::JoinSet::new();
         for listener in self.tcp {
-            tasks.spawn(accept_tcp(listener, instance.clone(), door.clone()));
+            tasks.spawn(accept_tcp(listener, host.clone()));
         }
         let mut paths = Vec::new();
         for (listener, path) in self.unix {
             paths.push(path);
-            tasks.spawn(accept_unix(listener, instance.clone(), door.clone()));
+            tasks.spawn(accept_unix(listener, host.clone()));
         }
         stop.await;
         tasks.shutdown().await;
@@ -58,6 +67,29 @@ impl Listeners {
             if let Err(error) = std::fs::remove_file(&path) {
                 tracing::warn!(path = %path.display(), %error, "the socket file could not be removed");
             }
+        }
+        self.workers
+    }
+}
+
+/// Takes accepted sockets over.
+#[derive(Clone)]
+struct Host {
+    instance: Arc<Instance>,
+    door: Arc<Door>,
+    spawner: Spawner,
+}
+
+impl Host {
+    /// Serves a socket on the workers; `register` makes it anew, for their reactor.
+    fn receive(&self, origin: Origin, register: impl FnOnce() -> io::Result<Socket>) {
+        let _context = self.spawner.enter();
+        match register() {
+            Ok(socket) => {
+                let lookout = socket.lookout();
+                self.spawner.spawn(serve(socket, origin, self.instance.clone(), self.door.clone()), lookout);
+            }
+            Err(error) => tracing::warn!(%error, "a connection could not be served"),
         }
     }
 }
@@ -76,7 +108,7 @@ fn bind_unix(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn accept_tcp(listener: TcpListener, instance: Arc<Instance>, door: Arc<Door>) {
+async fn accept_tcp(listener: TcpListener, host: Host) {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
@@ -85,18 +117,18 @@ async fn accept_tcp(listener: TcpListener, instance: Arc<Instance>, door: Arc<Do
                 }
                 let accepted_on = stream.local_addr().ok();
                 let origin = Origin::Host { address: peer.ip(), port: peer.port(), tls: false, accepted_on };
-                tokio::spawn(serve(stream, origin, instance.clone(), door.clone()));
+                host.receive(origin, || TcpStream::from_std(stream.into_std()?).map(Socket::new));
             }
             Err(error) => pause_after(error).await,
         }
     }
 }
 
-async fn accept_unix(listener: UnixListener, instance: Arc<Instance>, door: Arc<Door>) {
+async fn accept_unix(listener: UnixListener, host: Host) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                tokio::spawn(serve(stream, Origin::Local, instance.clone(), door.clone()));
+                host.receive(Origin::Local, || UnixStream::from_std(stream.into_std()?).map(Socket::new));
             }
             Err(error) => pause_after(error).await,
         }

@@ -111,7 +111,8 @@ impl Analyzer<'_> {
             self.type_name(source)?
         );
         Ok(PgError::new(code::DATATYPE_MISMATCH, message)
-            .hint("You will need to rewrite or cast the expression."))
+            .hint("You will need to rewrite or cast the expression.")
+            .routine("transformAssignedExpr"))
     }
 
     /// The value of a column that was given none, if it is not NULL (`build_column_default`).

@@ -73,7 +73,7 @@ pub use equal::same_expr;
 pub use params::Params;
 pub use references::{References, references_of, references_of_query};
 pub use renamed::rename_in_query;
-pub use routine::{analyze_call, coerce_results, output_types};
+pub use routine::{analyze_call, call_parameter_types, coerce_results, output_types};
 pub use statement::{
     AnalyzeContext, CalledFunction, analyze_statement, resolve_collation, resolve_function, resolve_operator,
     resolve_type_name,

@@ -75,7 +75,20 @@ pub fn output_types(
 /// # Errors
 /// `42883` when there is none, `42809` for what is no procedure; those of the arguments.
 pub fn analyze_call(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Call> {
+    procedure_call(&mut context.analyzer(), call)
+}
+
+/// The types of the parameters in a call of a procedure, as far as they can be told.
+///
+/// # Errors
+/// As [`analyze_call`].
+pub fn call_parameter_types(call: &ast::FuncCall, context: AnalyzeContext<'_>) -> PgResult<Vec<Oid>> {
     let mut analyzer = context.analyzer();
+    procedure_call(&mut analyzer, call)?;
+    Ok(analyzer.params.types().to_vec())
+}
+
+fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> PgResult<Call> {
     let raw = ast::Expr::Call(Box::new(call.clone()));
     let value = analyzer.in_level(|analyzer| analyzer.expr(&raw, Place::CallArgument));
     let value = value.map_err(|error| match error.message().strip_prefix("function ") {

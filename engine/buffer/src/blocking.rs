@@ -1,13 +1,13 @@
 //! The announcement that a worker thread is about to block.
 //!
-//! The engine is synchronous and runs on the threads of an asynchronous runtime. Wherever it may wait for
-//! long (a page from storage, a lock, durability), it says so, and the runtime moves the other tasks of that
-//! thread elsewhere. Only the binary knows the runtime; it hands in a hook once.
+//! The engine is synchronous and shares a few threads among all connections. Wherever it may wait (a page from
+//! storage, a lock, durability), it says so, and another thread serves the others meanwhile. A wait that is not
+//! announced holds them up for a millisecond or two. The front end, which owns the threads, hands in a hook once.
 
 use std::sync::OnceLock;
 
-/// Runs the closure it is given exactly once, after having told the runtime that the thread may block.
-pub type BlockingHook = fn(&mut dyn FnMut());
+/// Tells the runtime that the calling thread is about to block.
+pub type BlockingHook = fn();
 
 static HOOK: OnceLock<BlockingHook> = OnceLock::new();
 
@@ -23,12 +23,8 @@ pub fn set_blocking_hook(hook: BlockingHook) -> bool {
 /// (README, rule 2).
 pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     crate::latch::assert_no_latch_held("a blocking wait");
-    let Some(hook) = HOOK.get() else { return wait() };
-    let mut wait = Some(wait);
-    let mut result = None;
-    hook(&mut || {
-        let wait = wait.take().expect("the blocking hook calls its closure once");
-        result = Some(wait());
-    });
-    result.expect("the blocking hook calls its closure")
+    if let Some(hook) = HOOK.get() {
+        hook();
+    }
+    wait()
 }

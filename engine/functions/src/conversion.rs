@@ -1,91 +1,159 @@
-//! `convert_to` and `convert_from`: text in other encodings than the database's, which is UTF8.
-//!
-//! The tables are `encoding_rs`'s. They are the web's, which differ from PostgreSQL's in places: what is converted
-//! here has been compared with PostgreSQL code by code, and every other encoding is refused with `0A000`.
+//! Text in other encodings than the database's, which is UTF8: for clients, COPY and the `convert` functions.
+
+mod tables;
 
 use crate::args::builtins;
-use encoding_rs::EUC_KR;
+use crate::binary::client_text;
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
+use std::sync::OnceLock;
+use tables::{Form, KNOWN, Known, Table, bytes_of, code_of};
 
 /// An encoding of PostgreSQL's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encoding {
-    Utf8,
-    Latin1,
-    EucKr,
-}
-
-/// KS X 1001's only character that the web's table lacks: the circled postal code mark.
-const EUC_KR_ONLY: ([u8; 2], char) = ([0xA2, 0xE8], '\u{327E}');
+pub struct Encoding(u8);
 
 impl Encoding {
-    /// The encoding of a name, in which case and punctuation do not count.
-    fn named(name: &str) -> PgResult<Encoding> {
-        let plain: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-        match plain.to_ascii_lowercase().as_str() {
-            "utf8" | "unicode" => Ok(Encoding::Utf8),
-            "latin1" | "iso88591" => Ok(Encoding::Latin1),
-            "euckr" => Ok(Encoding::EucKr),
-            _ => Err(PgError::unsupported(format!("conversion between UTF8 and encoding \"{name}\""))),
+    /// That of every database.
+    pub const UTF8: Encoding = Encoding(6);
+    const SQL_ASCII: Encoding = Encoding(0);
+    /// The first of those in which the second byte of a character may look like ASCII.
+    const SJIS: Encoding = Encoding(35);
+
+    /// The encoding of a name or an alias, in which case and punctuation do not count.
+    pub fn named(name: &str) -> Option<Encoding> {
+        fn plain(name: &str) -> impl Iterator<Item = u8> {
+            name.bytes().filter(u8::is_ascii_alphanumeric).map(|byte| byte.to_ascii_lowercase())
         }
+        let is_it =
+            |known: &Known| known.aliases.iter().chain([&known.name]).any(|own| plain(own).eq(plain(name)));
+        KNOWN.iter().position(is_it).map(|number| Encoding(number as u8))
     }
 
-    fn name(self) -> &'static str {
-        match self {
-            Encoding::Utf8 => "UTF8",
-            Encoding::Latin1 => "LATIN1",
-            Encoding::EucKr => "EUC_KR",
-        }
+    /// The encoding of a number, as `pg_database.encoding` has them.
+    pub fn numbered(number: i32) -> Option<Encoding> {
+        u8::try_from(number).ok().filter(|number| usize::from(*number) < KNOWN.len()).map(Encoding)
     }
 
-    /// The first character of some bytes and its length.
-    fn first(self, bytes: &[u8]) -> PgResult<(char, usize)> {
-        let invalid = |length: usize| {
-            let shown = listed(&bytes[..length.min(bytes.len())]);
-            let message = format!("invalid byte sequence for encoding \"{}\": {shown}", self.name());
-            PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message)
-        };
-        match (self, bytes) {
-            (_, [0, ..]) => Err(invalid(1)),
-            (Encoding::EucKr, [first @ 0x80..=0xFF, rest @ ..]) => {
-                let in_range = |byte: u8| (0xA1..=0xFE).contains(&byte);
-                let Some(&second) = rest.first().filter(|second| in_range(*first) && in_range(**second))
-                else {
-                    return Err(invalid(2));
-                };
-                let pair = [*first, second];
-                let table = || {
-                    let text = EUC_KR.decode_without_bom_handling_and_without_replacement(&pair)?;
-                    text.chars().next()
-                };
-                let found = if pair == EUC_KR_ONLY.0 { Some(EUC_KR_ONLY.1) } else { table() };
-                found.map(|found| (found, 2)).ok_or_else(|| no_equivalent(&pair, self, Encoding::Utf8))
+    /// Its number.
+    pub fn number(self) -> i32 {
+        self.0.into()
+    }
+
+    fn known(self) -> &'static Known {
+        &KNOWN[usize::from(self.0)]
+    }
+
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        self.known().name
+    }
+
+    /// The bytes of its longest character.
+    pub fn longest_bytes(self) -> i32 {
+        self.known().longest_bytes.into()
+    }
+
+    /// Whether its bytes are other than UTF8's.
+    #[inline]
+    pub fn is_converted(self) -> bool {
+        self != Encoding::UTF8 && self != Encoding::SQL_ASCII
+    }
+
+    /// Whether a byte that looks like ASCII may be a part of another character.
+    pub fn embeds_ascii(self) -> bool {
+        self.0 >= Encoding::SJIS.0
+    }
+
+    /// Itself, if text can be converted to and from it.
+    ///
+    /// # Errors
+    /// `0A000` otherwise.
+    pub fn supported(self) -> PgResult<Encoding> {
+        if matches!(self.known().form, Form::Missing) { Err(self.unsupported()) } else { Ok(self) }
+    }
+
+    fn unsupported(self) -> PgError {
+        PgError::unsupported(format!("conversion between {} and UTF8", self.name()))
+    }
+
+    fn table(self) -> PgResult<&'static Table> {
+        static TABLES: [OnceLock<Option<Table>>; KNOWN.len()] = [const { OnceLock::new() }; KNOWN.len()];
+        let table = TABLES[usize::from(self.0)].get_or_init(|| Table::of(&self.known().form));
+        table.as_ref().ok_or_else(|| self.unsupported())
+    }
+
+    /// The text that some bytes are.
+    ///
+    /// # Errors
+    /// `22021` for bytes that are no character, or zero; `22P05` for a code that stands for none.
+    pub fn decode(self, bytes: &[u8]) -> PgResult<Cow<'_, str>> {
+        if !self.is_converted() {
+            return client_text(bytes).map(Cow::Borrowed);
+        }
+        let mut text = String::with_capacity(bytes.len());
+        self.decode_part(&mut &*bytes, true, &mut text)?;
+        Ok(Cow::Owned(text))
+    }
+
+    /// Moves characters from the front of `bytes` to `text`, for an encoding that is converted. The beginning of a
+    /// character stays, unless these bytes are the last.
+    ///
+    /// # Errors
+    /// As [`Encoding::decode`]; what came before has been moved.
+    pub fn decode_part(self, bytes: &mut &[u8], are_last: bool, text: &mut String) -> PgResult<()> {
+        let table = self.table()?;
+        while let Some(&first) = bytes.first() {
+            let length = if first.is_ascii() { 1 } else { table.shape.length(first) };
+            if length > bytes.len() && !are_last {
+                break;
             }
-            (_, [byte, ..]) => Ok((char::from(*byte), 1)),
-            (_, []) => Err(PgError::internal("no bytes to convert")),
+            let (own, rest) = bytes.split_at(length.min(bytes.len()));
+            text.push(match first {
+                1..0x80 => char::from(first),
+                0x80.. if table.shape.admits(own) => *table
+                    .characters
+                    .get(&code_of(own))
+                    .ok_or_else(|| no_equivalent(own, self, Encoding::UTF8))?,
+                _ => {
+                    let message =
+                        format!("invalid byte sequence for encoding \"{}\": {}", self.name(), listed(own));
+                    return Err(PgError::new(code::CHARACTER_NOT_IN_REPERTOIRE, message));
+                }
+            });
+            *bytes = rest;
         }
+        Ok(())
     }
 
-    /// Appends a character.
+    /// Converts the UTF-8 that `out` has from `start` on.
+    ///
+    /// # Errors
+    /// `22P05` for a character that the encoding lacks.
+    #[inline]
+    pub fn encode_tail(self, out: &mut Vec<u8>, start: usize) -> PgResult<()> {
+        if !self.is_converted() || out[start..].is_ascii() {
+            return Ok(());
+        }
+        crate::io::into_string(out.split_off(start))?.chars().try_for_each(|c| self.put(c, out))
+    }
+
+    /// The bytes of a text, with `?` for each character that the encoding lacks.
+    pub fn encode_lossy(self, text: &str) -> Vec<u8> {
+        let mut out = Vec::with_capacity(text.len());
+        text.chars().for_each(|c| self.put(c, &mut out).unwrap_or_else(|_| out.push(b'?')));
+        out
+    }
+
     fn put(self, c: char, out: &mut Vec<u8>) -> PgResult<()> {
         let mut buffer = [0; 4];
-        let utf8 = c.encode_utf8(&mut buffer);
-        match self {
-            Encoding::Utf8 => out.extend_from_slice(utf8.as_bytes()),
-            Encoding::Latin1 => match u8::try_from(c) {
-                Ok(byte) => out.push(byte),
-                Err(_) => return Err(no_equivalent(utf8.as_bytes(), Encoding::Utf8, self)),
-            },
-            Encoding::EucKr if c == EUC_KR_ONLY.1 => out.extend(EUC_KR_ONLY.0),
-            Encoding::EucKr => {
-                let (bytes, _, failed) = EUC_KR.encode(utf8);
-                // The web's encoding has more characters, in places that are none in EUC_KR.
-                let known = c.is_ascii() || bytes.iter().all(|byte| (0xA1..=0xFE).contains(byte));
-                if failed || !known {
-                    return Err(no_equivalent(utf8.as_bytes(), Encoding::Utf8, self));
-                }
-                out.extend_from_slice(&bytes);
-            }
+        let utf8 = c.encode_utf8(&mut buffer).as_bytes();
+        if c.is_ascii() || !self.is_converted() {
+            out.extend_from_slice(utf8);
+        } else {
+            let code =
+                self.table()?.codes.get(&c).ok_or_else(|| no_equivalent(utf8, Encoding::UTF8, self))?;
+            out.extend(bytes_of(*code));
         }
         Ok(())
     }
@@ -105,30 +173,36 @@ fn no_equivalent(bytes: &[u8], from: Encoding, to: Encoding) -> PgError {
     PgError::new(code::UNTRANSLATABLE_CHARACTER, message)
 }
 
+fn argument(name: &str, role: &str) -> PgResult<Encoding> {
+    let invalid =
+        || PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid {role}encoding name \"{name}\""));
+    Encoding::named(name).ok_or_else(invalid)?.supported()
+}
+
 fn convert_to(text: &str, name: &str) -> PgResult<Vec<u8>> {
-    let encoding = Encoding::named(name)?;
-    let mut out = Vec::with_capacity(text.len());
-    text.chars().try_for_each(|c| encoding.put(c, &mut out))?;
+    let mut out = text.as_bytes().to_vec();
+    argument(name, "destination ")?.encode_tail(&mut out, 0)?;
     Ok(out)
 }
 
 fn convert_from(bytes: &[u8], name: &str) -> PgResult<String> {
-    let encoding = Encoding::named(name)?;
-    if encoding == Encoding::Utf8 {
-        return crate::binary::client_text(bytes).map(str::to_owned);
+    argument(name, "source ")?.decode(bytes).map(Cow::into_owned)
+}
+
+fn convert(bytes: &[u8], from: &str, to: &str) -> PgResult<Vec<u8>> {
+    match (argument(from, "source ")?, argument(to, "destination ")?) {
+        // SQL_ASCII says nothing of what bytes mean: they are only checked.
+        (Encoding::SQL_ASCII, other) | (other, Encoding::SQL_ASCII) => {
+            other.decode(bytes).map(|_| bytes.to_vec())
+        }
+        (from, _) => convert_to(&from.decode(bytes)?, to),
     }
-    let (mut out, mut rest) = (String::with_capacity(bytes.len()), bytes);
-    while !rest.is_empty() {
-        let (c, length) = encoding.first(rest)?;
-        out.push(c);
-        rest = &rest[length..];
-    }
-    Ok(out)
 }
 
 builtins! {
     "pg_convert_to" = convert_to: 2;
     "pg_convert_from" = convert_from: 2;
+    "pg_convert" = convert: 3;
 }
 
 #[cfg(test)]

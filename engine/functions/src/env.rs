@@ -73,6 +73,8 @@ pub struct Settings {
     pub quote_all_identifiers: bool,
     /// Whether the database's LC_CTYPE knows letters beyond ASCII.
     pub unicode_letters: bool,
+    /// `client_encoding`, which text has in binary forms too.
+    pub client_encoding: crate::Encoding,
 }
 
 impl Default for Settings {
@@ -87,6 +89,7 @@ impl Default for Settings {
             array_nulls: true,
             quote_all_identifiers: false,
             unicode_letters: false,
+            client_encoding: crate::Encoding::UTF8,
         }
     }
 }

@@ -119,7 +119,11 @@ pub fn output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) ->
 /// # Errors
 /// `08P01` and `22P03` for malformed bytes, and the type's own errors.
 pub fn recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
+    check_convertible(type_oid, env)?;
     match base_io(type_oid) {
+        Some(io) if is_sent_as_text(type_oid) && !bytes.is_ascii() => {
+            (io.recv)(env.settings().client_encoding.decode(bytes)?.as_bytes(), typmod, env)
+        }
         Some(io) => (io.recv)(bytes, typmod, env),
         None => generic_recv(type_oid, typmod, bytes, env),
     }
@@ -130,10 +134,33 @@ pub fn recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult
 /// # Errors
 /// `42883` when the type has no binary output; errors of catalog look-ups.
 pub fn send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    check_convertible(type_oid, env)?;
+    let start = out.len();
     match base_io(type_oid) {
-        Some(io) => (io.send)(datum, env, out),
-        None => generic_send(datum, type_oid, env, out),
+        Some(io) => (io.send)(datum, env, out)?,
+        None => generic_send(datum, type_oid, env, out)?,
     }
+    if (is_sent_as_text(type_oid) || matches!(datum, Datum::Enum(_))) && !out[start..].is_ascii() {
+        env.settings().client_encoding.encode_tail(out, start)?;
+    }
+    Ok(())
+}
+
+/// Whether a type's binary form is text in the client's encoding, at most behind a version byte.
+fn is_sent_as_text(type_oid: Oid) -> bool {
+    use types::{BPCHAR, CSTRING, JSON, JSONB, JSONPATH, NAME, REFCURSOR, TEXT, UNKNOWN, VARCHAR};
+    matches!(
+        type_oid,
+        TEXT | VARCHAR | BPCHAR | NAME | UNKNOWN | CSTRING | REFCURSOR | JSON | JSONB | JSONPATH
+    )
+}
+
+/// Refuses binary forms that have words between numbers where the words would have to be converted.
+fn check_convertible(type_oid: Oid, env: &dyn Env) -> PgResult<()> {
+    if matches!(type_oid, types::TSVECTOR | types::TSQUERY) && env.settings().client_encoding.is_converted() {
+        return Err(PgError::unsupported("the binary form of text search types in this client encoding"));
+    }
+    Ok(())
 }
 
 /// A value's text form as a string.
@@ -246,6 +273,9 @@ fn write_enum(datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
 }
 
 fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgResult<Datum> {
+    if type_oid == types::VOID {
+        return Ok(Datum::Void);
+    }
     if is_any(type_oid) {
         return Err(no_input(type_oid, env)?);
     }
@@ -286,6 +316,9 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
 }
 
 fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
+    if type_oid == types::VOID {
+        return Ok(Datum::Void);
+    }
     if is_any(type_oid) {
         return Err(no_input(type_oid, env)?);
     }
@@ -298,7 +331,7 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
             env.check_domain(type_oid, &value)?;
             Ok(value)
         }
-        Generic::Enum => enum_value(type_oid, crate::binary::client_text(bytes)?, env),
+        Generic::Enum => enum_value(type_oid, &env.settings().client_encoding.decode(bytes)?, env),
         Generic::Composite => crate::record_io::recv(type_oid, bytes, env),
         Generic::Range => range_io::recv(type_oid, bytes, env),
         Generic::Multirange => range_io::multirange_recv(type_oid, bytes, env),

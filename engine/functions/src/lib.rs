@@ -139,6 +139,7 @@ pub use aggregate::{AggState, CombineFn, FinalFn, InternalState, TransFn};
 pub use array_ops::{assign_element, assign_slice, slice};
 pub use boolean::parse_bool;
 pub use composite::{ArrayValue, Dimension, MAX_ARRAY_SIZE, MAX_DIMENSIONS, RecordValue, element_count};
+pub use conversion::Encoding;
 pub use datum::{BitString, Datum, EnumValue, Interval, TidValue, TimeTz};
 pub use descriptor::{Attribute, TupleDesc};
 pub use env::{ByteaOutput, CallContext, DateFormat, DateOrder, Env, IntervalStyle, RegKind, Settings};

@@ -4,8 +4,8 @@
 //! and JSON.
 
 mod expr;
-mod json;
 mod names;
+mod structured;
 pub(crate) use names::range_of;
 mod properties;
 mod text;
@@ -37,6 +37,10 @@ pub enum ExplainFormat {
     Text,
     /// JSON.
     Json,
+    /// XML.
+    Xml,
+    /// YAML.
+    Yaml,
 }
 
 impl Default for ExplainOptions {
@@ -150,7 +154,7 @@ pub struct Report<'a> {
     pub settings: &'a [(&'static str, String)],
 }
 
-/// The lines of an explanation; JSON is one line with line breaks in it, as one row of the result.
+/// The lines of an explanation; the formats for programs are one row with line breaks in it.
 ///
 /// # Errors
 /// Those of reading names from the catalogs and of printing constants.
@@ -172,6 +176,8 @@ pub fn explain(
     };
     Ok(match options.format {
         ExplainFormat::Text => text::write(&root, &summary),
-        ExplainFormat::Json => vec![json::write(&root, &summary)],
+        ExplainFormat::Json => vec![structured::json(&root, &summary)],
+        ExplainFormat::Xml => vec![structured::xml(&root, &summary)],
+        ExplainFormat::Yaml => vec![structured::yaml(&root, &summary)],
     })
 }

@@ -1,7 +1,7 @@
 //! What a session says to its client, as calls: the wire front end turns them into messages.
 
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Env, Oid};
+use redoubt_functions::{Datum, Encoding, Env, Oid};
 use redoubt_page::Lsn;
 
 /// Text (0) or binary (1) representation of a value on the wire.
@@ -51,6 +51,8 @@ pub enum CopyData {
 /// Calls append to one buffer; nothing leaves before the position given to `hold_until` is
 /// durable on a write quorum, so that an answer never tells of a commit that a crash could undo.
 pub trait Client {
+    /// The encoding of the text that follows. Those inside the server take text as it is.
+    fn set_encoding(&mut self, _encoding: Encoding) {}
     /// Columns of the rows to follow.
     fn row_description(&mut self, columns: &[OutputColumn]);
     /// One row. Errors come from the types' output functions, or from a connection that is gone.

@@ -48,13 +48,11 @@ pub struct Unreadable {
     pub error: String,
 }
 
-/// Both files, line by line.
+/// The files, line by line.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigurationFiles {
-    /// Where the settings are.
-    pub settings_path: String,
-    /// Settings, in order.
-    pub settings: Vec<Result<FileSetting, Unreadable>>,
+    /// Settings in order, each with its file's path.
+    pub settings: Vec<(String, Result<FileSetting, Unreadable>)>,
     /// Who may connect, in order.
     pub rules: Vec<Result<AccessRule, Unreadable>>,
 }
@@ -130,17 +128,20 @@ fn settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     ]);
     let files = env.facts.instance.configuration_files();
     let mut rows = Vec::with_capacity(files.settings.len());
-    for (at, setting) in files.settings.iter().enumerate() {
+    for (at, (path, setting)) in files.settings.iter().enumerate() {
         let (line, name, value, applied, error) = match setting {
             Ok(setting) => {
-                let again = files.settings[at + 1..].iter().flatten().any(|later| later.name == setting.name);
+                let again = files.settings[at + 1..]
+                    .iter()
+                    .flat_map(|(_, later)| later)
+                    .any(|later| later.name == setting.name);
                 let applied = setting.error.is_none() && !again;
                 (setting.line, Some(&setting.name), Some(&setting.value), applied, setting.error.as_ref())
             }
             Err(unreadable) => (unreadable.line, None, None, false, Some(&unreadable.error)),
         };
         let fields = vec![
-            Datum::text(files.settings_path.as_str()),
+            Datum::text(path.as_str()),
             Datum::Int4(line),
             Datum::Int4(at as i32 + 1),
             optional(name),

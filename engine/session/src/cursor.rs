@@ -1,4 +1,4 @@
-//! SQL cursors: DECLARE, FETCH, MOVE and CLOSE.
+//! Cursors: DECLARE, FETCH, MOVE and CLOSE, and the protocol's named portals of queries.
 //!
 //! Executions run forward only. A cursor that may go back either keeps its rows (SCROLL, and WITH HOLD
 //! after its transaction), or is run again from the start under its own snapshot, where PostgreSQL would
@@ -9,10 +9,10 @@ use crate::block::State;
 use crate::client::{Client, Format, OutputColumn};
 use crate::env::StatementEnv;
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::portal::Bound;
 use crate::run::Planned;
 use crate::session::Session;
 use crate::settings::Parameter;
-use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
@@ -37,7 +37,7 @@ pub(crate) struct Cursor {
     planned: Planned,
     params: Vec<Datum>,
     /// The text of the message that declared it.
-    text: Arc<str>,
+    pub(crate) text: Arc<str>,
     declared_us: i64,
     binary: bool,
     pub(crate) columns: Arc<[OutputColumn]>,
@@ -66,7 +66,12 @@ pub(crate) type Sink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>
 
 impl Session {
     /// DECLARE.
-    pub(crate) fn declare_cursor(&self, declare: &DeclareCursor, text: &str) -> PgResult<()> {
+    pub(crate) fn declare_cursor(
+        &self,
+        declare: &DeclareCursor,
+        text: &str,
+        bound: Bound<'_>,
+    ) -> PgResult<()> {
         if declare.name.as_str().is_empty() {
             let message = "invalid cursor name: must not be empty";
             return Err(PgError::new(code::INVALID_CURSOR_NAME, message));
@@ -78,7 +83,7 @@ impl Session {
         self.ensure_transaction()?;
         let statement = DmlStatement::Select(declare.query.clone());
         let fraction = self.settings.real(Parameter::CursorTupleFraction);
-        let planned = self.plan_part(&statement, &Params::fixed(Vec::new()), fraction)?;
+        let planned = self.plan_part(&statement, &bound.params(), fraction)?;
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
         if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {
@@ -87,7 +92,7 @@ impl Session {
         let format = if declare.binary { Format::Binary } else { Format::Text };
         let columns =
             planned.columns.iter().map(|column| OutputColumn { format, ..column.clone() }).collect();
-        let cursor = self.new_cursor(planned, Vec::new(), scroll, text)?;
+        let cursor = self.new_cursor(planned, bound.values.to_vec(), scroll, text)?;
         let cursor = Cursor { binary: declare.binary, columns, hold: declare.hold, ..cursor };
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         Ok(())
@@ -160,7 +165,9 @@ impl Session {
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| no_cursor(name))?;
+        self.running.borrow_mut().push(cursor.planned.plan.clone());
         let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
+        self.running.borrow_mut().pop();
         cursor.failed |= result.is_err();
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         result
@@ -178,16 +185,60 @@ impl Session {
         if fetch.is_move {
             return cursor.go(self, fetch.direction, &mut |_, _| Ok(()));
         }
-        let columns = self.announce(&cursor.columns, client)?;
-        cursor.go(self, fetch.direction, &mut |row, env| client.data_row(&columns, row, env))
+        let columns = self.announce(cursor.fetched_columns(self), client)?;
+        self.send_from(cursor, fetch.direction, &columns, client)
+    }
+
+    fn send_from(
+        &self,
+        cursor: &mut Cursor,
+        direction: FetchDirection,
+        columns: &[OutputColumn],
+        client: &mut dyn Client,
+    ) -> PgResult<u64> {
+        cursor.go(self, direction, &mut |row, env| {
+            // A locked row may tell of a commit that a crash could still take back.
+            client.hold_until(self.facts.backend.dependency());
+            client.data_row(columns, row, env)
+        })
+    }
+
+    /// Bind of a query to a name. `columns` have the formats that Execute sends.
+    pub(crate) fn bind_cursor(
+        &self,
+        name: &str,
+        planned: Planned,
+        params: Vec<Datum>,
+        columns: Arc<[OutputColumn]>,
+        text: &str,
+    ) -> PgResult<()> {
+        let cursor = Cursor { columns, ..self.new_cursor(planned, params, Scroll::Never, text)? };
+        self.cursors.borrow_mut().insert(name.to_string(), cursor);
+        Ok(())
+    }
+
+    /// Execute of a cursor: sends up to `limit` rows and says how many.
+    pub(crate) fn execute_cursor(&self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<u64> {
+        let direction = FetchDirection::Forward(limit.try_into().unwrap_or(i64::MAX));
+        self.with_cursor(name, |cursor| self.send_from(cursor, direction, &cursor.columns.clone(), client))
+    }
+
+    /// Whether a cursor or a portal has rows of a relation still to give.
+    pub(crate) fn has_portal_on(&self, relation: Oid) -> bool {
+        let reads = |cursor: &Cursor| {
+            cursor.execution.is_some() && crate::extended::reads(&cursor.planned.plan, relation)
+        };
+        self.cursors.borrow().values().any(reads)
+            || self.portals.values().any(|portal| portal.reads(relation))
     }
 
     /// The columns that FETCH returns.
-    pub(crate) fn columns_of_fetch(&self, fetch: &Fetch) -> PgResult<Option<Arc<[OutputColumn]>>> {
-        let name = fetch.cursor.as_str();
+    pub(crate) fn columns_of_fetch(&self, fetch: &Fetch) -> Option<Arc<[OutputColumn]>> {
         let cursors = self.cursors.borrow();
-        let cursor = cursors.get(name).ok_or_else(|| no_cursor(name))?;
-        Ok((!fetch.is_move).then(|| cursor.columns.clone()))
+        cursors
+            .get(fetch.cursor.as_str())
+            .filter(|_| !fetch.is_move)
+            .map(|cursor| cursor.planned.columns.clone())
     }
 
     /// CLOSE; without a name, of all.
@@ -312,6 +363,11 @@ fn runs_backward(plan: &Plan, id: NodeId) -> bool {
 }
 
 impl Cursor {
+    /// The columns of a FETCH. BINARY counts in the simple protocol; in the extended one the FETCH's Bind decides.
+    fn fetched_columns(&self, session: &Session) -> &Arc<[OutputColumn]> {
+        if self.binary && session.portal_formats.is_none() { &self.columns } else { &self.planned.columns }
+    }
+
     /// Moves, delivering the rows passed to FETCH's rules; says how many.
     fn go(&mut self, session: &Session, direction: FetchDirection, sink: Sink<'_>) -> PgResult<u64> {
         use FetchDirection as D;

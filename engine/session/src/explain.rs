@@ -3,10 +3,10 @@
 use crate::access::Access;
 use crate::client::{Client, Format, OutputColumn};
 use crate::options::option_boolean;
+use crate::portal::Bound;
 use crate::run::{Planned, fetch};
 use crate::session::Session;
 use crate::settings::Parameter;
-use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
 use redoubt_functions::{Datum, types};
@@ -25,11 +25,16 @@ struct Options {
 
 impl Session {
     /// EXPLAIN. The client has been told the columns.
-    pub(crate) fn explain(&self, statement: &Explain, client: &mut dyn Client) -> PgResult<()> {
+    pub(crate) fn explain(
+        &self,
+        statement: &Explain,
+        bound: Bound<'_>,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
         let options = options(&statement.options)?;
         self.ensure_transaction()?;
         let started = Instant::now();
-        let (planned, params) = self.explained_plan(&statement.statement.kind, options.analyze)?;
+        let (planned, params) = self.explained_plan(&statement.statement.kind, bound, options.analyze)?;
         let planning_ms = milliseconds(started);
         let measured = match options.analyze {
             true => Some(self.measure(&planned, &params, options.shown.timing, client)?),
@@ -41,7 +46,7 @@ impl Session {
         let context = ExplainContext { catalog: access.catalog(), env: &env, path: &access.path };
         let report =
             Report { measured: measured.as_ref(), planning_ms: Some(planning_ms), settings: &settings };
-        // Both formats are text already.
+        // All formats are text already.
         let columns = [OutputColumn { type_oid: types::TEXT, ..columns(statement)[0].clone() }];
         for line in explain(&planned.plan, &options.shown, &report, &context)? {
             client.data_row(&columns, &[Datum::text(line)], &env)?;
@@ -50,17 +55,27 @@ impl Session {
     }
 
     /// The plan of what is explained, and the values of its parameters.
-    fn explained_plan(&self, statement: &StatementKind, analyze: bool) -> PgResult<(Planned, Vec<Datum>)> {
+    fn explained_plan(
+        &self,
+        statement: &StatementKind,
+        bound: Bound<'_>,
+        analyze: bool,
+    ) -> PgResult<(Planned, Vec<Datum>)> {
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
                     let (prepared, _, params) = self.bind_execute(execute)?;
-                    return Ok((self.plan_with_values(&prepared, &params)?, params));
+                    let dml = prepared
+                        .dml
+                        .as_ref()
+                        .ok_or_else(|| PgError::internal("only planned statements have plans"))?;
+                    let bound = Bound { types: &prepared.param_types, values: &params };
+                    return Ok((self.plan_with_values(dml, bound)?, params));
                 }
                 UtilityStatement::DeclareCursor(declare) => {
                     let fraction = self.settings.real(Parameter::CursorTupleFraction);
                     let dml = DmlStatement::Select(declare.query.clone());
-                    return Ok((self.plan_part(&dml, &Params::fixed(Vec::new()), fraction)?, Vec::new()));
+                    return Ok((self.plan_part(&dml, &bound.params(), fraction)?, bound.values.to_vec()));
                 }
                 // What is shown is the query; nothing is made.
                 UtilityStatement::CreateTableAs(CreateTableAs {
@@ -73,7 +88,12 @@ impl Session {
                 .as_dml()
                 .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?,
         };
-        Ok((self.plan(&dml, &Params::fixed(Vec::new()))?, Vec::new()))
+        // This plan takes the locks and asks for the privileges.
+        let planned = self.plan(&dml, &bound.params())?;
+        if bound.values.is_empty() {
+            return Ok((planned, Vec::new()));
+        }
+        Ok((self.plan_with_values(&dml, bound)?, bound.values.to_vec()))
     }
 
     /// Runs the plan and throws its rows away.
@@ -87,26 +107,34 @@ impl Session {
         let access = Access::current(self)?;
         let mut execution = Execution::measured(planned.plan.clone(), params, timing);
         let started = Instant::now();
-        let run = || fetch(self, &access, &mut execution, None, u64::MAX, client);
-        redoubt_buffer::blocking(run)?;
+        fetch(self, &access, &mut execution, None, u64::MAX, client)?;
         let mut measured = execution.measurements();
         measured.execution_ms = milliseconds(started);
         Ok(measured)
     }
 }
 
+/// Whether the statement that is explained is run.
+pub(crate) fn runs(statement: &Explain) -> bool {
+    options(&statement.options).is_ok_and(|options| options.analyze)
+}
+
 fn milliseconds(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
 }
 
-/// The one column of the answer: text, or JSON in one row.
+/// The one column of the answer.
 pub(crate) fn columns(statement: &Explain) -> [OutputColumn; 1] {
-    let json = options(&statement.options).is_ok_and(|options| options.shown.format == ExplainFormat::Json);
+    let type_oid = match options(&statement.options).map(|options| options.shown.format) {
+        Ok(ExplainFormat::Json) => types::JSON,
+        Ok(ExplainFormat::Xml) => types::XML,
+        _ => types::TEXT,
+    };
     [OutputColumn {
         name: "QUERY PLAN".into(),
         table_oid: 0,
         attribute: 0,
-        type_oid: if json { types::JSON } else { types::TEXT },
+        type_oid,
         type_length: -1,
         typmod: -1,
         format: Format::Text,
@@ -162,7 +190,8 @@ fn format(element: &DefElem) -> PgResult<ExplainFormat> {
     match text.as_str() {
         "text" => Ok(ExplainFormat::Text),
         "json" => Ok(ExplainFormat::Json),
-        "xml" | "yaml" => Err(PgError::unsupported(format!("EXPLAIN format {}", text.to_ascii_uppercase()))),
+        "xml" => Ok(ExplainFormat::Xml),
+        "yaml" => Ok(ExplainFormat::Yaml),
         _ => {
             let message =
                 format!("unrecognized value for EXPLAIN option \"{}\": \"{text}\"", element.name.as_str());

@@ -5,6 +5,7 @@ use crate::block::State;
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
 use crate::plan_cache::CachedPlan;
+use crate::portal::{Bound, changes_nothing, check_counts, pick, read_format, with_formats};
 use crate::run::{Planned, fetch, tag};
 use crate::session::Session;
 use redoubt_analyze::Params;
@@ -13,7 +14,7 @@ use redoubt_exec::Execution;
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_plan::Plan;
 use redoubt_plan::range::RangeKind;
-use redoubt_sql::tree::{DmlStatement, Statement, StatementKind, UtilityStatement};
+use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +28,7 @@ pub(crate) struct Prepared {
     /// Types that the client declared; 0 leaves one to be found out.
     declared: Vec<Oid>,
     /// The plan, and when it is good.
-    planned: parking_lot::Mutex<Option<CachedPlan>>,
+    pub(crate) planned: parking_lot::Mutex<Option<CachedPlan>>,
     /// What Describe tells: fixed when the statement is prepared.
     pub(crate) param_types: Arc<[Oid]>,
     pub(crate) columns: Arc<[OutputColumn]>,
@@ -41,7 +42,7 @@ pub(crate) struct Prepared {
 
 impl Prepared {
     /// Whether the client was told of these columns.
-    fn has_columns(&self, columns: &[OutputColumn]) -> bool {
+    pub(crate) fn has_columns(&self, columns: &[OutputColumn]) -> bool {
         columns.len() == self.columns.len()
             && columns.iter().zip(&*self.columns).all(|(now, told)| {
                 (now.type_oid, now.typmod) == (told.type_oid, told.typmod) && now.name == told.name
@@ -49,7 +50,7 @@ impl Prepared {
     }
 }
 
-/// A bound statement, running or about to.
+/// A bound statement, running or about to. A query that is bound to a name becomes a cursor instead.
 pub(crate) struct Portal {
     prepared: Arc<Prepared>,
     planned: Option<Planned>,
@@ -60,9 +61,15 @@ pub(crate) struct Portal {
     /// Made by the first Execute, kept while rows are left.
     running: Option<(Execution, Snapshot)>,
     finished: bool,
+    /// Its statement's name and its parameters, if they may be logged.
+    for_log: Option<(String, Option<String>)>,
 }
 
 impl Portal {
+    fn bound(&self) -> Bound<'_> {
+        Bound { types: &self.prepared.param_types, values: &self.params }
+    }
+
     /// Whether it has rows of this relation still to give.
     pub(crate) fn reads(&self, relation: Oid) -> bool {
         self.running.is_some() && self.planned.as_ref().is_some_and(|planned| reads(&planned.plan, relation))
@@ -82,6 +89,10 @@ impl Session {
     /// After any error the client has been told, and the connection skips to Sync.
     pub fn parse(&mut self, name: &str, text: &str, types: &[Oid], client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
+        let text = &*match self.standard_text(text) {
+            Ok(text) => text,
+            Err(error) => return self.settle_extended(Err(error), text, client),
+        };
         let result = self.start_statement_timer().and_then(|()| self.prepare(name, text, types));
         if result.is_ok() {
             client.parse_complete();
@@ -108,7 +119,10 @@ impl Session {
         self.keep_prepared(name, text, statement, types, false)?;
         if name.is_empty() && !has_notices {
             let prepared = self.find_prepared(name)?;
-            self.unnamed.borrow_mut().insert(text.to_string(), prepared);
+            // Without a plan, nothing would tell when the parameters' types are out of date.
+            if prepared.dml.is_some() || prepared.param_types.is_empty() {
+                self.unnamed.borrow_mut().insert(text.to_string(), prepared);
+            }
         }
         Ok(())
     }
@@ -170,6 +184,10 @@ impl Session {
             prepared.planned = parking_lot::Mutex::new(cached);
             prepared.param_types = planned.param_types;
             prepared.columns = planned.columns;
+        } else if let Some(statement) = &prepared.statement
+            && (!types.is_empty() || text.contains('$'))
+        {
+            prepared.param_types = self.parameters_of_utility(&statement.kind, types)?;
         }
         self.prepared.borrow_mut().insert(name.to_string(), Arc::new(prepared));
         Ok(())
@@ -193,7 +211,7 @@ impl Session {
         let (planned, cached) = self.plan_to_keep(dml, &params, Origin::Client)?;
         if !prepared.has_columns(&planned.columns) {
             let message = "cached plan must not change result type";
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"));
         }
         *prepared.planned.lock() = cached;
         Ok(planned)
@@ -248,25 +266,12 @@ impl Session {
         result_formats: &[i16],
     ) -> PgResult<()> {
         let prepared = self.find_prepared(statement)?;
-        if !portal.is_empty() && self.portals.contains_key(portal) {
+        if !portal.is_empty()
+            && (self.portals.contains_key(portal) || self.cursors.get_mut().contains_key(portal))
+        {
             return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{portal}\" already exists")));
         }
-        if formats.len() > 1 && formats.len() != values.len() {
-            let message = format!(
-                "bind message has {} parameter formats but {} parameters",
-                formats.len(),
-                values.len()
-            );
-            return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
-        }
-        if values.len() != prepared.param_types.len() {
-            let message = format!(
-                "bind message supplies {} parameters, but prepared statement \"{statement}\" requires {}",
-                values.len(),
-                prepared.param_types.len()
-            );
-            return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
-        }
+        check_counts(statement, formats.len(), values.len(), prepared.param_types.len())?;
         let mut bound = Portal {
             columns: with_formats(&prepared.columns, result_formats)?,
             formats: result_formats.into(),
@@ -274,14 +279,24 @@ impl Session {
             params: Vec::with_capacity(values.len()),
             running: None,
             finished: false,
+            for_log: None,
             prepared: prepared.clone(),
         };
-        if prepared.dml.is_some() {
+        if prepared.dml.is_some() || !values.is_empty() {
             self.block.check_not_failed()?;
             self.ensure_transaction()?;
-            let planned = self.planned_again(&prepared)?;
+            bound.planned = prepared.dml.as_ref().map(|_| self.planned_again(&prepared)).transpose()?;
             bound.params = self.read_params(&prepared.param_types, formats, values)?;
-            bound.planned = Some(planned);
+        }
+        if self.may_log_statements() {
+            let name = if statement.is_empty() { "<unnamed>" } else { statement };
+            bound.for_log = Some((name.to_string(), self.shown_parameters(bound.bound())?));
+        }
+        if let Some(planned) =
+            bound.planned.take_if(|planned| !portal.is_empty() && changes_nothing(&planned.plan))
+        {
+            prepared.runs.fetch_add(1, Ordering::Relaxed);
+            return self.bind_cursor(portal, planned, bound.params, bound.columns, &prepared.text);
         }
         self.portals.insert(portal.to_string(), bound);
         Ok(())
@@ -303,13 +318,7 @@ impl Session {
                 Some(bytes) => match format {
                     Format::Binary => io::recv(*type_oid, -1, bytes.as_ref(), &env)?,
                     Format::Text => {
-                        let text = std::str::from_utf8(bytes.as_ref()).map_err(|_| {
-                            PgError::new(
-                                code::CHARACTER_NOT_IN_REPERTOIRE,
-                                "invalid byte sequence for encoding \"UTF8\"",
-                            )
-                        })?;
-                        io::input(*type_oid, -1, text, &env)?
+                        io::input(*type_oid, -1, &self.client_encoding().decode(bytes.as_ref())?, &env)?
                     }
                 },
             });
@@ -323,25 +332,12 @@ impl Session {
     /// As [`Session::parse`].
     pub fn describe_statement(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
         let described = self.find_prepared(name).and_then(|prepared| {
-            let utility_columns = self.columns_of_utility(&prepared)?;
+            let columns = self.columns_of(&prepared)?;
             client.parameter_description(&prepared.param_types);
-            describe_columns(&prepared, utility_columns.as_deref().unwrap_or(&prepared.columns), client);
+            describe_columns(columns.as_deref(), client);
             Ok(())
         });
         self.settle_extended(described, "", client)
-    }
-
-    /// The columns of a statement that runs another: they are known only now.
-    fn columns_of_utility(&self, prepared: &Prepared) -> PgResult<Option<Arc<[OutputColumn]>>> {
-        match &prepared.statement {
-            Some(Statement { kind: StatementKind::Utility(utility), .. }) => match &**utility {
-                UtilityStatement::Execute(execute) => self.columns_of_execute(execute),
-                UtilityStatement::Fetch(fetch) => self.columns_of_fetch(fetch),
-                UtilityStatement::Call(call) => self.columns_of_call(call),
-                _ => Ok(None),
-            },
-            _ => Ok(None),
-        }
     }
 
     /// Describe of a portal.
@@ -349,14 +345,14 @@ impl Session {
     /// # Errors
     /// As [`Session::parse`].
     pub fn describe_portal(&mut self, name: &str, client: &mut dyn Client) -> PgResult<()> {
-        let described = match self.portals.get(name) {
-            None => Err(no_portal(name)),
-            Some(portal) => self.columns_of_utility(&portal.prepared).and_then(|columns| {
-                let columns = columns.map(|columns| with_formats(&columns, &portal.formats)).transpose()?;
-                describe_columns(&portal.prepared, columns.as_deref().unwrap_or(&portal.columns), client);
-                Ok(())
+        let columns = match self.portals.get(name) {
+            None => self.of_cursor(name, |cursor| Some(cursor.columns.clone())),
+            Some(portal) if portal.prepared.returns_rows() => Ok(Some(portal.columns.clone())),
+            Some(portal) => self.columns_of(&portal.prepared).and_then(|columns| {
+                columns.map(|columns| with_formats(&columns, &portal.formats)).transpose()
             }),
         };
+        let described = columns.map(|columns| describe_columns(columns.as_deref(), client));
         self.settle_extended(described, "", client)
     }
 
@@ -366,16 +362,25 @@ impl Session {
     /// As [`Session::parse`].
     pub fn execute(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
-        let Some(mut portal) = self.portals.remove(name) else {
-            return self.settle_extended(Err(no_portal(name)), "", client);
+        let mut portal = self.portals.remove(name);
+        let (text, for_log) = match &mut portal {
+            Some(portal) => (portal.prepared.text.clone(), portal.for_log.take()),
+            None => match self.of_cursor(name, |cursor| cursor.text.clone()) {
+                Ok(text) => (text, Some((format!("fetch from {name}"), None))),
+                Err(error) => return self.settle_extended(Err(error), "", client),
+            },
         };
-        let text = portal.prepared.text.clone();
         self.report_running(&text);
-        let started = self.start_statement_timer();
         let limit = if limit == 0 { u64::MAX } else { limit };
-        let result = started.and_then(|()| self.run_portal(&mut portal, limit, client));
+        let result = self.logged(&text, for_log.as_ref(), |session| {
+            session.start_statement_timer()?;
+            match &mut portal {
+                Some(portal) => session.run_portal(portal, limit, client),
+                None => session.run_cursor(name, limit, client),
+            }
+        });
         self.stop_statement_timer();
-        if result.is_ok() && self.txn.get().is_some() {
+        if let Some(portal) = portal.filter(|_| result.is_ok() && self.txn.get().is_some()) {
             self.portals.insert(name.to_string(), portal);
         }
         let settled = self.settle_extended(result, &text, client);
@@ -391,7 +396,7 @@ impl Session {
         if let StatementKind::Utility(utility) = &statement.kind {
             let text = portal.prepared.text.clone();
             self.portal_formats = Some(portal.formats.clone());
-            let tag = self.run_client_utility(utility, &text, client);
+            let tag = self.run_client_utility(utility, &text, portal.bound(), client);
             self.portal_formats = None;
             let tag = tag?;
             self.complete(&tag, client);
@@ -437,6 +442,7 @@ impl Session {
             self.prepared.borrow_mut().remove(name);
         } else {
             self.portals.remove(name);
+            self.cursors.get_mut().remove(name);
         }
         client.close_complete();
         Ok(())
@@ -475,63 +481,9 @@ impl Session {
     }
 }
 
-fn no_portal(name: &str) -> PgError {
-    PgError::new(code::INVALID_CURSOR_NAME, format!("portal \"{name}\" does not exist"))
-}
-
-fn describe_columns(prepared: &Prepared, columns: &[OutputColumn], client: &mut dyn Client) {
-    let selects = matches!(&prepared.dml, Some(DmlStatement::Select(_)));
-    match &prepared.statement {
-        Some(Statement { kind: StatementKind::Utility(utility), .. }) => match &**utility {
-            UtilityStatement::Execute(_) | UtilityStatement::Fetch(_) | UtilityStatement::Call(_)
-                if !columns.is_empty() =>
-            {
-                client.row_description(columns);
-            }
-            utility => crate::utility::describe(utility, client),
-        },
-        _ if selects || !columns.is_empty() => client.row_description(columns),
-        _ => client.no_data(),
+fn describe_columns(columns: Option<&[OutputColumn]>, client: &mut dyn Client) {
+    match columns {
+        Some(columns) => client.row_description(columns),
+        None => client.no_data(),
     }
-}
-
-/// One format for all, one for each, or none for text.
-fn pick(formats: &[i16], index: usize) -> i16 {
-    match formats {
-        [] => 0,
-        [all] => *all,
-        each => each.get(index).copied().unwrap_or(0),
-    }
-}
-
-fn read_format(format: i16) -> PgResult<Format> {
-    match format {
-        0 => Ok(Format::Text),
-        1 => Ok(Format::Binary),
-        other => {
-            Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("unsupported format code: {other}")))
-        }
-    }
-}
-
-fn with_formats(columns: &Arc<[OutputColumn]>, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
-    if formats.is_empty() {
-        return Ok(columns.clone());
-    }
-    if formats.len() > 1 && formats.len() != columns.len() && !columns.is_empty() {
-        let message = format!(
-            "bind message has {} result formats but query has {} columns",
-            formats.len(),
-            columns.len()
-        );
-        return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
-    }
-    columns
-        .iter()
-        .enumerate()
-        .map(|(index, column)| {
-            Ok(OutputColumn { format: read_format(pick(formats, index))?, ..column.clone() })
-        })
-        .collect::<PgResult<Vec<_>>>()
-        .map(Arc::from)
 }

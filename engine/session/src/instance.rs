@@ -2,8 +2,10 @@
 
 use crate::activity::{Activity, SharedActivity};
 use crate::configuration_files::ConfigurationFiles;
+use crate::lifeline::Lifeline;
 use crate::measures::Measures;
 use crate::notify::Notifications;
+use crate::set::SystemChange;
 use crate::settings::{Parameter, Settings};
 use crate::temporary::TemporaryNumbers;
 use crate::timekeeper::Timekeeper;
@@ -55,7 +57,13 @@ pub struct Instance {
     reloads: AtomicU32,
     reload: Mutex<Option<Reload>>,
     read_files: Mutex<Option<ReadFiles>>,
+    keep_settings: Mutex<Option<KeepSettings>>,
+    /// Parameters that the files have other values for than the running server.
+    pending_restart: Mutex<Vec<&'static str>>,
 }
+
+/// Makes a change of ALTER SYSTEM's durable.
+type KeepSettings = Box<dyn Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync>;
 
 /// Reads the files of the configuration as they are now.
 type ReadFiles = Box<dyn Fn() -> ConfigurationFiles + Send + Sync>;
@@ -69,7 +77,7 @@ type SharedWaker = Arc<Mutex<Option<Box<dyn Fn() + Send + Sync>>>>;
 /// A session as others see it.
 struct Registered {
     secret: i32,
-    interrupts: Arc<Interrupts>,
+    lifeline: Lifeline,
     waker: SharedWaker,
     activity: SharedActivity,
 }
@@ -79,6 +87,7 @@ pub(crate) struct Registration {
     instance: Arc<Instance>,
     pub process_id: i32,
     pub secret: i32,
+    pub lifeline: Lifeline,
     pub activity: SharedActivity,
     waker: SharedWaker,
 }
@@ -127,6 +136,8 @@ impl Instance {
             reloads: AtomicU32::new(0),
             reload: Mutex::new(None),
             read_files: Mutex::new(None),
+            keep_settings: Mutex::new(None),
+            pending_restart: Mutex::default(),
         })
     }
 
@@ -163,9 +174,29 @@ impl Instance {
         let mut settings = self.settings.write();
         let mut adopted = (**settings).clone();
         let refused = adopted.adopt(new);
+        self.pending_restart.lock().clone_from(&refused);
         *settings = Arc::new(adopted);
         self.reloads.fetch_add(1, Ordering::Release);
         refused
+    }
+
+    pub(crate) fn waits_for_restart(&self, parameter: &'static str) -> bool {
+        self.pending_restart.lock().contains(&parameter)
+    }
+
+    /// Where ALTER SYSTEM's changes go; one at a time.
+    pub fn on_alter_system(
+        &self,
+        keep: impl Fn(&SystemChange<'_>) -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        *self.keep_settings.lock() = Some(Box::new(keep));
+    }
+
+    pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> PgResult<()> {
+        match &*self.keep_settings.lock() {
+            Some(keep) => keep(change).map_err(|message| PgError::new(code::CONFIG_FILE_ERROR, message)),
+            None => Err(PgError::unsupported("ALTER SYSTEM without a data directory")),
+        }
     }
 
     /// How often the configuration has been read again.
@@ -258,7 +289,7 @@ impl Instance {
         check_for_interrupts: &mut dyn FnMut() -> PgResult<()>,
     ) -> PgResult<usize> {
         /// How long an interrupt may go unnoticed.
-        const LOOK: Duration = Duration::from_millis(100);
+        const LOOK: Duration = Duration::from_millis(20);
         let deadline = Instant::now() + patience;
         loop {
             check_for_interrupts()?;
@@ -335,14 +366,15 @@ impl Instance {
         let secret = i32::from_be_bytes(bytes);
         let waker = Arc::default();
         let activity = SharedActivity::default();
+        let lifeline = Lifeline::new(backend(process_id));
         let registered = Registered {
             secret,
-            interrupts: backend(process_id),
+            lifeline: lifeline.clone(),
             waker: Arc::clone(&waker),
             activity: activity.clone(),
         };
         sessions.insert(process_id, registered);
-        Ok(Registration { instance: self.clone(), process_id, secret, activity, waker })
+        Ok(Registration { instance: self.clone(), process_id, secret, lifeline, activity, waker })
     }
 }
 
@@ -353,7 +385,7 @@ fn random_key() -> [u8; 32] {
 }
 
 fn raise(session: &Registered, interrupt: Interrupt) {
-    session.interrupts.raise(interrupt);
+    session.lifeline.raise(interrupt);
     if let Some(wake) = session.waker.lock().as_ref() {
         wake();
     }

@@ -69,7 +69,10 @@ pub(crate) fn find(
             format!("role \"{user}\" is not permitted to log in"),
         ));
     }
-    let no_database = || fatal(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"));
+    let no_database = || {
+        fatal(code::UNDEFINED_DATABASE, format!("database \"{database}\" does not exist"))
+            .routine("InitPostgres")
+    };
     let look = || with_catalog(instance, &txn, |catalog| catalog.database_by_name(database));
     let seen = look()?.ok_or_else(no_database)?;
     // Whoever copies or drops the database has this lock; looked at again, the database is there to stay.
@@ -166,6 +169,8 @@ pub struct LoginSecret {
     pub verifier: Verifier,
     /// Why no proof is good enough, in words for the log: the client must not learn it.
     pub doomed: Option<&'static str>,
+    /// The digits of the password's hash, if it is stored as MD5 and has not expired.
+    pub md5: Option<String>,
 }
 
 impl Instance {
@@ -176,14 +181,17 @@ impl Instance {
     /// Those of reading the catalogs.
     pub fn login_secret(&self, user: &str) -> PgResult<LoginSecret> {
         let role = read_shared(self, |catalog| catalog.role_by_name(user))?;
-        let doomed = |reason| Ok(LoginSecret { verifier: self.mock_verifier(user), doomed: Some(reason) });
+        let doomed =
+            |reason| Ok(LoginSecret { verifier: self.mock_verifier(user), doomed: Some(reason), md5: None });
         let Some(role) = role else { return doomed("the role does not exist") };
         let Some(stored) = &role.rolpassword else { return doomed("the role has no password") };
-        let Some(verifier) = Verifier::parse(stored) else {
-            return doomed("the role's password is not a SCRAM-SHA-256 verifier");
-        };
         let expired = role.rolvaliduntil.is_some_and(|until_us| until_us < timestamp::now_us());
-        Ok(LoginSecret { verifier, doomed: expired.then_some("the role's password has expired") })
+        let Some(verifier) = Verifier::parse(stored) else {
+            let md5 = stored.strip_prefix("md5").filter(|_| !expired).map(str::to_owned);
+            return doomed("the role's password is not a SCRAM-SHA-256 verifier")
+                .map(|secret| LoginSecret { md5, ..secret });
+        };
+        Ok(LoginSecret { verifier, doomed: expired.then_some("the role's password has expired"), md5: None })
     }
 
     fn mock_verifier(&self, user: &str) -> Verifier {

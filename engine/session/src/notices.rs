@@ -31,7 +31,7 @@ impl Session {
         self.notices.early.take().into_iter().for_each(|report| self.notice(report));
     }
 
-    /// Tells the client something, if `client_min_messages` lets it hear that.
+    /// Logs something and tells the client, if `client_min_messages` lets it hear that.
     pub(crate) fn notice(&self, report: PgError) {
         match report.fields().position {
             Some(_) => self.notice_in(&report, &self.sent_text()),
@@ -41,11 +41,12 @@ impl Session {
 
     /// The same of a report whose position counts in `statement`.
     pub(crate) fn notice_in(&self, report: &PgError, statement: &str) {
+        self.log(report, statement);
         let Some(outlet) = self.notices.outlet.get() else { return };
         let least = match &*self.settings.text(Parameter::ClientMinMessages) {
             "warning" => Severity::Warning,
-            "error" => Severity::Error,
-            "notice" => Severity::Notice,
+            "error" | "fatal" | "panic" => Severity::Error,
+            "notice" | "info" => Severity::Notice,
             "log" => Severity::Log,
             _ => Severity::Debug,
         };

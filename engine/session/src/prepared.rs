@@ -7,6 +7,7 @@ use crate::client::{Client, OutputColumn};
 use crate::env::StatementEnv;
 use crate::extended::Prepared;
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::portal::Bound;
 use crate::run::Planned;
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
@@ -89,22 +90,23 @@ impl Session {
         self.ensure_transaction()?;
         let params = self.execute_params(name, &prepared, &execute.params)?;
         // Positions in another statement's text say nothing about this one.
-        let planned = self.planned_again(&prepared).map_err(without_position)?;
+        let planned = self.planned_again(&prepared).map_err(|error| match error.fields().position {
+            Some(_) => without_position(error),
+            None => error,
+        })?;
         Ok((prepared, planned, params))
     }
 
-    /// A plan for these values of the parameters alone: what EXPLAIN EXECUTE shows.
-    pub(crate) fn plan_with_values(&self, prepared: &Prepared, values: &[Datum]) -> PgResult<Planned> {
-        let dml =
-            prepared.dml.as_ref().ok_or_else(|| PgError::internal("only planned statements have plans"))?;
+    /// A plan for these values of the parameters alone: what EXPLAIN shows.
+    pub(crate) fn plan_with_values(&self, dml: &ast::DmlStatement, bound: Bound<'_>) -> PgResult<Planned> {
         let access = Access::current(self)?;
         let env = access.env();
         let mut context = analysis(&access, &env);
-        context.params = Params::fixed(prepared.param_types.to_vec());
+        context.params = bound.params();
         let (mut query, params) = analyze_statement(dml, context)?;
         visit::rewrite_query(&mut query, 0, &mut |node, _| {
             if let Expr::Param { number, ty } = node
-                && let Some(value) = values.get(*number - 1)
+                && let Some(value) = bound.values.get(*number - 1)
             {
                 *node = Expr::Const { value: value.clone(), ty: *ty };
             }
@@ -169,7 +171,7 @@ impl Session {
     }
 }
 
-fn analysis<'a>(access: &'a Access<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
+pub(crate) fn analysis<'a>(access: &'a Access<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
     AnalyzeContext { catalog: access.catalog(), env, path: &access.path, params: Params::fixed(Vec::new()) }
 }
 
@@ -208,7 +210,7 @@ pub(crate) fn missing(name: &str) -> PgError {
     } else {
         format!("prepared statement \"{name}\" does not exist")
     };
-    PgError::new(code::INVALID_SQL_STATEMENT_NAME, message)
+    PgError::new(code::INVALID_SQL_STATEMENT_NAME, message).routine("FetchPreparedStatement")
 }
 
 impl Prepared {

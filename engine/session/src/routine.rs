@@ -31,8 +31,12 @@ pub(crate) const SET_HANDLERS: SetFamily = session_sets! {
     "plpgsql_call_handler": crate::plpgsql::call_set;
 };
 
-/// How deep functions may call each other. Each level plans and runs statements on the session's stack.
-const MAX_DEPTH: u32 = 64;
+/// What a call counts as against `max_stack_depth`: about what one takes of PostgreSQL's stack.
+const CALL_KB: i64 = 3;
+/// Each call plans and runs statements, and begins with at least this much of stack.
+const STACK_LEFT_BYTES: usize = 6 << 20;
+/// The stack grows by this much when less is left.
+const STACK_GROWTH_BYTES: usize = 32 << 20;
 
 /// The function that is called.
 pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
@@ -42,16 +46,17 @@ pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgRes
 }
 
 /// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
-#[recursive::recursive]
 pub(crate) fn deeper<T>(session: &Session, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let command = session.txn().command();
     let depth = &session.routines.depth;
-    if depth.get() >= MAX_DEPTH {
-        return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(
-            "Increase the configuration parameter \"max_stack_depth\" (currently 2048kB), after ensuring the \
+    let limit_kb = session.settings.int(crate::settings::Parameter::MaxStackDepth);
+    if i64::from(depth.get()) * CALL_KB >= limit_kb {
+        return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
+            "Increase the configuration parameter \"max_stack_depth\" (currently {limit_kb}kB), after ensuring the \
              platform's stack depth limit is adequate.",
-        ));
+        )));
     }
+    let run = || stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run);
     depth.set(depth.get() + 1);
     let result = match (row.prosecdef, &row.proconfig) {
         (false, None) => run(),

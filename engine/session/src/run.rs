@@ -5,10 +5,11 @@ use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
 use crate::privileges::guarded_functions;
 use crate::session::Session;
+use crate::settings::Parameter;
 use crate::vacuum::Changes;
 use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
@@ -30,8 +31,6 @@ pub(crate) struct Planned {
 
 /// How often a plan may turn out stale before its locks are held.
 const MAX_REPLANS: usize = 100;
-/// Statements whose estimated cost is above this announce that they will keep their thread.
-const LONG_STATEMENT_COST: f64 = 10_000.0;
 
 impl Session {
     /// Plans a statement of the client's and locks its tables. The session must be in a transaction.
@@ -77,6 +76,7 @@ impl Session {
             let planned = make(&access)?;
             self.check_privileges(&access, &planned)?;
             self.check_read_only(&planned.plan)?;
+            self.check_views_allowed(&access, &planned.plan)?;
             let some_new = self.lock_tables(&access, &planned.plan)?;
             // What changed before the locks were granted shows in the catalogs now. Where versions cannot tell
             // (the transaction has changed catalogs itself), only a plan made under its locks is sure to be good.
@@ -86,6 +86,22 @@ impl Session {
             }
         }
         Err(PgError::internal("the catalogs change faster than the statement can be planned"))
+    }
+
+    /// `restrict_nonsystem_relation_kind`, by which pg_dump keeps users' views from running under its role.
+    fn check_views_allowed(&self, access: &Access<'_>, plan: &Plan) -> PgResult<()> {
+        const FIRST_USER_OID: Oid = 16_384;
+        if !self.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
+            return Ok(());
+        }
+        for used in plan.permissions.iter().filter(|used| used.relid >= FIRST_USER_OID) {
+            let relation = access.relation(used.relid)?;
+            if relation.class.relkind == 'v' {
+                let message = format!("access to non-system view \"{}\" is restricted", relation.name);
+                return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        }
+        Ok(())
     }
 
     /// Plans a statement without locking anything or asking for privileges.
@@ -246,9 +262,7 @@ impl Session {
     ) -> PgResult<String> {
         let mut execution = Execution::new(planned.plan.clone(), params);
         let access = Access::current(self)?;
-        let cost = planned.plan.nodes[planned.plan.root.index()].estimate.total;
-        let mut run = || fetch(self, &access, &mut execution, Some(columns), u64::MAX, client);
-        let rows = if cost > LONG_STATEMENT_COST { redoubt_buffer::blocking(run) } else { run() }?;
+        let rows = fetch(self, &access, &mut execution, Some(columns), u64::MAX, client)?;
         self.count_changes(&planned.plan, execution.processed());
         Ok(tag(&planned.plan, rows.0, execution.processed()))
     }

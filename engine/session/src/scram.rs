@@ -65,18 +65,27 @@ impl std::fmt::Display for Verifier {
     }
 }
 
-/// What is stored for a password: its verifier, or the text itself if it is one (or an MD5 hash, which
-/// nobody can log in with here, but which a dump may bring).
+/// What is stored for a password: its verifier, or the text itself if it is one or an MD5 hash. With
+/// `md5_for`, the name of the role, it is hashed by MD5 instead.
 ///
 /// # Errors
 /// `XX000` when there are no random numbers.
-pub fn stored_password(password: &str) -> PgResult<String> {
+pub fn stored_password(password: &str, md5_for: Option<&str>) -> PgResult<String> {
     if Verifier::parse(password).is_some() || is_md5(password) {
         return Ok(password.to_string());
+    }
+    if let Some(role) = md5_for {
+        return Ok(md5(password, role.as_bytes()));
     }
     let mut salt = vec![0; SALT_BYTES];
     getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
     Ok(Verifier::of_password(password, salt, ITERATIONS).to_string())
+}
+
+/// `md5` and the digits of the hash of a secret and a salt.
+pub fn md5(secret: &str, salt: &[u8]) -> String {
+    let hash = md5::Md5::new().chain_update(secret).chain_update(salt).finalize();
+    format!("md5{:032x}", u128::from_be_bytes(hash.into()))
 }
 
 /// An MD5 hash as PostgreSQL stores it.

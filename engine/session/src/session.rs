@@ -154,6 +154,8 @@ pub struct Session {
     pub(crate) seen_reloads: u32,
     /// `statement_timeout`, while a statement runs.
     pub(crate) statement_timer: Option<Timer>,
+    /// Whom its lines in the log are about.
+    pub(crate) subject: Arc<crate::log::Subject>,
 }
 
 impl Session {
@@ -201,6 +203,12 @@ impl Session {
         let work_space = crate::work::space(&settings, registration.process_id);
         let session = Session {
             work_space,
+            subject: crate::log::Subject::new(
+                &backend,
+                registration.activity.clone(),
+                user.clone(),
+                database_name.clone(),
+            ),
             facts: SessionFacts {
                 instance: instance.clone(),
                 backend,
@@ -267,6 +275,21 @@ impl Session {
     /// What to call when the session is interrupted while it waits for its client.
     pub fn on_interrupt(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.registration.set_waker(wake);
+    }
+
+    /// A handle for the threads that look after the connection.
+    pub fn lifeline(&self) -> crate::Lifeline {
+        self.registration.lifeline.clone()
+    }
+
+    /// `client_encoding`.
+    pub fn client_encoding(&self) -> redoubt_functions::Encoding {
+        self.settings.borrow().client_encoding()
+    }
+
+    /// Its settings, to be read.
+    pub fn settings(&self) -> std::cell::Ref<'_, crate::settings::Settings> {
+        self.settings.borrow()
     }
 
     /// All reported settings, for the start of the session.
@@ -358,6 +381,7 @@ impl Session {
     pub(crate) fn complete(&self, tag: &str, client: &mut dyn Client) {
         self.facts.instance.measures.completed(tag);
         client.command_complete(tag);
+        client.set_encoding(self.client_encoding());
     }
 
     /// Commits the transaction, if one runs. The answer is held until the commit is durable.
@@ -473,12 +497,16 @@ impl Session {
         let millis = |parameter| std::time::Duration::from_millis(self.settings.int(parameter) as u64);
         self.facts.backend.set_lock_timeout(millis(Parameter::LockTimeout));
         self.facts.backend.set_deadlock_timeout(millis(Parameter::DeadlockTimeout));
+        self.registration.lifeline.check_client_after(millis(Parameter::ClientConnectionCheckInterval));
+        self.apply_log_lock_waits();
     }
 }
 
 /// What was not committed is undone, however the session ends.
 impl Drop for Session {
     fn drop(&mut self) {
+        // Clearing up goes on without the client.
+        self.registration.lifeline.check_client_after(std::time::Duration::ZERO);
         self.portals.clear();
         self.cursors.get_mut().clear();
         if let Some(txn) = self.txn.take() {

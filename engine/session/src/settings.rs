@@ -5,7 +5,9 @@
 //! ending a level replays the entries backwards.
 
 mod calls;
+mod checks;
 pub mod datestyle;
+mod definition;
 mod identifiers;
 mod live;
 mod reload;
@@ -15,13 +17,16 @@ pub mod value;
 
 pub use calls::BeforeCall;
 use calls::CallSettings;
+pub(crate) use checks::zone_by_name;
+use checks::{check_context, unrecognized};
+pub use definition::{Context, Definition, Flag, Kind};
 pub use identifiers::split_identifiers;
 pub use live::SessionSettings;
-use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{ByteaOutput, IntervalStyle, Settings as FormatSettings, timezone::Zone};
+use redoubt_error::PgResult;
+use redoubt_functions::{ByteaOutput, Encoding, IntervalStyle, Settings as FormatSettings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-pub use table::{Context, DEFINITIONS, Definition, Parameter};
+pub use table::{DEFINITIONS, Parameter};
 use value::Value;
 
 /// Where a value came from (`pg_settings.source`).
@@ -64,6 +69,9 @@ impl Source {
     }
 }
 
+/// A custom parameter that has been named and has no value.
+const UNSET: (Value, Source) = (Value::Text(String::new()), Source::Default);
+
 /// Which parameter an undo entry is about; custom ones (`a.b`) have no definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Target {
@@ -85,6 +93,8 @@ pub struct Settings {
     values: Vec<(Value, Source)>,
     reset: Vec<(Value, Source)>,
     custom: BTreeMap<String, (Value, Source)>,
+    /// What RESET makes of custom parameters, where that is not empty.
+    custom_reset: BTreeMap<String, (Value, Source)>,
     undo: Vec<Undo>,
     formats: Arc<FormatSettings>,
     search_path: Arc<[String]>,
@@ -105,6 +115,7 @@ impl Default for Settings {
             reset: values.clone(),
             values,
             custom: BTreeMap::new(),
+            custom_reset: BTreeMap::new(),
             undo: Vec::new(),
             formats: Arc::default(),
             search_path: Arc::from([]),
@@ -121,7 +132,9 @@ impl Settings {
     /// becomes what RESET returns to.
     pub fn set_base(&mut self, name: &str, text: &str, source: Source) -> PgResult<()> {
         if is_custom(name) && Parameter::by_name(name).is_none() {
-            self.custom.insert(name.to_ascii_lowercase(), (Value::Text(text.to_string()), source));
+            let value = (Value::Text(text.to_string()), source);
+            self.custom_reset.insert(name.to_ascii_lowercase(), value.clone());
+            self.custom.insert(name.to_ascii_lowercase(), value);
             return Ok(());
         }
         let parameter = Parameter::by_name(name).ok_or_else(|| unrecognized(name))?;
@@ -141,7 +154,11 @@ impl Settings {
     /// `42501`, `55P02` for parameters that are not the client's; `42704`, `22023`.
     pub fn set_startup(&mut self, name: &str, text: &str, superuser: bool) -> PgResult<()> {
         if let Some(parameter) = Parameter::by_name(name) {
-            check_context(parameter, superuser)?;
+            match parameter.definition().context {
+                Context::Backend => {}
+                Context::SuperuserBackend if superuser => {}
+                _ => check_context(parameter, superuser)?,
+            }
         }
         self.set_base(name, text, Source::Client)
     }
@@ -193,7 +210,7 @@ impl Settings {
         let key = name.to_ascii_lowercase();
         let previous = match text {
             Some(text) => self.custom.insert(key.clone(), (Value::Text(text.to_string()), Source::Session)),
-            None => self.custom.insert(key.clone(), (Value::Text(String::new()), Source::Session)),
+            None => self.custom.insert(key.clone(), self.custom_reset.get(&key).cloned().unwrap_or(UNSET)),
         };
         self.undo.push(Undo { level, local, target: Target::Custom(key), previous });
         Ok(())
@@ -213,17 +230,14 @@ impl Settings {
 
     /// RESET ALL: every parameter a user may set goes back to its reset value.
     pub fn reset_all(&mut self, level: u32, superuser: bool) {
+        for (name, value) in &mut self.custom {
+            let previous =
+                Some(std::mem::replace(value, self.custom_reset.get(name).cloned().unwrap_or(UNSET)));
+            self.undo.push(Undo { level, local: false, target: Target::Custom(name.clone()), previous });
+        }
         for parameter in table::ALL {
-            let keep = matches!(
-                parameter,
-                Parameter::TransactionIsolation
-                    | Parameter::TransactionReadOnly
-                    | Parameter::TransactionDeferrable
-                    | Parameter::SessionAuthorization
-                    | Parameter::Role
-            );
             let index = *parameter as usize;
-            if !keep
+            if !parameter.is(Flag::NoResetAll)
                 && self.values[index].0 != self.reset[index].0
                 && check_context(*parameter, superuser).is_ok()
             {
@@ -347,25 +361,14 @@ impl Settings {
         &self.search_path
     }
 
-    /// Checks a value, with the hooks of the parameters whose text has a structure.
-    fn check(&self, parameter: Parameter, text: &str) -> PgResult<Value> {
-        let definition = parameter.definition();
-        match parameter {
-            Parameter::DateStyle => datestyle::parse(text, self.formats.date_format, self.formats.date_order)
-                .map(|(format, order)| Value::Text(datestyle::show(format, order)))
-                .map_err(|key| {
-                    invalid_value(definition, text).detail(format!("Unrecognized key word: \"{key}\"."))
-                }),
-            Parameter::TimeZone => match zone_by_name(text) {
-                Some(zone) => Ok(Value::Text(zone.name().to_string())),
-                None => Err(invalid_value(definition, text)),
-            },
-            Parameter::SearchPath => match split_identifiers(text) {
-                Some(_) => Ok(Value::Text(text.to_string())),
-                None => Err(invalid_value(definition, text).detail("List syntax is invalid.")),
-            },
-            _ => value::parse(definition, text),
-        }
+    /// `client_encoding`.
+    pub fn client_encoding(&self) -> Encoding {
+        self.formats.client_encoding
+    }
+
+    /// The names with a dot that have been given values and are no parameters of the server's.
+    pub fn custom_names(&self) -> impl Iterator<Item = &str> {
+        self.custom.keys().map(String::as_str)
     }
 
     /// Rebuilds what is derived from the values.
@@ -393,6 +396,8 @@ impl Settings {
             bytea_output,
             array_nulls: self.bool(Parameter::ArrayNulls),
             quote_all_identifiers: self.bool(Parameter::QuoteAllIdentifiers),
+            client_encoding: Encoding::named(self.text(Parameter::ClientEncoding))
+                .expect("checked when it was set"),
             unicode_letters: !matches!(self.text(Parameter::LcCtype), "C" | "POSIX"),
         });
         self.search_path =
@@ -400,70 +405,8 @@ impl Settings {
     }
 }
 
-/// A zone by its name in the tz database or its POSIX rule, or a number of hours east of UTC.
-fn zone_by_name(text: &str) -> Option<Arc<Zone>> {
-    const MAX_HOURS: f64 = 168.0;
-    const SECONDS_PER_HOUR: f64 = 3600.0;
-    match text.trim().parse::<f64>() {
-        Ok(hours) => {
-            (hours.abs() <= MAX_HOURS).then(|| Zone::fixed((hours * SECONDS_PER_HOUR).round() as i32))
-        }
-        Err(_) => Zone::load(text.trim()).or_else(|| fixed_by_name(text.trim())),
-    }
-}
-
-/// The canonical name of a fixed zone, `<-07>+07`, read back.
-fn fixed_by_name(text: &str) -> Option<Arc<Zone>> {
-    let inside = text.strip_prefix('<')?.split_once('>')?.0;
-    let (sign, clock) = match inside.split_at_checked(1)? {
-        ("+", clock) => (1, clock),
-        ("-", clock) => (-1, clock),
-        _ => return None,
-    };
-    let mut seconds = 0;
-    for (part, unit) in clock.split(':').zip([3600, 60, 1]) {
-        seconds += part.parse::<i32>().ok()? * unit;
-    }
-    let zone = Zone::fixed(sign * seconds);
-    (zone.name() == text).then_some(zone)
-}
-
 fn is_custom(name: &str) -> bool {
     name.contains('.')
-}
-
-fn unrecognized(name: &str) -> PgError {
-    PgError::new(code::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
-}
-
-fn invalid_value(definition: &Definition, text: &str) -> PgError {
-    PgError::new(
-        code::INVALID_PARAMETER_VALUE,
-        format!("invalid value for parameter \"{}\": \"{text}\"", definition.name),
-    )
-}
-
-fn check_context(parameter: Parameter, superuser: bool) -> PgResult<()> {
-    let definition = parameter.definition();
-    let name = definition.name;
-    let (code, message) = match definition.context {
-        Context::User => return Ok(()),
-        Context::Superuser if superuser => return Ok(()),
-        Context::Superuser => {
-            (code::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\""))
-        }
-        Context::Internal => {
-            (code::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{name}\" cannot be changed"))
-        }
-        Context::Postmaster => (
-            code::CANT_CHANGE_RUNTIME_PARAM,
-            format!("parameter \"{name}\" cannot be changed without restarting the server"),
-        ),
-        Context::Sighup => {
-            (code::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{name}\" cannot be changed now"))
-        }
-    };
-    Err(PgError::new(code, message))
 }
 
 #[cfg(test)]

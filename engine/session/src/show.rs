@@ -3,7 +3,7 @@
 use crate::access::Access;
 use crate::client::{Client, Format, OutputColumn};
 use crate::session::Session;
-use crate::settings::{Parameter, table::ALL};
+use crate::settings::{Flag, Parameter};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 
@@ -17,7 +17,7 @@ impl Access<'_> {
     /// Those of reading pages.
     pub(crate) fn may_examine(&self, parameter: Parameter) -> PgResult<bool> {
         let facts = self.facts();
-        Ok(!parameter.tells_of_the_machine()
+        Ok(!parameter.is(Flag::SuperuserOnly)
             || facts.superuser()
             || self.catalog().has_privileges_of(facts.user_oid(), PG_READ_ALL_SETTINGS)?)
     }
@@ -58,9 +58,7 @@ impl Session {
             return client.data_row(&columns(Some(name)), &[Datum::text(value)], &env);
         }
         let columns = columns(None);
-        let mut sorted: Vec<Parameter> = ALL.to_vec();
-        sorted.sort_by_key(|parameter| parameter.definition().name.to_lowercase());
-        for parameter in sorted {
+        for parameter in Parameter::listed() {
             if access.may_examine(parameter)? {
                 let definition = parameter.definition();
                 let value = self.settings.borrow().show_parameter(parameter);

@@ -2,14 +2,17 @@
 
 use crate::block::State;
 use crate::client::Client;
+use crate::portal::Bound;
 use crate::run::Planned;
 use crate::session::Session;
+use crate::settings::Parameter;
 use redoubt_analyze::Params;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, timestamp};
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
 use redoubt_txn::Interrupt;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Session {
@@ -20,12 +23,46 @@ impl Session {
     /// Fatal ones only.
     pub fn simple_query(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.begin_message();
+        let text = &*match self.standard_text(text) {
+            Ok(text) => text,
+            Err(error) => return self.refuse(error, text, client),
+        };
         self.report_running(text);
-        let result = self.run_statements(text, client);
+        let result = self.logged(text, None, |session| session.run_statements(text, client));
         self.stop_statement_timer();
         let settled = self.settle(result, text, client);
         self.report_waiting();
         settled
+    }
+
+    /// A message could not be read: it fails as a statement does.
+    ///
+    /// # Errors
+    /// Fatal ones only.
+    pub fn refuse(&mut self, error: PgError, text: &str, client: &mut dyn Client) -> PgResult<()> {
+        self.stop_statement_timer();
+        let settled = self.settle(Err(error), text, client);
+        self.report_waiting();
+        settled
+    }
+
+    /// A client's text as it is read with `standard_conforming_strings` on, which all else takes for granted.
+    pub(crate) fn standard_text<'t>(&self, text: &'t str) -> PgResult<Cow<'t, str>> {
+        if memchr::memchr2(b'\\', b'&', text.as_bytes()).is_none() {
+            return Ok(Cow::Borrowed(text));
+        }
+        let rules = redoubt_sql::lexer::Backslashes {
+            escape_everywhere: !self.settings.bool(Parameter::StandardConformingStrings),
+            may_quote: match &*self.settings.text(Parameter::BackslashQuote) {
+                "safe_encoding" => !self.client_encoding().embeds_ascii(),
+                other => other == "on",
+            },
+        };
+        rules.standardize(text, |warning| {
+            if self.settings.bool(Parameter::EscapeStringWarning) {
+                self.notice_in(&warning, text);
+            }
+        })
     }
 
     /// A message has arrived: the clock is read, and a cancel that came too late is forgotten.
@@ -43,9 +80,14 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let Err(error) = result else { return Ok(()) };
+        let is_fatal =
+            error.fields().severity >= Severity::Fatal || self.settings.bool(Parameter::ExitOnError);
+        if !is_fatal {
+            self.log(&error, text);
+        }
         self.fail();
-        if error.fields().severity >= Severity::Fatal {
-            return Err(error);
+        if is_fatal {
+            return Err(error.with_severity(Severity::Fatal));
         }
         client.report(&error, text);
         Ok(())
@@ -155,13 +197,13 @@ impl Session {
                 // The columns are told before the rows, but not before it is known that there are any.
                 self.block.check_not_failed()?;
                 self.check_show(name.as_deref())?;
-                crate::utility::describe(utility, client);
+                client.row_description(&crate::show::columns(name.as_deref()));
             }
             if let UtilityStatement::Explain(explain) = &**utility {
                 self.block.check_not_failed()?;
                 client.row_description(&crate::explain::columns(explain));
             }
-            return self.run_client_utility(utility, text, client);
+            return self.run_client_utility(utility, text, Bound::default(), client);
         }
         self.block.check_not_failed()?;
         let dml = statement

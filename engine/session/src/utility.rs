@@ -4,12 +4,13 @@ use crate::access::Access;
 use crate::block::{Action, Control};
 use crate::client::Client;
 use crate::options::option_boolean;
+use crate::portal::Bound;
 use crate::session::Session;
 use crate::settings::Parameter;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
-    DiscardTarget, IsolationLevel, ObjectType, SetAction, SetStatement, SetValue, TransactionModes,
+    DiscardTarget, IsolationLevel, ObjectType, SetAction, SetStatement, TransactionModes,
     TransactionStatement, UtilityStatement,
 };
 
@@ -19,6 +20,7 @@ impl Session {
         &mut self,
         utility: &UtilityStatement,
         text: &str,
+        bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
         if let UtilityStatement::Transaction(statement) = utility {
@@ -55,7 +57,7 @@ impl Session {
             }
             _ => {}
         }
-        self.run_utility(utility, text, client)
+        self.run_bound_utility(utility, text, bound, client)
     }
 
     /// A transaction that only reads makes, changes and drops nothing (`PreventCommandIfReadOnly`).
@@ -63,18 +65,7 @@ impl Session {
     /// # Errors
     /// `25006`.
     fn check_utility_read_only(&self, utility: &UtilityStatement) -> PgResult<()> {
-        use UtilityStatement as U;
-        let may_run = matches!(
-            utility,
-            // What these do is looked at when they do it.
-            U::Copy(_) | U::Explain(_) | U::Execute(_) | U::Do { .. } | U::Call(_) | U::DeclareCursor(_)
-                // These are the session's own affair, or leave what tables say as it is.
-                | U::Transaction(_) | U::Set(_) | U::Show { .. } | U::Prepare { .. } | U::Deallocate { .. }
-                | U::Fetch(_) | U::ClosePortal { .. } | U::Lock { .. } | U::Discard(_) | U::Checkpoint
-                | U::Load { .. } | U::Listen { .. } | U::Unlisten { .. } | U::Notify { .. }
-                | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotYet { .. }
-        );
-        if may_run {
+        if defines_nothing(utility) {
             return Ok(());
         }
         self.ensure_transaction()?;
@@ -93,6 +84,17 @@ impl Session {
         text: &str,
         client: &mut dyn Client,
     ) -> PgResult<String> {
+        self.run_bound_utility(utility, text, Bound::default(), client)
+    }
+
+    /// The same with values for the parameters of the query or call in it.
+    pub(crate) fn run_bound_utility(
+        &self,
+        utility: &UtilityStatement,
+        text: &str,
+        bound: Bound<'_>,
+        client: &mut dyn Client,
+    ) -> PgResult<String> {
         self.check_utility_read_only(utility)?;
         match utility {
             UtilityStatement::Copy(copy) => {
@@ -101,13 +103,14 @@ impl Session {
                 return Ok(tag);
             }
             UtilityStatement::CreateTableAs(create) => {
-                let tag = self.create_table_as(create)?;
+                let tag = self.create_table_as(create, bound)?;
                 self.txn().advance_command()?;
                 return Ok(tag);
             }
             UtilityStatement::Set(set) => self.set(set)?,
+            UtilityStatement::AlterSystem(set) => self.alter_system(set)?,
             UtilityStatement::Show { name } => self.show(name.as_deref(), client)?,
-            UtilityStatement::Explain(explain) => self.explain(explain, client)?,
+            UtilityStatement::Explain(explain) => self.explain(explain, bound, client)?,
             UtilityStatement::CreateTable(create) => self.create_table(create)?,
             UtilityStatement::CreateIndex(create) => self.create_index(create)?,
             UtilityStatement::CreateTrigger(create) => self.create_trigger(create)?,
@@ -148,7 +151,7 @@ impl Session {
                 self.rename_database(rename.target.name.last(), &rename.new_name)?;
             }
             UtilityStatement::CreateFunction(create) => self.create_function(create)?,
-            UtilityStatement::Call(call) => self.call_procedure(call, client)?,
+            UtilityStatement::Call(call) => self.call_procedure(call, bound, client)?,
             UtilityStatement::Do { language, body, body_begins } => {
                 self.do_block(language.as_ref(), body, *body_begins, !self.may_end_transactions())?;
             }
@@ -222,7 +225,7 @@ impl Session {
                 self.deallocate(name.as_ref())?;
                 return Ok(if name.is_none() { "DEALLOCATE ALL" } else { "DEALLOCATE" }.to_string());
             }
-            UtilityStatement::DeclareCursor(declare) => self.declare_cursor(declare, text)?,
+            UtilityStatement::DeclareCursor(declare) => self.declare_cursor(declare, text, bound)?,
             UtilityStatement::Fetch(fetch) => return self.fetch_cursor(fetch, client),
             UtilityStatement::ClosePortal { name } => {
                 self.close_cursor(name.as_ref())?;
@@ -291,10 +294,19 @@ impl Session {
             TransactionStatement::Savepoint(name) => (Control::Savepoint(name.as_str()), None),
             TransactionStatement::Release(name) => (Control::Release(name.as_str()), None),
             TransactionStatement::RollbackTo(name) => (Control::RollbackTo(name.as_str()), None),
-            TransactionStatement::PrepareTransaction(_)
-            | TransactionStatement::CommitPrepared(_)
-            | TransactionStatement::RollbackPrepared(_) => {
-                return Err(PgError::unsupported("two-phase commit"));
+            TransactionStatement::PrepareTransaction(_) if self.block.status() == b'T' => {
+                self.block.reset();
+                self.abort();
+                let error = PgError::new(
+                    code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    "prepared transactions are disabled",
+                );
+                return Err(error.hint("Set max_prepared_transactions to a nonzero value."));
+            }
+            TransactionStatement::PrepareTransaction(_) => (Control::Rollback { chain: false }, None),
+            TransactionStatement::CommitPrepared(name) => return self.end_prepared("COMMIT PREPARED", name),
+            TransactionStatement::RollbackPrepared(name) => {
+                return self.end_prepared("ROLLBACK PREPARED", name);
             }
         };
         let isolation = self.settings.text(Parameter::TransactionIsolation).to_string();
@@ -334,6 +346,14 @@ impl Session {
             self.set_modes(modes)?;
         }
         Ok(outcome.tag.to_string())
+    }
+
+    /// No transaction can be prepared, so none is found.
+    fn end_prepared(&self, statement: &str, name: &str) -> PgResult<String> {
+        self.block.check_not_failed()?;
+        self.check_outside(statement)?;
+        let message = format!("prepared transaction with identifier \"{name}\" does not exist");
+        Err(PgError::new(code::UNDEFINED_OBJECT, message))
     }
 
     /// Checkpoints are what this design does without: there is nothing to flush, but still not everybody may ask.
@@ -423,31 +443,11 @@ impl Session {
                 self.set_modes(modes)
             }
             SetAction::SessionCharacteristics(modes) => self.set_characteristics(modes),
-            SetAction::FromCurrent { .. } => Err(PgError::unsupported("SET ... FROM CURRENT")),
+            SetAction::FromCurrent { name } => {
+                self.change_setting(name, Some(&self.settings.show(name)?), set.local)
+            }
             SetAction::TransactionSnapshot(_) => Err(PgError::unsupported("SET TRANSACTION SNAPSHOT")),
         }
-    }
-
-    /// Several values are a list; identifiers in `search_path` are quoted where they must be.
-    pub(crate) fn setting_text(&self, name: &str, values: &[SetValue]) -> PgResult<String> {
-        if values.iter().any(|value| matches!(value, SetValue::Interval { .. })) {
-            return Err(PgError::unsupported(format!("setting {name} to an interval")));
-        }
-        let list = matches!(Parameter::by_name(name), Some(Parameter::SearchPath | Parameter::DateStyle));
-        if values.len() > 1 && !list {
-            return Err(PgError::new(
-                code::INVALID_PARAMETER_VALUE,
-                format!("SET {name} takes only one argument"),
-            ));
-        }
-        let texts: Vec<String> = values
-            .iter()
-            .map(|value| match Parameter::by_name(name) {
-                Some(Parameter::SearchPath) => redoubt_catalog::names::quote_identifier(&value.text()),
-                _ => value.text(),
-            })
-            .collect();
-        Ok(texts.join(", "))
     }
 
     pub(crate) fn setting_level(&self) -> u32 {
@@ -458,14 +458,19 @@ impl Session {
     }
 
     fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        if let (Some(Parameter::TransactionIsolation), Some(level)) = (Parameter::by_name(name), text) {
-            let isolation = Some(isolation_level(level));
-            return self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() });
-        }
         if local && self.block.status() == b'I' && self.routines.depth.get() == 0 {
             let message = "SET LOCAL can only be used in transaction blocks";
             let warning = PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
             self.notice(warning);
+        }
+        self.assign_setting(name, text, local)
+    }
+
+    /// What SET and `set_config` do.
+    pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
+        if let (Some(Parameter::TransactionIsolation), Some(level)) = (Parameter::by_name(name), text) {
+            let isolation = Some(isolation_level(level));
+            return self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() });
         }
         match Parameter::by_name(name) {
             Some(Parameter::Role) => return self.set_role(text, local),
@@ -474,6 +479,9 @@ impl Session {
         }
         let level = self.setting_level();
         self.settings.set(name, text, local, level, self.facts.superuser())?;
+        if text.is_some() && Parameter::by_name(name) == Some(Parameter::Seed) {
+            self.seed_random();
+        }
         self.apply_timeouts();
         Ok(())
     }
@@ -491,6 +499,21 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// Whether a statement by itself makes, changes and drops no object.
+pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
+    use UtilityStatement as U;
+    matches!(
+        utility,
+        // What these do is looked at when they do it.
+        U::Copy(_) | U::Explain(_) | U::Execute(_) | U::Do { .. } | U::Call(_) | U::DeclareCursor(_)
+            // These are the session's own affair, or leave what tables say as it is.
+            | U::Transaction(_) | U::Set(_) | U::Show { .. } | U::Prepare { .. } | U::Deallocate { .. }
+            | U::Fetch(_) | U::ClosePortal { .. } | U::Lock { .. } | U::Discard(_) | U::Checkpoint
+            | U::AlterSystem(_) | U::Load { .. } | U::Listen { .. } | U::Unlisten { .. } | U::Notify { .. }
+            | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotYet { .. }
+    )
 }
 
 fn isolation_level(text: &str) -> IsolationLevel {
@@ -516,15 +539,6 @@ fn is_function(object: ObjectType) -> bool {
 
 fn is_type(object: ObjectType) -> bool {
     matches!(object, ObjectType::Type | ObjectType::Domain)
-}
-
-/// What Describe tells of a utility statement: SHOW returns rows.
-pub(crate) fn describe(utility: &UtilityStatement, client: &mut dyn Client) {
-    match utility {
-        UtilityStatement::Show { name } => client.row_description(&crate::show::columns(name.as_deref())),
-        UtilityStatement::Explain(explain) => client.row_description(&crate::explain::columns(explain)),
-        _ => client.no_data(),
-    }
 }
 
 /// The refusal of a statement that only the client itself may give, where a function or another statement does.

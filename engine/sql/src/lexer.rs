@@ -5,7 +5,10 @@
 //! continued strings and escapes. Every span's columns are byte offsets plus one, all on line 1,
 //! so that a span is a range of the text without any table of lines.
 
+mod backslashes;
 mod strings;
+
+pub use backslashes::Backslashes;
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use sqlparser::ast::DollarQuotedString;

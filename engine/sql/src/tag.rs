@@ -38,6 +38,7 @@ impl UtilityStatement {
             U::AlterDatabase { .. } | U::AlterDatabaseTablespace { .. } | U::AlterDatabaseSet { .. } => {
                 "ALTER DATABASE"
             }
+            U::AlterSystem(_) => "ALTER SYSTEM",
             U::DropDatabase { .. } => "DROP DATABASE",
             U::CreateRole { .. } => "CREATE ROLE",
             U::AlterRole { .. } | U::AlterRoleSet { .. } | U::AlterGroup { .. } => "ALTER ROLE",

@@ -33,6 +33,9 @@ impl BackendId {
     }
 }
 
+/// Takes lines about waits for locks.
+type WaitLog = Arc<dyn Fn(String) + Send + Sync>;
+
 /// One connection. Made by [`crate::TxnManager::connect`].
 pub struct Backend {
     id: BackendId,
@@ -57,6 +60,7 @@ pub struct Backend {
     /// Changed only under the lock of the shard that has the tag.
     pub(crate) waiting_for: Mutex<Option<(LockTag, LockMode)>>,
     pub(crate) row_locks: Mutex<Vec<HeldRowLock>>,
+    pub(crate) wait_log: Mutex<Option<WaitLog>>,
 }
 
 impl Backend {
@@ -77,6 +81,7 @@ impl Backend {
             granted: AtomicBool::new(false),
             waiting_for: Mutex::new(None),
             row_locks: Mutex::default(),
+            wait_log: Mutex::new(None),
         }
     }
 
@@ -102,6 +107,11 @@ impl Backend {
     #[inline]
     pub fn check_for_interrupts(&self) -> PgResult<()> {
         self.interrupts.check()
+    }
+
+    /// Names who is told of waits that outlast the deadlock timeout (`log_lock_waits`).
+    pub fn log_long_waits(&self, log: Option<WaitLog>) {
+        *self.wait_log.lock() = log;
     }
 
     /// The lock that it waits for, if it waits for one.

@@ -46,7 +46,7 @@ impl Session {
         let access = Access::current(self)?;
         let plan = self.plan_copy_from(&access, copy, &target)?;
         let columns = target.read_columns(&options)?;
-        let input = match super::files::open_to_read(self, copy)? {
+        let mut input = match super::files::open_to_read(self, copy)? {
             Some(file) => Input::new(Source::File(file)),
             None => {
                 let format = match options.format {
@@ -57,6 +57,9 @@ impl Session {
                 Input::new(Source::Client { client, facts: &self.facts })
             }
         };
+        if options.format != CopyFormat::Binary {
+            input.convert_from(options.encoding.unwrap_or(self.client_encoding()));
+        }
         let env = access.env();
         let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
         let storage = Storage {

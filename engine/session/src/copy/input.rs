@@ -3,6 +3,7 @@
 use crate::client::{Client, CopyData};
 use crate::session::SessionFacts;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Encoding;
 use std::fs::File;
 use std::io::Read;
 
@@ -28,11 +29,26 @@ pub(super) struct Input<'a> {
     bytes: Vec<u8>,
     at: usize,
     ended: bool,
+    encoding: Encoding,
+    /// What has been read and not converted: the beginning of a character, or from a bad one on.
+    unconverted: Vec<u8>,
 }
 
 impl<'a> Input<'a> {
     pub(super) fn new(source: Source<'a>) -> Input<'a> {
-        Input { source, bytes: Vec::new(), at: 0, ended: false }
+        Input {
+            source,
+            bytes: Vec::new(),
+            at: 0,
+            ended: false,
+            encoding: Encoding::UTF8,
+            unconverted: Vec::new(),
+        }
+    }
+
+    /// The source is text in this encoding; the window has it as UTF-8.
+    pub(super) fn convert_from(&mut self, encoding: Encoding) {
+        self.encoding = encoding;
     }
 
     /// What has been read and not consumed.
@@ -51,6 +67,30 @@ impl<'a> Input<'a> {
     /// `57014` when the client gives up or the statement is canceled; those of the file; fatal ones
     /// of the connection.
     pub(super) fn fill(&mut self) -> PgResult<bool> {
+        if !self.encoding.is_converted() {
+            return self.read();
+        }
+        loop {
+            let (mut rest, mut text) = (&self.unconverted[..], String::new());
+            let converted = self.encoding.decode_part(&mut rest, self.ended, &mut text);
+            self.unconverted = rest.to_vec();
+            // An error comes again when the lines before it are done, so that it names its own.
+            if !text.is_empty() {
+                self.bytes.extend_from_slice(text.as_bytes());
+                return Ok(true);
+            }
+            converted?;
+            if self.ended {
+                return Ok(false);
+            }
+            let known = self.window().len();
+            self.read()?;
+            self.unconverted.extend(self.bytes.drain(self.at + known..));
+        }
+    }
+
+    /// Appends the source's next bytes as they are.
+    fn read(&mut self) -> PgResult<bool> {
         if self.ended {
             return Ok(false);
         }
@@ -101,7 +141,8 @@ impl<'a> Input<'a> {
 
     /// Reads and throws away what is left, so that the client's messages are used up.
     pub(super) fn finish(&mut self) -> PgResult<()> {
-        while self.fill()? {
+        self.unconverted.clear();
+        while self.read()? {
             self.at = self.bytes.len();
         }
         Ok(())

@@ -70,6 +70,7 @@ impl<'a> Lines<'a> {
             return Ok(false);
         }
         match std::str::from_utf8(self.line()) {
+            Ok(_) if memchr::memchr(0, self.line()).is_some() => Err(invalid_utf8(&[0])),
             Ok(_) => Ok(true),
             Err(error) => Err(invalid_utf8(&self.line()[error.valid_up_to()..])),
         }

@@ -1,6 +1,7 @@
 //! COPY's options: what may be said, and what may be said together.
 
 use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::Encoding;
 use redoubt_sql::tree::{DefElem, DefValue};
 
 /// The form of the data.
@@ -40,6 +41,8 @@ pub(super) struct CopyOptions {
     pub force_quote: Columns,
     pub force_not_null: Columns,
     pub force_null: Columns,
+    /// That of text and CSV data; none for the client's.
+    pub encoding: Option<Encoding>,
 }
 
 /// What was said, before it is judged.
@@ -56,14 +59,14 @@ struct Said {
     force_quote: Option<Columns>,
     force_not_null: Option<Columns>,
     force_null: Option<Columns>,
-    encoding: bool,
+    encoding: Option<Encoding>,
 }
 
 impl CopyOptions {
     /// Reads the options of a statement.
     ///
     /// # Errors
-    /// PostgreSQL's, in its order; `0A000` for client encodings other than UTF8.
+    /// PostgreSQL's, in its order; `0A000` for encodings without a conversion.
     pub(super) fn read(list: &[DefElem], is_from: bool) -> PgResult<CopyOptions> {
         let mut said = Said::default();
         for option in list {
@@ -106,13 +109,7 @@ impl Said {
             "force_quote" => set(&mut self.force_quote, option, columns(option, true)?),
             "force_not_null" => set(&mut self.force_not_null, option, columns(option, false)?),
             "force_null" => set(&mut self.force_null, option, columns(option, false)?),
-            "encoding" => {
-                if self.encoding {
-                    return Err(redundant(option));
-                }
-                self.encoding = true;
-                encoding(option)
-            }
+            "encoding" => set(&mut self.encoding, option, encoding(option)?),
             other => {
                 let message = format!("option \"{other}\" not recognized");
                 Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(option.pos)))
@@ -197,6 +194,7 @@ impl Said {
             force_quote: self.force_quote.unwrap_or(Columns::None),
             force_not_null: self.force_not_null.unwrap_or(Columns::None),
             force_null: self.force_null.unwrap_or(Columns::None),
+            encoding: self.encoding,
         })
     }
 }
@@ -264,60 +262,11 @@ fn columns(option: &DefElem, may_be_all: bool) -> PgResult<Columns> {
     }
 }
 
-/// Names of encodings are compared without punctuation, whatever the case.
-fn encoding(option: &DefElem) -> PgResult<()> {
-    const KNOWN: &[&str] = &[
-        "eucjp",
-        "euccn",
-        "euckr",
-        "euctw",
-        "eucjis2004",
-        "muleinternal",
-        "latin1",
-        "latin2",
-        "latin3",
-        "latin4",
-        "latin5",
-        "latin6",
-        "latin7",
-        "latin8",
-        "latin9",
-        "latin10",
-        "iso88591",
-        "iso88595",
-        "iso88596",
-        "iso88597",
-        "iso88598",
-        "iso885915",
-        "win1250",
-        "win1251",
-        "win1252",
-        "win1253",
-        "win1254",
-        "win1255",
-        "win1256",
-        "win1257",
-        "win1258",
-        "win866",
-        "win874",
-        "koi8r",
-        "koi8u",
-        "sjis",
-        "big5",
-        "gbk",
-        "uhc",
-        "gb18030",
-        "johab",
-        "shiftjis2004",
-    ];
+fn encoding(option: &DefElem) -> PgResult<Encoding> {
     let given = text(option)?;
-    let plain: String =
-        given.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
-    match plain.as_str() {
-        // Bytes that are no text in the server's encoding are refused as UTF8's are.
-        "utf8" | "unicode" | "sqlascii" => Ok(()),
-        plain if KNOWN.contains(&plain) => Err(PgError::unsupported(format!("COPY in encoding {given}"))),
-        _ => {
+    match Encoding::named(&given) {
+        Some(encoding) => encoding.supported(),
+        None => {
             let message = "argument to option \"encoding\" must be a valid encoding name";
             Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).at(Some(option.pos)))
         }
@@ -367,6 +316,9 @@ mod tests {
         check("copy t from stdin (delimiter)", "42601 delimiter requires a parameter");
         check("copy t from stdin csv header", "fine");
         check("copy t to stdout (format csv, force_quote *, encoding 'UTF-8', header true)", "fine");
-        check("copy t from stdin (encoding latin1)", "0A000 COPY in encoding latin1 is not supported yet");
+        check(
+            "copy t from stdin (encoding johab)",
+            "0A000 conversion between JOHAB and UTF8 is not supported yet",
+        );
     }
 }

@@ -10,7 +10,7 @@ use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
-use redoubt_functions::{Datum, Env, io};
+use redoubt_functions::{Datum, Encoding, Env, io};
 use redoubt_sql::tree::{self as ast, Copy, CopySource, DmlStatement};
 use redoubt_txn::LockMode;
 use std::fs::File;
@@ -73,7 +73,12 @@ impl Session {
         let context = ExecContext { env: &env, storage: &storage };
         let mut execution = Execution::new(planned.plan.clone(), &[]);
         let (mut out, mut scratch) = (Vec::new(), Vec::new());
+        let encoding = match encoder.options.format {
+            CopyFormat::Binary => Encoding::UTF8,
+            _ => encoder.options.encoding.unwrap_or(self.client_encoding()),
+        };
         encoder.header(&mut out);
+        encoding.encode_tail(&mut out, 0)?;
         // A binary header leaves together with the first row.
         if encoder.options.format != CopyFormat::Binary && !out.is_empty() {
             sink.put(&out)?;
@@ -82,6 +87,7 @@ impl Session {
         let mut rows = 0;
         while execution.next(&context)? {
             encoder.row(execution.row(), &env, &mut scratch, &mut out)?;
+            encoding.encode_tail(&mut out, 0)?;
             sink.put(&out)?;
             out.clear();
             rows += 1;

@@ -6,10 +6,10 @@
 
 use super::storage_options::table_options;
 use crate::access::Access;
+use crate::portal::Bound;
 use crate::run::Planned;
 use crate::session::Session;
 use redoubt_access::{InsertOptions, form_tuple};
-use redoubt_analyze::Params;
 use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 impl Session {
     /// Makes the table and gives the command tag: `SELECT n` if rows were asked for.
-    pub(crate) fn create_table_as(&self, create: &CreateTableAs) -> PgResult<String> {
+    pub(crate) fn create_table_as(&self, create: &CreateTableAs, bound: Bound<'_>) -> PgResult<String> {
         const TAG: &str = "CREATE TABLE AS";
         self.ensure_transaction()?;
         let into = &create.into;
@@ -32,15 +32,22 @@ impl Session {
         if create.if_not_exists && self.relation_is_there(into)? {
             return Ok(TAG.into());
         }
-        let CreateTableAsSource::Query(query) = &create.source else {
-            return Err(PgError::unsupported("CREATE TABLE AS EXECUTE"));
+        let (planned, values) = match &create.source {
+            CreateTableAsSource::Query(query) => {
+                (self.plan(&DmlStatement::Select(query.clone()), &bound.params())?, bound.values.to_vec())
+            }
+            CreateTableAsSource::Execute(execute) => match self.bind_execute(execute)? {
+                (prepared, planned, values) if matches!(prepared.dml, Some(DmlStatement::Select(_))) => {
+                    (planned, values)
+                }
+                _ => return Err(PgError::new(code::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")),
+            },
         };
-        let planned = self.plan(&DmlStatement::Select(query.clone()), &Params::fixed(Vec::new()))?;
         let table = self.make_table_for(into, &planned)?;
         if !create.with_data {
             return Ok(TAG.into());
         }
-        Ok(format!("SELECT {}", self.fill_from(table, &planned, &[])?))
+        Ok(format!("SELECT {}", self.fill_from(table, &planned, &values)?))
     }
 
     /// Whether IF NOT EXISTS leaves nothing to do; the client is told.

@@ -123,7 +123,9 @@ impl Session {
     ) -> PgResult<()> {
         for option in options {
             match &option.kind {
-                Kind::Password(password) => row.rolpassword = self.password(password.as_deref())?,
+                Kind::Password(password) => {
+                    row.rolpassword = self.password(&row.rolname, password.as_deref())?
+                }
                 Kind::Superuser(on) => row.rolsuper = *on,
                 Kind::CreateDb(on) => row.rolcreatedb = *on,
                 Kind::CreateRole(on) => row.rolcreaterole = *on,
@@ -152,7 +154,7 @@ impl Session {
         Ok(())
     }
 
-    fn password(&self, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
+    fn password(&self, role: &str, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
         match text {
             None => Ok(None),
             Some("") => {
@@ -160,7 +162,10 @@ impl Session {
                 self.note(code::SUCCESSFUL_COMPLETION, message.into());
                 Ok(None)
             }
-            Some(text) => Ok(Some(stored_password(text)?.into())),
+            Some(text) => {
+                let by_md5 = &*self.settings.text(crate::settings::Parameter::PasswordEncryption) == "md5";
+                Ok(Some(stored_password(text, by_md5.then_some(role))?.into()))
+            }
         }
     }
 

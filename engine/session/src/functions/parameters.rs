@@ -2,10 +2,10 @@
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
 use crate::env::StatementEnv;
-use crate::settings::table::{Kind, Unit};
-use crate::settings::{DEFINITIONS, Parameter, table};
+use crate::settings::value::{show_real, unit_name};
+use crate::settings::{DEFINITIONS, Kind, Parameter, Source};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Encoding, Rows, types};
 use std::sync::Arc;
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -17,7 +17,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "current_schemas": current_schemas;
     "current_query": current_query;
     "getdatabaseencoding": utf8;
-    "pg_client_encoding": utf8;
+    "pg_client_encoding": client_encoding;
     "PG_encoding_to_char": encoding_name;
     "PG_char_to_encoding": encoding_number;
     "pg_encoding_max_length_sql": encoding_length;
@@ -54,17 +54,10 @@ fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
     }
     let name = args[0].as_str()?;
-    if Parameter::by_name(name) == Some(Parameter::TransactionIsolation) {
-        return Err(PgError::unsupported("set_config of transaction_isolation"));
-    }
-    if let Some(Parameter::Role | Parameter::SessionAuthorization) = Parameter::by_name(name) {
-        return Err(PgError::unsupported(format!("set_config of {name}")));
-    }
     let value = if args[1].is_null() { None } else { Some(args[1].as_str()?) };
     let local = !args[2].is_null() && args[2].as_bool()?;
     let session = env.session;
-    session.settings.set(name, value, local, session.setting_level(), env.facts.superuser())?;
-    session.apply_timeouts();
+    session.assign_setting(name, value, local)?;
     Ok(Datum::text(session.settings.show(name)?))
 }
 
@@ -101,63 +94,20 @@ fn utf8(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text("UTF8"))
 }
 
-/// PostgreSQL's encodings by number, with the bytes of their longest character
-/// (src/include/mb/pg_wchar.h).
-const ENCODINGS: [(&str, i32); 42] = [
-    ("SQL_ASCII", 1),
-    ("EUC_JP", 3),
-    ("EUC_CN", 2),
-    ("EUC_KR", 3),
-    ("EUC_TW", 4),
-    ("EUC_JIS_2004", 3),
-    ("UTF8", 4),
-    ("MULE_INTERNAL", 4),
-    ("LATIN1", 1),
-    ("LATIN2", 1),
-    ("LATIN3", 1),
-    ("LATIN4", 1),
-    ("LATIN5", 1),
-    ("LATIN6", 1),
-    ("LATIN7", 1),
-    ("LATIN8", 1),
-    ("LATIN9", 1),
-    ("LATIN10", 1),
-    ("WIN1256", 1),
-    ("WIN1258", 1),
-    ("WIN866", 1),
-    ("WIN874", 1),
-    ("KOI8R", 1),
-    ("WIN1251", 1),
-    ("WIN1252", 1),
-    ("ISO_8859_5", 1),
-    ("ISO_8859_6", 1),
-    ("ISO_8859_7", 1),
-    ("ISO_8859_8", 1),
-    ("WIN1250", 1),
-    ("WIN1253", 1),
-    ("WIN1254", 1),
-    ("WIN1255", 1),
-    ("WIN1257", 1),
-    ("KOI8U", 1),
-    ("SJIS", 2),
-    ("BIG5", 2),
-    ("GBK", 2),
-    ("UHC", 2),
-    ("GB18030", 4),
-    ("JOHAB", 3),
-    ("SHIFT_JIS_2004", 2),
-];
+fn client_encoding(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::text(env.session.client_encoding().name()))
+}
 
-fn encoding(args: &[Datum]) -> PgResult<Option<(&'static str, i32)>> {
-    Ok(usize::try_from(args[0].as_int4()?).ok().and_then(|number| ENCODINGS.get(number)).copied())
+fn encoding(args: &[Datum]) -> PgResult<Option<Encoding>> {
+    Ok(Encoding::numbered(args[0].as_int4()?))
 }
 
 fn encoding_name(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(encoding(args)?.map_or("", |(name, _)| name)))
+    Ok(Datum::text(encoding(args)?.map_or("", Encoding::name)))
 }
 
 fn encoding_length(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(encoding(args)?.map_or(Datum::Null, |(_, bytes)| Datum::Int4(bytes)))
+    Ok(encoding(args)?.map_or(Datum::Null, |encoding| Datum::Int4(encoding.longest_bytes())))
 }
 
 /// The number of an encoding, -1 if unknown.
@@ -167,25 +117,16 @@ fn encoding_number(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
 
 /// The number of an encoding, whose name may be written in any case and with any punctuation.
 pub(crate) fn encoding_by_name(name: &str) -> Option<i32> {
-    let plain = |name: &str| {
-        name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect::<String>()
-    };
-    let sought = match plain(name).as_str() {
-        "unicode" => "utf8".to_string(),
-        "iso88591" => "latin1".to_string(),
-        "iso88592" => "latin2".to_string(),
-        "iso885915" => "latin9".to_string(),
-        "windows1252" => "win1252".to_string(),
-        "windows1251" => "win1251".to_string(),
-        other => other.to_string(),
-    };
-    ENCODINGS.iter().position(|(name, _)| plain(name) == sought).map(|number| number as i32)
+    Encoding::named(name).map(Encoding::number)
 }
 
-/// How a setting is treated otherwise than others; nothing here is.
+/// How a setting is treated otherwise than others.
 fn setting_flags(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match Parameter::by_name(args[0].as_str()?) {
-        Some(_) => Ok(Datum::Array(Arc::new(ArrayValue::empty(types::TEXT)))),
+        Some(parameter) => {
+            let flags = parameter.definition().flags.iter().filter_map(|flag| flag.shown()).map(Datum::text);
+            Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, flags.collect()))))
+        }
         None => Ok(Datum::Null),
     }
 }
@@ -211,28 +152,38 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("pending_restart", types::BOOL),
     ]);
     let settings = env.session.settings.borrow();
-    let mut sorted: Vec<Parameter> = table::ALL.to_vec();
-    sorted.sort_by_key(|parameter| parameter.definition().name.to_lowercase());
+    let instance = &env.facts.instance;
+    let files = env.access.may_examine(Parameter::ConfigFile)?.then(|| instance.configuration_files());
+    let in_files: Vec<_> = files
+        .iter()
+        .flat_map(|files| &files.settings)
+        .filter_map(|(path, line)| Some((path, line.as_ref().ok()?)))
+        .collect();
     let mut rows = Vec::with_capacity(DEFINITIONS.len());
-    for parameter in sorted {
+    for parameter in Parameter::listed() {
         if !env.access.may_examine(parameter)? {
             continue;
         }
         let definition = parameter.definition();
         let (setting, reset, source) = settings.row(parameter);
-        let (unit, vartype, limits, words) = match definition.kind {
+        let (unit, vartype, limits, words) = match definition.kind.unrestricted() {
             Kind::Bool => (None, "bool", None, None),
             Kind::Int(least, most, unit) => {
                 (unit_name(unit), "integer", Some((least.to_string(), most.to_string())), None)
             }
-            Kind::Real(least, most) => (None, "real", Some((least.to_string(), most.to_string())), None),
-            Kind::Enum(words) | Kind::Only(words) => (None, "enum", None, Some(words)),
-            Kind::Text => (None, "string", None, None),
+            Kind::Real(least, most, unit) => {
+                (unit_name(unit), "real", Some((show_real(least), show_real(most))), None)
+            }
+            Kind::Enum(words) => (None, "enum", None, Some(words)),
+            Kind::Text | Kind::Only(..) => (None, "string", None, None),
         };
         let (least, most) = limits.unzip();
         let words = words.map(|words| {
             let words = words.iter().map(|word| Datum::text(*word)).collect();
             Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, words)))
+        });
+        let place = in_files.iter().rfind(|(_, line)| {
+            source == Source::ConfigurationFile && line.name.eq_ignore_ascii_case(definition.name)
         });
         rows.push(row(
             &desc,
@@ -251,21 +202,11 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
                 words.unwrap_or(Datum::Null),
                 Datum::text(definition.default),
                 Datum::text(reset),
-                Datum::Null,
-                Datum::Null,
-                Datum::Bool(false),
+                text_or_null(place.map(|(path, _)| path.as_str())),
+                place.map_or(Datum::Null, |(_, setting)| Datum::Int4(setting.line)),
+                Datum::Bool(instance.waits_for_restart(definition.name)),
             ],
         ));
     }
     Ok(all_rows(rows))
-}
-
-fn unit_name(unit: Unit) -> Option<&'static str> {
-    match unit {
-        Unit::None => None,
-        Unit::Ms => Some("ms"),
-        Unit::S => Some("s"),
-        Unit::KB => Some("kB"),
-        Unit::Pages => Some("8kB"),
-    }
 }

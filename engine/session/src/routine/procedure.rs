@@ -7,6 +7,7 @@ use crate::access::Access;
 use crate::block::State;
 use crate::client::{Client, Format, OutputColumn};
 use crate::ddl::PLPGSQL;
+use crate::portal::Bound;
 use crate::privileges::check_execute;
 use crate::session::Session;
 use redoubt_analyze::query::Expr;
@@ -14,7 +15,7 @@ use redoubt_analyze::{AnalyzeContext, Params, analyze_call, output_types, visit}
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator, Storage};
-use redoubt_functions::{Attribute, CallContext, Datum, TupleDesc};
+use redoubt_functions::{Attribute, CallContext, Datum, Oid, TupleDesc};
 use redoubt_plan::plan_row;
 use redoubt_sql::tree::{FuncCall, Ident};
 use std::borrow::Cow;
@@ -29,9 +30,14 @@ pub(crate) struct FoundCall {
 
 impl Session {
     /// CALL of the client's: output parameters are a row for it.
-    pub(crate) fn call_procedure(&self, call: &FuncCall, client: &mut dyn Client) -> PgResult<()> {
+    pub(crate) fn call_procedure(
+        &self,
+        call: &FuncCall,
+        bound: Bound<'_>,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
         self.ensure_transaction()?;
-        let found = self.find_call(call, Params::fixed(Vec::new()), &[])?;
+        let found = self.find_call(call, bound.params(), bound.values)?;
         let Datum::Record(record) = self.run_call(&found, !self.may_end_transactions())? else {
             return Ok(());
         };
@@ -40,8 +46,28 @@ impl Session {
         client.data_row(&columns, &record.fields, &access.env())
     }
 
+    /// The types of a call's parameters, of which the client has declared some.
+    pub(crate) fn parameters_of_call(&self, call: &FuncCall, declared: Params) -> PgResult<Vec<Oid>> {
+        let access = Access::current(self)?;
+        let env = access.env();
+        let context =
+            AnalyzeContext { catalog: access.catalog(), env: &env, path: &access.path, params: declared };
+        let mut found = redoubt_analyze::call_parameter_types(&*without_outputs(&access, call)?, context)?;
+        // What stands for an output parameter is never read.
+        for arg in &call.args {
+            if let redoubt_sql::tree::Expr::Param { number, .. } = arg.value {
+                found.resize(found.len().max(number.min(u16::MAX.into()) as usize), 0);
+            }
+        }
+        Ok(found.into_iter().map(|oid| if oid == 0 { redoubt_functions::types::TEXT } else { oid }).collect())
+    }
+
     /// The columns that CALL returns; nothing for a procedure without output parameters.
-    pub(crate) fn columns_of_call(&self, call: &FuncCall) -> PgResult<Option<Arc<[OutputColumn]>>> {
+    pub(crate) fn columns_of_call(
+        &self,
+        call: &FuncCall,
+        types: &[Oid],
+    ) -> PgResult<Option<Arc<[OutputColumn]>>> {
         self.ensure_transaction()?;
         let access = Access::current(self)?;
         let env = access.env();
@@ -49,7 +75,7 @@ impl Session {
             catalog: access.catalog(),
             env: &env,
             path: &access.path,
-            params: Params::fixed(Vec::new()),
+            params: Params::fixed(types.to_vec()),
         };
         let found = analyze_call(&*without_outputs(&access, call)?, context())?;
         let row = access.catalog().proc_by_oid(found.proc_oid)?;

@@ -1,6 +1,6 @@
 //! A configuration file that has been read again, while sessions run.
 
-use super::{Context, Settings, Source, Target, table};
+use super::{Context, Settings, Source, Target, UNSET, table};
 
 /// Whether a value came from no weightier place than the file.
 fn in_file(source: Source) -> bool {
@@ -42,8 +42,20 @@ impl Settings {
                 self.note_report(*parameter);
             }
         }
+        self.adopt_custom(new);
         self.refresh();
         refused
+    }
+
+    fn adopt_custom(&mut self, new: &Settings) {
+        for values in [&mut self.custom, &mut self.custom_reset] {
+            for name in new.custom_reset.keys() {
+                values.entry(name.clone()).or_insert(UNSET);
+            }
+            for (name, value) in values.iter_mut().filter(|(_, value)| in_file(value.1)) {
+                *value = new.custom_reset.get(name).cloned().unwrap_or(UNSET);
+            }
+        }
     }
 }
 

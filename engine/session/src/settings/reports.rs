@@ -1,6 +1,6 @@
 //! The parameters whose values a client is told: at the start, and whenever they change.
 
-use super::{Parameter, Settings, table};
+use super::{Flag, Parameter, Settings, table};
 
 impl Settings {
     /// Reported parameters that changed since the last call, with their values.
@@ -16,13 +16,13 @@ impl Settings {
     pub fn all_reports(&self) -> Vec<(&'static str, String)> {
         table::ALL
             .iter()
-            .filter(|parameter| parameter.definition().report)
+            .filter(|parameter| parameter.is(Flag::Report))
             .map(|parameter| (parameter.definition().name, self.show_parameter(*parameter)))
             .collect()
     }
 
     pub(super) fn note_report(&mut self, parameter: Parameter) {
-        if parameter.definition().report && !self.reported.contains(&parameter) {
+        if parameter.is(Flag::Report) && !self.reported.contains(&parameter) {
             self.reported.push(parameter);
         }
     }

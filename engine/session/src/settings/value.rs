@@ -1,7 +1,7 @@
 //! Reading and showing the values of parameters, with units and limits
 //! (PostgreSQL's src/backend/utils/misc/guc.c).
 
-use super::table::{Definition, Kind, Unit};
+use super::definition::{Definition, Kind, Unit};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::parse_bool;
 
@@ -20,7 +20,11 @@ pub enum Value {
 
 /// Checks `text` as a value of the parameter.
 pub fn parse(definition: &Definition, text: &str) -> PgResult<Value> {
-    match definition.kind {
+    parse_as(definition, definition.kind, text)
+}
+
+fn parse_as(definition: &Definition, kind: Kind, text: &str) -> PgResult<Value> {
+    match kind {
         Kind::Bool => parse_bool(text).map(Value::Bool).ok_or_else(|| {
             PgError::new(
                 code::INVALID_PARAMETER_VALUE,
@@ -28,21 +32,24 @@ pub fn parse(definition: &Definition, text: &str) -> PgResult<Value> {
             )
         }),
         Kind::Int(min, max, unit) => parse_int(definition, text, min, max, unit),
-        Kind::Real(min, max) => parse_real(definition, text, min, max),
+        Kind::Real(min, max, unit) => parse_real(definition, text, min, max, unit),
         Kind::Enum(words) => parse_enum(definition, text, words),
         Kind::Text => Ok(Value::Text(text.to_string())),
-        Kind::Only(words) => parse_only(definition, text, words),
+        Kind::Only(kind, words) => parse_only(definition, *kind, text, words),
     }
 }
 
 /// The text that `SHOW` prints.
 pub fn show(definition: &Definition, value: &Value) -> String {
-    match (value, definition.kind) {
-        (Value::Bool(on), _) => if *on { "on" } else { "off" }.to_string(),
-        (Value::Int(number), Kind::Int(_, _, unit)) => show_with_unit(*number, unit),
-        (Value::Int(number), _) => number.to_string(),
-        (Value::Real(number), _) => number.to_string(),
-        (Value::Text(text), _) => text.clone(),
+    match (value, definition.kind.unrestricted()) {
+        (Value::Int(number), Kind::Int(_, _, Unit::Mode)) => format!("{number:04o}"),
+        (Value::Int(number), Kind::Int(_, _, unit)) => {
+            with_unit(*number as f64, unit).unwrap_or_else(|| show_raw(value))
+        }
+        (Value::Real(number), Kind::Real(_, _, unit)) => {
+            with_unit(*number, unit).unwrap_or_else(|| show_raw(value))
+        }
+        _ => show_raw(value),
     }
 }
 
@@ -51,7 +58,7 @@ pub fn show_raw(value: &Value) -> String {
     match value {
         Value::Bool(on) => if *on { "on" } else { "off" }.to_string(),
         Value::Int(number) => number.to_string(),
-        Value::Real(number) => number.to_string(),
+        Value::Real(number) => show_real(*number),
         Value::Text(text) => text.clone(),
     }
 }
@@ -63,109 +70,110 @@ fn invalid(definition: &Definition, text: &str) -> PgError {
     )
 }
 
-fn parse_int(definition: &Definition, text: &str, min: i64, max: i64, unit: Unit) -> PgResult<Value> {
+/// A number to six digits, as C's `%g`.
+pub fn show_real(number: f64) -> String {
+    let scientific = format!("{number:.5e}");
+    match scientific.split_once('e').map(|(digits, power)| (digits, power.parse::<i32>())) {
+        Some((digits, Ok(power))) if !(-4..6).contains(&power) => {
+            format!("{}e{power:+03}", digits.trim_end_matches('0').trim_end_matches('.'))
+        }
+        _ => scientific.parse().unwrap_or(number).to_string(),
+    }
+}
+
+/// Units by name, in multiples of the first.
+type Scale = &'static [(&'static str, f64)];
+
+const KIB: f64 = 1024.0;
+const TIMES: Scale = &[("us", 1.0), ("ms", 1e3), ("s", 1e6), ("min", 60e6), ("h", 3600e6), ("d", 86400e6)];
+const SIZES: Scale =
+    &[("B", 1.0), ("kB", KIB), ("MB", KIB * KIB), ("GB", KIB * KIB * KIB), ("TB", KIB * KIB * KIB * KIB)];
+
+/// A unit's name, its scale, and its size on that.
+fn measure(unit: Unit) -> Option<(&'static str, Scale, f64)> {
+    match unit {
+        Unit::None | Unit::Mode => None,
+        Unit::Ms => Some(("ms", TIMES, 1e3)),
+        Unit::S => Some(("s", TIMES, 1e6)),
+        Unit::Min => Some(("min", TIMES, 60e6)),
+        Unit::B => Some(("B", SIZES, 1.0)),
+        Unit::KB => Some(("kB", SIZES, KIB)),
+        Unit::Pages => Some(("8kB", SIZES, 8.0 * KIB)),
+        Unit::MB => Some(("MB", SIZES, KIB * KIB)),
+    }
+}
+
+/// `pg_settings.unit`.
+pub fn unit_name(unit: Unit) -> Option<&'static str> {
+    measure(unit).map(|(name, ..)| name)
+}
+
+/// A number in the largest unit that divides it; 0 and -1 go without one.
+fn with_unit(number: f64, unit: Unit) -> Option<String> {
+    let (_, scale, size) = measure(unit).filter(|_| number > 0.0)?;
+    let mut counts = scale.iter().rev().map(|(name, factor)| (number * size / factor, name));
+    counts.find(|(count, _)| count.fract() == 0.0).map(|(count, name)| format!("{count}{name}"))
+}
+
+/// A number with or without a unit, in the parameter's own.
+fn parse_number(definition: &Definition, text: &str, unit: Unit) -> PgResult<f64> {
     let trimmed = text.trim();
+    if unit == Unit::Mode && trimmed.starts_with('0') {
+        return u32::from_str_radix(trimmed, 8).map(f64::from).map_err(|_| invalid(definition, text));
+    }
+    // An exponent's `e` never starts a unit's name.
     let split = trimmed.find(|c: char| !(c.is_ascii_digit() || "+-.eE".contains(c))).unwrap_or(trimmed.len());
-    // An exponent's `e` never starts a unit name, but a lone unit such as "min" must not be cut.
-    let (number, suffix) = (trimmed[..split].trim(), trimmed[split..].trim());
-    let number: f64 = number.parse().map_err(|_| invalid(definition, text))?;
-    let factor = if suffix.is_empty() {
-        1.0
+    let number: f64 = trimmed[..split].parse().map_err(|_| invalid(definition, text))?;
+    let suffix = trimmed[split..].trim();
+    if suffix.is_empty() {
+        return Ok(number);
+    }
+    let (_, scale, size) = measure(unit).ok_or_else(|| invalid(definition, text))?;
+    if let Some((_, factor)) = scale.iter().find(|(name, _)| *name == suffix) {
+        return Ok(number * factor / size);
+    }
+    let mut names: Vec<String> = scale.iter().map(|(name, _)| format!("\"{name}\"")).collect();
+    let last = names.pop().unwrap_or_default();
+    let hint = format!("Valid units for this parameter are {}, and {last}.", names.join(", "));
+    Err(invalid(definition, text).hint(hint))
+}
+
+fn out_of_range(definition: &Definition, unit: Unit, [value, min, max]: [String; 3]) -> PgError {
+    let (name, unit) = (definition.name, unit_name(unit).map_or(String::new(), |name| format!(" {name}")));
+    let message =
+        format!("{value}{unit} is outside the valid range for parameter \"{name}\" ({min} .. {max})");
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}
+
+fn parse_int(definition: &Definition, text: &str, min: i64, max: i64, unit: Unit) -> PgResult<Value> {
+    let value = parse_number(definition, text, unit)?.round_ties_even() as i64;
+    if (min..=max).contains(&value) {
+        Ok(Value::Int(value))
+    } else if i32::try_from(value).is_err() {
+        Err(invalid(definition, text).hint("Value exceeds integer range."))
     } else {
-        unit_factor(unit, suffix).ok_or_else(|| bad_unit(definition, text, unit))?
-    };
-    let value = (number * factor).round();
-    if !value.is_finite() || value < min as f64 || value > max as f64 {
-        let unit = unit_name(unit);
-        let space = if unit.is_empty() { "" } else { " " };
-        return Err(PgError::new(
-            code::INVALID_PARAMETER_VALUE,
-            format!(
-                "{value}{space}{unit} is outside the valid range for parameter \"{}\" ({min} .. {max})",
-                definition.name
-            ),
-        ));
-    }
-    Ok(Value::Int(value as i64))
-}
-
-fn bad_unit(definition: &Definition, text: &str, unit: Unit) -> PgError {
-    let error = invalid(definition, text);
-    match unit {
-        Unit::None => error,
-        Unit::Ms | Unit::S => {
-            error.hint("Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\".")
-        }
-        Unit::KB | Unit::Pages => {
-            error.hint("Valid units for this parameter are \"B\", \"kB\", \"MB\", \"GB\", and \"TB\".")
-        }
+        Err(out_of_range(definition, unit, [value, min, max].map(|number| number.to_string())))
     }
 }
 
-fn unit_name(unit: Unit) -> &'static str {
-    match unit {
-        Unit::None => "",
-        Unit::Ms => "ms",
-        Unit::S => "s",
-        Unit::KB => "kB",
-        Unit::Pages => "8kB",
-    }
-}
-
-/// How many of the parameter's units the named unit is.
-fn unit_factor(unit: Unit, suffix: &str) -> Option<f64> {
-    const TIMES_US: &[(&str, f64)] =
-        &[("us", 1.0), ("ms", 1e3), ("s", 1e6), ("min", 60e6), ("h", 3600e6), ("d", 86400e6)];
-    const SIZES: &[(&str, f64)] = &[
-        ("B", 1.0),
-        ("kB", 1024.0),
-        ("MB", 1024.0 * 1024.0),
-        ("GB", 1024.0 * 1024.0 * 1024.0),
-        ("TB", 1024.0 * 1024.0 * 1024.0 * 1024.0),
-    ];
-    let find =
-        |table: &[(&str, f64)]| table.iter().find(|(name, _)| *name == suffix).map(|(_, factor)| *factor);
-    match unit {
-        Unit::None => None,
-        Unit::Ms => find(TIMES_US).map(|factor| factor / 1e3),
-        Unit::S => find(TIMES_US).map(|factor| factor / 1e6),
-        Unit::KB => find(SIZES).map(|factor| factor / 1024.0),
-        Unit::Pages => find(SIZES).map(|factor| factor / 8192.0),
-    }
-}
-
-/// Shows a number in the largest unit that divides it; 0 and -1 go without a unit.
-fn show_with_unit(number: i64, unit: Unit) -> String {
-    if number <= 0 {
-        return number.to_string();
-    }
-    let (number, table): (i64, &[(i64, &str)]) = match unit {
-        Unit::None => return number.to_string(),
-        Unit::Ms => (number, &[(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s"), (1, "ms")]),
-        Unit::S => (number, &[(86_400, "d"), (3600, "h"), (60, "min"), (1, "s")]),
-        Unit::KB => (number, &[(1 << 30, "TB"), (1 << 20, "GB"), (1 << 10, "MB"), (1, "kB")]),
-        Unit::Pages => (number * 8, &[(1 << 30, "TB"), (1 << 20, "GB"), (1 << 10, "MB"), (1, "kB")]),
-    };
-    let (factor, name) = table.iter().find(|(factor, _)| number % factor == 0).expect("1 divides everything");
-    format!("{}{name}", number / factor)
-}
-
-fn parse_real(definition: &Definition, text: &str, min: f64, max: f64) -> PgResult<Value> {
-    let value: f64 = text.trim().parse().map_err(|_| invalid(definition, text))?;
+fn parse_real(definition: &Definition, text: &str, min: f64, max: f64, unit: Unit) -> PgResult<Value> {
+    let value = parse_number(definition, text, unit)?;
     if !(min..=max).contains(&value) {
-        return Err(PgError::new(
-            code::INVALID_PARAMETER_VALUE,
-            format!(
-                "{value} is outside the valid range for parameter \"{}\" ({min} .. {max})",
-                definition.name
-            ),
-        ));
+        return Err(out_of_range(definition, unit, [value, min, max].map(show_real)));
     }
     Ok(Value::Real(value))
 }
 
 fn parse_enum(definition: &Definition, text: &str, words: &[&str]) -> PgResult<Value> {
     let found = words.iter().find(|word| word.eq_ignore_ascii_case(text.trim())).copied().or_else(|| {
+        // Levels of messages have names that are not listed.
+        if words.contains(&"debug2") {
+            let hidden = [("debug", "debug2"), ("info", "info"), ("fatal", "fatal"), ("panic", "panic")];
+            return hidden
+                .into_iter()
+                .find(|(name, _)| name.eq_ignore_ascii_case(text))
+                .map(|(_, word)| word);
+        }
         // synchronous_commit takes Boolean words too.
         let on = parse_bool(text)?;
         words.iter().find(|word| **word == if on { "on" } else { "off" }).copied()
@@ -179,17 +187,16 @@ fn parse_enum(definition: &Definition, text: &str, words: &[&str]) -> PgResult<V
     }
 }
 
-/// Values that mean what is always done. Encodings and Booleans are compared loosely.
-fn parse_only(definition: &Definition, text: &str, words: &[&str]) -> PgResult<Value> {
-    let plain = |text: &str| text.trim().to_ascii_lowercase().replace(['-', '_'], "");
-    let same = |word: &&&str| {
-        plain(word) == plain(text)
-            || matches!((parse_bool(word), parse_bool(text)), (Some(a), Some(b)) if a == b)
+/// Values that mean what is always done. Names are compared loosely.
+fn parse_only(definition: &Definition, kind: Kind, text: &str, words: &[&str]) -> PgResult<Value> {
+    let plain = |value: &Value| match value {
+        Value::Text(text) => Value::Text(text.trim().to_ascii_lowercase().replace(['-', '_'], "")),
+        other => other.clone(),
     };
-    match words.iter().find(same) {
-        Some(word) => Ok(Value::Text(word.to_string())),
-        None => Err(PgError::unsupported(format!("setting {} to \"{text}\"", definition.name))),
-    }
+    let given = plain(&parse_as(definition, kind, text)?);
+    let mut built = words.iter().flat_map(|word| parse_as(definition, kind, word));
+    let unsupported = || PgError::unsupported(format!("setting {} to \"{text}\"", definition.name));
+    built.find(|value| plain(value) == given).ok_or_else(unsupported)
 }
 
 #[cfg(test)]
@@ -244,18 +251,10 @@ mod tests {
         check("bytea_output", "ESCAPE", "escape");
         check("bytea_output", "b64", "22023 invalid value for parameter \"bytea_output\": \"b64\"");
         check("synchronous_commit", "false", "off");
-        check("client_encoding", "utf-8", "UTF8");
-        check(
-            "client_encoding",
-            "latin1",
-            "0A000 setting client_encoding to \"latin1\" is not supported yet",
-        );
-        check("standard_conforming_strings", "1", "on");
-        check(
-            "standard_conforming_strings",
-            "off",
-            "0A000 setting standard_conforming_strings to \"off\" is not supported yet",
-        );
+        check("vacuum_cost_delay", "0.5", "500us");
+        check("log_file_mode", "0640", "0640");
+        check("archive_mode", "false", "off");
+        check("archive_mode", "on", "0A000 setting archive_mode to \"on\" is not supported yet");
     }
 
     #[test]

@@ -43,21 +43,22 @@ impl Autovacuum {
 }
 
 impl Instance {
-    /// Starts the thread that vacuums and analyzes what has changed much. Nothing happens if `autovacuum` is off.
+    /// Starts the thread that vacuums and analyzes what has changed much. It does nothing while `autovacuum` is off.
     ///
     /// # Errors
     /// When there can be no thread.
     pub fn start_autovacuum(self: &Arc<Self>) -> std::io::Result<()> {
-        if !self.settings().bool(Parameter::Autovacuum) {
-            return Ok(());
-        }
-        let naptime = Duration::from_secs(self.settings().int(Parameter::AutovacuumNaptime) as u64);
         let signal = self.autovacuum.clone();
         let instance = Arc::downgrade(self);
         let body = move || {
-            while signal.sleep(naptime) {
+            let naptime = |instance: Arc<Instance>| {
+                Duration::from_secs(instance.settings().int(Parameter::AutovacuumNaptime) as u64)
+            };
+            while Weak::upgrade(&instance).map(naptime).is_some_and(|naptime| signal.sleep(naptime)) {
                 let Some(instance) = Weak::upgrade(&instance) else { break };
-                if let Err(error) = round(&instance) {
+                if instance.settings().bool(Parameter::Autovacuum)
+                    && let Err(error) = round(&instance)
+                {
                     tracing::warn!(error = error.message(), "autovacuum gave up a round");
                 }
             }

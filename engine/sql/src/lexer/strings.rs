@@ -73,11 +73,11 @@ impl Lexer<'_> {
         }
     }
 
-    /// `E'...'`.
+    /// `E'...'`, or a plain string that is read as one.
     pub(super) fn escape_string(&mut self, start: usize) -> PgResult<()> {
         let mut value: Vec<u8> = Vec::new();
         let mut surrogate: Option<u32> = None;
-        self.at += 1;
+        self.at += usize::from(self.peek(0) != b'\'');
         loop {
             self.at += 1;
             loop {

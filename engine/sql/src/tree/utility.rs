@@ -41,6 +41,8 @@ pub enum UtilityStatement {
         name: Ident,
         tablespace: Ident,
     },
+    /// ALTER SYSTEM SET/RESET.
+    AlterSystem(SetStatement),
     /// ALTER DATABASE name SET/RESET.
     AlterDatabaseSet {
         name: Ident,

@@ -64,7 +64,10 @@ impl Cursor<'_> {
             Some("function" | "procedure" | "routine" | "aggregate") => self.alter_function(),
             Some("operator") => self.alter_operator(),
             Some("trigger" | "rule" | "policy") => self.alter_of_relation(),
-            Some("system") => self.not_yet("ALTER SYSTEM"),
+            Some("system") => {
+                self.advance();
+                self.set_or_reset().map(UtilityStatement::AlterSystem)
+            }
             Some("large") => self.not_yet("ALTER LARGE OBJECT"),
             _ => self.unexpected(),
         }

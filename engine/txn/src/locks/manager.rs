@@ -173,10 +173,21 @@ impl LockManager {
         let start = Instant::now();
         let give_up = backend.lock_timeout().map(|timeout| start + timeout);
         let mut look = Some(if is_stuck { start } else { start + backend.deadlock_timeout() });
+        let awaited = *backend.waiting_for.lock();
+        let log = |what: &str| {
+            if let (Some(log), Some((_, mode))) = (&*backend.wait_log.lock(), awaited) {
+                let (pid, mode, waited_ms) =
+                    (backend.pid(), mode.name(), start.elapsed().as_secs_f64() * 1e3);
+                log(format!("process {pid} {what} {mode} on {tag} after {waited_ms:.3} ms"));
+            }
+        };
         let failure = blocking(|| {
             loop {
                 let until = [look, give_up].into_iter().flatten().min();
                 if backend.interrupts().wait(until, || backend.granted.load(Ordering::SeqCst)) {
+                    if look.is_none() {
+                        log("acquired");
+                    }
                     return None;
                 }
                 if let Err(interrupt) = backend.check_for_interrupts() {
@@ -192,6 +203,7 @@ impl LockManager {
                     if let Some(deadlock) = find_deadlock(&mut self.all_shards(), backend) {
                         return Some(deadlock);
                     }
+                    log("still waiting for");
                 }
             }
         });

@@ -1,0 +1,50 @@
+//! What a connection and its session know of each other's end while a statement runs.
+
+use parking_lot::Mutex;
+use redoubt_txn::{Interrupt, Interrupts};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// A handle to a session that any thread may use.
+#[derive(Clone)]
+pub struct Lifeline(Arc<Shared>);
+
+struct Shared {
+    interrupts: Arc<Interrupts>,
+    /// `client_connection_check_interval`; zero is never.
+    check_after: Mutex<Duration>,
+    terminated: AtomicBool,
+}
+
+impl Lifeline {
+    pub(crate) fn new(interrupts: Arc<Interrupts>) -> Lifeline {
+        Lifeline(Arc::new(Shared {
+            interrupts,
+            check_after: Mutex::default(),
+            terminated: AtomicBool::new(false),
+        }))
+    }
+
+    pub(crate) fn check_client_after(&self, interval: Duration) {
+        *self.0.check_after.lock() = interval;
+    }
+
+    pub(crate) fn raise(&self, interrupt: Interrupt) {
+        self.0.terminated.fetch_or(interrupt == Interrupt::Terminate, Ordering::SeqCst);
+        self.0.interrupts.raise(interrupt);
+    }
+
+    /// The client has closed its connection under a statement that has run for so long.
+    pub fn client_has_gone(&self, running_for: Duration) {
+        let check_after = self.0.check_after.lock();
+        if !check_after.is_zero() && running_for >= *check_after {
+            self.raise(Interrupt::ClientGone);
+        }
+    }
+
+    /// Whether the session has been told to end, so that a client that does not read is not waited for.
+    pub fn is_terminated(&self) -> bool {
+        self.0.terminated.load(Ordering::SeqCst)
+    }
+}

@@ -1,0 +1,196 @@
+//! What goes into a portal and comes out of it: parameters, columns and formats, those of utility statements and
+//! cursors too.
+
+use crate::access::Access;
+use crate::client::{Client, Format, OutputColumn};
+use crate::cursor::Cursor;
+use crate::extended::Prepared;
+use crate::session::Session;
+use crate::settings::Parameter;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, io, types};
+use redoubt_plan::{NodeKind, Plan};
+use redoubt_sql::tree::{
+    CreateTableAs, CreateTableAsSource, DmlStatement, Statement, StatementKind, UtilityStatement,
+};
+use std::sync::Arc;
+
+/// The parameters of a statement, with their values.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Bound<'a> {
+    pub types: &'a [Oid],
+    pub values: &'a [Datum],
+}
+
+impl Bound<'_> {
+    pub(crate) fn params(self) -> Params {
+        Params::fixed(self.types.to_vec())
+    }
+}
+
+/// The statement with a plan that a statement is or has in it.
+fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
+    let StatementKind::Utility(utility) = statement else { return statement.as_dml() };
+    match &**utility {
+        UtilityStatement::Explain(explain) => planned_part(&explain.statement.kind),
+        UtilityStatement::DeclareCursor(declare) => Some(DmlStatement::Select(declare.query.clone())),
+        UtilityStatement::CreateTableAs(CreateTableAs {
+            source: CreateTableAsSource::Query(query), ..
+        }) => Some(DmlStatement::Select(query.clone())),
+        _ => None,
+    }
+}
+
+/// Whether a plan may stop anywhere, as a cursor's does.
+pub(crate) fn changes_nothing(plan: &Plan) -> bool {
+    !plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_)))
+}
+
+impl Session {
+    /// The types of a utility statement's parameters, of which the client has declared some.
+    pub(crate) fn parameters_of_utility(
+        &self,
+        statement: &StatementKind,
+        declared: &[Oid],
+    ) -> PgResult<Arc<[Oid]>> {
+        let params = Params::variable(declared.to_vec());
+        let begin = || self.block.check_not_failed().and_then(|()| self.ensure_transaction());
+        if let StatementKind::Utility(utility) = statement
+            && let UtilityStatement::Call(call) = &**utility
+        {
+            begin()?;
+            return Ok(self.parameters_of_call(call, params)?.into());
+        }
+        if let Some(dml) = planned_part(statement) {
+            begin()?;
+            let access = Access::current(self)?;
+            let env = access.env();
+            let context = AnalyzeContext { params, ..crate::prepared::analysis(&access, &env) };
+            return Ok(analyze_statement(&dml, context)?.1.types().into());
+        }
+        match declared.iter().position(|oid| matches!(*oid, 0 | types::UNKNOWN)) {
+            Some(at) => {
+                let message = format!("could not determine data type of parameter ${}", at + 1);
+                Err(PgError::new(code::INDETERMINATE_DATATYPE, message))
+            }
+            None => Ok(declared.into()),
+        }
+    }
+
+    /// The columns of a statement, if it returns rows. Those of one that runs another are known only now.
+    pub(crate) fn columns_of(&self, prepared: &Prepared) -> PgResult<Option<Arc<[OutputColumn]>>> {
+        let Some(Statement { kind: StatementKind::Utility(utility), .. }) = &prepared.statement else {
+            return Ok(prepared.returns_rows().then(|| prepared.columns.clone()));
+        };
+        match &**utility {
+            UtilityStatement::Execute(execute) => self.columns_of_execute(execute),
+            UtilityStatement::Fetch(fetch) => Ok(self.columns_of_fetch(fetch)),
+            UtilityStatement::Call(call) => {
+                self.block.check_not_failed()?;
+                self.columns_of_call(call, &prepared.param_types)
+            }
+            UtilityStatement::Show { name } => Ok(Some(crate::show::columns(name.as_deref()).into())),
+            UtilityStatement::Explain(explain) => Ok(Some(crate::explain::columns(explain).into())),
+            _ => Ok(None),
+        }
+    }
+
+    /// Something of the cursor that the protocol names as a portal.
+    pub(crate) fn of_cursor<T>(&self, name: &str, take: impl FnOnce(&Cursor) -> T) -> PgResult<T> {
+        self.block.check_not_failed()?;
+        let missing = || PgError::new(code::INVALID_CURSOR_NAME, format!("portal \"{name}\" does not exist"));
+        self.cursors.borrow().get(name).map(take).ok_or_else(missing)
+    }
+
+    /// Execute of a cursor.
+    pub(crate) fn run_cursor(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+        self.block.begin_implicit();
+        self.ensure_transaction()?;
+        let rows = self.execute_cursor(name, limit, client)?;
+        self.txn().advance_command()?;
+        match rows == limit {
+            true => client.portal_suspended(),
+            false => self.complete(&format!("SELECT {rows}"), client),
+        }
+        Ok(())
+    }
+
+    /// The parameters as the log has them, if it has any.
+    pub(crate) fn shown_parameters(&self, bound: Bound<'_>) -> PgResult<Option<String>> {
+        let most_bytes =
+            usize::try_from(self.settings.int(Parameter::LogParameterMaxLength)).unwrap_or(usize::MAX);
+        if bound.values.is_empty() || most_bytes == 0 {
+            return Ok(None);
+        }
+        let access = Access::current(self)?;
+        let mut shown = Vec::new();
+        for (number, (value, type_oid)) in (1..).zip(bound.values.iter().zip(bound.types)) {
+            if value.is_null() {
+                shown.push(format!("${number} = NULL"));
+                continue;
+            }
+            let text = io::output_string(value, *type_oid, &access.env())?;
+            let (kept, cut) = text.split_at(text.floor_char_boundary(most_bytes));
+            let more = if cut.is_empty() { "" } else { "..." };
+            shown.push(format!("${number} = '{}{more}'", kept.replace('\'', "''")));
+        }
+        Ok(Some(format!("parameters: {}", shown.join(", "))))
+    }
+}
+
+/// Whether a Bind message has as many formats and values as its statement requires.
+pub(crate) fn check_counts(statement: &str, formats: usize, values: usize, required: usize) -> PgResult<()> {
+    if formats > 1 && formats != values {
+        let message = format!("bind message has {formats} parameter formats but {values} parameters");
+        return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
+    }
+    if values != required {
+        let message = format!(
+            "bind message supplies {values} parameters, but prepared statement \"{statement}\" requires {required}"
+        );
+        return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
+    }
+    Ok(())
+}
+
+/// One format for all, one for each, or none for text.
+pub(crate) fn pick(formats: &[i16], index: usize) -> i16 {
+    match formats {
+        [] => 0,
+        [all] => *all,
+        each => each.get(index).copied().unwrap_or(0),
+    }
+}
+
+pub(crate) fn read_format(format: i16) -> PgResult<Format> {
+    match format {
+        0 => Ok(Format::Text),
+        1 => Ok(Format::Binary),
+        other => {
+            Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("unsupported format code: {other}")))
+        }
+    }
+}
+
+pub(crate) fn with_formats(columns: &Arc<[OutputColumn]>, formats: &[i16]) -> PgResult<Arc<[OutputColumn]>> {
+    if formats.is_empty() {
+        return Ok(columns.clone());
+    }
+    if formats.len() > 1 && formats.len() != columns.len() && !columns.is_empty() {
+        let message = format!(
+            "bind message has {} result formats but query has {} columns",
+            formats.len(),
+            columns.len()
+        );
+        return Err(PgError::new(code::PROTOCOL_VIOLATION, message));
+    }
+    columns
+        .iter()
+        .enumerate()
+        .map(|(index, column)| {
+            Ok(OutputColumn { format: read_format(pick(formats, index))?, ..column.clone() })
+        })
+        .collect::<PgResult<Vec<_>>>()
+        .map(Arc::from)
+}

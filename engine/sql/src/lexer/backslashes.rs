@@ -1,0 +1,83 @@
+//! String constants of clients that run with `standard_conforming_strings` off.
+//!
+//! Their text is rewritten before it is parsed, so that what is cached or stored of it means the same in every session.
+
+use super::Lexer;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use std::borrow::Cow;
+
+/// What a backslash means in a client's string constants.
+#[derive(Clone, Copy, Debug)]
+pub struct Backslashes {
+    /// It begins an escape in plain constants too.
+    pub escape_everywhere: bool,
+    /// `\'` is a quote (`backslash_quote`).
+    pub may_quote: bool,
+}
+
+impl Backslashes {
+    /// The text with `E` before each plain constant that has escapes; `warn` hears of each.
+    ///
+    /// # Errors
+    /// The scanner's; `22P06` for a forbidden `\'`, `0A000` for Unicode escapes beside plain ones.
+    pub fn standardize(self, text: &str, mut warn: impl FnMut(PgError)) -> PgResult<Cow<'_, str>> {
+        if !self.escape_everywhere && self.may_quote {
+            return Ok(Cow::Borrowed(text));
+        }
+        let mut lexer =
+            Lexer { text, bytes: text.as_bytes(), at: 0, tokens: Vec::new(), notices: Vec::new() };
+        let (mut out, mut copied) = (String::new(), 0);
+        while lexer.skip_blank()? {
+            let start = lexer.at;
+            lexer.tokens.clear();
+            let (letters, prefix) = match (self.escape_everywhere, &lexer.bytes[start..]) {
+                (_, [b'e' | b'E', b'\'', ..]) => (1, None),
+                (true, [b'\'', ..]) => (0, Some(" E")),
+                (true, [b'n' | b'N', b'\'', ..]) => (1, Some(" nchar E")),
+                (true, [b'u' | b'U', b'&', b'\'', ..]) => return Err(unsafe_unicode().at(Some(start))),
+                _ => {
+                    lexer.token()?;
+                    continue;
+                }
+            };
+            lexer.escape_string(start)?;
+            let constant = &text[start..lexer.at];
+            if !self.may_quote && escaped(constant).any(|byte| byte == b'\'') {
+                return Err(unsafe_quote().at(Some(start)));
+            }
+            if let (Some(prefix), Some(first)) = (prefix, escaped(constant).next()) {
+                warn(nonstandard(first).at(Some(start + letters)));
+                out.extend([&text[copied..start], prefix]);
+                copied = start + letters;
+            }
+        }
+        Ok(Cow::Owned(out + &text[copied..]))
+    }
+}
+
+/// The byte behind each backslash that begins an escape.
+fn escaped(constant: &str) -> impl Iterator<Item = u8> {
+    let mut bytes = constant.bytes();
+    std::iter::from_fn(move || bytes.find(|byte| *byte == b'\\').and_then(|_| bytes.next()))
+}
+
+fn nonstandard(escaped: u8) -> PgError {
+    let (what, hint) = match escaped {
+        b'\'' => (r"\'", "Use '' to write quotes in strings, or use the escape string syntax (E'...')."),
+        b'\\' => (r"\\", r"Use the escape string syntax for backslashes, e.g., E'\\'."),
+        _ => ("escape", r"Use the escape string syntax for escapes, e.g., E'\r\n'."),
+    };
+    let message = format!("nonstandard use of {what} in a string literal");
+    PgError::report(Severity::Warning, code::NONSTANDARD_USE_OF_ESCAPE_CHARACTER, message).hint(hint)
+}
+
+fn unsafe_quote() -> PgError {
+    PgError::new(code::NONSTANDARD_USE_OF_ESCAPE_CHARACTER, r"unsafe use of \' in a string literal")
+        .hint(r"Use '' to write quotes in strings. \' is insecure in client-only encodings.")
+}
+
+fn unsafe_unicode() -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, "unsafe use of string constant with Unicode escapes").detail(
+        "String constants with Unicode escapes cannot be used when standard_conforming_strings is off.",
+    )
+}

@@ -1,0 +1,130 @@
+//! A client's socket, which another thread can look at while a statement runs.
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_session::{Lifeline, Session};
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
+use tokio::net::{TcpStream, UnixStream};
+
+/// TCP or a Unix-domain socket.
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send {
+    /// What the reactor has last heard of the way in. Reads nothing.
+    fn readiness(&self) -> Option<io::Result<Ready>>;
+
+    /// Has the kernel find out when the client's machine or the network is gone.
+    fn keep_alive(&self, _settings: &Settings) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Transport for TcpStream {
+    fn keep_alive(&self, settings: &Settings) -> io::Result<()> {
+        // 0 leaves the system's value.
+        let given = |parameter| u32::try_from(settings.int(parameter)).ok().filter(|value| *value > 0);
+        let mut probes = TcpKeepalive::new();
+        if let Some(idle_s) = given(Parameter::TcpKeepalivesIdle) {
+            probes = probes.with_time(Duration::from_secs(idle_s.into()));
+        }
+        if let Some(interval_s) = given(Parameter::TcpKeepalivesInterval) {
+            probes = probes.with_interval(Duration::from_secs(interval_s.into()));
+        }
+        if let Some(count) = given(Parameter::TcpKeepalivesCount) {
+            probes = probes.with_retries(count);
+        }
+        let socket = SockRef::from(self);
+        socket.set_tcp_keepalive(&probes)?;
+        socket
+            .set_tcp_user_timeout(given(Parameter::TcpUserTimeout).map(|ms| Duration::from_millis(ms.into())))
+    }
+
+    fn readiness(&self) -> Option<io::Result<Ready>> {
+        self.ready(Interest::READABLE).now_or_never()
+    }
+}
+
+impl Transport for UnixStream {
+    fn readiness(&self) -> Option<io::Result<Ready>> {
+        self.ready(Interest::READABLE).now_or_never()
+    }
+}
+
+/// A socket, which is closed with its last clone.
+#[derive(Clone)]
+pub(crate) struct Socket(Arc<Shared<dyn Transport>>);
+
+struct Shared<T: ?Sized> {
+    session: OnceLock<Lifeline>,
+    transport: Mutex<T>,
+}
+
+impl Socket {
+    pub(crate) fn new(transport: impl Transport + 'static) -> Socket {
+        Socket(Arc::new(Shared { session: OnceLock::new(), transport: Mutex::new(transport) }))
+    }
+
+    /// Names the session that is to end when the client goes.
+    pub(crate) fn serves(&self, session: &Session) {
+        self.0.session.get_or_init(|| session.lifeline());
+        if let Err(error) = self.0.transport.lock().keep_alive(&session.settings()) {
+            tracing::warn!(%error, "TCP keepalives were refused");
+        }
+    }
+
+    /// What to call while a statement runs, with how long it has: tells the session if its client has gone.
+    pub(crate) fn lookout(&self) -> impl Fn(Duration) + Send + Sync + use<> {
+        let shared = Arc::downgrade(&self.0);
+        move |running_for| {
+            let Some(shared) = shared.upgrade() else { return };
+            let readiness = shared.transport.try_lock().and_then(|transport| transport.readiness());
+            if let (Some(session), Some(Ok(ready))) = (shared.session.get(), readiness)
+                && ready.is_read_closed()
+            {
+                session.client_has_gone(running_for);
+            }
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0.transport.lock()).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.0.transport.lock()).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.0.transport.lock()).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// Neither kind of socket buffers anything.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0.transport.lock()).poll_shutdown(context)
+    }
+}
