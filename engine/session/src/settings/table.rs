@@ -297,7 +297,7 @@ parameters! {
     RedoubtDatafusionMem "redoubt.datafusion_mem" Kind::Int(1024, MAX_INT, Unit::KB), "262144", User, [], "Resource Usage / Memory", "The most memory that a query may take in DataFusion.";
     RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";
     FileCacheSize "redoubt.file_cache_size" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Redoubt", "Size of the local file that keeps pages which shared_buffers drops; -1 is a tenth of the free space, 0 is off.";
-    IoMethod "redoubt.io_method" Kind::Enum(&["auto", "glommio", "portable"]), "portable", Postmaster, [], "Redoubt", "How storage nodes reach their disk: blocking calls, io_uring by glommio, or glommio where the kernel allows it.";
+    IoMethod "redoubt.io_method" Kind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes reach their disk: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";
     LogLazySize "redoubt.log_lazy_size" Kind::Int(16_384, MAX_INT, Unit::KB), "524288", Postmaster, [], "Redoubt", "Log that may fill before storage nodes make page images of it.";
     LogSize "redoubt.log_size" Kind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "The most that the log of a group of storage nodes on one device may grow to.";
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
