@@ -1,0 +1,218 @@
+//! `make growth`: everyday jobs at their usual size and at ten times that, and the questions that tools ask of the
+//! catalogs, timed beside PostgreSQL. `conformance/growth/README.md` has the options and the format of the jobs.
+
+use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::{Suite, Target, readable_copy, redoubt_binary, scratch_dir, unused_port};
+use std::process::ExitCode;
+use std::time::Instant;
+
+const JOBS: &str = include_str!("../../growth/jobs.sql");
+const INTROSPECTION: &str = include_str!("../../growth/introspection.sql");
+
+/// How many times PostgreSQL's time a job may take at ten times its size, and a question to the catalogs.
+const JOB_BAR: f64 = 3.0;
+const INTROSPECTION_BAR: f64 = 2.0;
+/// A question counts with the best of this many times.
+const TRIES: usize = 3;
+
+struct Options {
+    only: String,
+    scale: f64,
+    limit_s: f64,
+    /// Of servers that run already: PostgreSQL's and Redoubt's.
+    ports: Option<[u16; 2]>,
+}
+
+#[derive(Default)]
+struct Job {
+    name: &'static str,
+    n: f64,
+    set_up: Vec<String>,
+    timed: Vec<String>,
+}
+
+/// Seconds and sorted rows, or why there are none.
+type Outcome = Result<(f64, Vec<String>), String>;
+
+fn main() -> ExitCode {
+    match options().and_then(|options| run(&options)) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("growth: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn options() -> Result<Options, String> {
+    let mut options = Options { only: String::new(), scale: 1.0, limit_s: 30.0, ports: None };
+    let mut arguments = std::env::args().skip(1);
+    while let Some(option) = arguments.next() {
+        let value = arguments.next().ok_or_else(|| format!("{option} wants a value"))?;
+        let wrong = || format!("{value} is not a value of {option}");
+        match option.as_str() {
+            "--only" => options.only = value,
+            "--scale" => options.scale = value.parse().map_err(|_| wrong())?,
+            "--limit-s" => options.limit_s = value.parse().map_err(|_| wrong())?,
+            "--ports" => {
+                let ports = value.split_once(',').and_then(|(a, b)| Some([a.parse().ok()?, b.parse().ok()?]));
+                options.ports = Some(ports.ok_or_else(wrong)?);
+            }
+            _ => return Err(format!("{option} is not an option")),
+        }
+    }
+    Ok(options)
+}
+
+fn parse(text: &'static str) -> Vec<Job> {
+    let job = |text: &'static str| {
+        let mut lines = text.lines().filter(|line| !line.is_empty());
+        let head = lines.next().unwrap_or_default();
+        let (name, n) = head.split_once(", n = ").unwrap_or((head, "0"));
+        let mut job = Job { name, n: n.parse().expect("n is a number"), ..Job::default() };
+        for line in lines {
+            match job.timed.last_mut() {
+                _ if line == "-- timed" => job.set_up = std::mem::take(&mut job.timed),
+                Some(statement) if line.starts_with(' ') => statement.push_str(line),
+                _ => job.timed.push(line.into()),
+            }
+        }
+        job
+    };
+    text.split("-- job: ").skip(1).map(job).collect()
+}
+
+fn run(options: &Options) -> Result<bool, String> {
+    if let Some(ports) = options.ports {
+        return compare(options, ports);
+    }
+    let suite = Suite::fetch()?;
+    let home = scratch_dir("growth");
+    let mut theirs =
+        Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
+    let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+    theirs.start_fresh()?;
+    ours.start_fresh()?;
+    compare(options, [theirs.port, ours.port])
+}
+
+fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
+    let is_chosen = |job: &&Job| options.only.split(',').any(|word| job.name.contains(word));
+    let size = |job: &Job| (job.n * options.scale).ceil() as u64;
+    let mut verdicts = Vec::new();
+    println!("{:48}{:>7}{:>20}{:>20}  ratio", "times in ms, at n and 10 n", "n", "PostgreSQL", "Redoubt");
+    for job in parse(JOBS).iter().filter(is_chosen) {
+        let outcomes = ports.map(|port| {
+            [size(job), 10 * size(job)].map(|n| Database::new(port, job, n, options)?.time(&job.timed))
+        });
+        verdicts.push(report(job, size(job), &outcomes, JOB_BAR));
+    }
+    let questions = parse(INTROSPECTION);
+    let (schema, questions) = questions.split_first().expect("the first job makes the tables");
+    if questions.iter().any(|job| is_chosen(&job)) {
+        let [theirs, ours] = ports.map(|port| Database::new(port, schema, size(schema), options));
+        let mut databases = [theirs?, ours?];
+        for job in questions.iter().filter(is_chosen) {
+            let outcomes = databases.each_mut().map(|database| [database.best_time(&job.timed)]);
+            verdicts.push(report(job, size(schema), &outcomes, INTROSPECTION_BAR));
+        }
+    }
+    let passed = verdicts.iter().filter(|passed| **passed).count();
+    println!("{passed} of {} are within their bar", verdicts.len());
+    Ok(passed == verdicts.len() && passed > 0)
+}
+
+/// Prints a job's line and says whether it passes.
+fn report<const SIZES: usize>(job: &Job, n: u64, [theirs, ours]: &[[Outcome; SIZES]; 2], bar: f64) -> bool {
+    let time = |outcome: &Outcome| match outcome {
+        Ok((seconds, _)) => format!("{:10.1}", seconds * 1e3),
+        Err(_) => format!("{:>10}", "-"),
+    };
+    let times = |outcomes: &[Outcome]| outcomes.iter().map(time).collect::<String>();
+    let verdict = theirs.iter().zip(ours).try_fold(0.0, |_, pair| match pair {
+        (Err(error), _) => Err(format!("PostgreSQL: {error}")),
+        (_, Err(error)) => Err(format!("Redoubt: {error}")),
+        (Ok((_, a)), Ok((_, b))) if a != b => {
+            Err(format!("the rows differ: {:?}", a.iter().zip(b).find(|(a, b)| a != b)))
+        }
+        (Ok((theirs, _)), Ok((ours, _))) => Ok(ours / theirs),
+    });
+    let words = match &verdict {
+        Ok(ratio) => format!("{ratio:.1}{}", if *ratio > bar { " OVER" } else { "" }),
+        Err(error) => error.clone(),
+    };
+    println!("{:48}{n:>7}{:>20}{:>20}  {words}", job.name, times(theirs), times(ours));
+    verdict.is_ok_and(|ratio| ratio <= bar)
+}
+
+/// A session in a new database.
+struct Database {
+    client: RawClient,
+    n: u64,
+    limit_s: f64,
+}
+
+impl Database {
+    fn new(port: u16, job: &Job, n: u64, options: &Options) -> Result<Database, String> {
+        let mut administrator = RawClient::session(port);
+        ask(&mut administrator, "DROP DATABASE IF EXISTS redoubt_growth")?;
+        ask(&mut administrator, "CREATE DATABASE redoubt_growth")?;
+        let mut client = RawClient::connect(port);
+        client.send_bytes(&startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
+        client.until_ready();
+        ask(
+            &mut client,
+            &format!("SET statement_timeout = '{}s'; SET synchronous_commit = off", options.limit_s),
+        )?;
+        let mut database = Database { client, n, limit_s: options.limit_s };
+        database.time(&job.set_up).map_err(|error| format!("setting up: {error}"))?;
+        Ok(database)
+    }
+
+    fn time(&mut self, statements: &[String]) -> Outcome {
+        let (mut seconds, mut rows) = (0.0, Vec::new());
+        for statement in statements {
+            let statement = statement.replace("{n}", &self.n.to_string());
+            let texts = match statement.strip_suffix("\\gexec") {
+                Some(generator) => ask(&mut self.client, generator)?,
+                None => vec![statement],
+            };
+            for text in texts {
+                let started = Instant::now();
+                rows.extend(ask(&mut self.client, &text)?);
+                seconds += started.elapsed().as_secs_f64();
+                if seconds > self.limit_s {
+                    return Err(format!("over {} s", self.limit_s));
+                }
+            }
+        }
+        rows.sort_unstable();
+        Ok((seconds, rows))
+    }
+
+    fn best_time(&mut self, statements: &[String]) -> Outcome {
+        let (mut best, rows) = self.time(statements)?;
+        for _ in 1..TRIES {
+            best = best.min(self.time(statements)?.0);
+        }
+        Ok((best, rows))
+    }
+}
+
+fn ask(client: &mut RawClient, text: &str) -> Result<Vec<String>, String> {
+    let mut rows = Vec::new();
+    for message in client.query(text) {
+        match message.kind {
+            b'E' => return Err(message.error()),
+            b'Z' => return Ok(rows),
+            b'D' => {
+                let values: Vec<&[u8]> =
+                    message.values().into_iter().map(|value| value.unwrap_or(b"NULL")).collect();
+                rows.push(String::from_utf8_lossy(&values.join(&b'|')).into_owned());
+            }
+            _ => {}
+        }
+    }
+    Err("the connection was closed".into())
+}
