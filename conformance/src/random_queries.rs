@@ -5,6 +5,7 @@
 mod conditions;
 mod expressions;
 mod queries;
+mod repeated;
 
 /// Makes the tables that the queries read, in an empty database.
 pub const TABLES: &str = include_str!("random_queries/tables.sql");
@@ -59,6 +60,8 @@ const COLUMNS: &[(&str, &[(&str, Kind)])] = &[
 pub struct RandomQueries {
     dice: Dice,
     names: u32,
+    /// Statements that follow the last one, the next at the end.
+    pending: Vec<String>,
 }
 
 /// A small generator (xorshift).
@@ -107,7 +110,7 @@ impl RandomQueries {
         for _ in 0..8 {
             dice.roll(2);
         }
-        RandomQueries { dice, names: 0 }
+        RandomQueries { dice, names: 0, pending: Vec::new() }
     }
 
     fn name(&mut self) -> String {
@@ -132,6 +135,12 @@ impl Iterator for RandomQueries {
             Kind::Timestamp,
             Kind::Float,
         ];
+        if self.pending.is_empty() && self.dice.in_hundred(5) {
+            self.pending = self.repeated();
+        }
+        if let Some(statement) = self.pending.pop() {
+            return Some(statement);
+        }
         let kinds: Vec<Kind> = (0..=self.dice.roll(4)).map(|_| *self.dice.pick(RESULTS)).collect();
         Some(self.select(&Scope::default(), 0, &kinds))
     }

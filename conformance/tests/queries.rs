@@ -25,3 +25,12 @@ fn answers() {
         "{error}"
     );
 }
+
+/// PostgreSQL 15 computes the subquery for some row of the group instead, so no script has this.
+#[test]
+fn a_subquery_is_null_where_it_is_not_grouped_by() {
+    let server = Server::start(&scratch_dir("grouped_subquery").join("data"));
+    let key = "(SELECT max(b) FROM generate_series(1, a) b)";
+    let groups = format!("SELECT {key} + 1 FROM generate_series(1, 2) a GROUP BY ROLLUP ({key}) ORDER BY 1");
+    assert_eq!(server.psql(&format!("SELECT array({groups})")).trim(), "{2,3,NULL}");
+}

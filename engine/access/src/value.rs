@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{
-    ArrayValue, Attribute, BitString, Datum, Dimension, EnumValue, Geometry, Inet, Interval, JsonPath, Jsonb,
-    RecordValue, TidValue, TimeTz, TsQuery, TsVector, TupleDesc,
+    ArrayValue, Attribute, BitString, Datum, Dimension, EnumValue, Geometry, Inet, Interval, JsonPath,
+    JsonbValue, RecordValue, TidValue, TimeTz, TsQuery, TsVector, TupleDesc,
 };
 
 mod numeric;
@@ -151,7 +151,7 @@ fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
             Ok(BIT)
         }
         Datum::Jsonb(value) => {
-            body.extend(value.to_bytes()?);
+            body.extend_from_slice(&value.stored_form()?);
             Ok(JSONB)
         }
         Datum::TsVector(value) => {
@@ -337,7 +337,7 @@ impl<'a> Values<'a> {
             BYTEA => Datum::Bytea(self.long()?.into()),
             NUMERIC => Datum::numeric(numeric::decode(self.long()?)?),
             BIT => self.nested()?.bits()?,
-            JSONB => match Jsonb::from_bytes(self.long()?) {
+            JSONB => match JsonbValue::from_bytes(self.long()?) {
                 Some(value) => Datum::Jsonb(Arc::new(value)),
                 None => return Err(damaged("a jsonb")),
             },

@@ -2,7 +2,8 @@
 //! ungrouped is used beside them (PostgreSQL's src/backend/parser/parse_agg.c).
 
 use crate::analyzer::{Analyzer, Place};
-use crate::equal::same_expr;
+use crate::equal;
+use crate::query::OrderKey;
 use crate::query::{Aggregate, Expr, Query, RangeTblEntry, RteKind, Var};
 use crate::target::first_position;
 use crate::visit;
@@ -101,6 +102,28 @@ impl Analyzer<'_> {
         let index = self.levels.len() - 1 - up;
         self.levels[index].has_aggs = true;
         Ok(())
+    }
+
+    /// ORDER BY inside an aggregate call. With DISTINCT the keys must be arguments.
+    pub(crate) fn aggregate_order(&mut self, call: &ast::FuncCall, args: &[Expr]) -> PgResult<Vec<OrderKey>> {
+        let place = self.place();
+        let mut keys = Vec::with_capacity(call.order_by.len());
+        for sort in &call.order_by {
+            let position = sort.expr.location();
+            let expr = self.expr(&sort.expr, place)?;
+            let expr = self.resolve_unknown(expr, Some(position))?;
+            let argument =
+                args.iter().find(|arg| **arg == expr || *crate::group::strip_implicit(arg) == expr);
+            if call.distinct && argument.is_none() {
+                return Err(PgError::new(
+                    code::INVALID_COLUMN_REFERENCE,
+                    "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
+                )
+                .at(Some(position)));
+            }
+            keys.push(self.order_key(argument.cloned().unwrap_or(expr), sort, position)?);
+        }
+        Ok(keys)
     }
 
     /// The innermost level that any of these refers to, 0 if none (`check_agg_arguments`).
@@ -253,7 +276,7 @@ impl Analyzer<'_> {
             let mut keys = Vec::with_capacity(call.args.len());
             for (arg, position) in &call.args {
                 let same =
-                    |key: &crate::query::SortGroup| same_expr(&query.target_list[key.target].expr, arg);
+                    |key: &crate::query::SortGroup| equal::same(&query.target_list[key.target].expr, arg);
                 let Some(key) = query.group_by.iter().position(same) else {
                     let message =
                         "arguments to GROUPING must be grouping expressions of the associated query level";
@@ -317,7 +340,7 @@ impl Ungrouped<'_, '_> {
                     false
                 }
                 // A grouped expression is fine as a whole, but only outside of subqueries.
-                _ if depth == 0 && self.keys.iter().any(|key| same_expr(key, node)) => false,
+                _ if depth == 0 && self.keys.iter().any(|key| equal::same(key, node)) => false,
                 _ => true,
             }
         });

@@ -228,7 +228,13 @@ impl Analyzer<'_> {
         }
         let base = self.catalog.base_type(target, -1)?.0;
         let coerced = match self.find_pathway(target, source.type_oid, context)? {
-            Pathway::Relabel => self.relabel(expr, base, explicit)?,
+            Pathway::Relabel => {
+                // Integers and object identifiers are different datums: leave a domain before converting.
+                let under = self.catalog.base_type(source.type_oid, -1)?.0;
+                let converts = (under == types::INT4) != (base == types::INT4);
+                let expr = if converts { self.relabel(expr, under, false)? } else { expr };
+                self.relabel(expr, base, explicit)?
+            }
             Pathway::Function(function) => {
                 self.cast_call(expr, function, base, typmod, context, explicit, position)?
             }

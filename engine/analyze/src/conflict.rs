@@ -2,7 +2,7 @@
 //! (PostgreSQL's transformOnConflictClause and infer_arbiter_indexes).
 
 use crate::analyzer::{Analyzer, Place};
-use crate::equal::same_expr;
+use crate::equal;
 use crate::query::{Expr, OnConflict, RteKind};
 use crate::scope::NsItem;
 use crate::updatable_view::ViewTarget;
@@ -253,7 +253,7 @@ impl Analyzer<'_> {
             let fits = keys.iter().zip(&expressions).any(|(key, expression)| {
                 let same = match (&element.expr, expression) {
                     (Expr::Var(var), None) => var.attno == key.attnum,
-                    (expr, Some(expression)) => same_expr(expr, expression),
+                    (expr, Some(expression)) => equal::same(expr, expression),
                     _ => false,
                 };
                 same && element.collation.is_none_or(|collation| collation == key.collation)
@@ -263,7 +263,7 @@ impl Analyzer<'_> {
                 return Ok(false);
             }
         }
-        let unnamed = expressions.iter().flatten().any(|e| !elements.iter().any(|x| same_expr(&x.expr, e)));
+        let unnamed = expressions.iter().flatten().any(|e| !elements.iter().any(|x| equal::same(&x.expr, e)));
         if unnamed {
             return Ok(false);
         }
@@ -312,7 +312,7 @@ fn check_immediate(index: &Index) -> PgResult<()> {
 /// conjunct of the weaker one is a conjunct of the stronger.
 fn implies(strong: &Expr, weak: &Expr) -> bool {
     let strong = conjuncts(strong);
-    conjuncts(weak).iter().all(|wanted| strong.iter().any(|given| same_expr(given, wanted)))
+    conjuncts(weak).iter().all(|wanted| strong.iter().any(|given| equal::same(given, wanted)))
 }
 
 fn conjuncts(expr: &Expr) -> Vec<&Expr> {

@@ -1,159 +1,227 @@
-//! Whether two expressions are the same, as PostgreSQL's `equal()` has it: used to match GROUP BY
-//! keys, DISTINCT and ORDER BY items. Positions do not count.
+//! Structural equality of expressions: PostgreSQL's `equal()` for the analyzer and the planner.
+//!
+//! Positions, names and how a call was written do not count: `a + b` is `int4pl(a, b)`.
 
-use crate::query::{Aggregate, Call, Expr, OrderKey, SubLink};
-use redoubt_functions::Datum;
+use crate::query::*;
+use redoubt_functions::{Datum, Oid, compare};
+use std::sync::Arc;
 
-/// Same structure, same types, same constants.
-pub fn same_expr(a: &Expr, b: &Expr) -> bool {
+/// Whether two expressions are the same, so that one's value may stand for the other's.
+pub fn same(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
-        (Expr::Const { value: x, ty: s }, Expr::Const { value: y, ty: t }) => s == t && same_datum(x, y),
-        (Expr::Var(x), Expr::Var(y)) => x == y,
-        (Expr::Param { number: x, ty: s }, Expr::Param { number: y, ty: t }) => x == y && s == t,
-        (Expr::Call(x), Expr::Call(y)) => same_call(x, y),
-        (Expr::Relabel { arg: x, ty: s, .. }, Expr::Relabel { arg: y, ty: t, .. })
-        | (Expr::CoerceViaIo { arg: x, ty: s, .. }, Expr::CoerceViaIo { arg: y, ty: t, .. }) => {
-            s == t && same_expr(x, y)
+        (Expr::Const { value: a, ty: ta }, Expr::Const { value: b, ty: tb }) => {
+            ta == tb && same_datum(ta.type_oid, a, b)
+        }
+        (Expr::Var(a), Expr::Var(b)) => a.rt == b.rt && a.attno == b.attno && a.levels_up == b.levels_up,
+        (Expr::Param { number: a, ty: ta }, Expr::Param { number: b, ty: tb }) => a == b && ta == tb,
+        (Expr::Call(a), Expr::Call(b)) => same_call(a, b),
+        (Expr::Relabel { arg: a, ty: ta, .. }, Expr::Relabel { arg: b, ty: tb, .. })
+        | (Expr::CoerceViaIo { arg: a, ty: ta, .. }, Expr::CoerceViaIo { arg: b, ty: tb, .. }) => {
+            ta == tb && same(a, b)
         }
         (
-            Expr::ArrayCoerce { arg: x, element: ex, ty: s },
-            Expr::ArrayCoerce { arg: y, element: ey, ty: t },
-        ) => s == t && same_expr(x, y) && same_expr(ex, ey),
-        (Expr::And(x), Expr::And(y)) | (Expr::Or(x), Expr::Or(y)) => same_list(x, y),
-        (Expr::Not(x), Expr::Not(y)) => same_expr(x, y),
-        (Expr::IsNull { arg: x, negated: n, row: r }, Expr::IsNull { arg: y, negated: m, row: q }) => {
-            n == m && r == q && same_expr(x, y)
+            Expr::ArrayCoerce { arg: a, element: ea, ty: ta },
+            Expr::ArrayCoerce { arg: b, element: eb, ty: tb },
+        ) => ta == tb && same(a, b) && same(ea, eb),
+        (Expr::And(a), Expr::And(b)) | (Expr::Or(a), Expr::Or(b)) => same_all(a, b),
+        (Expr::Not(a), Expr::Not(b)) => same(a, b),
+        (Expr::IsNull { arg: a, negated: na, row: ra }, Expr::IsNull { arg: b, negated: nb, row: rb }) => {
+            na == nb && ra == rb && same(a, b)
         }
         (
-            Expr::BooleanTest { arg: x, value: v, negated: n },
-            Expr::BooleanTest { arg: y, value: w, negated: m },
-        ) => v == w && n == m && same_expr(x, y),
-        (Expr::Distinct { equality: x, negated: n }, Expr::Distinct { equality: y, negated: m }) => {
-            n == m && same_call(x, y)
+            Expr::BooleanTest { arg: a, value: va, negated: na },
+            Expr::BooleanTest { arg: b, value: vb, negated: nb },
+        ) => va == vb && na == nb && same(a, b),
+        (Expr::Distinct { equality: a, negated: na }, Expr::Distinct { equality: b, negated: nb }) => {
+            na == nb && same_call(a, b)
         }
-        (Expr::NullIf { equality: x, .. }, Expr::NullIf { equality: y, .. }) => same_call(x, y),
+        (Expr::NullIf { equality: a, .. }, Expr::NullIf { equality: b, .. }) => same_call(a, b),
+        (Expr::Case { .. }, Expr::Case { .. }) => same_case(a, b),
+        (Expr::CaseTest(a), Expr::CaseTest(b)) => a == b,
+        (Expr::Collate { arg: a, collation: ca }, Expr::Collate { arg: b, collation: cb }) => {
+            ca == cb && same(a, b)
+        }
+        _ => same_uncommon(a, b),
+    }
+}
+
+fn same_uncommon(a: &Expr, b: &Expr) -> bool {
+    match (a, b) {
+        (Expr::Coalesce { args: a, ty: ta }, Expr::Coalesce { args: b, ty: tb }) => {
+            ta == tb && same_all(a, b)
+        }
+        (Expr::MinMax { args: a, ty: ta, greatest: ga }, Expr::MinMax { args: b, ty: tb, greatest: gb }) => {
+            ga == gb && ta == tb && same_all(a, b)
+        }
+        (Expr::ScalarArrayOp { call: a, any: x }, Expr::ScalarArrayOp { call: b, any: y }) => {
+            x == y && same_call(a, b)
+        }
         (
-            Expr::Case { arg: x, whens: wx, otherwise: ox, ty: s },
-            Expr::Case { arg: y, whens: wy, otherwise: oy, ty: t },
+            Expr::Array { elements: a, ty: ta, multidim: ma, .. },
+            Expr::Array { elements: b, ty: tb, multidim: mb, .. },
+        ) => ta == tb && ma == mb && same_all(a, b),
+        (Expr::Row { fields: a, ty: ta }, Expr::Row { fields: b, ty: tb }) => ta == tb && same_all(a, b),
+        (Expr::RowCompare { calls: a, op: oa, .. }, Expr::RowCompare { calls: b, op: ob, .. }) => {
+            oa == ob && a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_call(a, b))
+        }
+        (Expr::FieldSelect { arg: a, field: fa, .. }, Expr::FieldSelect { arg: b, field: fb, .. }) => {
+            fa == fb && same(a, b)
+        }
+        (
+            Expr::Subscript { arg: a, indexes: ia, slice: sa, .. },
+            Expr::Subscript { arg: b, indexes: ib, slice: sb, .. },
         ) => {
-            s == t
-                && same_option(x.as_deref(), y.as_deref())
-                && wx.len() == wy.len()
-                && wx.iter().zip(wy).all(|(p, q)| same_expr(&p.0, &q.0) && same_expr(&p.1, &q.1))
-                && same_expr(ox, oy)
+            sa == sb
+                && same(a, b)
+                && ia.len() == ib.len()
+                && ia.iter().zip(ib).all(|(a, b)| same_option(&a.0, &b.0) && same_option(&a.1, &b.1))
         }
-        (Expr::CaseTest(x), Expr::CaseTest(y)) => x == y,
-        (Expr::Coalesce { args: x, ty: s }, Expr::Coalesce { args: y, ty: t }) => s == t && same_list(x, y),
-        (Expr::MinMax { greatest: g, args: x, ty: s }, Expr::MinMax { greatest: h, args: y, ty: t }) => {
-            g == h && s == t && same_list(x, y)
+        (Expr::Aggregate(a), Expr::Aggregate(b)) => same_aggregate(a, b),
+        (Expr::Grouping { keys: a, levels_up: la }, Expr::Grouping { keys: b, levels_up: lb }) => {
+            a == b && la == lb
         }
-        (Expr::ScalarArrayOp { call: x, any: a }, Expr::ScalarArrayOp { call: y, any: b }) => {
-            a == b && same_call(x, y)
+        (Expr::WindowFunc(a), Expr::WindowFunc(b)) => {
+            a.proc_oid == b.proc_oid
+                && a.window == b.window
+                && a.star == b.star
+                && same_all(&a.args, &b.args)
+                && same_option(&a.filter, &b.filter)
         }
-        (Expr::Array { elements: x, ty: s, .. }, Expr::Array { elements: y, ty: t, .. })
-        | (Expr::Row { fields: x, ty: s }, Expr::Row { fields: y, ty: t }) => s == t && same_list(x, y),
-        (Expr::RowCompare { calls: x, op: o, .. }, Expr::RowCompare { calls: y, op: p, .. }) => {
-            o == p && x.len() == y.len() && x.iter().zip(y).all(|(x, y)| same_call(x, y))
+        (Expr::SqlValue { function: a, ty: ta }, Expr::SqlValue { function: b, ty: tb }) => {
+            a == b && ta == tb
         }
-        (Expr::FieldSelect { arg: x, field: f, .. }, Expr::FieldSelect { arg: y, field: g, .. }) => {
-            f == g && same_expr(x, y)
-        }
-        (Expr::Subscript { arg: x, indexes: i, .. }, Expr::Subscript { arg: y, indexes: j, .. }) => {
-            same_expr(x, y)
-                && i.len() == j.len()
-                && i.iter().zip(j).all(|(p, q)| {
-                    same_option(p.0.as_ref(), q.0.as_ref()) && same_option(p.1.as_ref(), q.1.as_ref())
-                })
-        }
-        (Expr::Aggregate(x), Expr::Aggregate(y)) => same_aggregate(x, y),
-        (Expr::Grouping { keys: x, levels_up: l }, Expr::Grouping { keys: y, levels_up: m }) => {
-            x == y && l == m
-        }
-        (Expr::SubLink(x), Expr::SubLink(y)) => same_sublink(x, y),
-        (Expr::SqlValue { function: x, ty: s }, Expr::SqlValue { function: y, ty: t }) => x == y && s == t,
-        (Expr::Collate { arg: x, collation: c }, Expr::Collate { arg: y, collation: d }) => {
-            c == d && same_expr(x, y)
-        }
-        (Expr::WindowFunc(x), Expr::WindowFunc(y)) => {
-            x.proc_oid == y.proc_oid
-                && x.window == y.window
-                && same_list(&x.args, &y.args)
-                && same_option(x.filter.as_ref(), y.filter.as_ref())
-        }
+        (Expr::SubLink(a), Expr::SubLink(b)) => a == b,
+        (Expr::Store(a), Expr::Store(b)) => a == b,
+        (Expr::SetToDefault(a), Expr::SetToDefault(b)) => a == b,
         _ => false,
     }
 }
 
-fn same_list(a: &[Expr], b: &[Expr]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_expr(a, b))
-}
-
-fn same_option(a: Option<&Expr>, b: Option<&Expr>) -> bool {
-    match (a, b) {
-        (None, None) => true,
-        (Some(a), Some(b)) => same_expr(a, b),
-        _ => false,
-    }
-}
-
-fn same_call(a: &Call, b: &Call) -> bool {
-    a.proc_oid == b.proc_oid
-        && a.ty == b.ty
-        && a.input_collation == b.input_collation
-        && same_list(&a.args, &b.args)
-}
-
-fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
-    let same_key = |(x, y): (&OrderKey, &OrderKey)| {
-        x.descending == y.descending && x.nulls_first == y.nulls_first && same_expr(&x.expr, &y.expr)
+fn same_case(a: &Expr, b: &Expr) -> bool {
+    let (
+        Expr::Case { arg: a, whens: wa, otherwise: oa, ty: ta },
+        Expr::Case { arg: b, whens: wb, otherwise: ob, ty: tb },
+    ) = (a, b)
+    else {
+        return false;
     };
+    let same_args = match (a, b) {
+        (None, None) => true,
+        (Some(a), Some(b)) => same(a, b),
+        _ => false,
+    };
+    same_args
+        && ta == tb
+        && wa.len() == wb.len()
+        && wa.iter().zip(wb).all(|(a, b)| same(&a.0, &b.0) && same(&a.1, &b.1))
+        && same(oa, ob)
+}
+
+/// Whether two calls are of one function with the same arguments.
+pub fn same_call(a: &Call, b: &Call) -> bool {
+    a.proc_oid == b.proc_oid
+        && a.ty.type_oid == b.ty.type_oid
+        && a.variadic == b.variadic
+        && a.input_collation == b.input_collation
+        && same_all(&a.args, &b.args)
+}
+
+/// Whether two aggregate calls compute the same.
+pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
     a.proc_oid == b.proc_oid
         && a.star == b.star
         && a.distinct == b.distinct
         && a.levels_up == b.levels_up
-        && same_list(&a.args, &b.args)
+        && a.input_collation == b.input_collation
+        && a.arg_types == b.arg_types
+        && same_all(&a.args, &b.args)
+        && same_option(&a.filter, &b.filter)
         && a.order_by.len() == b.order_by.len()
-        && a.order_by.iter().zip(&b.order_by).all(same_key)
-        && same_option(a.filter.as_ref(), b.filter.as_ref())
+        && a.order_by.iter().zip(&b.order_by).all(|(a, b)| {
+            a.sort_operator == b.sort_operator && a.nulls_first == b.nulls_first && same(&a.expr, &b.expr)
+        })
 }
 
-/// Subqueries are taken to be different: comparing whole queries is rarely worth it, and a false
-/// "different" only means an error or a second evaluation, never a wrong result.
-fn same_sublink(_: &SubLink, _: &SubLink) -> bool {
-    false
+/// Whether two lists are the same, in order.
+pub fn same_all(a: &[Expr], b: &[Expr]) -> bool {
+    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same(a, b))
 }
 
-/// In every respect, so that 1.0 and 1.00 are different constants.
-fn same_datum(a: &Datum, b: &Datum) -> bool {
+fn same_option(a: &Option<Expr>, b: &Option<Expr>) -> bool {
+    match (a, b) {
+        (None, None) => true,
+        (Some(a), Some(b)) => same(a, b),
+        _ => false,
+    }
+}
+
+/// Whether two constants are the same value in every respect: stricter than SQL equality, which
+/// takes 1.0 and 1.00 for equal.
+pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
     use Datum::*;
     match (a, b) {
         (Null, Null) | (Void, Void) => true,
-        (Bool(a), Bool(b)) => a == b,
-        (Char(a), Char(b)) => a == b,
-        (Int2(a), Int2(b)) => a == b,
-        (Int4(a), Int4(b)) | (Date(a), Date(b)) => a == b,
-        (Int8(a), Int8(b)) | (Time(a), Time(b)) => a == b,
-        (Timestamp(a), Timestamp(b)) | (TimestampTz(a), TimestampTz(b)) => a == b,
+        (Null, _) | (_, Null) => false,
+        (Text(a), Text(b)) => a == b,
         (Float4(a), Float4(b)) => a.to_bits() == b.to_bits(),
         (Float8(a), Float8(b)) => a.to_bits() == b.to_bits(),
-        (Oid(a), Oid(b)) => a == b,
-        (Xid8(a), Xid8(b)) | (Lsn(a), Lsn(b)) => a == b,
-        (Tid(a), Tid(b)) => a == b,
-        (TimeTz(a), TimeTz(b)) => a == b,
         (Interval(a), Interval(b)) => a == b,
-        (Uuid(a), Uuid(b)) => a == b,
-        (Enum(a), Enum(b)) => a.oid == b.oid,
-        // The text shows the scale, too.
-        (Numeric(a), Numeric(b)) => a.to_string() == b.to_string(),
-        (Text(a), Text(b)) => a == b,
-        (Bytea(a), Bytea(b)) => a == b,
-        (Bit(a), Bit(b)) => a == b,
-        (Array(a), Array(b)) => {
-            a.dims == b.dims
-                && a.elem_type == b.elem_type
-                && a.elems.len() == b.elems.len()
-                && a.elems.iter().zip(b.elems.iter()).all(|(a, b)| same_datum(a, b))
+        (Numeric(a), Numeric(b)) => a == b && a.header() == b.header(),
+        (Jsonb(a), Jsonb(b)) => {
+            matches!((a.to_bytes(), b.to_bytes()), (Ok(a), Ok(b)) if a == b) || Arc::ptr_eq(a, b)
         }
-        _ => false,
+        (TsQuery(a), TsQuery(b)) => a.to_bytes() == b.to_bytes(),
+        (TsVector(a), TsVector(b)) => a.to_bytes() == b.to_bytes(),
+        (Array(a), Array(b)) => {
+            a.elem_type == b.elem_type
+                && a.dims == b.dims
+                && a.elems.iter().zip(&b.elems).all(|(x, y)| same_datum(a.elem_type, x, y))
+        }
+        (Record(a), Record(b)) => {
+            let mut fields = a.desc.attrs.iter().zip(a.fields.iter().zip(&b.fields));
+            a.fields.len() == b.fields.len()
+                && fields.all(|(column, (x, y))| same_datum(column.type_oid, x, y))
+        }
+        (Range(x), Range(y)) | (Multirange(x), Multirange(y)) => {
+            let ends =
+                x.spans.iter().zip(&y.spans).flat_map(|(x, y)| [(&x.lower, &y.lower), (&x.upper, &y.upper)]);
+            let mut values = ends.filter_map(|(x, y)| x.value().zip(y.value()));
+            x.type_oid == y.type_oid
+                && compare::eq(type_oid, a, b)
+                && values.all(|(a, b)| same_datum(x.subtype, a, b))
+        }
+        _ if std::mem::discriminant(a) != std::mem::discriminant(b) => false,
+        _ => compare::eq(type_oid, a, b),
+    }
+}
+
+// The other parts of a query derive their equality from these three.
+impl PartialEq for Expr {
+    fn eq(&self, other: &Self) -> bool {
+        same(self, other)
+    }
+}
+
+impl PartialEq for Call {
+    fn eq(&self, other: &Self) -> bool {
+        same_call(self, other)
+    }
+}
+
+impl PartialEq for RteKind {
+    fn eq(&self, other: &Self) -> bool {
+        use RteKind::*;
+        match (self, other) {
+            (Relation { relid: a, .. }, Relation { relid: b, .. }) => a == b,
+            (Subquery(a), Subquery(b)) => a == b,
+            (
+                Function { functions: a, with_ordinality: x },
+                Function { functions: b, with_ordinality: y },
+            ) => (a, x) == (b, y),
+            (Values(a), Values(b)) => a == b,
+            (Cte { index: a, levels_up: x, .. }, Cte { index: b, levels_up: y, .. }) => (a, x) == (b, y),
+            (Join, Join) | (Excluded, Excluded) => true,
+            _ => false,
+        }
     }
 }

@@ -72,12 +72,18 @@ impl Analyzer<'_> {
         let place = self.place();
         let mut args = Vec::with_capacity(call.args.len());
         let mut names: Vec<Option<Arc<str>>> = Vec::new();
+        let mut positions = Vec::with_capacity(call.args.len());
         for arg in &call.args {
+            let value = self.expr(&arg.value, place)?;
+            // JDBC sends the OUT parameters of a call as parameters of type void.
+            if matches!(value, Expr::Param { ty, .. } if ty.type_oid == types::VOID) && !call.within_group {
+                continue;
+            }
             names.push(arg.name.as_ref().map(|name| name.name.clone()));
-            args.push(self.expr(&arg.value, place)?);
+            positions.push(arg.value.location());
+            args.push(value);
         }
-        let mut positions: Vec<usize> = call.args.iter().map(|arg| arg.value.location()).collect();
-        let direct = args.len();
+
         if call.within_group {
             // Ordered-set aggregates take the sort keys as further arguments.
             for sort in &call.order_by {
@@ -89,7 +95,7 @@ impl Analyzer<'_> {
         let actual: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         let found = self.find_function(&call.name, &actual, &names, call.variadic)?;
         match found {
-            Found::Function(candidate) => self.finish_call(call, candidate, args, positions, direct),
+            Found::Function(candidate) => self.finish_call(call, candidate, args, positions),
             Found::Cast(target) => {
                 let arg = args.pop().expect("a cast has one argument");
                 let coerced =
@@ -281,7 +287,6 @@ impl Analyzer<'_> {
         found: Candidate<Match>,
         args: Vec<Expr>,
         positions: Vec<usize>,
-        direct: usize,
     ) -> PgResult<Expr> {
         let proc = found.target.proc.clone();
         self.check_decorations(call, &proc)?;
@@ -307,7 +312,7 @@ impl Analyzer<'_> {
             return self.window_call(call, &proc, args, arg_types, ty, collation);
         }
         match proc.prokind {
-            'a' => self.aggregate_call(call, &proc, args, arg_types, ty, collation, direct),
+            'a' => self.aggregate_call(call, &proc, args, arg_types, ty, collation),
             'w' => Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", proc.proname),
@@ -429,7 +434,6 @@ impl Analyzer<'_> {
         Ok(args)
     }
 
-    #[allow(clippy::too_many_arguments)] // The parts of one call, each found by an earlier step.
     fn aggregate_call(
         &mut self,
         call: &ast::FuncCall,
@@ -438,7 +442,6 @@ impl Analyzer<'_> {
         arg_types: Vec<Oid>,
         ty: crate::query::ColumnType,
         input_collation: Oid,
-        direct: usize,
     ) -> PgResult<Expr> {
         let facts = self
             .catalog
@@ -449,7 +452,7 @@ impl Analyzer<'_> {
                 PgError::unsupported(format!("ordered-set aggregate {}", proc.proname)).at(Some(call.pos))
             );
         }
-        assert_eq!(direct, call.args.len(), "plain aggregates have no sort keys among their arguments");
+
         let mut args = args;
         if call.distinct {
             // Values that are told apart need a type.
@@ -488,26 +491,6 @@ impl Analyzer<'_> {
         };
         self.register_aggregate(&mut aggregate, call.pos)?;
         Ok(Expr::Aggregate(Box::new(aggregate)))
-    }
-
-    /// ORDER BY inside an aggregate call. With DISTINCT the keys must be arguments.
-    fn aggregate_order(&mut self, call: &ast::FuncCall, args: &[Expr]) -> PgResult<Vec<OrderKey>> {
-        let place = self.place();
-        let mut keys = Vec::with_capacity(call.order_by.len());
-        for sort in &call.order_by {
-            let position = sort.expr.location();
-            let expr = self.expr(&sort.expr, place)?;
-            let expr = self.resolve_unknown(expr, Some(position))?;
-            if call.distinct && !args.iter().any(|arg| crate::equal::same_expr(arg, &expr)) {
-                return Err(PgError::new(
-                    code::INVALID_COLUMN_REFERENCE,
-                    "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",
-                )
-                .at(Some(position)));
-            }
-            keys.push(self.order_key(expr, sort, position)?);
-        }
-        Ok(keys)
     }
 
     /// One sort key with its operators and NULLS rule.

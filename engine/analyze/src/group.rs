@@ -2,7 +2,7 @@
 //! operators it is sorted and grouped (PostgreSQL's src/backend/parser/parse_clause.c).
 
 use crate::analyzer::{Analyzer, Place};
-use crate::equal::same_expr;
+use crate::equal;
 use crate::query::{Distinct, Expr, SortGroup};
 use crate::target::{Targets, column_name, first_position};
 use redoubt_error::{PgError, PgResult, code};
@@ -112,7 +112,7 @@ impl Analyzer<'_> {
         place: Place,
     ) -> PgResult<usize> {
         let expr = self.expr(raw, place)?;
-        let same = targets.entries.iter().position(|entry| same_expr(&expr, strip_implicit(&entry.expr)));
+        let same = targets.entries.iter().position(|entry| equal::same(&expr, strip_implicit(&entry.expr)));
         if let Some(found) = same {
             return Ok(found);
         }
@@ -331,7 +331,7 @@ fn named_target(name: &str, targets: &Targets, place: Place, position: usize) ->
         }
         match found {
             None => found = Some(index),
-            Some(first) if same_expr(&targets.entries[first].expr, &entry.expr) => {}
+            Some(first) if equal::same(&targets.entries[first].expr, &entry.expr) => {}
             Some(_) => {
                 let message = format!("{} \"{name}\" is ambiguous", clause_name(place));
                 return Err(PgError::new(code::AMBIGUOUS_COLUMN, message).at(Some(position)));
@@ -342,7 +342,7 @@ fn named_target(name: &str, targets: &Targets, place: Place, position: usize) ->
 }
 
 /// The expression below casts that nobody wrote.
-fn strip_implicit(expr: &Expr) -> &Expr {
+pub(crate) fn strip_implicit(expr: &Expr) -> &Expr {
     use crate::query::CallForm;
     match expr {
         Expr::Relabel { arg, explicit: false, .. } | Expr::CoerceViaIo { arg, explicit: false, .. } => {

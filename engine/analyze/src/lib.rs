@@ -17,7 +17,7 @@ mod default_expr;
 mod delete;
 mod deparse;
 mod domain;
-mod equal;
+pub mod equal;
 mod expr;
 mod expr_array;
 mod expr_row;
@@ -69,7 +69,7 @@ pub use default_expr::{
 };
 pub use deparse::{DeparseContext, deparse_expr, deparse_over_rows, deparse_query};
 pub use domain::domain_shape;
-pub use equal::same_expr;
+
 pub use params::Params;
 pub use references::{References, references_of, references_of_query};
 pub use renamed::rename_in_query;

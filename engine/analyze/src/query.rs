@@ -26,7 +26,7 @@ pub enum CommandType {
 }
 
 /// One analyzed SELECT, INSERT, UPDATE or DELETE, or a subquery of one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Query {
     /// What it does.
     pub command: CommandType,
@@ -79,7 +79,7 @@ pub struct Query {
 }
 
 /// A condition that a new row has to satisfy (WITH CHECK OPTION).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ViewCheck {
     /// The view's name.
     pub view: Arc<str>,
@@ -88,7 +88,7 @@ pub struct ViewCheck {
 }
 
 /// `WHEN [NOT] MATCHED [AND condition] THEN ...`. Its expressions are entries of [`Query::returning`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct MergeStep {
     /// About rows of the source that match one of the target.
     pub matched: bool,
@@ -114,7 +114,7 @@ pub enum MergeCommand {
 }
 
 /// One entry of the range table.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RangeTblEntry {
     /// What it stands for.
     pub kind: RteKind,
@@ -148,7 +148,7 @@ pub struct RangeTblEntry {
 }
 
 /// `TABLESAMPLE method (percent) [REPEATABLE (seed)]`. Its expressions read no columns.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct TableSample {
     /// How rows are chosen.
     pub method: SampleMethod,
@@ -231,7 +231,7 @@ pub enum RteKind {
 }
 
 /// One function of a FROM item.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RangeFunction {
     /// The call.
     pub call: Expr,
@@ -263,7 +263,7 @@ impl Perms {
 }
 
 /// FROM list plus WHERE.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct FromExpr {
     /// Comma-separated items; an inner join of them all.
     pub items: Vec<FromItem>,
@@ -272,7 +272,7 @@ pub struct FromExpr {
 }
 
 /// One item of FROM.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum FromItem {
     /// A range-table entry by itself.
     Rte(usize),
@@ -307,7 +307,7 @@ pub enum JoinKind {
 }
 
 /// An output column.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct TargetEntry {
     /// The value.
     pub expr: Expr,
@@ -337,7 +337,7 @@ pub struct SortGroup {
 }
 
 /// DISTINCT.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Distinct {
     /// SELECT DISTINCT: over these keys (all visible columns).
     All(Vec<SortGroup>),
@@ -381,7 +381,7 @@ pub enum LockWait {
 }
 
 /// A WITH query.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Cte {
     /// Its name.
     pub name: Arc<str>,
@@ -400,7 +400,7 @@ pub struct Cte {
 }
 
 /// A tree of UNION, INTERSECT and EXCEPT.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum SetOperation {
     /// A subquery in the range table.
     Leaf(usize),
@@ -433,7 +433,7 @@ pub enum SetOp {
 }
 
 /// ON CONFLICT.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct OnConflict {
     /// The unique indexes that arbitrate (inferred by the analyzer); empty for "any".
     pub arbiter_indexes: Vec<Oid>,
@@ -448,7 +448,7 @@ pub struct OnConflict {
 }
 
 /// OVER (...) or a WINDOW clause.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct WindowClause {
     /// Name, if given.
     pub name: Option<Arc<str>>,
@@ -461,7 +461,7 @@ pub struct WindowClause {
 }
 
 /// A window frame.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct WindowFrame {
     /// ROWS, RANGE or GROUPS.
     pub mode: FrameMode,
@@ -485,7 +485,7 @@ pub enum FrameMode {
 }
 
 /// One end of a frame.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum FrameBound {
     /// UNBOUNDED PRECEDING.
     UnboundedPreceding,

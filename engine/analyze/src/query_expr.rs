@@ -208,7 +208,7 @@ pub enum Expr {
 }
 
 /// A value with one part of it replaced (PostgreSQL's FieldStore and assigning SubscriptingRef).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Store {
     /// The value as it was.
     pub old: Expr,
@@ -221,7 +221,7 @@ pub struct Store {
 }
 
 /// A part of a value.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum StorePart {
     /// A field, by attribute number.
     Field(i16),
@@ -422,7 +422,7 @@ pub struct WindowFunc {
 }
 
 /// A subquery in an expression.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct SubLink {
     /// What is asked of it.
     pub kind: SubLinkKind,
@@ -436,7 +436,7 @@ pub struct SubLink {
 }
 
 /// One column comparison of `x op ANY (SELECT ...)`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct SubLinkTest {
     /// The left expression, coerced.
     pub left: Expr,

@@ -261,3 +261,15 @@ pub fn params_to_columns(expr: &mut Expr) {
         true
     });
 }
+
+/// Puts their values in the places of parameters.
+pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum]) {
+    rewrite_query(query, 0, &mut |node, _| {
+        if let Expr::Param { number, ty } = node
+            && let Some(value) = values.get(*number - 1)
+        {
+            *node = Expr::Const { value: value.clone(), ty: *ty };
+        }
+        true
+    });
+}

@@ -3,7 +3,7 @@
 
 use crate::agg::Placed;
 use crate::analyzer::{Analyzer, Place};
-use crate::equal::same_expr;
+use crate::equal;
 use crate::group::contains;
 use crate::query::{Expr, FrameBound, FrameExclude, FrameMode, Query, SortGroup, WindowClause, WindowFrame};
 use crate::target::{Targets, first_position};
@@ -320,7 +320,7 @@ fn same_window(a: &WindowClause, b: &WindowClause) -> bool {
 fn same_bound(a: &FrameBound, b: &FrameBound) -> bool {
     match (a, b) {
         (FrameBound::Preceding(a), FrameBound::Preceding(b))
-        | (FrameBound::Following(a), FrameBound::Following(b)) => same_expr(a, b),
+        | (FrameBound::Following(a), FrameBound::Following(b)) => equal::same(a, b),
         _ => std::mem::discriminant(a) == std::mem::discriminant(b),
     }
 }

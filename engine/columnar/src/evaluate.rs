@@ -12,10 +12,12 @@ use crate::repr::{Collector, Reader, Repr, repeat};
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array};
 use arrow::compute::{interleave, take};
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{ElementSet, compare_with_elements};
 use redoubt_functions::{CallContext, Datum, PlainEnv, ScalarFn, compare, io};
 use redoubt_plan::program::{ArrayOp, Program, SiteId, Step};
 use redoubt_plan::{Plan, Slot};
 use std::sync::Arc;
+use std::sync::OnceLock;
 
 /// What expressions are computed with, shared by everything that works on one statement.
 pub(crate) struct Surroundings {
@@ -24,6 +26,15 @@ pub(crate) struct Surroundings {
     pub frame: Vec<Datum>,
     /// The session's settings and times.
     pub env: PlainEnv,
+    /// Arrays of the frame that `= ANY` has hashed.
+    sets: Vec<OnceLock<Option<ElementSet>>>,
+}
+
+impl Surroundings {
+    pub(crate) fn new(plan: &Arc<Plan>, frame: &[Datum], env: PlainEnv) -> Self {
+        let sets = (0..plan.array_caches).map(|_| OnceLock::new()).collect();
+        Surroundings { plan: plan.clone(), frame: frame.to_vec(), env, sets }
+    }
 }
 
 /// The values of a slot for the rows of a batch.
@@ -338,32 +349,16 @@ impl<'s> Batch<'s> {
         }
     }
 
-    /// `value op ANY|ALL (array)` for one row; NULL as soon as one comparison is unknown and none decides.
+    /// `value op ANY|ALL (array)` for one row.
     fn array_op(&self, op: &ArrayOp, row: usize) -> PgResult<Datum> {
-        let Datum::Array(array) = self.values(op.array).get(row)? else { return Ok(Datum::Null) };
-        let left = self.values(op.args).get(row)?;
-        if array.elems.is_empty() {
-            return Ok(Datum::Bool(!op.any));
-        }
-        if left.is_null() && op.strict {
-            return Ok(Datum::Null);
-        }
-        let context = self.context(op.site);
-        let mut unknown = false;
-        let mut pair = [left, Datum::Null];
-        for element in array.elems.iter() {
-            if element.is_null() && op.strict {
-                unknown = true;
-                continue;
+        let array = self.values(op.array).get(row)?;
+        let set = match (op.hashed, &self.columns[op.array.index()], &array) {
+            (Some((type_oid, cache)), None, Datum::Array(array)) => {
+                self.around.sets[cache as usize].get_or_init(|| ElementSet::new(type_oid, array)).as_ref()
             }
-            pair[1] = element.clone();
-            match (op.function)(&context, &pair)? {
-                Datum::Bool(value) if value == op.any => return Ok(Datum::Bool(value)),
-                Datum::Bool(_) => {}
-                _ => unknown = true,
-            }
-        }
-        Ok(if unknown { Datum::Null } else { Datum::Bool(!op.any) })
+            _ => None,
+        };
+        compare_with_elements(op, &self.context(op.site), &self.values(op.args).get(row)?, &array, set)
     }
 
     /// Computes a slot row by row.

@@ -117,7 +117,7 @@ impl Offload for DataFusion {
     ) -> PgResult<Box<dyn OffloadedRows>> {
         let settings = (*ctx.env.settings()).clone();
         let env = PlainEnv::new(settings, ctx.env.transaction_timestamp_us());
-        let around = Arc::new(Surroundings { plan: plan.clone(), frame: frame.to_vec(), env });
+        let around = Arc::new(Surroundings::new(plan, frame, env));
         let backend = ctx.storage.txn.backend().clone();
         let holders = Arc::new(Holders::default());
         let open = |relid| {

@@ -9,6 +9,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{AggState, Datum};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, Transition};
 use redoubt_plan::node::KeyEquality;
+use redoubt_plan::program::SiteId;
 use std::cmp::Ordering;
 
 /// One call's state within one group.
@@ -20,6 +21,8 @@ pub(crate) struct CallState {
     waiting: Option<Box<ExternalSort<SortedRow>>>,
     /// Bytes that the state has grown by and that are taken from a reservation.
     grown: usize,
+    /// Rows that are in the state.
+    rows: u64,
 }
 
 impl CallState {
@@ -30,6 +33,7 @@ impl CallState {
             blank: call.initial.is_null(),
             waiting: (!call.order.is_empty()).then(|| Box::new(ExternalSort::new(work, work.sort_bytes))),
             grown: 0,
+            rows: 0,
         }
     }
 }
@@ -81,10 +85,11 @@ impl<'a> Exec<'a> {
     /// The calls' arguments are already computed: takes them into the state.
     pub(crate) fn transition(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
         let first = call.args.index() + 1;
+        if call.strict && self.has_null_argument(call) {
+            return Ok(());
+        }
+        state.rows += 1;
         if call.strict {
-            if self.has_null_argument(call) {
-                return Ok(());
-            }
             if state.blank {
                 // The first value is the state.
                 state.blank = false;
@@ -96,8 +101,44 @@ impl<'a> Exec<'a> {
             }
         }
         state.blank = false;
-        let context = self.call_context(call.transition_site);
-        match call.transition {
+        self.apply(call, (call.transition, call.transition_site), state)
+    }
+
+    /// Takes the current row out of a moving aggregate's state; false if the state has to be built anew.
+    pub(crate) fn retract(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<bool> {
+        let Some(inverse) = call.inverse else { return Ok(false) };
+        if let Some(filter) = &call.filter
+            && !is_true(self.value(filter)?)
+        {
+            return Ok(true);
+        }
+        self.run(&call.program)?;
+        if call.strict && self.has_null_argument(call) {
+            return Ok(true);
+        }
+        // No inverse leads back to the state without rows, which may be NULL.
+        if state.rows <= 1 {
+            *state = CallState { grown: state.grown, ..CallState::new(call, self) };
+            return Ok(true);
+        }
+        if state.state.is_null() {
+            return Ok(false);
+        }
+        state.rows -= 1;
+        self.apply(call, inverse, state)?;
+        Ok(!state.state.is_null())
+    }
+
+    #[inline]
+    fn apply(
+        &mut self,
+        call: &AggCall,
+        (transition, site): (Transition, SiteId),
+        state: &mut CallState,
+    ) -> PgResult<()> {
+        let first = call.args.index() + 1;
+        let context = self.call_context(site);
+        match transition {
             Transition::State(function) => {
                 let args = &self.frame[first..first + usize::from(call.count)];
                 function(&context, &mut state.state, args)
@@ -133,12 +174,9 @@ impl<'a> Exec<'a> {
     pub(crate) fn result(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<Datum> {
         match &call.finalizer {
             Some(finalizer) => self.finalize(finalizer, state),
-            None => match &state.state {
-                AggState::Value(value) => Ok(value.clone()),
-                AggState::Internal(_) => {
-                    Err(PgError::internal("an aggregate without final function has an internal state"))
-                }
-            },
+            None => state.state.to_datum().ok_or_else(|| {
+                PgError::internal("an aggregate without final function has an internal state")
+            }),
         }
     }
 
@@ -155,10 +193,10 @@ impl<'a> Exec<'a> {
                 function(&context, &state.state, &self.frame[first..first + count])
             }
             FinalFunction::Scalar(function) => {
-                let AggState::Value(value) = &state.state else {
+                let Some(value) = state.state.to_datum() else {
                     return Err(PgError::internal("an ordinary final function got an internal state"));
                 };
-                self.frame[first - 1] = value.clone();
+                self.frame[first - 1] = value;
                 function(&context, &self.frame[first - 1..first + count])
             }
         }
@@ -166,6 +204,7 @@ impl<'a> Exec<'a> {
 
     /// The order of rows that wait, by the call's keys.
     fn compare_waiting(&self, call: &AggCall, left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+        self.ctx.check_for_interrupts()?;
         for key in &call.order {
             let at = call.inputs.iter().position(|input| *input == key.slot).expect("keys are inputs");
             let order = compare_key(self, key, &left.0[at], &right.0[at])?;

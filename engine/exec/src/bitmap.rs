@@ -34,6 +34,11 @@ impl Bitmap {
         Bitmap { pages: BTreeMap::new(), exact_max: (bytes / PAGE_BYTES).max(16), exact: 0 }
     }
 
+    /// The pages that are left, in order.
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = u32> {
+        self.pages.keys().copied()
+    }
+
     /// Adds a row.
     pub(crate) fn insert(&mut self, tid: Tid) {
         let (word, bit) = (usize::from(tid.slot / WORD_BITS), tid.slot % WORD_BITS);

@@ -4,11 +4,14 @@
 //! allocates for integers, and nothing recurses but subqueries.
 
 mod array;
+mod elements;
 mod fast;
 mod row;
 mod store;
 
-pub(crate) use array::{ArrayCache, make as make_array};
+pub(crate) use array::make as make_array;
+pub(crate) use elements::ArrayCache;
+pub use elements::{ElementSet, compare_with_elements};
 pub use fast::apply as apply_fast;
 
 use crate::exec::Exec;

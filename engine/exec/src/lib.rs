@@ -33,7 +33,7 @@ pub use context::{ExecContext, OpenTable, Relations, Storage};
 pub use exclusion::{Rival, find_rival};
 pub use exec::Execution;
 pub use index_key::{encode_key, encode_payload};
-pub use interpret::apply_fast;
+pub use interpret::{ElementSet, apply_fast, compare_with_elements};
 pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows};
 pub use row_evaluator::RowEvaluator;

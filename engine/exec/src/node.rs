@@ -194,6 +194,9 @@ fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
             Box::new(nodes::merge_join::MergeJoinState::new(id, child(node.outer), child(node.inner)))
         }
         NodeKind::Material(inner) => Box::new(nodes::material::MaterialState::new(child(*inner))),
+        NodeKind::Memoize { child: inner, .. } => {
+            Box::new(nodes::memoize::MemoizeState::new(id, child(*inner)))
+        }
         NodeKind::Sort { child: inner, .. } => Box::new(nodes::sort::SortState::new(id, child(*inner))),
         NodeKind::Limit(node) => Box::new(nodes::limit::LimitState::new(id, child(node.child))),
         NodeKind::Unique { child: inner, .. } | NodeKind::Group { child: inner, .. } => {

@@ -10,6 +10,7 @@ pub(crate) mod index_scan;
 pub(crate) mod limit;
 pub(crate) mod lock_rows;
 pub(crate) mod material;
+pub(crate) mod memoize;
 pub(crate) mod merge_append;
 pub(crate) mod merge_join;
 pub(crate) mod modify;

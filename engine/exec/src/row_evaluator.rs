@@ -35,10 +35,9 @@ impl RowEvaluator {
         result.map(|_| ())
     }
 
-    /// Lets go of the row that was computed over.
+    /// Lets go of the row that was computed over, and of what was computed from it.
     pub fn forget_row(&mut self) {
-        let first = self.program.row.index();
-        self.runtime.frame[first..first + self.program.columns].fill(Datum::Null);
+        self.runtime.frame.clone_from_slice(&self.program.plan.frame);
     }
 
     /// The value of an expression, by its place among those compiled.

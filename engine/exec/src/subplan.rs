@@ -125,6 +125,7 @@ impl<'a> Exec<'a> {
         while state.root.next(self)? {
             let value = self.get(subplan.columns[0]);
             held.add(size_of::<Datum>() + value.payload_bytes())?;
+            redoubt_functions::limits::reserve_elements(&mut elements, 1)?;
             elements.push(value.clone());
         }
         if multidim {

@@ -6,6 +6,7 @@
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 use crate::compare;
 use crate::composite::{Dimension, MAX_DIMENSIONS, too_many_dimensions};
+use crate::limits::{joined_elements, push_bytes, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid};
 use redoubt_error::{PgError, PgResult, code};
 
@@ -37,16 +38,15 @@ fn array_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgR
         .get_or_make(|_| Ok(Values { elem_type: ctx.arg_type(0)?, values: Vec::new(), payload_bytes: 0 }))?;
     let value = argument(args)?;
     values.payload_bytes += value.payload_bytes();
+    reserve_elements(&mut values.values, 1)?;
     values.values.push(value.clone());
     Ok(())
 }
 
 fn array_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(values) = state.get::<Values>() else { return Ok(Datum::Null) };
-    if values.values.len() > crate::MAX_ARRAY_SIZE {
-        return Err(crate::composite::size_limit());
-    }
-    let array = ArrayValue::from_elems(values.elem_type, values.values.clone());
+
+    let array = ArrayValue::from_elems(values.elem_type, joined_elements(&values.values, &[])?);
     Ok(Datum::Array(array.into()))
 }
 
@@ -87,6 +87,7 @@ fn array_agg_array(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) ->
     if arrays.dims != array.dims {
         return bad(code::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate arrays of different dimensionality");
     }
+    reserve_elements(&mut arrays.elems, array.elems.len())?;
     arrays.elems.extend_from_slice(&array.elems);
     arrays.count += 1;
     Ok(())
@@ -96,7 +97,7 @@ fn array_agg_array_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> 
     let Some(arrays) = state.get::<Arrays>() else { return Ok(Datum::Null) };
     let mut dims = vec![Dimension { len: arrays.count, lower: 1 }];
     dims.extend_from_slice(&arrays.dims);
-    let array = ArrayValue::with_dims(arrays.elem_type, &dims, arrays.elems.clone())?;
+    let array = ArrayValue::with_dims(arrays.elem_type, &dims, joined_elements(&arrays.elems, &[])?)?;
     Ok(Datum::Array(array.into()))
 }
 
@@ -132,10 +133,9 @@ fn string_agg(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
     let is_first = state.is_null();
     let joined = state.get_or_make(|_| Ok(Joined::default()))?;
     if !is_first && let Some(delimiter) = payload(args.get(1))? {
-        joined.bytes.extend_from_slice(delimiter);
+        push_bytes(&mut joined.bytes, delimiter)?;
     }
-    joined.bytes.extend_from_slice(value);
-    crate::text::check_allocation(joined.bytes.len() + 4)
+    push_bytes(&mut joined.bytes, value)
 }
 
 fn string_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {

@@ -2,6 +2,7 @@
 //! macro that turns plain typed functions into registry entries.
 
 use crate::numeric::Numeric;
+use crate::text::check_allocation;
 use crate::{ArrayValue, Datum, Interval, Oid, RecordValue, TimeTz};
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
@@ -135,6 +136,7 @@ by_reference! {
     RecordValue: Record, "record";
     crate::BitString: Bit, "bit";
     crate::Jsonb: Jsonb, "jsonb";
+    crate::JsonbValue: Jsonb, "jsonb";
     crate::JsonPath: JsonPath, "jsonpath";
 }
 
@@ -174,15 +176,15 @@ macro_rules! converted {
 converted! {
     Datum: value => value;
     &str: value => Datum::Text(value.into());
-    String: value => Datum::Text(value.into());
+    String: value => check_allocation(value.len()).map(|()| Datum::Text(value.into()))?;
     Arc<str>: value => Datum::Text(value);
-    Vec<u8>: value => Datum::Bytea(value.into());
+    Vec<u8>: value => check_allocation(value.len()).map(|()| Datum::Bytea(value.into()))?;
     &[u8]: value => Datum::Bytea(value.into());
     Arc<[u8]>: value => Datum::Bytea(value);
     Numeric: value => Datum::Numeric(Arc::new(value));
     ArrayValue: value => Datum::Array(Arc::new(value));
     Arc<ArrayValue>: value => Datum::Array(value);
-    crate::Jsonb: value => Datum::Jsonb(Arc::new(value));
+    crate::Jsonb: value => value.check_limits().map(|()| crate::Jsonb::into_datum(value))?;
     crate::BitString: value => Datum::Bit(Arc::new(value));
     (): _value => Datum::Void;
 }

@@ -2,6 +2,7 @@
 
 use crate::args::{arg, builtins};
 use crate::composite::{Dimension, MAX_DIMENSIONS, element_count, size_limit, too_many_dimensions};
+use crate::limits::{joined_elements, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
@@ -76,15 +77,15 @@ fn integer_overflow() -> PgError {
 fn append(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let array = array_or_empty(ctx, args, 0)?;
     let elem: &Datum = arg(args, 1)?;
-    let (lower, mut elems) = match array.dims[..] {
-        [] => (1, Vec::new()),
+    let lower = match array.dims[..] {
+        [] => 1,
         [dim] => {
             dim.lower.checked_add(dim.len).ok_or_else(integer_overflow)?;
-            (dim.lower, array.elems.clone())
+            dim.lower
         }
         _ => return Err(not_one_dimensional()),
     };
-    elems.push(elem.clone());
+    let elems = joined_elements(&array.elems, std::slice::from_ref(elem))?;
     element_count(&[Dimension { len: elems.len() as i32, lower }])?;
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
 }
@@ -101,7 +102,7 @@ fn prepend(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         }
         _ => return Err(not_one_dimensional()),
     };
-    let elems: Vec<Datum> = std::iter::once(elem).chain(&array.elems).cloned().collect();
+    let elems = joined_elements(std::slice::from_ref(elem), &array.elems)?;
     element_count(&[Dimension { len: elems.len() as i32, lower }])?;
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, elems, lower).into()))
 }
@@ -140,7 +141,7 @@ fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         _ => {}
     }
     let dims = concatenated_dims(left, right)?;
-    let elems: Vec<Datum> = left.elems.iter().chain(&right.elems).cloned().collect();
+    let elems = joined_elements(&left.elems, &right.elems)?;
     Ok(Datum::Array(ArrayValue::with_dims(left.elem_type, &dims, elems)?.into()))
 }
 
@@ -202,7 +203,17 @@ fn fill(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let dims: Vec<Dimension> =
         lens.into_iter().zip(lowers).map(|(len, lower)| Dimension { len, lower }).collect();
     let count = element_count(&dims)?;
-    let array = ArrayValue::with_dims(ctx.arg_type(0)?, &dims, vec![value.clone(); count])?;
+    // The elements share one payload here, but not when the array is printed or stored.
+    let bytes = match value {
+        Datum::Text(text) => text.len(),
+        Datum::Bytea(bytes) => bytes.len(),
+        _ => 0,
+    };
+    crate::text::check_allocation(bytes.saturating_mul(count)).map_err(|_| size_limit())?;
+    let mut elems = Vec::new();
+    reserve_elements(&mut elems, count)?;
+    elems.resize(count, value.clone());
+    let array = ArrayValue::with_dims(ctx.arg_type(0)?, &dims, elems)?;
     Ok(Datum::Array(array.into()))
 }
 
@@ -318,6 +329,7 @@ fn grow(array: &mut ArrayValue, dim: Dimension, first: i64, last: i64) -> PgResu
         lower: i32::try_from(lower).map_err(|_| size_limit())?,
     };
     element_count(&[grown])?;
+    reserve_elements(&mut array.elems, (before + after) as usize)?;
     array.elems.splice(0..0, std::iter::repeat_n(Datum::Null, before as usize));
     array.elems.extend(std::iter::repeat_n(Datum::Null, after as usize));
     array.dims[0] = grown;

@@ -1,6 +1,7 @@
 //! Arrays: comparison, containment, search and replacement, conversion from and to text.
 
 use crate::args::{arg, builtins};
+use crate::limits::{push_text, reserve_elements};
 use crate::string_ops::value_text;
 use crate::{ArrayValue, CallContext, Datum, Oid, compare, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -211,31 +212,42 @@ fn to_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
             (false, _) => value_text(ctx, elem, array.elem_type)?,
         };
         if !first {
-            out.push_str(separator);
+            push_text(&mut out, separator)?;
         }
         first = false;
-        out.push_str(&text);
+        push_text(&mut out, &text)?;
     }
-    crate::text::check_allocation(out.len() + 4)?;
     Ok(Datum::text(out))
 }
 
 /// The fields of a text: split at a separator, into characters when it is NULL, or not at all
 /// when it is empty. Fields equal to `null_text` are NULL.
-pub(crate) fn split_text(text: &str, separator: Option<&str>, null_text: Option<&str>) -> Vec<Datum> {
+pub(crate) fn split_text(
+    text: &str,
+    separator: Option<&str>,
+    null_text: Option<&str>,
+) -> PgResult<Vec<Datum>> {
     let field = |part: &str| if Some(part) == null_text { Datum::Null } else { Datum::text(part) };
+    let mut fields = Vec::new();
     match separator {
-        None => text.chars().map(|c| field(c.encode_utf8(&mut [0; 4]))).collect(),
-        _ if text.is_empty() => Vec::new(),
-        Some("") => vec![field(text)],
-        Some(separator) => text.split(separator).map(field).collect(),
+        None => {
+            reserve_elements(&mut fields, text.chars().count())?;
+            fields.extend(text.chars().map(|c| field(c.encode_utf8(&mut [0; 4]))));
+        }
+        _ if text.is_empty() => {}
+        Some("") => fields.push(field(text)),
+        Some(separator) => {
+            reserve_elements(&mut fields, text.split(separator).count())?;
+            fields.extend(text.split(separator).map(field));
+        }
     }
+    Ok(fields)
 }
 
 fn from_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Datum::Null) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };
-    let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text);
+    let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text)?;
     Ok(Datum::Array(ArrayValue::from_elems(types::TEXT, elems).into()))
 }
 

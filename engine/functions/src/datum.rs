@@ -1,7 +1,9 @@
 //! SQL values.
 
 use crate::numeric::Numeric;
-use crate::{ArrayValue, Geometry, Inet, JsonPath, Jsonb, Oid, RangeValue, RecordValue, TsQuery, TsVector};
+use crate::{
+    ArrayValue, Geometry, Inet, JsonPath, JsonbValue, Oid, RangeValue, RecordValue, TsQuery, TsVector,
+};
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
@@ -69,7 +71,7 @@ pub enum Datum {
     /// `bit` and `varbit`
     Bit(Arc<BitString>),
     /// `jsonb`
-    Jsonb(Arc<Jsonb>),
+    Jsonb(Arc<JsonbValue>),
     /// `jsonpath`
     JsonPath(Arc<JsonPath>),
     /// `point`, `lseg`, `line`, `box`, `path`, `polygon` and `circle`
@@ -167,7 +169,7 @@ impl Datum {
             Datum::Range(value) | Datum::Multirange(value) => {
                 SHARED + size_of::<RangeValue>() + value.payload_bytes()
             }
-            Datum::Jsonb(value) => SHARED + jsonb_bytes(value),
+            Datum::Jsonb(value) => SHARED + value.held_bytes(),
             // Short ones, as they come; a polygon of many points is rare.
             Datum::Geometry(_) => SHARED + size_of::<Geometry>(),
             Datum::JsonPath(_) => SHARED + size_of::<JsonPath>(),
@@ -223,20 +225,6 @@ impl Datum {
     pub fn mismatch(&self, expected: &'static str) -> PgError {
         PgError::internal(format!("expected a datum of kind {expected}, found {}", self.kind()))
     }
-}
-
-fn jsonb_bytes(value: &Jsonb) -> usize {
-    /// What the allocator needs.
-    const ALLOCATION: usize = 16;
-    size_of::<Jsonb>()
-        + match value {
-            Jsonb::String(text) => ALLOCATION + text.len(),
-            Jsonb::Array(items) => items.iter().map(jsonb_bytes).sum(),
-            Jsonb::Object(members) => {
-                members.iter().map(|(key, value)| 2 * ALLOCATION + key.len() + jsonb_bytes(value)).sum()
-            }
-            Jsonb::Null | Jsonb::Bool(_) | Jsonb::Number(_) => 0,
-        }
 }
 
 fn nested_bytes(values: &[Datum]) -> usize {

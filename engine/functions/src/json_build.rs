@@ -141,7 +141,7 @@ fn write_json(value: &Datum, type_oid: Oid, env: &dyn Env, lines: bool, out: &mu
         Category::Composite => write_row(&*value.as_record()?, env, lines, out)?,
         Category::Text => write_string(&io::output_string(value, type_oid, env)?, out),
     }
-    Ok(())
+    crate::text::check_allocation(out.len())
 }
 
 fn separator(lines: bool) -> &'static str {
@@ -224,7 +224,7 @@ fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
         Category::DateTime => Jsonb::string(datetime_text(value, env)?),
         Category::Json => Jsonb::from_text(value.as_str()?),
         Category::Jsonb => match value {
-            Datum::Jsonb(value) => Ok((**value).clone()),
+            Datum::Jsonb(value) => value.check_limits().map(|()| Jsonb::clone(value)),
             other => Err(other.mismatch("jsonb")),
         },
         Category::Array => {
@@ -232,6 +232,7 @@ fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
             if array.dims.is_empty() {
                 return Ok(Jsonb::Array(Vec::new()));
             }
+            crate::limits::check_jsonb(value.payload_bytes())?;
             jsonb_array(&array, 0, &mut array.elems.iter(), env)
         }
         Category::Composite => {
@@ -335,6 +336,7 @@ fn build_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
     let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
     even(&values, "jsonb_build_object")?;
     let mut members = Vec::with_capacity(values.len() / 2);
@@ -349,6 +351,7 @@ fn build_jsonb_object(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> 
 }
 
 fn build_jsonb_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    crate::limits::check_jsonb(args.iter().map(Datum::payload_bytes).sum())?;
     let Some(values) = spread(ctx, args, 0)? else { return Ok(Datum::Null) };
     let items = values.iter().map(|(value, type_oid)| make_jsonb(value, *type_oid, ctx.env));
     Jsonb::array(items.collect::<PgResult<_>>()?).map(Jsonb::into_datum)

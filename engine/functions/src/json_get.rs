@@ -3,11 +3,13 @@
 //! Over `json` a part is a slice of the text as it was written; of members with the same key the
 //! last one is found.
 
+use crate::JsonbValue;
 use crate::args::{arg, builtins};
 use crate::json_parse::{Escapes, Node, NodeKind, parse};
 use crate::set_returning::{Family, Rows};
 use crate::{ArrayValue, Attribute, CallContext, Datum, Jsonb, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
 
 fn invalid(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
@@ -93,12 +95,12 @@ fn json_path_text(text: &str, steps: &ArrayValue) -> PgResult<Option<String>> {
     Ok(decoded(text)?.at_path(&steps).and_then(|node| node.as_text(text)))
 }
 
-fn jsonb_field(value: &Jsonb, key: &str) -> Option<Jsonb> {
-    value.member(key).cloned()
+fn jsonb_field(value: &JsonbValue, key: &str) -> Option<Jsonb> {
+    value.field(key).map(Cow::into_owned)
 }
 
-fn jsonb_field_text(value: &Jsonb, key: &str) -> Option<String> {
-    value.member(key)?.as_text()
+fn jsonb_field_text(value: &JsonbValue, key: &str) -> Option<String> {
+    value.field(key)?.as_text()
 }
 
 fn jsonb_element(value: &Jsonb, index: i32) -> Option<Jsonb> {
@@ -118,18 +120,14 @@ impl Jsonb {
             _ => None,
         }
     }
-
-    fn at_path(&self, path: &[&str]) -> Option<&Jsonb> {
-        path.iter().try_fold(self, |value, step| value.at_step(step))
-    }
 }
 
-fn jsonb_path(value: &Jsonb, steps: &ArrayValue) -> PgResult<Option<Jsonb>> {
-    Ok(path(steps)?.and_then(|steps| value.at_path(&steps).cloned()))
+fn jsonb_path(value: &JsonbValue, steps: &ArrayValue) -> PgResult<Option<Jsonb>> {
+    Ok(path(steps)?.and_then(|steps| value.part(&steps).map(Cow::into_owned)))
 }
 
-fn jsonb_path_text(value: &Jsonb, steps: &ArrayValue) -> PgResult<Option<String>> {
-    Ok(path(steps)?.and_then(|steps| value.at_path(&steps)?.as_text()))
+fn jsonb_path_text(value: &JsonbValue, steps: &ArrayValue) -> PgResult<Option<String>> {
+    Ok(path(steps)?.and_then(|steps| value.part(&steps)?.as_text()))
 }
 
 fn json_array_length(text: &str) -> PgResult<i32> {

@@ -1,5 +1,9 @@
 //! `jsonb` values: order, hash, index key and stored form.
 
+mod stored;
+
+pub use stored::JsonbValue;
+
 use crate::hash::{Width, hash_bytes, hash_numeric, hash_u32};
 use crate::json_parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
 use crate::numeric::Numeric;
@@ -110,8 +114,29 @@ impl Jsonb {
     }
 
     /// A datum of this value.
-    pub(crate) fn into_datum(self) -> Datum {
-        Datum::Jsonb(self.into())
+    pub fn into_datum(self) -> Datum {
+        Datum::Jsonb(JsonbValue::from(self).into())
+    }
+
+    /// Bytes of memory, roughly.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        /// What the allocator needs.
+        const ALLOCATION: usize = 16;
+        size_of::<Jsonb>()
+            + match self {
+                Jsonb::String(text) => ALLOCATION + text.len(),
+                Jsonb::Array(items) => items.iter().map(Jsonb::memory_bytes).sum(),
+                Jsonb::Object(members) => {
+                    members.iter().map(|(key, value)| 2 * ALLOCATION + key.len() + value.memory_bytes()).sum()
+                }
+                Jsonb::Null | Jsonb::Bool(_) | Jsonb::Number(_) => 0,
+            }
+    }
+
+    /// Refuses a value that is too deep or too large.
+    pub(crate) fn check_limits(&self) -> PgResult<()> {
+        check_depth(self)?;
+        crate::limits::check_jsonb(self.memory_bytes())
     }
 
     /// Neither array nor object.
@@ -358,11 +383,6 @@ impl Jsonb {
         }
         Ok(out)
     }
-
-    /// Reads the stored form; `None` when the bytes are damaged.
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        read_container(bytes, 0)
-    }
 }
 
 /// A part of a container as it is written.
@@ -436,56 +456,6 @@ fn write_part(part: &Part<'_>, out: &mut Vec<u8>) -> PgResult<u32> {
     })
 }
 
-fn read_container(bytes: &[u8], depth: usize) -> Option<Jsonb> {
-    let (header, rest) = bytes.split_first_chunk::<4>()?;
-    let header = u32::from_le_bytes(*header);
-    let count = (header & COUNT_MASK) as usize;
-    let is_object = header & OBJECT_FLAG != 0;
-    let parts = if is_object { count * 2 } else { count };
-    let (entries, data) = rest.split_at_checked(parts.checked_mul(4)?)?;
-    if depth > MAX_DEPTH {
-        return None;
-    }
-    let mut start = 0;
-    let mut values = Vec::with_capacity(parts);
-    for entry in entries.as_chunks::<4>().0 {
-        let entry = u32::from_le_bytes(*entry);
-        let number = (entry & COUNT_MASK) as usize;
-        let end = if entry & ENTRY_HAS_OFFSET != 0 { number } else { start + number };
-        values.push(read_part(entry & ENTRY_KIND, data.get(start..end)?, depth)?);
-        start = end;
-    }
-    if start != data.len() {
-        return None;
-    }
-    if !is_object {
-        let raw_scalar = header & SCALAR_FLAG != 0;
-        return if raw_scalar && count == 1 { values.pop() } else { Some(Jsonb::Array(values)) };
-    }
-    let behind_keys = values.split_off(count);
-    let pair = |(key, value)| match key {
-        Jsonb::String(key) => Some((key, value)),
-        _ => None,
-    };
-    let members: Vec<_> = values.into_iter().zip(behind_keys).map(pair).collect::<Option<_>>()?;
-    members.is_sorted_by(|a, b| key_order(&a.0, &b.0).is_lt()).then_some(Jsonb::Object(members))
-}
-
-fn read_part(kind: u32, bytes: &[u8], depth: usize) -> Option<Jsonb> {
-    Some(match kind {
-        ENTRY_STRING => Jsonb::String(std::str::from_utf8(bytes).ok()?.into()),
-        ENTRY_NUMBER => match io::recv(types::NUMERIC, -1, bytes, &*ENV).ok()? {
-            Datum::Numeric(number) => Jsonb::Number((*number).clone()),
-            _ => return None,
-        },
-        ENTRY_FALSE => Jsonb::Bool(false),
-        ENTRY_TRUE => Jsonb::Bool(true),
-        ENTRY_NULL => Jsonb::Null,
-        ENTRY_CONTAINER => read_container(bytes, depth + 1)?,
-        _ => return None,
-    })
-}
-
 /// Refuses values that nest more deeply than input may, since reading them back would be refused.
 fn check_depth(value: &Jsonb) -> PgResult<()> {
     fn fits(value: &Jsonb, left: usize) -> bool {
@@ -555,15 +525,16 @@ mod tests {
         for text in SORTED.iter().copied().chain([wide.as_str(), "[1.00, [{\"x\": [\"ä\", null]}], false]"])
         {
             let stored = value(text).to_bytes().unwrap();
-            assert_eq!(Jsonb::from_bytes(&stored).unwrap().to_text(), text);
+            assert_eq!(JsonbValue::from_bytes(&stored).unwrap().to_text(), text);
             for end in 0..stored.len() {
-                let _ = Jsonb::from_bytes(&stored[..end]);
+                let _ = JsonbValue::from_bytes(&stored[..end]);
             }
             for at in 0..stored.len() {
                 let mut bent = stored.clone();
                 bent[at] ^= 0x55;
                 // Anything but a panic.
-                let _ = Jsonb::from_bytes(&bent);
+                let _ = JsonbValue::from_bytes(&bent)
+                    .map(|value| (value.part(&["a"]).is_some(), value.to_text()));
             }
         }
     }

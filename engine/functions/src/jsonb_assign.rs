@@ -16,6 +16,10 @@ pub fn assign_jsonb(
     starts_with_index: bool,
     new: Jsonb,
 ) -> PgResult<Jsonb> {
+    if path.len() > crate::json_parse::MAX_DEPTH {
+        return Err(crate::json_parse::too_deep());
+    }
+    new.check_limits()?;
     match old {
         Some(old) => set(old, path, 0, new),
         None if starts_with_index => set(&Jsonb::Array(Vec::new()), path, 0, new),
@@ -82,6 +86,7 @@ fn made(path: &[String], new: Jsonb) -> PgResult<Jsonb> {
         Some(index) => {
             let before = usize::try_from(index).unwrap_or(0);
             check_filled(before)?;
+            crate::limits::check_jsonb(inner.memory_bytes() + before * size_of::<Jsonb>())?;
             let mut items = vec![Jsonb::Null; before];
             items.push(inner);
             Jsonb::array(items)
@@ -97,7 +102,7 @@ mod tests {
 
     fn json(text: &str) -> Jsonb {
         match io::input(types::JSONB, -1, text, &PlainEnv::default()) {
-            Ok(Datum::Jsonb(value)) => (*value).clone(),
+            Ok(Datum::Jsonb(value)) => Jsonb::clone(&value),
             other => panic!("{other:?}"),
         }
     }
@@ -109,7 +114,7 @@ mod tests {
             let index = path_index(&path[0]).is_some();
             let result = assign_jsonb(old.map(json).as_ref(), &path, index, json("7"));
             let text = result.map(|value| {
-                let datum = Datum::Jsonb(value.into());
+                let datum = value.into_datum();
                 io::output_string(&datum, types::JSONB, &PlainEnv::default()).expect("it prints")
             });
             assert_eq!(text.as_deref().map_err(PgError::message), expect, "{old:?} {path:?}");

@@ -89,6 +89,7 @@ fn exists_all(value: &Jsonb, keys: &ArrayValue) -> bool {
 
 /// Objects merge, everything else becomes one array.
 fn concat(a: &Jsonb, b: &Jsonb) -> PgResult<Jsonb> {
+    crate::limits::check_jsonb(a.memory_bytes() + b.memory_bytes())?;
     if let (Jsonb::Object(a), Jsonb::Object(b)) = (a, b) {
         return Jsonb::object(a.iter().chain(b).cloned().collect());
     }

@@ -2,6 +2,7 @@
 
 use crate::args::builtins;
 use crate::keywords::needs_quotes;
+use crate::limits::push_text;
 use crate::string_ops::{char_count, value_text};
 use crate::text::is_c_space;
 use crate::{ArrayValue, CallContext, Datum, Oid, types};
@@ -77,12 +78,11 @@ fn join(ctx: &CallContext<'_>, values: &[(Datum, Oid)], separator: &str) -> PgRe
     let mut first = true;
     for (value, type_oid) in values.iter().filter(|(value, _)| !value.is_null()) {
         if !first {
-            out.push_str(separator);
+            push_text(&mut out, separator)?;
         }
         first = false;
-        out.push_str(&value_text(ctx, value, *type_oid)?);
+        push_text(&mut out, &value_text(ctx, value, *type_oid)?)?;
     }
-    crate::text::check_allocation(out.len() + 4)?;
     Ok(Datum::text(out))
 }
 

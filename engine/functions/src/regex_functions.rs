@@ -1,6 +1,7 @@
 //! SQL functions over regular expressions.
 
 use crate::args::{arg, builtins};
+use crate::limits::push_text;
 use crate::regex::{Match, Regex, compile};
 use crate::regex_parse::{Flags, Flavor};
 use crate::set_returning::{Family, Rows};
@@ -72,7 +73,7 @@ fn substring(text: &str, pattern: &str) -> PgResult<Option<String>> {
 }
 
 /// Appends a replacement: `\1` to `\9` are groups, `\&` the whole match, `\\` a backslash.
-fn append_replacement(out: &mut String, replacement: &str, text: &str, found: &Match) {
+fn append_replacement(out: &mut String, replacement: &str, text: &str, found: &Match) -> PgResult<()> {
     let mut rest = replacement;
     while let Some(at) = rest.find('\\') {
         out.push_str(&rest[..at]);
@@ -84,9 +85,9 @@ fn append_replacement(out: &mut String, replacement: &str, text: &str, found: &M
         match c {
             '1'..='9' => {
                 let group = found.groups.get(c as usize - '1' as usize).cloned().flatten();
-                out.push_str(group.map_or("", |range| &text[range]));
+                push_text(out, group.map_or("", |range| &text[range]))?;
             }
-            '&' => out.push_str(&text[found.whole.clone()]),
+            '&' => push_text(out, &text[found.whole.clone()])?,
             '\\' => out.push('\\'),
             _ => {
                 // Any other escape stands for itself.
@@ -96,7 +97,7 @@ fn append_replacement(out: &mut String, replacement: &str, text: &str, found: &M
         }
         rest = &rest[c.len_utf8()..];
     }
-    out.push_str(rest);
+    push_text(out, rest)
 }
 
 /// Replaces the `nth` match (0 for all of them) from a character position on.
@@ -109,7 +110,7 @@ fn replace(text: &str, regex: &Regex, replacement: &str, from: usize, nth: usize
         let whole = found.whole.clone();
         if nth == 0 || count == nth {
             out.push_str(&text[copied..whole.start]);
-            append_replacement(&mut out, replacement, text, &found);
+            append_replacement(&mut out, replacement, text, &found)?;
             copied = whole.end;
             if nth > 0 {
                 break;

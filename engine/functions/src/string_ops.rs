@@ -327,9 +327,10 @@ fn replace(text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
     if from.is_empty() || text.is_empty() || !text.contains(from) {
         return Ok(text.clone());
     }
-    let replaced = text.replace(from, to);
-    crate::text::check_allocation(replaced.len() + 4)?;
-    Ok(replaced.into())
+    crate::text::check_allocation(
+        text.len() + text.matches(from).count() * to.len().saturating_sub(from.len()) + 4,
+    )?;
+    Ok(text.replace(from, to).into())
 }
 
 /// Each character of `from` becomes the one at the same place in `to`, or is dropped.

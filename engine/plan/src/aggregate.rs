@@ -86,6 +86,8 @@ pub struct AggCall {
     pub state_type: Oid,
     /// Call site of the transition function: its `arg_types` include the state's.
     pub transition_site: SiteId,
+    /// In a window whose frame moves: the function that takes a row out of the state again.
+    pub inverse: Option<(Transition, SiteId)>,
     /// Final function.
     pub finalizer: Option<Finalizer>,
     /// DISTINCT: per argument, how equality is decided.

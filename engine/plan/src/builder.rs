@@ -1,5 +1,6 @@
 //! What is built up while one statement is planned: frame, ranges, nodes, call sites.
 
+use crate::facts::ColumnStats;
 use crate::facts::PlannerContext;
 use crate::node::{NodeId, NodeKind, Permission, PlanNode};
 use crate::program::{CallSite, SiteId};
@@ -8,8 +9,13 @@ use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, SubPlan, SubPlanId};
 use redoubt_analyze::query::{ColumnType, Cte, Expr, Var};
 use redoubt_functions::{Datum, TupleDesc};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+
+/// By range-table entry and attribute number.
+type StatisticsByColumn = BTreeMap<(usize, i16), Option<Arc<ColumnStats>>>;
 
 /// The state of planning one statement.
 pub(crate) struct Builder<'a> {
@@ -57,8 +63,14 @@ pub(crate) struct Builder<'a> {
     pub rechecks: bool,
     /// Something changes data or locks rows.
     pub writes: bool,
+    /// As [`crate::Plan::prunable_partitions`].
+    pub prunable_partitions: Cell<usize>,
     /// COPY FROM ... WHERE, over the target's row as range-table entry 0.
     pub copy_condition: Option<Expr>,
+    /// Costs of functions that were looked up: the join search asks for them again and again.
+    pub proc_costs: RefCell<BTreeMap<redoubt_functions::Oid, f64>>,
+    /// Statistics that were looked up.
+    pub statistics: RefCell<StatisticsByColumn>,
 }
 
 /// The columns of a table in an inheritance tree, seen from the item of FROM that reads the tree.
@@ -144,7 +156,10 @@ impl<'a> Builder<'a> {
             trails: vec![Vec::new()],
             rechecks: false,
             writes: false,
+            prunable_partitions: Cell::new(0),
             copy_condition: None,
+            proc_costs: RefCell::default(),
+            statistics: RefCell::default(),
         }
     }
 

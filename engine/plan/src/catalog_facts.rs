@@ -5,12 +5,15 @@
 
 mod bodies;
 mod keys;
+mod partition_cache;
 mod partitions;
 mod rules;
 mod statistics;
 mod tree;
 
+pub use partition_cache::PartitionCache;
 pub use partitions::Partitions;
+pub use statistics::SampledTable;
 
 use crate::facts::*;
 use redoubt_analyze::query::Expr;
@@ -22,6 +25,15 @@ use std::sync::Arc;
 
 /// What the planner asks that the catalogs do not know.
 pub trait FactsHost {
+    /// The session's cache of partition bounds.
+    fn partition_cache(&self) -> std::cell::Ref<'_, PartitionCache>;
+
+    /// What stands in for the statistics of a table that was never analyzed.
+    ///
+    /// # Errors
+    /// Those of reading it.
+    fn sampled(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>>;
+
     /// How many pages a relation with storage has.
     ///
     /// # Errors
@@ -72,12 +84,12 @@ impl<'a> CatalogFacts<'a> {
         AnalyzeContext { catalog: self.view, env: self.env, path: self.path, params: Params::default() }
     }
 
-    /// The C symbol of a function, and whether it is strict.
+    /// The C symbol of a function or of its language's handler, and whether it is strict.
     fn symbol(&self, oid: Oid) -> PgResult<(Arc<str>, bool)> {
-        let proc = self.view.proc_by_oid(oid)?;
+        let proc = self.proc(oid)?;
         let proc =
             proc.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))?;
-        Ok((proc.prosrc.clone(), proc.proisstrict))
+        Ok((proc.symbol().into(), proc.strict))
     }
 
     fn optional_symbol(&self, oid: Oid) -> PgResult<(Option<Arc<str>>, bool)> {
@@ -88,7 +100,10 @@ impl<'a> CatalogFacts<'a> {
     }
 
     fn estimator(&self, oid: Oid) -> PgResult<Option<Arc<str>>> {
-        Ok(self.optional_symbol(oid)?.0)
+        if oid == 0 {
+            return Ok(None);
+        }
+        Ok(self.view.proc_by_oid(oid)?.map(|proc| proc.prosrc.clone()))
     }
 
     fn shape(&self, relation: &Relation) -> TableShape {
@@ -240,12 +255,11 @@ impl PlanCatalog for CatalogFacts<'_> {
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {
         let relation = self.relation(relid)?;
         let pages = if relation.has_storage() { self.host.relation_pages(&relation)? } else { 0 };
-        Ok(RelationSize {
-            pages,
-            known_pages: relation.class.relpages,
-            known_tuples: relation.class.reltuples,
-            all_visible_pages: relation.class.relallvisible,
-        })
+        let (known_pages, known_tuples) = match self.host.sampled(&relation)? {
+            Some(sample) => (sample.pages as i32, sample.rows as f32),
+            None => (relation.class.relpages, relation.class.reltuples),
+        };
+        Ok(RelationSize { pages, known_pages, known_tuples, all_visible_pages: relation.class.relallvisible })
     }
 
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexFacts>>> {
@@ -264,16 +278,26 @@ impl PlanCatalog for CatalogFacts<'_> {
         self.tables_of_tree(relid)
     }
 
-    fn partition_facts(&self, relid: Oid) -> PgResult<PartitionFacts> {
-        let relation = self.relation(relid)?;
-        let found = self.partitions_of(&relation)?;
-        Ok(PartitionFacts {
-            name: relation.name.clone(),
-            desc: relation.desc.clone(),
-            key: found.key,
-            partitions: found.tables.iter().map(|table| tree::tree_table(table)).collect(),
-            table: found.table,
-        })
+    fn partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
+        self.cached_partition_facts(relid)
+    }
+
+    fn has_constraints(&self, mut type_oid: Oid) -> PgResult<bool> {
+        while redoubt_functions::builtin_type(type_oid).is_none_or(|info| info.typtype == 'd') {
+            let found = self.view.type_must(type_oid)?;
+            if found.row.typtype != 'd' {
+                break;
+            }
+            if found.row.typnotnull || !self.view.domain_constraints(type_oid)?.is_empty() {
+                return Ok(true);
+            }
+            type_oid = found.row.typbasetype;
+        }
+        Ok(false)
+    }
+
+    fn array_type(&self, element: Oid) -> PgResult<Option<Oid>> {
+        self.view.array_type(element)
     }
 
     fn index_parents(&self, index: Oid) -> PgResult<Vec<Oid>> {
@@ -386,16 +410,22 @@ impl PlanCatalog for CatalogFacts<'_> {
         } else {
             let (transition, transition_strict) = self.symbol(row.aggmtransfn)?;
             let (finalizer, final_strict) = self.optional_symbol(row.aggmfinalfn)?;
-            Some(Box::new(MovingFacts {
+            let forward = AggregateFacts {
                 transition,
+                transition_proc: row.aggmtransfn,
                 transition_strict,
-                inverse: self.symbol(row.aggminvtransfn)?.0,
                 transition_type: row.aggmtranstype,
                 finalizer,
+                final_proc: row.aggmfinalfn,
                 final_strict,
                 final_extra: row.aggmfinalextra,
                 initial: row.aggminitval.clone(),
-            }))
+                kind: row.aggkind,
+                sort_operator: 0,
+                moving: None,
+            };
+            let inverse = self.symbol(row.aggminvtransfn)?.0;
+            Some(Box::new(MovingFacts { forward, inverse, inverse_proc: row.aggminvtransfn }))
         };
         Ok(Some(Arc::new(AggregateFacts {
             transition,
@@ -432,8 +462,12 @@ impl PlanCatalog for CatalogFacts<'_> {
 
     fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
         // Nothing is gathered before the first ANALYZE, which also counts the rows.
-        if self.relation(relid)?.class.reltuples < 0.0 {
-            return Ok(None);
+        let relation = self.relation(relid)?;
+        if relation.class.reltuples < 0.0 {
+            return Ok(self
+                .host
+                .sampled(&relation)?
+                .and_then(|sample| sample.columns.get(usize::try_from(attno - 1).ok()?)?.clone()));
         }
         self.stored_stats(relid, attno, false)
     }

@@ -10,7 +10,7 @@ use crate::program::{ArrayCast, Program, Step, Value};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, TypeRef};
+use redoubt_functions::TypeRef;
 
 /// Compiles expressions into one program.
 pub(crate) struct Compiler<'b, 'a> {
@@ -137,6 +137,9 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 self.unary(target, |out| Step::Field { arg, field, out })
             }
             Expr::SubLink(link) => {
+                if let Some(hashed) = self.builder.hashed_exists(link)? {
+                    return self.value(&hashed, target);
+                }
                 let id = self.builder.plan_sublink(link)?;
                 self.unary(target, |out| Step::SubPlan { id, out })
             }
@@ -229,6 +232,9 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 name: "".into(),
             });
             return self.unary(target, |out| Step::Call { function, args, count, strict: true, out, site });
+        }
+        if !self.builder.ctx.catalog.has_constraints(domain)? {
+            return self.value(arg, target);
         }
         let arg = self.value(arg, None)?;
         self.unary(target, |out| Step::CheckDomain { arg, domain, out })
@@ -358,10 +364,5 @@ impl<'b, 'a> Compiler<'b, 'a> {
             return Ok(());
         }
         self.value_into(expr, slot)
-    }
-
-    /// The slot's preset value, if it is a constant.
-    fn preset(&self, slot: Slot) -> Option<&Datum> {
-        self.builder.fixed.contains(slot).then(|| &self.builder.frame[slot.index()])
     }
 }

@@ -282,22 +282,12 @@ pub struct AggregateFacts {
 /// The moving-window form of an aggregate.
 #[derive(Clone, Debug)]
 pub struct MovingFacts {
-    /// Forward transition.
-    pub transition: Arc<str>,
-    /// Whether it is strict.
-    pub transition_strict: bool,
-    /// Inverse transition.
+    /// How rows are taken in and the result is made.
+    pub forward: AggregateFacts,
+    /// The symbol of the function that takes a row out again.
     pub inverse: Arc<str>,
-    /// State type.
-    pub transition_type: Oid,
-    /// Final function.
-    pub finalizer: Option<Arc<str>>,
-    /// Whether the final function is strict.
-    pub final_strict: bool,
-    /// Whether it takes dummy NULLs.
-    pub final_extra: bool,
-    /// Initial value.
-    pub initial: Option<Arc<str>>,
+    /// Its `pg_proc.oid`.
+    pub inverse_proc: Oid,
 }
 
 /// Statistics of one column (`pg_statistic`).
@@ -413,13 +403,13 @@ pub trait PlanCatalog {
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize>;
     /// The relation's indexes, in order of OID.
     fn indexes(&self, relid: Oid) -> PgResult<Vec<Arc<IndexFacts>>>;
-    /// The tables that have this one's rows, in the order in which they are read; `None` if only the table itself has.
+    /// A table and those that inherit from it, in the order in which they are read; `None` if none does.
     fn inheritance_tree(&self, relid: Oid) -> PgResult<Option<Vec<TreeTable>>> {
         let _ = relid;
         Ok(None)
     }
     /// How a partitioned table is cut.
-    fn partition_facts(&self, relid: Oid) -> PgResult<PartitionFacts> {
+    fn partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
         Err(PgError::internal(format!("table {relid} is not partitioned")))
     }
     /// The indexes of partitioned tables that an index is a part of, innermost first.
@@ -437,6 +427,12 @@ pub trait PlanCatalog {
         let _ = relid;
         Ok(Vec::new())
     }
+    /// Whether a type is a domain that refuses some values.
+    fn has_constraints(&self, type_oid: Oid) -> PgResult<bool>;
+
+    /// The type of arrays of a type, if it has one.
+    fn array_type(&self, element: Oid) -> PgResult<Option<Oid>>;
+
     /// A function's facts.
     fn proc(&self, oid: Oid) -> PgResult<Option<Arc<ProcFacts>>>;
     /// The implementation of an internal function, session functions included, by C symbol.

@@ -21,6 +21,8 @@ pub(crate) struct Level {
     base: usize,
     /// Its WITH queries.
     ctes: Vec<CteUse>,
+    /// With grouping sets: its subqueries before and after numbering. Equal ones must stay equal to match a key.
+    subqueries: Option<Vec<(SubLink, SubLink)>>,
 }
 
 /// What a reference to a WITH query turns into.
@@ -58,7 +60,11 @@ impl Builder<'_> {
         for (index, entry) in query.rtable.iter().enumerate() {
             self.add_range(entry, index);
         }
-        outer.push(Level { base, ctes: Vec::new() });
+        outer.push(Level {
+            base,
+            ctes: Vec::new(),
+            subqueries: query.grouping_sets.as_ref().map(|_| Vec::new()),
+        });
         let result = self.flatten_level(query, outer, base);
         outer.pop();
         result
@@ -132,6 +138,14 @@ impl Builder<'_> {
                 Ok(true)
             }
             Expr::SubLink(link) => {
+                let known = outer.last().and_then(|level| level.subqueries.as_ref());
+                if let Some((_, numbered)) =
+                    known.into_iter().flatten().find(|(written, _)| *written == **link)
+                {
+                    **link = numbered.clone();
+                    return Ok(false);
+                }
+                let written = known.map(|_| (**link).clone());
                 for test in &mut link.tests {
                     self.flatten_expr(&mut test.left, outer)?;
                     for arg in &mut test.call.args {
@@ -139,6 +153,9 @@ impl Builder<'_> {
                     }
                 }
                 self.flatten(&mut link.query, outer)?;
+                if let Some(known) = outer.last_mut().and_then(|level| level.subqueries.as_mut()) {
+                    known.extend(written.map(|written| (written, (**link).clone())));
+                }
                 Ok(false)
             }
             _ => Ok(true),

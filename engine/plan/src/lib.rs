@@ -8,7 +8,6 @@ pub mod aggregate;
 mod builder;
 mod catalog_facts;
 mod compile;
-mod equal;
 pub mod explain;
 pub mod facts;
 mod flatten;
@@ -28,7 +27,9 @@ pub mod subplan;
 pub mod walk;
 pub mod window;
 
-pub use catalog_facts::{CatalogFacts, FactsHost, Partitions};
+use redoubt_analyze::equal;
+
+pub use catalog_facts::{CatalogFacts, FactsHost, PartitionCache, Partitions, SampledTable};
 pub use facts::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
 pub use planner::{children, plan, plan_copy};

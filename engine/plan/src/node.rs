@@ -62,6 +62,8 @@ pub struct Plan {
     pub permissions: Vec<Permission>,
     /// Whether the statement changes anything or locks rows.
     pub read_only: bool,
+    /// How many partitions the values of parameters would choose among, if they were known.
+    pub prunable_partitions: usize,
 }
 
 /// A visible column of the result.
@@ -227,6 +229,13 @@ pub enum NodeKind {
     Hash(NodeId),
     /// Keeps its input's rows for reading again.
     Material(NodeId),
+    /// Caches its input's rows by the outer values that they depend on.
+    Memoize {
+        /// Input.
+        child: NodeId,
+        /// The outer values.
+        keys: Vec<GroupKey>,
+    },
     /// Sorts.
     Sort {
         /// Input.

@@ -53,6 +53,7 @@ fn replace_child(kind: &mut NodeKind, old: NodeId, new: NodeId) {
         NodeKind::Result { child: Some(child), .. }
         | NodeKind::Hash(child)
         | NodeKind::Material(child)
+        | NodeKind::Memoize { child, .. }
         | NodeKind::SubqueryScan { child, .. }
         | NodeKind::Sort { child, .. }
         | NodeKind::Unique { child, .. }

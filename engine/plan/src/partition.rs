@@ -166,6 +166,8 @@ pub struct PartitionTable {
     default: Option<usize>,
     /// The partitions in the order of their bounds: the order in which they are read.
     order: Vec<usize>,
+    /// Per partition: its place in `order`.
+    ranks: Vec<usize>,
 }
 
 impl PartitionTable {
@@ -180,6 +182,7 @@ impl PartitionTable {
             remainders: Vec::new(),
             default: None,
             order: Vec::new(),
+            ranks: vec![usize::MAX; bounds.len()],
         };
         let mut hashes: Vec<(i32, i32, usize)> = Vec::new();
         for (at, bound) in bounds.iter().enumerate() {
@@ -214,7 +217,8 @@ impl PartitionTable {
             in_order.chain(hashes.iter().map(|(.., at)| *at)).chain(table.null).chain(table.default);
         let mut order: Vec<usize> = Vec::with_capacity(bounds.len());
         for at in in_order {
-            if !order.contains(&at) {
+            if table.ranks[at] == usize::MAX {
+                table.ranks[at] = order.len();
                 order.push(at);
             }
         }
@@ -225,6 +229,30 @@ impl PartitionTable {
     /// The partitions in the order of their bounds, the default one last.
     pub fn in_order(&self) -> &[usize] {
         &self.order
+    }
+
+    /// The partitions of a list or of ranges that may have rows whose first key column is in an interval, as places in
+    /// [`PartitionTable::in_order`]. `locate` says whether a value is below, in or above the interval; `is_point` that
+    /// the interval is a single value.
+    pub fn candidates(&self, locate: &dyn Fn(&Datum) -> Ordering, is_point: bool) -> Vec<usize> {
+        let end = |end: &[RangeEnd]| match &end[0] {
+            RangeEnd::Min => Ordering::Less,
+            RangeEnd::Value(value) => locate(value),
+            RangeEnd::Max => Ordering::Greater,
+        };
+        let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
+        let values = &values[..values.partition_point(|(value, _)| locate(value).is_le())];
+        let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| end(to).is_lt())..];
+        let ranges = &ranges[..ranges.partition_point(|(from, ..)| end(from).is_le())];
+        let in_range = self.types.len() == 1 && ranges.last().is_some_and(|(_, to, _)| end(to).is_gt());
+        let is_covered = is_point && (in_range || !values.is_empty());
+        let found = values.iter().map(|(_, at)| *at).chain(ranges.iter().map(|(.., at)| *at));
+        found.chain(self.default.filter(|_| !is_covered)).map(|at| self.ranks[at]).collect()
+    }
+
+    /// A table of the same key in which one partition takes every row.
+    pub(crate) fn of_one(&self) -> PartitionTable {
+        PartitionTable::new(self.strategy, self.types.clone(), &[PartitionBound::Default])
     }
 
     /// The default partition.

@@ -16,10 +16,13 @@ mod deconstruct;
 pub(crate) mod equivalence;
 mod exclusion;
 mod expand;
+mod extremes;
 mod finish;
 mod fold;
 mod grouping;
+mod hashed_exists;
 mod implied;
+mod index_bounds;
 mod index_cost;
 mod index_paths;
 mod inheritance;
@@ -34,9 +37,12 @@ mod modify;
 mod modify_targets;
 mod modify_tree;
 mod order;
+mod outer_joins;
 pub(crate) mod path;
 mod prepare;
+mod pruning;
 mod pullup;
+mod pushdown;
 pub(crate) mod relset;
 mod routing;
 mod select;
@@ -94,6 +100,7 @@ pub(crate) struct TopPlan {
 impl<'a> Builder<'a> {
     /// Plans a query level; the caller picks a path and makes it a plan.
     pub(crate) fn plan_level(&mut self, query: Query, fraction: f64) -> PgResult<PlannedLevel> {
+        self.ctx.env.check_interrupts()?;
         let mut planner = LevelPlanner::new(self, query, fraction);
         if planner.query.set_operation.is_some() {
             planner.plan_set_operation()
@@ -154,6 +161,7 @@ impl<'a> Builder<'a> {
             array_caches: self.array_caches,
             permissions: self.permissions,
             read_only: !self.writes,
+            prunable_partitions: self.prunable_partitions.get(),
         };
         liveness::annotate(&mut plan, &fixed);
         Ok(plan)

@@ -357,8 +357,8 @@ pub struct ArrayOp {
     pub out: Slot,
     /// Call site.
     pub site: SiteId,
-    /// For a long constant list and the default equality: probe a hash table that is built at
-    /// the first use. The type to hash by, and the number of the cache in the execution.
+    /// Where only equal elements decide, a long array that is met again is hashed.
+    /// The type to hash by, and the number of the cache in the execution.
     pub hashed: Option<(Oid, u32)>,
 }
 

@@ -79,6 +79,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         array_caches: builder.array_caches,
         permissions: Vec::new(),
         read_only: true,
+        prunable_partitions: 0,
     };
     Ok(RowProgram { plan, program, row, columns: count, outputs })
 }

@@ -4,10 +4,10 @@
 use crate::env::StatementEnv;
 use parking_lot::Mutex;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_check, domain_shape};
+use redoubt_catalog::CatalogState;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, RowEvaluator, Storage};
 use redoubt_functions::{Datum, Env, Oid};
-use redoubt_page::Lsn;
 use redoubt_plan::facts::PlannerContext;
 use redoubt_plan::{CatalogFacts, plan_row};
 use rustc_hash::FxHashMap;
@@ -21,7 +21,7 @@ pub(crate) struct DomainChecks {
 
 struct Known {
     /// The state of the catalogs that they were compiled under.
-    version: Option<Lsn>,
+    version: Option<CatalogState>,
     rules: Arc<Mutex<Rules>>,
 }
 
@@ -81,7 +81,7 @@ impl StatementEnv<'_> {
     }
 
     fn domain_rules(&self, domain: Oid) -> PgResult<Arc<Mutex<Rules>>> {
-        let version = self.catalog.version();
+        let version = self.catalog.state();
         if let Some(known) = self.session.domain_checks.borrow().known.get(&domain)
             && known.version.is_some()
             && known.version == version

@@ -285,8 +285,9 @@ impl Session {
         if prepared.dml.is_some() || !values.is_empty() {
             self.block.check_not_failed()?;
             self.ensure_transaction()?;
-            bound.planned = prepared.dml.as_ref().map(|_| self.planned_again(&prepared)).transpose()?;
             bound.params = self.read_params(&prepared.param_types, formats, values)?;
+            bound.planned =
+                prepared.dml.as_ref().map(|_| self.plan_to_bind(&prepared, &bound.params)).transpose()?;
         }
         if self.may_log_statements() {
             let name = if statement.is_empty() { "<unnamed>" } else { statement };

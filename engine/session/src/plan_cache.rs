@@ -9,22 +9,31 @@
 
 use crate::access::Access;
 use crate::executor::Origin;
+use crate::extended::Prepared;
+use crate::portal::Bound;
 use crate::remembered::Remembered;
 use crate::run::Planned;
 use crate::session::Session;
-use redoubt_analyze::Params;
+use crate::settings::Parameter;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::CatalogState;
 use redoubt_error::PgResult;
 use redoubt_functions::Settings as FormatSettings;
 use redoubt_functions::{Datum, Oid, io, types};
+use redoubt_plan::PartitionCache;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{Lifted, Normalised};
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Plans with parameters are kept for statements up to this cost. About what planning itself costs, in the
 /// planner's unit of one page read in order.
 const MAX_COST: f64 = 1000.0;
+/// And for statements that read up to this many partitions.
+const MAX_PARTITIONS: usize = 8;
+/// A difference of costs that is not worth planning for.
+const SMALL_COST: f64 = 50.0;
 
 /// What a plan was made under. Equal circumstances make equal plans.
 #[derive(Clone)]
@@ -55,13 +64,34 @@ impl Circumstances {
 /// A plan and when it is good.
 pub(crate) struct CachedPlan {
     made_under: Circumstances,
-    planned: Planned,
+    pub(crate) planned: Planned,
     /// The role that was found to have the privileges it needs.
     allowed_to: AtomicU32,
 }
 
-/// Statements that came as text, by their normalised form.
-pub(crate) type StatementCache = Remembered<State>;
+/// What a session caches for planning.
+#[derive(Default)]
+pub(crate) struct StatementCache {
+    /// Statements that came as text, by their normalised form.
+    texts: RefCell<Remembered<State>>,
+    pub(crate) partitions: PartitionCache,
+}
+
+impl Planned {
+    /// Whether the plan reads many partitions, among which the values of its parameters might choose.
+    pub(crate) fn reads_many_partitions(&self) -> bool {
+        self.plan.prunable_partitions > MAX_PARTITIONS
+    }
+
+    /// Whether planning for each execution's values is likely to cost less than it saves.
+    fn needs_values(&self) -> bool {
+        self.cost() > MAX_COST || self.reads_many_partitions()
+    }
+
+    fn cost(&self) -> f64 {
+        self.plan.nodes[self.plan.root.index()].estimate.total
+    }
+}
 
 /// What is known about such a statement.
 pub(crate) enum State {
@@ -105,6 +135,34 @@ impl Session {
         Ok(Some(cached.planned.clone()))
     }
 
+    /// Whether to make a custom plan: `plan_cache_mode` may overrule what seems to pay.
+    pub(crate) fn plans_for_values(&self, pays: bool) -> bool {
+        match self.settings.borrow().text(Parameter::PlanCacheMode) {
+            "auto" => pays,
+            mode => mode == "force_custom_plan",
+        }
+    }
+
+    /// The plan to run a prepared statement by with these values: its own, or one made for them.
+    pub(crate) fn plan_to_bind(&self, prepared: &Prepared, values: &[Datum]) -> PgResult<Planned> {
+        let needs_values = match &*prepared.planned.lock() {
+            Some(cached) if !values.is_empty() && self.plans_for_values(cached.planned.needs_values()) => {
+                cached.made_under.hold(self, &Access::current(self)?)
+            }
+            _ => false,
+        };
+        if needs_values && let Some(dml) = &prepared.dml {
+            let planned = self.plan_locked(
+                || Access::current(self),
+                |_| self.plan_with_values(dml, Bound { types: &prepared.param_types, values }),
+            )?;
+            if prepared.has_columns(&planned.columns) {
+                return Ok(planned);
+            }
+        }
+        self.planned_again(prepared)
+    }
+
     /// Plans a statement to be kept; `None` when the catalogs are being changed, and nothing can be kept.
     pub(crate) fn plan_to_keep(
         &self,
@@ -134,9 +192,9 @@ impl Session {
             return Ok(None);
         }
         let key = key_of(normalised.text, &normalised.literals);
-        let mut cache = self.statements.take();
+        let mut cache = self.statements.borrow().texts.take();
         let found = self.find_or_plan(&mut cache, key, &normalised.literals);
-        self.statements.replace(cache);
+        self.statements.borrow().texts.replace(cache);
         let Some(planned) = found? else { return Ok(None) };
         let params = self.values(&planned.param_types, normalised.literals);
         Ok(params.map(|params| (planned, params)))
@@ -144,7 +202,7 @@ impl Session {
 
     fn find_or_plan(
         &self,
-        cache: &mut StatementCache,
+        cache: &mut Remembered<State>,
         key: String,
         literals: &[Lifted],
     ) -> PgResult<Option<Planned>> {
@@ -190,8 +248,20 @@ impl Session {
         let access = Access::current(self).ok()?;
         let planned =
             self.plan_under(&access, &statement, &Params::variable(declared), Origin::Client).ok()?;
-        let cost = planned.plan.nodes[planned.plan.root.index()].estimate.total;
-        (cost <= MAX_COST).then_some(planned)
+        if planned.needs_values() {
+            return None;
+        }
+        if planned.cost() <= SMALL_COST || literals.is_empty() {
+            return Some(planned);
+        }
+        // The values may open an index: the prefix of a pattern, the predicate of a partial index.
+        let env = access.env();
+        let params = Params::fixed(planned.param_types.to_vec());
+        let context = AnalyzeContext { catalog: access.catalog(), env: &env, path: &access.path, params };
+        let (mut query, params) = analyze_statement(&statement, context).ok()?;
+        visit::params_to_constants(&mut query, &self.values(&planned.param_types, literals.to_vec())?);
+        let custom = self.plan_by_rows(&access, query, &params).ok()?;
+        (planned.cost() <= 2.0 * custom.cost() + SMALL_COST).then_some(planned)
     }
 
     /// The literals as values of the parameters' types; `None` if one is no such value.

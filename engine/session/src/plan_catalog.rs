@@ -6,9 +6,20 @@ use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::{ScalarFn, SrfFn};
-use redoubt_plan::FactsHost;
+use redoubt_plan::{FactsHost, PartitionCache, SampledTable};
+use std::sync::Arc;
+
+use std::cell::Ref;
 
 impl FactsHost for Access<'_> {
+    fn partition_cache(&self) -> Ref<'_, PartitionCache> {
+        Ref::map(self.session.statements.borrow(), |cache| &cache.partitions)
+    }
+
+    fn sampled(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
+        self.catalog_sample(relation)
+    }
+
     fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
         Ok(self.open(relation.oid)?.heap.nblocks())
     }

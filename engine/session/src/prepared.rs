@@ -90,10 +90,11 @@ impl Session {
         self.ensure_transaction()?;
         let params = self.execute_params(name, &prepared, &execute.params)?;
         // Positions in another statement's text say nothing about this one.
-        let planned = self.planned_again(&prepared).map_err(|error| match error.fields().position {
-            Some(_) => without_position(error),
-            None => error,
-        })?;
+        let planned =
+            self.plan_to_bind(&prepared, &params).map_err(|error| match error.fields().position {
+                Some(_) => without_position(error),
+                None => error,
+            })?;
         Ok((prepared, planned, params))
     }
 
@@ -104,14 +105,7 @@ impl Session {
         let mut context = analysis(&access, &env);
         context.params = bound.params();
         let (mut query, params) = analyze_statement(dml, context)?;
-        visit::rewrite_query(&mut query, 0, &mut |node, _| {
-            if let Expr::Param { number, ty } = node
-                && let Some(value) = bound.values.get(*number - 1)
-            {
-                *node = Expr::Const { value: value.clone(), ty: *ty };
-            }
-            true
-        });
+        visit::params_to_constants(&mut query, bound.values);
         let again = query.clone();
         self.plan_query(&access, query, &params, 0.0, || Ok(again))
     }

@@ -5,6 +5,7 @@
 //! asks for what holds anyway.
 
 mod automatic;
+mod catalog_samples;
 mod cluster;
 mod column_statistics;
 mod counters;

@@ -13,7 +13,7 @@ use redoubt_error::PgResult;
 use crate::btree::descend::Found;
 use crate::btree::node::{NONE, Node, split_leaf_item};
 use crate::btree::{BTree, TID_BYTES, tid_of};
-use crate::heap::Direction;
+use crate::heap::{Direction, Heap};
 use crate::tuple::Tid;
 
 /// A range of keys: at or above `low`, below `high`; nothing means no bound.
@@ -93,6 +93,8 @@ pub struct BTreeScan {
     /// The entry handed out last is before this one.
     at: usize,
     state: State,
+    /// Whether it is worth looking for dead entries: false once a look has found none.
+    cleans: bool,
 }
 
 #[derive(Default)]
@@ -102,6 +104,8 @@ struct Batch {
     entries: Vec<(u32, u32, u32)>,
     /// How often it has been filled.
     fills: u64,
+    /// The last run of entries whose rows the reader did not find.
+    missing: std::ops::Range<usize>,
 }
 
 enum State {
@@ -136,6 +140,7 @@ impl Batch {
         self.bytes.clear();
         self.entries.clear();
         self.fills += 1;
+        self.missing = 0..0;
     }
 
     fn push(&mut self, item: &[u8]) {
@@ -167,7 +172,7 @@ impl Batch {
 impl BTreeScan {
     /// A scan over `range`, before its first and behind its last entry.
     pub fn new(tree: Arc<BTree>, range: KeyRange) -> Self {
-        Self { tree, range, batch: Batch::default(), at: 0, state: State::Fresh }
+        Self { tree, range, batch: Batch::default(), at: 0, state: State::Fresh, cleans: true }
     }
 
     /// A number that changes whenever entries of another leaf, or of the same one at another time, are handed out.
@@ -213,6 +218,31 @@ impl BTreeScan {
     #[inline]
     pub fn entry(&self) -> IndexEntry<'_> {
         self.batch.entry(self.at - 1)
+    }
+
+    /// The table's blocks that the rest of the current leaf's entries point to.
+    pub fn next_blocks(&self) -> impl Iterator<Item = BlockNo> {
+        (self.at..self.batch.entries.len()).map(|at| tid_of(self.batch.full_key(at)).block)
+    }
+
+    /// The reader sees no row for the current entry. A run of such entries is removed if their rows are dead, so that
+    /// the next scan need not step over them: the head of a queue would otherwise get slower until the next vacuum.
+    ///
+    /// # Errors
+    /// As [`BTreeScan::next`].
+    pub fn row_missing(&mut self, heap: &Heap) -> PgResult<()> {
+        /// Entries in a run that is worth a change of the leaf.
+        const RUN: usize = 16;
+        let batch = &mut self.batch;
+        let start = if batch.missing.end + 1 == self.at { batch.missing.start } else { self.at - 1 };
+        batch.missing = start..self.at;
+        let is_last = matches!(self.state, State::Going(Next::Forward(NONE) | Next::Backward(None)));
+        let is_whole_leaf = batch.missing.len() == batch.entries.len() && !is_last;
+        if self.cleans && (batch.missing.len() >= RUN || is_whole_leaf) {
+            let keys: Vec<&[u8]> = std::mem::take(&mut batch.missing).map(|at| batch.full_key(at)).collect();
+            self.cleans = self.tree.remove_dead(heap, &keys)?;
+        }
+        Ok(())
     }
 
     /// Remembers where the scan is, for [`BTreeScan::restore`].

@@ -12,6 +12,7 @@ use redoubt_txn::Horizon;
 use crate::btree::BTree;
 use crate::btree::descend::Found;
 use crate::btree::node::{DELETED, FIRST, NONE, Node, patch_links, special_of};
+use crate::heap::Heap;
 use crate::tuple::Tid;
 
 /// What a pass over an index found and did.
@@ -50,6 +51,42 @@ impl BTree {
         }
         stats.pages_free = self.find_free_blocks(horizon)?;
         Ok(stats)
+    }
+
+    /// Removes those of some entries of one leaf (keys with places) whose rows are dead; false if no row is.
+    pub(super) fn remove_dead(&self, heap: &Heap, keys: &[&[u8]]) -> PgResult<bool> {
+        let leaf = self.find(keys[0], 0)?;
+        let judged_at = leaf.pin.read().lsn();
+        let horizon = self.txns.horizon();
+        let mut dead = Vec::new();
+        for key in keys {
+            if heap.is_dead_to_all(super::tid_of(key), &horizon)? {
+                dead.push(*key);
+            }
+        }
+        if dead.is_empty() {
+            return Ok(false);
+        }
+        let mut mtr = self.pool().begin_mtr(1, 256 + dead.len() * 8)?;
+        let page = mtr.latch(&leaf.pin);
+        let node = Node::new(mtr.page(page))?;
+        // In a leaf that has changed, an equal entry may be that of a new row in the dead one's place.
+        if mtr.page(page).lsn() != judged_at || node.is_deleted() || node.has_incomplete_split() {
+            return Ok(true);
+        }
+        let slot_of = |key: &&[u8]| {
+            Some(node.lower_bound(key)).filter(|slot| *slot < node.end() && node.leaf_key(*slot) == *key)
+        };
+        let mut slots: Vec<u16> = dead.iter().filter_map(slot_of).collect();
+        if slots.is_empty() {
+            return Ok(true);
+        }
+        slots.sort_unstable();
+        for &slot in slots.iter().rev() {
+            mtr.change(page, &Op::DeleteItem { slot, shift: true });
+        }
+        mtr.commit();
+        Ok(true)
     }
 
     /// Cleans one leaf, and returns the next.

@@ -1,8 +1,9 @@
 //! Fetching single rows: by place, and through a chain of versions as an index entry points to it.
 
+use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Snapshot, StatusMissing, ViewCache, Xid};
+use redoubt_txn::{Horizon, Snapshot, StatusMissing, ViewCache, Xid};
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
@@ -13,6 +14,10 @@ use crate::tuple::{Tid, TupleRef, mask};
 pub struct FetchBuf {
     bytes: Vec<u8>,
     cache: ViewCache,
+    /// The last row's page was not in memory.
+    missed: bool,
+    /// How many blocks to read ahead at the next miss.
+    ahead: usize,
 }
 
 impl FetchBuf {
@@ -79,7 +84,9 @@ impl Heap {
         if root.block >= self.nblocks() {
             return Ok(None);
         }
-        let pin = self.pin(root.block)?;
+        let cached = self.pool().pin_cached(self.space.page_of(&self.main, root.block)?, Access::Normal);
+        buf.missed = cached.is_none();
+        let pin = cached.map_or_else(|| self.pin(root.block), Ok)?;
         let found = self.retry(|| {
             let page = pin.read();
             let cache = &mut buf.cache;
@@ -95,6 +102,36 @@ impl Heap {
             self.complete(&mut buf.bytes)?;
         }
         Ok(found)
+    }
+
+    /// If the last [`Heap::fetch_from_index`] had to wait for storage, fetches some of the blocks that come next: none
+    /// the first time, because one row may be all that is wanted, and more with every miss.
+    ///
+    /// # Errors
+    /// As [`Heap::fetch_ahead`].
+    #[inline]
+    pub fn read_ahead(&self, buf: &mut FetchBuf, next: impl Iterator<Item = BlockNo>) -> PgResult<()> {
+        if !std::mem::take(&mut buf.missed) {
+            return Ok(());
+        }
+        let window = buf.ahead;
+        buf.ahead = (window * 2).max(2).min(self.most_ahead());
+        let mut last = None;
+        let blocks = next.filter(|block| last.replace(*block) != Some(*block) && *block < self.nblocks());
+        self.fetch_ahead(blocks.take(window), Access::Normal)
+    }
+
+    /// Whether no snapshot, now or later, sees a version of the row that an index entry points to.
+    pub(crate) fn is_dead_to_all(&self, root: Tid, horizon: &Horizon) -> PgResult<bool> {
+        if root.block >= self.nblocks() {
+            return Ok(false);
+        }
+        let pin = self.pin(root.block)?;
+        self.retry(|| {
+            let page = pin.read();
+            Ok(visible_in_chain(&page, root.slot, |tuple| Ok(!super::prune::is_dead(tuple, horizon)?))?
+                .is_none())
+        })
     }
 
     /// Copies the row version at this place, whoever sees it. Somebody has to see it, though, lest its long values

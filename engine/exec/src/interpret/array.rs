@@ -1,25 +1,11 @@
 //! Arrays: construction, subscripts, `op ANY|ALL`, element casts.
 
-use super::is_true;
+use super::elements::{ArrayCache, compare_with_elements};
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, Dimension, Jsonb, fixed_element};
 use redoubt_plan::program::{ArrayCast, ArrayOp, SubscriptOp};
-use rustc_hash::FxHashSet;
 use std::sync::Arc;
-
-/// The elements of a long constant list, for probing.
-#[derive(Debug)]
-pub(crate) struct ArrayCache {
-    has_null: bool,
-    keys: Keys,
-}
-
-#[derive(Debug)]
-enum Keys {
-    Int(FxHashSet<i64>),
-    Text(FxHashSet<Arc<str>>),
-}
 
 /// ARRAY[...].
 pub(crate) fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<Datum> {
@@ -47,6 +33,7 @@ pub(crate) fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgR
             }
         }
         if let Some(array) = sub {
+            redoubt_functions::limits::reserve_elements(&mut elems, array.elems.len())?;
             elems.extend(array.elems.iter().cloned());
         }
         count += 1;
@@ -113,7 +100,7 @@ fn jsonb_subscript(value: &Jsonb, op: &SubscriptOp, frame: &[Datum]) -> PgResult
         let Some(part) = part else { return Ok(Datum::Null) };
         found = part;
     }
-    Ok(Datum::Jsonb(Arc::new(found.clone())))
+    Ok(found.clone().into_datum())
 }
 
 /// `0A000`, in PostgreSQL's words.
@@ -122,58 +109,14 @@ pub(super) fn no_fixed_slices() -> PgError {
 }
 
 impl<'a> Exec<'a> {
-    /// `scalar op ANY|ALL (array)`, with SQL's three-valued logic.
+    /// `scalar op ANY|ALL (array)`.
     pub(super) fn array_op(&mut self, op: &'a ArrayOp) -> PgResult<Datum> {
-        let array = match &self.frame[op.array.index()] {
-            Datum::Null => return Ok(Datum::Null),
-            Datum::Array(array) => array.clone(),
-            other => return Err(other.mismatch("array")),
-        };
-        if array.elems.is_empty() {
-            return Ok(Datum::Bool(!op.any));
-        }
-        if op.strict && self.frame[op.args.index()].is_null() {
-            return Ok(Datum::Null);
-        }
-        if let Some((_, cache)) = op.hashed
-            && let Some(answer) = self.probe_array(cache as usize, &array, op.args.index())
-        {
-            return Ok(answer);
-        }
         let context = self.call_context(op.site);
-        let mut unknown = false;
-        for element in &array.elems {
-            if op.strict && element.is_null() {
-                unknown = true;
-                continue;
-            }
-            self.frame[op.args.index() + 1] = element.clone();
-            let pair = &self.frame[op.args.index()..op.args.index() + 2];
-            match (op.function)(&context, pair)? {
-                Datum::Null => unknown = true,
-                answer if is_true(&answer) == op.any => return Ok(Datum::Bool(op.any)),
-                _ => {}
-            }
-        }
-        Ok(if unknown { Datum::Null } else { Datum::Bool(!op.any) })
-    }
-
-    /// Looks the scalar up among the elements of a constant list.
-    fn probe_array(&mut self, cache: usize, array: &ArrayValue, scalar: usize) -> Option<Datum> {
-        if self.arrays[cache].is_none() {
-            self.arrays[cache] = Some(ArrayCache::new(array)?);
-        }
-        let cache = self.arrays[cache].as_ref()?;
-        let found = match (&cache.keys, &self.frame[scalar]) {
-            (Keys::Text(set), Datum::Text(value)) => set.contains(value),
-            (Keys::Int(set), value) => set.contains(&integer_key(value)?),
-            _ => return None,
-        };
-        Some(match (found, cache.has_null) {
-            (true, _) => Datum::Bool(true),
-            (false, true) => Datum::Null,
-            (false, false) => Datum::Bool(false),
-        })
+        let (scalar, array) = (&self.frame[op.args.index()], &self.frame[op.array.index()]);
+        let set = op.hashed.and_then(|(type_oid, cache)| {
+            ArrayCache::meet(&mut self.arrays[cache as usize], type_oid, array)
+        });
+        compare_with_elements(op, &context, scalar, array, set)
     }
 
     /// Casts every element.
@@ -194,35 +137,4 @@ impl<'a> Exec<'a> {
             elems,
         })))
     }
-}
-
-impl ArrayCache {
-    fn new(array: &ArrayValue) -> Option<ArrayCache> {
-        let present = || array.elems.iter().filter(|element| !element.is_null());
-        let keys = if present().all(|element| matches!(element, Datum::Text(_))) {
-            Keys::Text(
-                present()
-                    .filter_map(|element| match element {
-                        Datum::Text(value) => Some(value.clone()),
-                        _ => None,
-                    })
-                    .collect(),
-            )
-        } else {
-            Keys::Int(present().map(integer_key).collect::<Option<_>>()?)
-        };
-        Some(ArrayCache { has_null: array.has_nulls(), keys })
-    }
-}
-
-/// A value of a type that is a number inside.
-fn integer_key(value: &Datum) -> Option<i64> {
-    Some(match value {
-        Datum::Int2(value) => i64::from(*value),
-        Datum::Int4(value) => i64::from(*value),
-        Datum::Int8(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => *value,
-        Datum::Oid(value) => i64::from(*value),
-        Datum::Date(value) => i64::from(*value),
-        _ => return None,
-    })
 }

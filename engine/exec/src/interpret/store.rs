@@ -117,7 +117,7 @@ fn in_jsonb(old: &Datum, indexes: &Indexes, new: &Datum, frame: &[Datum]) -> PgR
         other => Err(other.mismatch("jsonb")),
     };
     let (old, new) = (json(old)?, json(new)?);
-    let new = new.map_or(Jsonb::Null, |new| (*new).clone());
-    let changed = assign_jsonb(old.as_deref(), &path, starts_with_index, new)?;
-    Ok(Datum::Jsonb(Arc::new(changed)))
+    let new = new.map_or(Jsonb::Null, |new| Jsonb::clone(&new));
+    let changed = assign_jsonb(old.as_deref().map(|old| &**old), &path, starts_with_index, new)?;
+    Ok(changed.into_datum())
 }

@@ -77,6 +77,7 @@ impl BitmapScanState {
         }
         while let Some(root) = self.places.pop() {
             let found = table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?;
+            table.table.heap.read_ahead(&mut self.buf, self.bitmap.iter().flat_map(Bitmap::blocks))?;
             if let Some(tid) = found {
                 table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
                 return Ok(true);

@@ -127,7 +127,13 @@ impl Node for IndexScanState {
             };
             if !delivered {
                 let found = heap.fetch_from_index(entry.tid, &x.ctx.storage.snapshot, &mut self.buf)?;
-                let Some(tid) = found else { continue };
+                if self.only.is_none() {
+                    heap.read_ahead(&mut self.buf, scan.next_blocks())?;
+                }
+                let Some(tid) = found else {
+                    scan.row_missing(heap)?;
+                    continue;
+                };
                 table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
             }
             // The entry may be another version's, and not every condition bounds the range.

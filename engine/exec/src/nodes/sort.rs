@@ -89,6 +89,7 @@ fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a Bound) -> PgResult<Option<usize>> 
 }
 
 fn compare_rows(x: &Exec<'_>, keys: &[SortKey], left: &SortedRow, right: &SortedRow) -> PgResult<Ordering> {
+    x.ctx.check_for_interrupts()?;
     for (key, (left, right)) in keys.iter().zip(left.0.iter().zip(&right.0)) {
         let order = compare_key(x, key, left, right)?;
         if order.is_ne() {

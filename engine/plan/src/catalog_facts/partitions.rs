@@ -82,7 +82,7 @@ impl CatalogFacts<'_> {
         let (mut tables, mut bounds) = (Vec::new(), Vec::new());
         for row in self.view.children_of(table.oid)?.iter() {
             let partition = self.relation(row.inhrelid)?;
-            bounds.push(self.partition_bound(&key, &partition)?);
+            bounds.push(self.cached_bound(&key, &partition)?);
             tables.push(partition);
         }
         let types = key.columns.iter().map(|column| column.type_oid).collect();
@@ -91,7 +91,11 @@ impl CatalogFacts<'_> {
     }
 
     /// The bound that a partition is kept with.
-    fn partition_bound(&self, key: &PartitionKey, partition: &Relation) -> PgResult<PartitionBound> {
+    pub(super) fn partition_bound(
+        &self,
+        key: &PartitionKey,
+        partition: &Relation,
+    ) -> PgResult<PartitionBound> {
         let text = partition.class.relpartbound.as_deref().unwrap_or_default();
         let damaged = || PgError::internal(format!("partition \"{}\" has no bound", partition.name));
         let statement = redoubt_sql::parse(&format!("CREATE TABLE p PARTITION OF t {text}"))?.pop();
@@ -149,10 +153,7 @@ impl CatalogFacts<'_> {
                 Some(parent) => self.relation(*parent)?,
                 None => break,
             };
-            let siblings = self.partitions_of(&parent)?;
-            let own = siblings.tables.iter().position(|table| table.oid == current.oid);
-            let own = own.ok_or_else(|| PgError::internal("a partition is not its parent's"))?;
-            if let Some(mut condition) = self.bound_condition(&parent, &siblings, own)? {
+            if let Some(mut condition) = self.bound_condition(&parent, &current)? {
                 crate::planner::over_columns(&mut condition, &parent.desc, &partition.desc);
                 found.push(condition);
             }
@@ -164,14 +165,9 @@ impl CatalogFacts<'_> {
     }
 
     /// The condition that a partition's bound stands for, over its parent's columns; nothing if it has all rows.
-    fn bound_condition(
-        &self,
-        parent: &Relation,
-        siblings: &Partitions,
-        own: usize,
-    ) -> PgResult<Option<Expr>> {
-        let key = &siblings.key;
-        match &siblings.bounds[own] {
+    fn bound_condition(&self, parent: &Relation, partition: &Arc<Relation>) -> PgResult<Option<Expr>> {
+        let key = &self.partition_key(parent)?;
+        match &self.cached_bound(key, partition)? {
             PartitionBound::List(values) => self.list_condition(key, values).map(Some),
             PartitionBound::Range { from, to } => {
                 let mut parts = not_null(key);
@@ -181,7 +177,7 @@ impl CatalogFacts<'_> {
             PartitionBound::Hash { modulus, remainder } => {
                 self.hash_condition(parent, key, *modulus, *remainder).map(Some)
             }
-            PartitionBound::Default => self.default_condition(siblings),
+            PartitionBound::Default => self.default_condition(&self.partitions_of(parent)?),
         }
     }
 

@@ -15,6 +15,16 @@ const KIND_HISTOGRAM: i16 = 2;
 /// `stakind`: correlation.
 const KIND_CORRELATION: i16 = 3;
 
+/// Statistics of a table that are not in `pg_statistic`.
+pub struct SampledTable {
+    /// Its pages when it was sampled.
+    pub pages: u32,
+    /// Its rows then.
+    pub rows: f64,
+    /// By column.
+    pub columns: Vec<Option<Arc<ColumnStats>>>,
+}
+
 impl CatalogFacts<'_> {
     /// What ANALYZE has stored of a column: of the table's own rows, or with those of the tables that inherit from it.
     pub(super) fn stored_stats(

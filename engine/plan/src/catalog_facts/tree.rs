@@ -12,11 +12,7 @@ impl CatalogFacts<'_> {
     /// The table itself and all that inherit from it, nothing if none does.
     pub(super) fn tables_of_tree(&self, relid: Oid) -> PgResult<Option<Vec<TreeTable>>> {
         let root = self.relation(relid)?;
-        if root.kind == 'p' {
-            let mut leaves = Vec::new();
-            self.leaves_of(&root, &mut leaves)?;
-            return Ok(Some(leaves));
-        }
+
         if !root.class.relhassubclass {
             return Ok(None);
         }
@@ -27,18 +23,6 @@ impl CatalogFacts<'_> {
             return Ok(None);
         }
         Ok(Some(found.iter().map(|table| tree_table(table)).collect()))
-    }
-
-    /// The partitions of a table that have rows, in the order of their bounds.
-    fn leaves_of(&self, table: &Relation, found: &mut Vec<TreeTable>) -> PgResult<()> {
-        let partitions = self.partitions_of(table)?;
-        for at in partitions.table.in_order() {
-            match &partitions.tables[*at] {
-                partition if partition.kind == 'p' => self.leaves_of(partition, found)?,
-                partition => found.push(tree_table(partition)),
-            }
-        }
-        Ok(())
     }
 
     /// Temporary tables of other sessions inherit too, but nobody else can read them.

@@ -8,10 +8,6 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, ScalarFn, types};
 use std::sync::Arc;
 
-/// PostgreSQL's `MIN_ARRAY_SIZE_FOR_HASHED_SAOP`: from this many constants on, `= ANY` probes a
-/// hash table.
-const HASHED_ARRAY_MIN: usize = 9;
-
 impl Compiler<'_, '_> {
     pub(super) fn call(&mut self, call: &Call, target: Option<Slot>) -> PgResult<Slot> {
         if call.returns_set {
@@ -20,6 +16,14 @@ impl Compiler<'_, '_> {
                 "set-valued function called in context that cannot accept a set",
             )
             .at(call.position));
+        }
+        // A cast may borrow the function of a compatible type: smallint to oid has the one to integer.
+        if matches!(call.form, CallForm::ExplicitCast | CallForm::ImplicitCast)
+            && let Some(proc) = self.builder.ctx.catalog.proc(call.proc_oid)?
+            && crate::relabel::conversion(proc.result_type, call.ty.type_oid).is_some()
+        {
+            let ty = ColumnType { type_oid: proc.result_type, ..call.ty };
+            return self.relabel(&Expr::Call(Box::new(Call { ty, ..call.clone() })), call.ty, target);
         }
         if let Some(op) = fast_form(call) {
             let left = self.value(&call.args[0], None)?;
@@ -86,20 +90,27 @@ impl Compiler<'_, '_> {
         self.arg(&call.args[0], args)?;
         let array = self.value(&call.args[1], None)?;
         let site = self.site(call);
-        let hashed = match (any, self.preset(array)) {
-            (true, Some(Datum::Array(list))) if list.elems.len() >= HASHED_ARRAY_MIN => {
-                let element = list.elem_type;
-                is_default_equality(call.proc_oid).then(|| {
-                    self.builder.array_caches += 1;
-                    (element, self.builder.array_caches - 1)
-                })
-            }
-            _ => None,
-        };
+        let hashed = self.hashed_type(call, any)?.map(|type_oid| {
+            self.builder.array_caches += 1;
+            (type_oid, self.builder.array_caches - 1)
+        });
         let strict = call.strict;
         self.unary(target, |out| {
             Step::ArrayOp(Box::new(ArrayOp { function, strict, args, array, any, out, site, hashed }))
         })
+    }
+
+    /// The type to hash by, if only equal elements decide: `= ANY` and `<> ALL` of built-in types.
+    fn hashed_type(&self, call: &Call, any: bool) -> PgResult<Option<Oid>> {
+        let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
+        let catalog = self.builder.ctx.catalog;
+        let equality = match catalog.operator(oid)? {
+            Some(operator) if !any => catalog.operator(operator.negator)?,
+            operator => operator,
+        };
+        let equality =
+            equality.filter(|operator| operator.can_hash && call.strict && call.function.is_some());
+        Ok(equality.map(|operator| operator.left_type).filter(|type_oid| *type_oid != types::RECORD))
     }
 
     pub(super) fn sql_value(
@@ -177,15 +188,6 @@ fn fast_form(call: &Call) -> Option<FastOp> {
         return None;
     }
     Some(op)
-}
-
-/// Equality functions that agree with the type's default hashing, both arguments of one type.
-fn is_default_equality(proc_oid: Oid) -> bool {
-    use crate::program::Comparison::Eq;
-    matches!(
-        FastOp::of_function(proc_oid),
-        Some(FastOp::Int(Eq) | FastOp::Text(Eq) | FastOp::Oid(Eq) | FastOp::Date(Eq) | FastOp::Timestamp(Eq))
-    )
 }
 
 /// What the message about a function without implementation says.

@@ -223,6 +223,7 @@ impl<'a> Explainer<'a> {
             NodeKind::HashJoin(join) => join_title("Hash Join", "Hash", join.join),
             NodeKind::Hash(_) => plain("Hash"),
             NodeKind::Material(_) => plain("Materialize"),
+            NodeKind::Memoize { .. } => plain("Memoize"),
             NodeKind::Sort { .. } => plain("Sort"),
             NodeKind::Limit(_) => plain("Limit"),
             NodeKind::Unique { .. } => plain("Unique"),

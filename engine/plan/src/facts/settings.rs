@@ -26,6 +26,8 @@ pub struct PlannerSettings {
     pub enable_hashagg: bool,
     pub enable_nestloop: bool,
     pub enable_material: bool,
+    /// `enable_memoize`.
+    pub enable_memoize: bool,
     pub enable_mergejoin: bool,
     pub enable_hashjoin: bool,
     /// Partitions without wanted rows are left out.
@@ -67,6 +69,7 @@ impl Default for PlannerSettings {
             enable_hashagg: true,
             enable_nestloop: true,
             enable_material: true,
+            enable_memoize: true,
             enable_mergejoin: true,
             enable_hashjoin: true,
             enable_partition_pruning: true,

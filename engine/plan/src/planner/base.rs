@@ -22,16 +22,25 @@ impl LevelPlanner<'_, '_> {
             sample.args.iter_mut().try_for_each(|arg| self.builder.fold(arg))?;
             self.builder.ranges[range].sample = Some(sample);
         }
-        let kind = self.base_kind(range, local)?;
-        let mut base = BaseRel::new(range, kind);
+        let mut base = BaseRel::new(range, BaseKind::Unopened);
         base.width = self.range_width(range);
         base.lateral = lateral;
+        self.bases.insert(range, base);
+        Ok(())
+    }
+
+    /// Finds what a base relation is and how large. Its conditions go into a subquery and choose partitions.
+    pub(crate) fn open_base(&mut self, range: usize) -> PgResult<()> {
+        let local = self.builder.local_index[range];
+        let mut base = self.bases.remove(&range).expect("registered");
+        base.kind = self.base_kind(&mut base, local)?;
         self.size_base(&mut base, local)?;
         self.bases.insert(range, base);
         Ok(())
     }
 
-    fn base_kind(&mut self, range: usize, local: usize) -> PgResult<BaseKind> {
+    fn base_kind(&mut self, base: &mut BaseRel, local: usize) -> PgResult<BaseKind> {
+        let range = base.range;
         let entry = &mut self.query.rtable[local];
         Ok(match &mut entry.kind {
             RteKind::Relation { relkind, .. } => {
@@ -45,10 +54,23 @@ impl LevelPlanner<'_, '_> {
                         )));
                     }
                 }
-                self.table_kind(range, local)?
+                self.table_kind(range, local, &base.restrictions)?
             }
             RteKind::Subquery(query) => {
-                let query = std::mem::replace(&mut **query, empty_query());
+                let mut query = std::mem::replace(&mut **query, empty_query());
+                if !entry.security_barrier {
+                    base.restrictions
+                        .retain(|clause| !super::pushdown::push_down(&mut query, range, &clause.expr));
+                }
+                base.unique_column = unique_column(&query);
+                // What a WITH query calls is out of sight here.
+                if !base.lateral.is_empty()
+                    && self.builder.ctes.is_empty()
+                    && !base.restrictions.iter().any(|clause| super::inspect::is_volatile(&clause.expr))
+                    && !crate::walk::any_in_query(&query, &mut |node, _| super::inspect::is_volatile(node))
+                {
+                    base.cache_keys = super::sublink::outer_columns(&query);
+                }
                 let used = self.builder.used_columns(range);
                 let planned = self.builder.plan_subquery(query, &used)?;
                 BaseKind::Subquery(Rc::new(planned))
@@ -146,6 +168,7 @@ impl LevelPlanner<'_, '_> {
                     base.tuples = base.tuples.max(self.set_rows(&function.call)?);
                 }
             }
+            BaseKind::Unopened => {}
             BaseKind::Values { rows } => base.tuples = *rows as f64,
             BaseKind::Cte { number, work_table } => {
                 let state = &self.builder.ctes[*number];
@@ -212,6 +235,7 @@ impl LevelPlanner<'_, '_> {
                 self.add_bitmap_paths(range, clauses, &mut paths)?;
                 self.add_tid_path(range, clauses, &mut paths)?;
             }
+            BaseKind::Unopened => return Err(PgError::internal("a relation is opened before it is scanned")),
             BaseKind::Tree { .. } => return Err(PgError::internal("a tree is scanned table by table")),
             BaseKind::Subquery(planned) => {
                 let planned = planned.clone();
@@ -409,4 +433,14 @@ pub(crate) fn empty_query() -> Query {
         constraint_deps: Vec::new(),
         view_checks: Vec::new(),
     }
+}
+
+/// The output column that is the only key of a query's DISTINCT or GROUP BY. Good for estimates only.
+fn unique_column(query: &Query) -> Option<i16> {
+    let keys = match &query.distinct {
+        Some(Distinct::All(keys) | Distinct::On(keys)) => keys,
+        None => &query.group_by,
+    };
+    let [key] = keys[..] else { return None };
+    Some(key.target as i16 + 1)
 }

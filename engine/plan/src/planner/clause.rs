@@ -8,7 +8,7 @@ use redoubt_functions::Oid;
 use std::cell::Cell;
 
 /// One conjunct.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Clause {
     pub expr: Expr,
     /// Relations of this query level that it mentions.

@@ -235,9 +235,20 @@ impl Builder<'_> {
             Expr::Distinct { equality, .. } | Expr::NullIf { equality, .. } => {
                 per_row(self.proc_cost(equality.proc_oid)?)
             }
-            Expr::ScalarArrayOp { call, .. } => {
+            Expr::ScalarArrayOp { call, any } => {
                 let elements = array_length(&call.args[1]);
-                per_row(self.proc_cost(call.proc_oid)? * elements * 0.5)
+                let one = self.proc_cost(call.proc_oid)?;
+                let hashed = if *any { "=" } else { "<>" };
+                if elements > 8.0
+                    && matches!(call.args[1], Expr::Const { .. })
+                    && super::sublink::symbol(call) == hashed
+                {
+                    return Ok(Cost {
+                        startup: elements * self.ctx.settings.cpu_operator_cost,
+                        total: 1.0 + one,
+                    });
+                }
+                per_row(one * elements * 0.5)
             }
             Expr::CoerceViaIo { .. } => per_row(2.0),
             Expr::MinMax { .. } | Expr::SqlValue { .. } | Expr::Coalesce { .. } => per_row(1.0),
@@ -255,7 +266,12 @@ impl Builder<'_> {
     }
 
     fn proc_cost(&self, proc: Oid) -> PgResult<f64> {
-        Ok(self.ctx.catalog.proc(proc)?.map_or(1.0, |facts| facts.cost))
+        if let Some(cost) = self.proc_costs.borrow().get(&proc) {
+            return Ok(*cost);
+        }
+        let cost = self.ctx.catalog.proc(proc)?.map_or(1.0, |facts| facts.cost);
+        self.proc_costs.borrow_mut().insert(proc, cost);
+        Ok(cost)
     }
 }
 

@@ -60,6 +60,17 @@ impl Builder<'_> {
                 let child = self.create(level, sub)?;
                 Ok(self.node(NodeKind::Material(child)))
             }
+            PathKind::Memoize { sub, keys } => {
+                let child = self.create(level, sub)?;
+                let item = |expr: &Expr| SortItem {
+                    expr: expr.clone(),
+                    descending: false,
+                    nulls_first: false,
+                    operator: 0,
+                };
+                let keys = self.group_keys(child, &keys.iter().map(item).collect::<Vec<_>>())?;
+                Ok(self.node(NodeKind::Memoize { child, keys }))
+            }
             PathKind::Compute { sub, range } => self.create_compute(level, sub, *range),
             PathKind::ProjectSet { sub, range } => self.create_project_set(level, sub, *range),
             PathKind::Sort { sub, keys, bounded } => {

@@ -87,7 +87,14 @@ impl Builder<'_> {
 }
 
 /// Replaces targets that nobody reads by NULL (`remove_unused_subquery_outputs`).
-fn drop_unused_targets(query: &mut Query, used: &[i16]) {
+pub(super) fn drop_unused_targets(query: &mut Query, used: &[i16]) {
+    if query.sort.is_empty() && query.set_operation.as_ref().is_some_and(is_union_all) {
+        for entry in &mut query.rtable {
+            if let RteKind::Subquery(leaf) = &mut entry.kind {
+                drop_unused_targets(leaf, used);
+            }
+        }
+    }
     if used.contains(&0) || query.set_operation.is_some() || query.distinct.is_some() {
         return;
     }
@@ -114,5 +121,14 @@ fn drop_unused_targets(query: &mut Query, used: &[i16]) {
             continue;
         }
         entry.expr = Expr::Const { value: Datum::Null, ty: entry.expr.ty() };
+    }
+}
+
+fn is_union_all(operation: &SetOperation) -> bool {
+    match operation {
+        SetOperation::Leaf(_) => true,
+        SetOperation::Node { op, all, left, right, .. } => {
+            *op == SetOp::Union && *all && is_union_all(left) && is_union_all(right)
+        }
     }
 }

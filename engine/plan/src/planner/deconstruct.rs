@@ -48,6 +48,7 @@ impl LevelPlanner<'_, '_> {
         for clause in self.implied_restrictions()? {
             self.place_clause(clause);
         }
+        self.carry_constants()?;
         Ok(scope.items)
     }
 
@@ -356,7 +357,9 @@ impl LevelPlanner<'_, '_> {
         let mut clause = self.make_clause(qual, own.is_none(), delayed, Some(required), preserved)?;
         clause.constant = constant;
         let clause = Rc::new(clause);
-        if maybe_equivalence && self.absorb_equality(&clause)? {
+        if maybe_equivalence
+            && self.absorb_equality(&clause, place.below_outer || place.outer_scope.is_some())?
+        {
             return Ok(());
         }
         self.place_clause(clause);

@@ -29,6 +29,8 @@ pub(crate) struct EquivalenceClass {
     pub derived: RefCell<Vec<(usize, usize, Rc<Clause>)>>,
     pub relids: RelSet,
     pub has_constant: bool,
+    /// Holds on the nullable side of an outer join only: above it, members may be NULL instead.
+    pub below_outer: bool,
     /// Holds one volatile sort expression.
     pub volatile: bool,
     /// Some pair of members has no equality operator: the source clauses are used instead.
@@ -57,6 +59,7 @@ impl EquivalenceClass {
             derived: RefCell::default(),
             relids: RelSet::new(),
             has_constant: false,
+            below_outer: false,
             volatile: false,
             broken: Cell::new(false),
             merged_into: None,
@@ -103,25 +106,28 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The class that has this expression as a member.
-    fn find_class(&self, expr: &Expr, families: &[Oid], collation: Oid) -> Option<usize> {
+    pub(super) fn find_class(&self, expr: &Expr, families: &[Oid], collation: Oid) -> Option<usize> {
         (0..self.classes.len()).find(|&at| {
             let class = &self.classes[at];
             class.merged_into.is_none()
                 && !class.volatile
                 && class.collation == collation
                 && class.families.iter().any(|family| families.contains(family))
-                && class.members.iter().any(|member| same(&member.expr, expr))
+                && class
+                    .members
+                    .iter()
+                    .any(|member| !(member.constant && class.below_outer) && same(&member.expr, expr))
         })
     }
 
     /// Whether a sort key of this class adds nothing: all rows have the same value.
     pub(crate) fn class_is_constant(&self, class: usize) -> bool {
-        self.classes[class].has_constant
+        self.classes[class].has_constant && !self.classes[class].below_outer
     }
 
     /// Takes an equality from WHERE or an inner join into the classes. Returns false if the clause
     /// must be treated like any other.
-    pub(crate) fn absorb_equality(&mut self, clause: &Rc<Clause>) -> PgResult<bool> {
+    pub(crate) fn absorb_equality(&mut self, clause: &Rc<Clause>, below_outer: bool) -> PgResult<bool> {
         let Some(equality) = &clause.equality else { return Ok(false) };
         if equality.families.is_empty() || super::inspect::is_volatile(&clause.expr) {
             return Ok(false);
@@ -135,8 +141,12 @@ impl LevelPlanner<'_, '_> {
         let families = equality.families.clone();
         let left_member = self.member(left, equality.left_type);
         let right_member = self.member(right, equality.right_type);
-        let found_left = self.find_class(left, &families, collation);
-        let found_right = self.find_class(right, &families, collation);
+        // A shared constant does not make columns equal across an outer join.
+        let find = |member: &Member| match below_outer && member.constant {
+            true => None,
+            false => self.find_class(&member.expr, &families, collation),
+        };
+        let (found_left, found_right) = (find(&left_member), find(&right_member));
         let class = match (found_left, found_right) {
             (Some(a), Some(b)) if a == b => a,
             (Some(a), Some(b)) => {
@@ -160,6 +170,7 @@ impl LevelPlanner<'_, '_> {
             }
         };
         self.classes[class].sources.push(clause.clone());
+        self.classes[class].below_outer |= below_outer;
         Ok(true)
     }
 
@@ -173,6 +184,7 @@ impl LevelPlanner<'_, '_> {
         let members = std::mem::take(&mut self.classes[from].members);
         let sources = std::mem::take(&mut self.classes[from].sources);
         self.classes[from].merged_into = Some(into);
+        self.classes[into].below_outer |= self.classes[from].below_outer;
         let target = &mut self.classes[into];
         members.into_iter().for_each(|member| target.add_member(member));
         target.sources.extend(sources);
@@ -465,9 +477,11 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// The expression below binary-compatible casts.
+/// The expression below casts that leave its datum as it is. One from an integer to an `oid` does not.
 pub(crate) fn strip_relabel(mut expr: &Expr) -> &Expr {
-    while let Expr::Relabel { arg, .. } = expr {
+    while let Expr::Relabel { arg, ty, .. } = expr
+        && crate::relabel::conversion(arg.ty().type_oid, ty.type_oid).is_none()
+    {
         expr = arg;
     }
     expr

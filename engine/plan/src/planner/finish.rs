@@ -19,6 +19,8 @@ impl LevelPlanner<'_, '_> {
     /// Everything from grouping to LIMIT over the joined rows.
     pub(crate) fn plan_above_joins(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         if self.query.has_aggs || !self.query.group_by.is_empty() || self.query.grouping_sets.is_some() {
+            let keys: Vec<usize> = self.query.group_by.iter().map(|key| key.target).collect();
+            paths = self.plan_sets_of(paths, &keys)?;
             paths = self.plan_grouping(paths)?;
         }
         if !self.query.windows.is_empty() {
@@ -153,10 +155,16 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Expands set-returning calls in the target list; nested ones level by level.
-    fn plan_target_sets(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
+    fn plan_target_sets(&mut self, paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
+        let all: Vec<usize> = (0..self.query.target_list.len()).collect();
+        self.plan_sets_of(paths, &all)
+    }
+
+    /// Expands the set-returning calls of some targets.
+    fn plan_sets_of(&mut self, mut paths: Vec<Rc<Path>>, targets: &[usize]) -> PgResult<Vec<Rc<Path>>> {
         loop {
             let mut calls: Vec<Expr> = Vec::new();
-            for entry in &self.query.target_list {
+            for entry in targets.iter().map(|at| &self.query.target_list[*at]) {
                 check_unconditional(&entry.expr)?;
                 innermost_sets(&entry.expr, &mut calls);
             }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 impl Builder<'_> {
     /// Folds the expressions of one query level; subqueries are folded when they are planned.
-    pub(crate) fn fold_query(&mut self, query: &mut Query) -> PgResult<()> {
+    pub(crate) fn fold_query(&self, query: &mut Query) -> PgResult<()> {
         for entry in &mut query.rtable {
             match &mut entry.kind {
                 RteKind::Function { functions, .. } => {
@@ -32,9 +32,8 @@ impl Builder<'_> {
         for item in &mut query.jointree.items {
             self.fold_from_item(item)?;
         }
-        for expr in
-            [&mut query.jointree.quals, &mut query.having, &mut query.limit_offset, &mut query.limit_count]
-        {
+        query.jointree.quals.iter_mut().try_for_each(|quals| self.fold_condition(quals))?;
+        for expr in [&mut query.having, &mut query.limit_offset, &mut query.limit_count] {
             self.fold_option(expr)?;
         }
         for window in &mut query.windows {
@@ -51,15 +50,15 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn fold_option(&mut self, expr: &mut Option<Expr>) -> PgResult<()> {
+    fn fold_option(&self, expr: &mut Option<Expr>) -> PgResult<()> {
         expr.as_mut().map_or(Ok(()), |expr| self.fold(expr))
     }
 
-    fn fold_from_item(&mut self, item: &mut FromItem) -> PgResult<()> {
+    fn fold_from_item(&self, item: &mut FromItem) -> PgResult<()> {
         if let FromItem::Join { left, right, quals, .. } = item {
             self.fold_from_item(left)?;
             self.fold_from_item(right)?;
-            self.fold_option(quals)?;
+            quals.iter_mut().try_for_each(|quals| self.fold_condition(quals))?;
         }
         Ok(())
     }
@@ -68,7 +67,7 @@ impl Builder<'_> {
     ///
     /// # Errors
     /// Those of the calls that are made.
-    pub(crate) fn fold(&mut self, expr: &mut Expr) -> PgResult<()> {
+    pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
         match expr {
             Expr::Case { .. } => return self.fold_case(expr),
             Expr::Coalesce { .. } => return self.fold_coalesce(expr),
@@ -83,7 +82,10 @@ impl Builder<'_> {
                 value.map(|value| Expr::Const { value: value.clone(), ty: *ty })
             }
             Expr::Relabel { arg, ty, .. } => match &**arg {
-                Expr::Const { value, .. } if builtin_type(ty.type_oid).is_some() => {
+                Expr::Const { value, .. }
+                    if !self.ctx.catalog.has_constraints(ty.type_oid)?
+                        && self.is_plain_label(ty.type_oid)? =>
+                {
                     let value = crate::relabel::relabel(value.clone(), ty.type_oid);
                     Some(Expr::Const { value, ty: *ty })
                 }
@@ -103,6 +105,26 @@ impl Builder<'_> {
             },
             Expr::CoerceViaIo { arg, ty, .. } => self.fold_via_text(arg, *ty)?,
             Expr::Not(arg) => fold_not(arg),
+            Expr::FieldSelect { arg, field, ty } => match &**arg {
+                Expr::Const { value: Datum::Record(record), .. } => record
+                    .fields
+                    .get(*field as usize - 1)
+                    .map(|value| Expr::Const { value: value.clone(), ty: *ty }),
+                _ => None,
+            },
+            Expr::ArrayCoerce { arg, element, ty } => self.fold_array_cast(arg, element, *ty)?,
+            Expr::Distinct { equality, negated } => {
+                self.fold_not_distinct(equality)?.map(|same| bool_const(same == *negated))
+            }
+            Expr::NullIf { equality, ty } => self.fold_not_distinct(equality)?.map(|same| match same {
+                true => Expr::Const { value: Datum::Null, ty: *ty },
+                false => equality.args[0].clone(),
+            }),
+            Expr::ScalarArrayOp { call, any }
+                if call.args.iter().all(|arg| matches!(arg, Expr::Const { .. })) =>
+            {
+                self.fold_list(call, *any)?
+            }
             Expr::IsNull { arg, negated, row: false } => match &**arg {
                 Expr::Const { value, .. } => Some(bool_const(value.is_null() != *negated)),
                 _ => None,
@@ -132,7 +154,126 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn fold_children(&mut self, expr: &mut Expr) -> PgResult<()> {
+    /// Folds a condition of WHERE or ON, where NULL is as good as false. NOT moves inward.
+    pub(crate) fn fold_condition(&self, condition: &mut Expr) -> PgResult<()> {
+        self.fold(condition)?;
+        if self.simplify_condition(condition)? {
+            self.fold(condition)?;
+        }
+        Ok(())
+    }
+
+    /// Says whether anything changed.
+    fn simplify_condition(&self, condition: &mut Expr) -> PgResult<bool> {
+        if let Expr::Or(arms) = condition
+            && let Some(list) = self.as_list(arms)?
+        {
+            *condition = list;
+            return Ok(true);
+        }
+        let simpler = match condition {
+            Expr::And(args) | Expr::Or(args) => {
+                return args
+                    .iter_mut()
+                    .try_fold(false, |changed, arg| Ok(self.simplify_condition(arg)? || changed));
+            }
+            Expr::Const { value: Datum::Null, .. } => Some(bool_const(false)),
+            Expr::Not(arg) => self.negated(arg)?,
+            _ => None,
+        };
+        let Some(simpler) = simpler else { return Ok(false) };
+        *condition = simpler;
+        self.simplify_condition(condition)?;
+        Ok(true)
+    }
+
+    /// A long `x = 1 OR x = 2 OR ...` as `x = ANY (...)`, which is hashed.
+    fn as_list(&self, arms: &[Expr]) -> PgResult<Option<Expr>> {
+        const MIN_ARMS: usize = 16;
+        let Some((first, operator)) = arms.get(MIN_ARMS - 1).and_then(super::clause::operator_of) else {
+            return Ok(None);
+        };
+        let element = first.args[1].ty();
+        let value_of = |arm: &Expr| {
+            let (call, _) = super::clause::operator_of(arm).filter(|(_, other)| *other == operator)?;
+            (call.args[0] == first.args[0] && call.args[1].ty() == element).then(|| call.args[1].clone())
+        };
+        let values: Option<Vec<Expr>> = arms.iter().map(value_of).collect();
+        let (Some(values), Some(type_oid)) = (values, self.ctx.catalog.array_type(element.type_oid)?) else {
+            return Ok(None);
+        };
+        let is_equality =
+            super::sublink::symbol(first) == "=" && !super::inspect::is_volatile(&first.args[0]);
+        let array =
+            fold_array(&values, element.type_oid, ColumnType { type_oid, ..element }).filter(|_| is_equality);
+        Ok(array.map(|array| Expr::ScalarArrayOp {
+            call: Box::new(Call { args: vec![first.args[0].clone(), array], ..first.clone() }),
+            any: true,
+        }))
+    }
+
+    /// The opposite of a condition, if it can be said without NOT in front.
+    fn negated(&self, condition: &Expr) -> PgResult<Option<Expr>> {
+        let each = |args: &[Expr]| args.iter().map(|arg| Expr::Not(Box::new(arg.clone()))).collect();
+        Ok(match (condition, super::clause::operator_of(condition)) {
+            (Expr::And(args), _) => Some(Expr::Or(each(args))),
+            (Expr::Or(args), _) => Some(Expr::And(each(args))),
+            // The privilege to call a user's negator has not been checked.
+            (_, Some((call, operator))) if call.function.is_some() => {
+                let negator = self.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.negator);
+                let (left, right) = (call.args[0].clone(), call.args[1].clone());
+                crate::facts::operator_call(self.ctx.catalog, negator, left, right, call.input_collation)?
+            }
+            _ => fold_not(condition),
+        })
+    }
+
+    /// Whether a constant can take this type without the conversion that a user's base type may need.
+    fn is_plain_label(&self, type_oid: redoubt_functions::Oid) -> PgResult<bool> {
+        Ok(builtin_type(type_oid).is_some()
+            || self.ctx.env.type_info(type_oid)?.is_some_and(|info| info.typtype == 'd'))
+    }
+
+    /// Whether the two constants of an equality are not distinct.
+    fn fold_not_distinct(&self, equality: &Call) -> PgResult<Option<bool>> {
+        let [Expr::Const { value: a, .. }, Expr::Const { value: b, .. }] = &equality.args[..] else {
+            return Ok(None);
+        };
+        if a.is_null() || b.is_null() {
+            return Ok(Some(a.is_null() && b.is_null()));
+        }
+        Ok(self.fold_call(equality)?.and_then(|equal| super::inspect::constant_bool(&equal).flatten()))
+    }
+
+    /// `constant op ANY|ALL (constant)`.
+    fn fold_list(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
+        if is_null_const(&call.args[1]) {
+            return Ok(Some(Expr::Const { value: Datum::Null, ty: BOOL_TYPE }));
+        }
+        let Some(calls) = super::inspect::element_calls(call) else { return Ok(None) };
+        let calls = calls.map(|call| Expr::Call(Box::new(call))).collect();
+        let mut all = if any { Expr::Or(calls) } else { Expr::And(calls) };
+        self.fold(&mut all)?;
+        Ok(matches!(all, Expr::Const { .. }).then_some(all))
+    }
+
+    fn fold_array_cast(&self, arg: &Expr, element: &Expr, ty: ColumnType) -> PgResult<Option<Expr>> {
+        let Expr::Const { value: Datum::Array(array), ty: from } = arg else { return Ok(None) };
+        let Some(info) = self.ctx.env.type_info(ty.type_oid)? else { return Ok(None) };
+        let mut elems = Vec::with_capacity(array.elems.len());
+        for value in &array.elems {
+            let mut cast = element.clone();
+            let ty = ColumnType { type_oid: array.elem_type, ..*from };
+            replace_case_test(&mut cast, &Expr::Const { value: value.clone(), ty });
+            self.fold(&mut cast)?;
+            let Expr::Const { value, .. } = cast else { return Ok(None) };
+            elems.push(value);
+        }
+        let array = ArrayValue { elem_type: info.elem, dims: array.dims.clone(), elems };
+        Ok(Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty }))
+    }
+
+    fn fold_children(&self, expr: &mut Expr) -> PgResult<()> {
         let mut result = Ok(());
         walk::children_mut(expr, &mut |child| {
             if result.is_ok() {
@@ -167,7 +308,7 @@ impl Builder<'_> {
         let mut context = CallContext::new(self.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
         context.collation = call.input_collation;
         context.variadic = call.variadic;
-        let value = function(&context, &args)?;
+        let value = crate::relabel::relabel(function(&context, &args)?, call.ty.type_oid);
         Ok(Some(Expr::Const { value, ty: call.ty }))
     }
 
@@ -187,7 +328,7 @@ impl Builder<'_> {
         Ok(Some(Expr::Const { value, ty }))
     }
 
-    fn fold_case(&mut self, expr: &mut Expr) -> PgResult<()> {
+    fn fold_case(&self, expr: &mut Expr) -> PgResult<()> {
         let Expr::Case { arg, whens, otherwise, ty } = expr else { unreachable!("only called on CASE") };
         if let Some(arg) = arg {
             self.fold(arg)?;
@@ -229,7 +370,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn fold_coalesce(&mut self, expr: &mut Expr) -> PgResult<()> {
+    fn fold_coalesce(&self, expr: &mut Expr) -> PgResult<()> {
         let Expr::Coalesce { args, ty } = expr else { unreachable!("only called on COALESCE") };
         let mut kept = Vec::with_capacity(args.len());
         for mut arg in std::mem::take(args) {
@@ -252,7 +393,7 @@ impl Builder<'_> {
     }
 
     /// AND and OR: nested ones are flattened, decided arguments dropped, a deciding one ends it.
-    fn fold_connective(&mut self, expr: &mut Expr) -> PgResult<()> {
+    fn fold_connective(&self, expr: &mut Expr) -> PgResult<()> {
         let and = matches!(expr, Expr::And(_));
         let (Expr::And(args) | Expr::Or(args)) = expr else { unreachable!("only called on AND and OR") };
         let mut kept = Vec::with_capacity(args.len());

@@ -14,6 +14,7 @@ use std::rc::Rc;
 impl LevelPlanner<'_, '_> {
     /// Grouping over the joined rows. Afterwards the query's expressions refer to the groups.
     pub(crate) fn plan_grouping(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
+        self.stop_at_extreme(&mut paths)?;
         let group_by = self.group_clause();
         let keys: Vec<Expr> =
             group_by.iter().map(|key| self.query.target_list[key.target].expr.clone()).collect();
@@ -128,7 +129,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Calls `f` on every expression that is evaluated above the grouping.
-    fn each_upper_expr(&self, f: &mut dyn FnMut(&Expr)) {
+    pub(super) fn each_upper_expr(&self, f: &mut dyn FnMut(&Expr)) {
         self.query.target_list.iter().for_each(|entry| f(&entry.expr));
         self.query.having.iter().for_each(&mut *f);
         for window in &self.query.windows {
@@ -446,7 +447,7 @@ fn restrict_distinct(mut distinct: f64, columns: usize, tuples: f64, rows: f64) 
 }
 
 /// Gathers the aggregate calls and GROUPING()s of this level, each once.
-fn collect_calls(expr: &Expr, calls: &mut Vec<Aggregate>, groupings: &mut Vec<Vec<usize>>) {
+pub(super) fn collect_calls(expr: &Expr, calls: &mut Vec<Aggregate>, groupings: &mut Vec<Vec<usize>>) {
     walk::visit(expr, 0, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
             let mut own = (**aggregate).clone();

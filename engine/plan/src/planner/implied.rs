@@ -105,17 +105,22 @@ pub(super) struct Comparison {
 
 /// How the constants of two comparisons within one operator family compare, if they are of one kind.
 pub(super) fn order_of_values(a: &Comparison, b: &Comparison) -> Option<Ordering> {
+    order_of_datums(b.type_oid, &a.value, &b.value)
+}
+
+/// How two values of one operator family compare, if they are of one kind.
+pub(super) fn order_of_datums(type_oid: redoubt_functions::Oid, a: &Datum, b: &Datum) -> Option<Ordering> {
     let integer = |value: &Datum| match value {
         Datum::Int2(value) => Some(i64::from(*value)),
         Datum::Int4(value) => Some(i64::from(*value)),
         Datum::Int8(value) => Some(*value),
         _ => None,
     };
-    if let (Some(a), Some(b)) = (integer(&a.value), integer(&b.value)) {
+    if let (Some(a), Some(b)) = (integer(a), integer(b)) {
         return Some(a.cmp(&b));
     }
-    let alike = std::mem::discriminant(&a.value) == std::mem::discriminant(&b.value);
-    alike.then(|| compare::cmp(b.type_oid, &a.value, &b.value))
+    let alike = std::mem::discriminant(a) == std::mem::discriminant(b);
+    alike.then(|| compare::cmp(type_oid, a, b))
 }
 
 /// Whether `x known a` implies `x wanted b`, where `order` is how a compares with b. Strategies are

@@ -114,8 +114,7 @@ impl LevelPlanner<'_, '_> {
     /// How well the index's order follows the table's, from the first column's statistics.
     fn index_correlation(&self, base: &BaseRel, index: &IndexFacts) -> PgResult<f64> {
         let Some(first) = index.columns.first().filter(|column| column.attno > 0) else { return Ok(0.0) };
-        let super::level::BaseKind::Table { relid, .. } = base.kind else { return Ok(0.0) };
-        let stats = self.builder.ctx.catalog.column_stats(relid, first.attno)?;
+        let stats = self.statistics(base.range, first.attno, false)?;
         let Some(mut correlation) = stats.and_then(|stats| stats.correlation) else { return Ok(0.0) };
         if first.descending {
             correlation = -correlation;

@@ -52,7 +52,8 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
     ) -> PgResult<bool> {
         let Some(predicate) = &index.predicate else { return Ok(true) };
-        let predicate = over_range(predicate, range);
+        let mut predicate = over_range(predicate, range);
+        self.builder.fold_condition(&mut predicate)?;
         let conditions: Vec<&Expr> = clauses.iter().map(|clause| &clause.expr).collect();
         self.implies(&conditions, &predicate)
     }
@@ -69,6 +70,11 @@ impl LevelPlanner<'_, '_> {
             for clause in clauses.iter().filter(|clause| !clause.constant) {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
                     found.push(IndexClause { column, clause: clause.clone(), test });
+                } else if index.is_ordered() && clause.relids.len() == 1 {
+                    for clause in self.bounds_of(range, &index.columns[column], clause)? {
+                        let test = self.match_clause(range, index, column, &clause)?;
+                        found.extend(test.map(|test| IndexClause { column, clause, test }));
+                    }
                 }
             }
         }
@@ -433,7 +439,7 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Whether an expression is what an index column holds.
-fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) -> bool {
+pub(super) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) -> bool {
     let expr = strip_relabel(expr);
     match &column.expr {
         None => matches!(expr, Expr::Var(var) if var.rt == range && var.attno == column.attno),

@@ -24,13 +24,19 @@ const MAX_DRIVERS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
     /// The base relation of a table: of one table, or of a tree if other tables have rows of it.
-    pub(super) fn table_kind(&mut self, range: usize, local: usize) -> PgResult<BaseKind> {
+    pub(super) fn table_kind(
+        &mut self,
+        range: usize,
+        local: usize,
+        clauses: &[Rc<Clause>],
+    ) -> PgResult<BaseKind> {
         let entry = &self.query.rtable[local];
         let RteKind::Relation { relid, relkind, .. } = entry.kind else {
             return Err(PgError::internal("only a table has tables that inherit from it"));
         };
         let tables = match entry.only {
             true => None,
+            false if relkind == 'p' => Some(self.partitions_for(range, relid, clauses)?),
             false => self.builder.ctx.catalog.inheritance_tree(relid)?,
         };
         match tables {

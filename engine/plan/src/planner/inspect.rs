@@ -113,3 +113,15 @@ pub(crate) fn rejects_nulls(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> 
         other => is_strict_for(other, of_interest),
     }
 }
+
+/// The comparisons that `value op ANY|ALL (array)` stands for, if the array is a constant.
+pub(crate) fn element_calls(call: &Call) -> Option<impl ExactSizeIterator<Item = Call>> {
+    let Expr::Const { value: Datum::Array(array), ty } = &call.args[1] else { return None };
+    let ty = ColumnType { type_oid: array.elem_type, ..*ty };
+    Some(array.elems.iter().map(move |value| {
+        let mut call = call.clone();
+        call.args[1] = Expr::Const { value: value.clone(), ty };
+        call.arg_types[1] = ty.type_oid;
+        call
+    }))
+}

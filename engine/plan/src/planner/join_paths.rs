@@ -21,6 +21,9 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
+/// Below this many rows a nested loop looks cheaper than a hash join.
+const FEW_ROWS: f64 = 5.0;
+
 /// One ordered pair of inputs to be joined.
 struct Pair<'s> {
     join: JoinType,
@@ -297,12 +300,57 @@ impl LevelPlanner<'_, '_> {
         let material = path::cheapest_total(&pair.inner_paths)
             .filter(|inner| settings.enable_material && !keeps_rows(inner))
             .map(|inner| materialised(settings, inner));
+        let can_hash =
+            settings.enable_hashjoin && pair.clauses.iter().any(|clause| is_hash_key(pair, clause));
         for outer in pair.outer_paths.iter().filter(|outer| !outer.outer.overlaps(pair.inner)) {
             for inner in pair.inner_paths.iter().chain(&material) {
-                self.nested_loop(pair, outer, inner, found)?;
+                // A single row is what every underestimate ends as. Hashing or keeping the inner side costs next to
+                // nothing if the estimate is right, and saves a quadratic join if it is not.
+                let is_independent = outer.outer.is_empty() && inner.outer.is_empty();
+                let is_doubtful = self.is_doubtful(outer)
+                    || self.is_doubtful(inner)
+                    || outer.rows < FEW_ROWS && !self.is_table(inner);
+                if is_independent && is_doubtful && (can_hash || material.is_some() && !keeps_rows(inner)) {
+                    continue;
+                }
+                self.nested_loop(pair, outer, self.memoized(outer, inner)?.as_ref().unwrap_or(inner), found)?;
             }
         }
         Ok(())
+    }
+
+    /// A LATERAL subquery under a cache, if the outer rows repeat its keys. The cost is that of an average scan.
+    fn memoized(&self, outer: &Path, inner: &Rc<Path>) -> PgResult<Option<Rc<Path>>> {
+        let PathKind::Subquery { range, .. } = inner.kind else { return Ok(None) };
+        let keys = &self.bases[&range].cache_keys;
+        let is_allowed = self.builder.ctx.settings.enable_memoize
+            && !self.builder.rechecks
+            && self.query.row_marks.is_empty();
+        if keys.is_empty() || !is_allowed {
+            return Ok(None);
+        }
+        let misses = self.estimate_groups(keys, outer.rows)? / outer.rows.max(1.0);
+        let kind = |sub| PathKind::Memoize { sub, keys: keys.clone() };
+        Ok((misses <= 0.5).then(|| {
+            super::finish::over(
+                inner,
+                inner.startup * misses,
+                inner.total * misses,
+                inner.rows,
+                Vec::new(),
+                kind,
+            )
+        }))
+    }
+
+    fn is_table(&self, path: &Path) -> bool {
+        let base = path.relids.singleton().and_then(|range| self.bases.get(&range));
+        base.is_some_and(|base| matches!(base.kind, BaseKind::Table { .. } | BaseKind::Tree { .. }))
+    }
+
+    /// Whether few rows are expected of something whose estimate is a product of guesses.
+    fn is_doubtful(&self, path: &Path) -> bool {
+        path.rows < FEW_ROWS && !self.is_table(path)
     }
 
     fn nested_loop(
@@ -366,15 +414,8 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn hash_joins(&self, pair: &Pair<'_>, found: &mut Vec<Rc<Path>>) -> PgResult<()> {
-        let keys: Vec<Rc<Clause>> = pair
-            .clauses
-            .iter()
-            .filter(|clause| {
-                clause.joins(pair.outer, pair.inner).is_some()
-                    && clause.equality.as_ref().is_some_and(|equality| equality.hashable)
-            })
-            .cloned()
-            .collect();
+        let keys: Vec<Rc<Clause>> =
+            pair.clauses.iter().filter(|clause| is_hash_key(pair, clause)).cloned().collect();
         if keys.is_empty() {
             return Ok(());
         }
@@ -504,4 +545,9 @@ fn keeps_rows(path: &Path) -> bool {
 fn materialised(settings: &crate::facts::PlannerSettings, sub: &Rc<Path>) -> Rc<Path> {
     let cost = cost::material_cost(settings, sub);
     super::finish::over(sub, cost.startup, cost.total, sub.rows, sub.order.clone(), PathKind::Material)
+}
+
+fn is_hash_key(pair: &Pair<'_>, clause: &Clause) -> bool {
+    clause.joins(pair.outer, pair.inner).is_some()
+        && clause.equality.as_ref().is_some_and(|equality| equality.hashable)
 }

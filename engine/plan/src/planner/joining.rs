@@ -145,6 +145,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Makes the join of two sets, in every way that is legal.
     fn try_join(&mut self, left: &RelSet, right: &RelSet, made: &mut Vec<RelSet>) -> PgResult<()> {
+        self.builder.ctx.env.check_interrupts()?;
         let Some(legal) = self.join_is_legal(left, right) else { return Ok(()) };
         let joined = left.union(right);
         self.add_join_paths(left, right, &legal)?;

@@ -98,6 +98,10 @@ pub(crate) struct BaseRel {
     pub rows: f64,
     pub width: i32,
     pub indexes: Vec<Arc<IndexFacts>>,
+    /// Of a subquery: the column that it alone is grouped by.
+    pub unique_column: Option<i16>,
+    /// Of a LATERAL subquery whose rows may be cached: the columns that they depend on.
+    pub cache_keys: Vec<Expr>,
     /// Relations of this level that it refers to laterally.
     pub lateral: RelSet,
     pub paths: Vec<Rc<Path>>,
@@ -117,6 +121,8 @@ impl BaseRel {
             rows: 0.0,
             width: 0,
             indexes: Vec::new(),
+            unique_column: None,
+            cache_keys: Vec::new(),
             lateral: RelSet::new(),
             paths: Vec::new(),
         }
@@ -126,6 +132,8 @@ impl BaseRel {
 /// What a base relation is.
 #[derive(Debug)]
 pub(crate) enum BaseKind {
+    /// Not looked at before its conditions are known.
+    Unopened,
     Table {
         relid: redoubt_functions::Oid,
         size: RelationSize,
@@ -177,6 +185,7 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub wanted_order: Vec<super::path::PathKey>,
     /// Clauses made so far, for numbering them.
     pub clause_count: usize,
+    pub extreme: Option<super::extremes::Extreme>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: HashMap<RelSet, JoinRel>,
 }

@@ -363,7 +363,7 @@ impl Pass<'_> {
                 node.count.iter().chain(&node.offset).for_each(|value| self.value(value, effect));
                 effect.reads.extend(node.ties.iter().flatten().map(|key| key.slot));
             }
-            NodeKind::Unique { keys, .. } | NodeKind::Group { keys, .. } => {
+            NodeKind::Unique { keys, .. } | NodeKind::Memoize { keys, .. } | NodeKind::Group { keys, .. } => {
                 effect.reads.extend(keys.iter().map(|key| key.slot));
             }
             NodeKind::MergeAppend(node) => effect.reads.extend(node.slots.iter().flatten().copied()),
@@ -552,6 +552,7 @@ pub fn children(kind: &NodeKind) -> Vec<NodeId> {
         NodeKind::SubqueryScan { child, .. }
         | NodeKind::Sort { child, .. }
         | NodeKind::Unique { child, .. }
+        | NodeKind::Memoize { child, .. }
         | NodeKind::Group { child, .. }
         | NodeKind::Offload { child, .. } => vec![*child],
         NodeKind::Limit(node) => vec![node.child],

@@ -101,7 +101,8 @@ impl Builder<'_> {
         }
         if self.is_partitioned(target.range) && self.may_place_rows(&node, &target)? {
             node.partition = self.partition_filter(&target)?;
-            node.routing = Some(Box::new(self.routing(&node, &target)?));
+            let row = if operation == CommandType::Insert { &planned.level.targets[..] } else { &[] };
+            node.routing = Some(Box::new(self.routing(&node, &target, row)?));
         }
         if let Some(conflict) = conflict {
             match node.routing.take() {

@@ -133,6 +133,10 @@ pub(crate) enum PathKind {
         keys: Vec<Rc<Clause>>,
     },
     Material(Rc<Path>),
+    Memoize {
+        sub: Rc<Path>,
+        keys: Vec<Expr>,
+    },
     /// One row of each set of equal keys.
     Distinct {
         sub: Rc<Path>,
@@ -385,8 +389,9 @@ fn match_paths(new: &Path, old: &Path, startup_counts: bool) -> (bool, bool) {
         return (true, true);
     }
     // A parameterised path has no useful order.
-    let order = |path: &'_ Path| if path.outer.is_empty() { path.order.clone() } else { Vec::new() };
-    let orders = compare_orders(&order(new), &order(old));
+    let [new_order, old_order] =
+        [new, old].map(|path| if path.outer.is_empty() { &path.order[..] } else { &[] });
+    let orders = compare_orders(new_order, old_order);
     if orders == KeyOrder::Different {
         return (true, true);
     }

@@ -203,18 +203,62 @@ impl LevelPlanner<'_, '_> {
     fn adopt_ranges(&mut self, tree: &JoinTree, from: &mut Query) {
         for range in tree.relids().iter() {
             let local = self.builder.local_index[range];
-            let placeholder = RangeTblEntry { kind: RteKind::Join, ..from.rtable[local].clone() };
-            let entry = std::mem::replace(&mut from.rtable[local], placeholder);
+            let kind = std::mem::replace(&mut from.rtable[local].kind, RteKind::Join);
+            let entry = RangeTblEntry { kind, ..from.rtable[local].clone() };
             self.builder.local_index[range] = self.query.rtable.len();
             self.query.rtable.push(entry);
         }
     }
 
     fn pull_up_subqueries(&mut self, tree: &mut JoinTree) -> PgResult<()> {
-        while let Some(range) = self.find_simple(tree, false, false) {
-            self.dissolve(tree, range)?;
+        // An outer join that becomes an inner one frees its nullable side; what is pulled up may reduce further joins.
+        loop {
+            super::prepare::reduce_outer_joins(tree);
+            if self.find_simple(tree, false, false).is_none() {
+                return Ok(());
+            }
+            while let Some(range) = self.find_simple(tree, false, false) {
+                self.dissolve(tree, range)?;
+            }
+            // Columns may have become constants.
+            self.fold_tree(tree)?;
+        }
+    }
+
+    fn fold_tree(&self, tree: &mut JoinTree) -> PgResult<()> {
+        let quals = match tree {
+            JoinTree::Rel(_) => return Ok(()),
+            JoinTree::From { items, quals } => {
+                items.iter_mut().try_for_each(|item| self.fold_tree(item))?;
+                quals
+            }
+            JoinTree::Join { join, left, right, quals } => {
+                self.fold_tree(left)?;
+                self.fold_tree(right)?;
+                // A full join needs its equalities as they are.
+                if *join == JoinType::Full {
+                    return Ok(());
+                }
+                quals
+            }
+        };
+        for mut qual in std::mem::take(quals) {
+            self.builder.fold_condition(&mut qual)?;
+            canonical_conjuncts(qual, quals);
         }
         Ok(())
+    }
+
+    /// Whether an expression is a column of these relations, under casts that let NULL pass.
+    fn is_column_of(&self, expr: &Expr, from: &RelSet) -> bool {
+        match expr {
+            Expr::Var(var) => from.contains(var.rt),
+            Expr::Relabel { arg, ty, .. } if self.query.grouping_sets.is_none() => {
+                matches!(self.builder.ctx.catalog.has_constraints(ty.type_oid), Ok(false))
+                    && self.is_column_of(arg, from)
+            }
+            _ => false,
+        }
     }
 
     /// A subquery of the tree that may be pulled up. What is `fixed` is a side of a join other than an inner one:
@@ -281,10 +325,10 @@ impl LevelPlanner<'_, '_> {
             }
             // A value that must become NULL with its side of an outer join, or where it is no key of a grouping set,
             // has to be a column.
-            let is_column = matches!(&target.expr, Expr::Var(var) if from.contains(var.rt));
+
             if (nullable || self.query.grouping_sets.is_some())
                 && used.contains(&(index as i16 + 1))
-                && !is_column
+                && !self.is_column_of(&target.expr, &from)
             {
                 return false;
             }
@@ -305,6 +349,7 @@ impl LevelPlanner<'_, '_> {
         let mut query = std::mem::replace(&mut **query, empty_query());
         let lateral = self.query.rtable[local].lateral;
         self.query.rtable[local].kind = RteKind::Join;
+        super::cte::drop_unused_targets(&mut query, &self.builder.used_columns(range));
         self.builder.fold_query(&mut query)?;
         let values: Vec<Expr> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.expr.clone()).collect();
@@ -358,7 +403,7 @@ fn speaks_of_others(item: &FromItem, own: &RelSet, has_lateral: bool, below_oute
 }
 
 /// Nothing but FROM, WHERE and a target list (and what the caller looks at itself).
-fn is_plain(query: &Query) -> bool {
+pub(super) fn is_plain(query: &Query) -> bool {
     query.command == CommandType::Select
         && query.set_operation.is_none()
         && !query.has_aggs
@@ -381,7 +426,7 @@ fn reads_changing_store(query: &Query) -> bool {
 }
 
 /// Whether the expression holds an aggregate or GROUPING of the level above.
-fn has_level_up(expr: &Expr) -> bool {
+pub(super) fn has_level_up(expr: &Expr) -> bool {
     walk::any(expr, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) => aggregate.levels_up > depth,
         Expr::Grouping { levels_up, .. } => *levels_up > depth,
@@ -419,7 +464,7 @@ fn replace_rel(tree: &mut JoinTree, range: usize, with: &mut Option<JoinTree>) {
     }
 }
 
-fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
+pub(super) fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
     match tree {
         JoinTree::Rel(_) => {}
         JoinTree::From { items, quals } => {

@@ -9,15 +9,21 @@ use crate::modify::{ModifyTable, RoutedTable, Router, RouterKey, RouterPlace, Ro
 use crate::program::{CallSite, Program};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::Slot;
+use redoubt_analyze::query::TargetEntry;
 use redoubt_analyze::query::{CommandType, Expr, OnConflict, Var};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, TupleDesc, types};
 
 impl Builder<'_> {
-    /// The way of a partitioned table's new rows to its partitions.
-    pub(super) fn routing(&mut self, root: &ModifyTable, target: &Target) -> PgResult<Routing> {
+    /// The way of a partitioned table's new rows to its partitions. `row` has the values of an INSERT.
+    pub(super) fn routing(
+        &mut self,
+        root: &ModifyTable,
+        target: &Target,
+        row: &[TargetEntry],
+    ) -> PgResult<Routing> {
         let mut leaves = Vec::new();
-        let router = self.router(root, target, target.relid, &mut leaves)?;
+        let router = self.router(root, target, target.relid, row, &mut leaves)?;
         Ok(Routing { router, leaves })
     }
 
@@ -26,16 +32,21 @@ impl Builder<'_> {
         root: &ModifyTable,
         target: &Target,
         relid: Oid,
+        row: &[TargetEntry],
         leaves: &mut Vec<RoutedTable>,
     ) -> PgResult<Router> {
         let facts = self.ctx.catalog.partition_facts(relid)?;
-        let PartitionFacts { name, desc, key, partitions, table } = facts;
+        let PartitionFacts { name, desc, key, .. } = &*facts;
+        let (partitions, table) = match self.only_partition(&facts, target, row) {
+            Some(at) => (&facts.partitions[at..=at], facts.table.of_one()),
+            None => (&facts.partitions[..], facts.table.clone()),
+        };
         let mut program = Program::default();
         let mut keys = Vec::with_capacity(key.columns.len());
         for column in &key.columns {
             let mut expr = column.expr.clone();
             // The key is over the table's own columns; rows come as the outermost table's.
-            super::over_columns(&mut expr, &desc, &target.desc);
+            super::over_columns(&mut expr, desc, &target.desc);
             let expr = self.over_row(&expr, target.new_range)?;
             let value = self.compile(&expr)?;
             program.append(value.program);
@@ -55,16 +66,44 @@ impl Builder<'_> {
         let mut places = Vec::with_capacity(partitions.len());
         for partition in partitions {
             places.push(match partition.relkind {
-                'p' => RouterPlace::Further(Box::new(self.router(root, target, partition.relid, leaves)?)),
+                'p' => {
+                    RouterPlace::Further(Box::new(self.router(root, target, partition.relid, row, leaves)?))
+                }
                 'r' => {
-                    let leaf = self.routed_table(root, target, partition)?;
+                    let leaf = self.routed_table(root, target, partition.clone())?;
                     leaves.push(leaf);
                     RouterPlace::Leaf(leaves.len() - 1)
                 }
                 _ => return Err(PgError::unsupported("partitions that are foreign tables")),
             });
         }
-        Ok(Router { relid, name, program, keys, table, places })
+        Ok(Router { relid, name: name.clone(), program, keys, table, places })
+    }
+
+    /// The partition that all rows go to, if their key is constant: the others need not be opened and locked.
+    fn only_partition(&self, facts: &PartitionFacts, target: &Target, row: &[TargetEntry]) -> Option<usize> {
+        if facts.key.strategy == crate::partition::PartitionStrategy::Hash {
+            return None;
+        }
+        let mut key = Vec::new();
+        for column in &facts.key.columns {
+            let attno = target.desc.position(&column.text).filter(|_| column.attno > 0)? as i16 + 1;
+            let value = &row.iter().find(|entry| entry.target_attno == attno)?.expr;
+            let varies =
+                |node: &Expr| matches!(node, Expr::Var(_) | Expr::SubLink(_) | Expr::FieldSelect { .. });
+            match value {
+                Expr::Const { value, .. } => key.push(value.clone()),
+                _ if super::pruning::has_parameter(value)
+                    && redoubt_analyze::is_immutable(value)
+                    && !crate::walk::any(value, &mut |node, _| varies(node)) => {}
+                _ => return None,
+            }
+        }
+        if key.len() < facts.key.columns.len() {
+            self.prunable_partitions.update(|count| count + facts.partitions.len());
+            return None;
+        }
+        facts.table.find(&key, 0)
     }
 
     /// Gives ON CONFLICT to the partitions, whose own parts of the arbitrating indexes decide.

@@ -28,6 +28,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             lateral: Vec::new(),
             wanted_order: Vec::new(),
             clause_count: 0,
+            extreme: None,
             join_rels: HashMap::new(),
         }
     }
@@ -36,6 +37,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     pub(crate) fn plan_select(&mut self) -> PgResult<PlannedLevel> {
         self.builder.fold_query(&mut self.query)?;
         super::prepare::empty_having(&mut self.query);
+        super::pushdown::having_to_where(&mut self.query);
         self.limit_fraction();
         let tree = self.prepare_tree()?;
         let paths = self.plan_from(tree)?;
@@ -50,6 +52,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             self.add_base(range)?;
         }
         let items = self.deconstruct(tree)?;
+        for range in self.from.clone().iter() {
+            self.open_base(range)?;
+        }
         self.wanted_order = self.order_wanted()?;
         let paths = if items.is_empty() { vec![self.empty_result()?] } else { self.plan_joins(items)? };
         if self.constants.is_empty() || self.from.is_empty() {
@@ -130,6 +135,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// The order that the steps above the joins could use: grouping, else windows, else DISTINCT,
     /// else ORDER BY.
     fn order_wanted(&mut self) -> PgResult<Vec<super::path::PathKey>> {
+        if let Some(key) = self.order_of_extreme()? {
+            return Ok(vec![key]);
+        }
         let targets = self.query.target_list.clone();
         let query = &self.query;
         let keys = if query.has_aggs || !query.group_by.is_empty() {
@@ -174,8 +182,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let jointree = std::mem::take(&mut self.query.jointree);
         let tree = prepare::join_tree(jointree);
         let mut tree = self.pull_up(tree)?;
+        self.remove_useless_joins(&mut tree)?;
         self.locals = tree.relids();
-        prepare::reduce_outer_joins(&mut tree);
+        self.find_extreme(&mut tree)?;
         Ok(tree)
     }
 }

@@ -11,6 +11,7 @@ use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, compare, types};
+use std::cmp::Ordering;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,6 +21,8 @@ const DEFAULT_RANGE_INEQ: f64 = 0.005;
 const DEFAULT_MATCH: f64 = 0.005;
 const DEFAULT_UNKNOWN: f64 = 0.005;
 const DEFAULT_NUM_DISTINCT: f64 = 200.0;
+/// How many elements of a list are looked up in the statistics.
+const SAMPLED_ELEMENTS: usize = 100;
 
 /// What an operator of ranges is assumed to select, by the name of its function: nothing is gathered about how long
 /// ranges are and where they lie.
@@ -201,8 +204,10 @@ impl LevelPlanner<'_, '_> {
             "neqsel" => 1.0 - self.equality_selectivity(left, right)? - self.null_fraction(left, right)?,
             "eqjoinsel" => self.join_equality_selectivity(left, right)?,
             "neqjoinsel" => 1.0 - self.join_equality_selectivity(left, right)?,
-            "scalarltsel" | "scalarlesel" => self.inequality_selectivity(left, right, false)?,
-            "scalargtsel" | "scalargesel" => self.inequality_selectivity(left, right, true)?,
+            "scalarltsel" => self.inequality_selectivity(left, right, false, false)?,
+            "scalarlesel" => self.inequality_selectivity(left, right, false, true)?,
+            "scalargtsel" => self.inequality_selectivity(left, right, true, false)?,
+            "scalargesel" => self.inequality_selectivity(left, right, true, true)?,
             "scalarltjoinsel" | "scalarlejoinsel" | "scalargtjoinsel" | "scalargejoinsel" => DEFAULT_INEQ,
             "likesel" | "regexeqsel" | "icregexeqsel" | "iclikesel" | "prefixsel" => DEFAULT_MATCH,
             "nlikesel" | "regexnesel" | "icregexnesel" | "icnlikesel" => 1.0 - DEFAULT_MATCH,
@@ -231,7 +236,13 @@ impl LevelPlanner<'_, '_> {
         Ok(equal_selectivity(&facts, value))
     }
 
-    fn inequality_selectivity(&self, left: &Expr, right: &Expr, mut greater: bool) -> PgResult<f64> {
+    fn inequality_selectivity(
+        &self,
+        left: &Expr,
+        right: &Expr,
+        mut greater: bool,
+        or_equal: bool,
+    ) -> PgResult<f64> {
         let (column, other) = if self.local_relids(left).is_empty() {
             greater = !greater;
             (right, left)
@@ -241,7 +252,7 @@ impl LevelPlanner<'_, '_> {
         let Some(facts) = self.column_facts(column)? else { return Ok(DEFAULT_INEQ) };
         let Expr::Const { value, .. } = strip_relabel(other) else { return Ok(DEFAULT_INEQ) };
         let Some(stats) = &facts.stats else { return Ok(DEFAULT_INEQ) };
-        Ok(histogram_selectivity(stats, &facts, value, greater))
+        Ok(histogram_selectivity(stats, &facts, value, greater, or_equal))
     }
 
     fn array_selectivity(&self, call: &Call, any: bool) -> PgResult<f64> {
@@ -250,19 +261,25 @@ impl LevelPlanner<'_, '_> {
             _ => None,
         };
         let estimator = operator.and_then(|facts| facts.restrict_estimator.clone());
-        let equality = estimator.as_deref() == Some("eqsel");
-        let one = match estimator.as_deref() {
-            Some("eqsel") => self.equality_selectivity(&call.args[0], &call.args[1])?,
-            Some(name) => self.operator_selectivity(call, name)?,
-            None => 0.5,
-        };
+        let estimator = estimator.as_deref().unwrap_or_default();
         let elements = super::cost::array_length(&call.args[1]);
-        Ok(if any {
-            // Equalities with different constants exclude each other.
-            let disjoint = one * elements;
-            if equality && disjoint <= 1.0 { disjoint } else { 1.0 - (1.0 - one).powf(elements) }
-        } else {
-            one.powf(elements)
+        let mut shares = Vec::new();
+        match super::inspect::element_calls(call) {
+            Some(calls) => {
+                let step = calls.len().div_ceil(SAMPLED_ELEMENTS).max(1);
+                for call in calls.step_by(step) {
+                    shares.push(self.operator_selectivity(&call, estimator)?);
+                }
+            }
+            None => shares.push(self.operator_selectivity(call, estimator)?),
+        }
+        let one = shares.iter().sum::<f64>() / shares.len().max(1) as f64;
+        Ok(match (any, estimator) {
+            // Equalities with different values exclude each other.
+            (true, "eqsel") if one * elements <= 1.001 => one * elements,
+            (false, "neqsel") if (1.0 - one) * elements <= 1.001 => 1.0 - (1.0 - one) * elements,
+            (true, _) => 1.0 - (1.0 - one).powf(elements),
+            (false, _) => one.powf(elements),
         })
     }
 
@@ -280,22 +297,45 @@ impl LevelPlanner<'_, '_> {
         Ok((distinct_of(&facts), facts.stats))
     }
 
+    /// What ANALYZE knows of a table's column, or of the column over the whole inheritance tree.
+    pub(super) fn statistics(
+        &self,
+        range: usize,
+        attno: i16,
+        of_tree: bool,
+    ) -> PgResult<Option<Arc<ColumnStats>>> {
+        let RangeKind::Relation { relid, .. } = self.builder.ranges[range].kind else { return Ok(None) };
+        if let Some(known) = self.builder.statistics.borrow().get(&(range, attno)) {
+            return Ok(known.clone());
+        }
+        let catalog = self.builder.ctx.catalog;
+        let found =
+            if of_tree { catalog.tree_stats(relid, attno)? } else { catalog.column_stats(relid, attno)? };
+        self.builder.statistics.borrow_mut().insert((range, attno), found.clone());
+        Ok(found)
+    }
+
     /// Statistics of a plain column of this level.
     pub(crate) fn column_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
-        let Expr::Var(var) = strip_relabel(expr) else { return Ok(None) };
+        let Expr::Var(var) = strip_casts(expr) else { return Ok(None) };
         let Some(base) = self.bases.get(&var.rt) else { return Ok(None) };
         let is_bool = var.type_oid == types::BOOL;
         let mut facts =
             ColumnFacts { stats: None, tuples: base.tuples, unique: false, type_oid: var.type_oid, is_bool };
-        if let BaseKind::Tree { .. } = base.kind
-            && let RangeKind::Relation { relid, .. } = self.builder.ranges[var.rt].kind
-            && var.attno > 0
-        {
-            facts.stats = self.builder.ctx.catalog.tree_stats(relid, var.attno)?;
+        match &base.kind {
+            BaseKind::Tree { .. } => facts.stats = self.statistics(var.rt, var.attno, true)?,
+            BaseKind::Subquery(planned) => {
+                facts.unique = base.unique_column == Some(var.attno);
+                let target = usize::try_from(var.attno - 1).ok().and_then(|at| planned.level.targets.get(at));
+                if let Some(Expr::Var(inner)) = target.map(|target| strip_relabel(&target.expr)) {
+                    facts.stats = self.statistics(inner.rt, inner.attno, false)?;
+                }
+            }
+            _ => {}
         }
-        if let BaseKind::Table { relid, .. } = base.kind {
+        if let BaseKind::Table { .. } = base.kind {
             if var.attno > 0 {
-                facts.stats = self.builder.ctx.catalog.column_stats(relid, var.attno)?;
+                facts.stats = self.statistics(var.rt, var.attno, false)?;
                 facts.unique = base.indexes.iter().any(|index| {
                     index.unique
                         && index.key_columns == 1
@@ -347,11 +387,9 @@ fn equal_selectivity(facts: &ColumnFacts, value: Option<&Datum>) -> f64 {
         let most = stats.common.first().map_or(1.0, |(_, share)| *share);
         return even.min(most);
     };
-    let same_kind = |other: &Datum| std::mem::discriminant(other) == std::mem::discriminant(value);
-    if let Some((_, share)) = stats
-        .common
-        .iter()
-        .find(|(common, _)| same_kind(common) && compare::eq(facts.type_oid, common, value))
+
+    if let Some((_, share)) =
+        stats.common.iter().find(|(common, _)| order(facts, common, value).is_some_and(Ordering::is_eq))
     {
         return *share;
     }
@@ -362,12 +400,22 @@ fn equal_selectivity(facts: &ColumnFacts, value: Option<&Datum>) -> f64 {
 }
 
 /// `column < value` (or `>`), from the common values and the histogram.
-fn histogram_selectivity(stats: &ColumnStats, facts: &ColumnFacts, value: &Datum, greater: bool) -> f64 {
-    let same_kind = |other: &Datum| std::mem::discriminant(other) == std::mem::discriminant(value);
-    if value.is_null() || !stats.histogram.iter().chain(stats.common.iter().map(|(v, _)| v)).all(same_kind) {
+fn histogram_selectivity(
+    stats: &ColumnStats,
+    facts: &ColumnFacts,
+    value: &Datum,
+    greater: bool,
+    or_equal: bool,
+) -> f64 {
+    let same_kind = |other: &Datum| order(facts, other, value).is_some();
+    if value.is_null()
+        || !stats.histogram.iter().chain(stats.common.iter().map(|(v, _)| v)).take(1).all(same_kind)
+    {
         return DEFAULT_INEQ;
     }
-    let below = |other: &Datum| compare::cmp(facts.type_oid, other, value).is_lt();
+    let below = |other: &Datum| {
+        order(facts, other, value).is_some_and(|order| order.is_lt() || order.is_eq() && greater != or_equal)
+    };
     let common_share: f64 = stats.common.iter().map(|(_, share)| share).sum();
     let common_passing: f64 = stats
         .common
@@ -406,6 +454,7 @@ fn interpolate(low: &Datum, value: &Datum, high: &Datum) -> f64 {
 }
 
 fn scalar(value: &Datum) -> Option<f64> {
+    const MICROSECONDS_PER_DAY: f64 = 86_400e6;
     Some(match value {
         Datum::Int2(v) => f64::from(*v),
         Datum::Int4(v) => f64::from(*v),
@@ -413,8 +462,32 @@ fn scalar(value: &Datum) -> Option<f64> {
         Datum::Float4(v) => f64::from(*v),
         Datum::Float8(v) => *v,
         Datum::Oid(v) => f64::from(*v),
-        Datum::Date(v) => f64::from(*v),
+        Datum::Date(v) => f64::from(*v) * MICROSECONDS_PER_DAY,
+        Datum::Numeric(v) => v.to_string().parse().ok()?,
         Datum::Time(v) | Datum::Timestamp(v) | Datum::TimestampTz(v) => *v as f64,
         _ => return None,
     })
+}
+
+/// How a value of the statistics compares with a constant, which may be of a related type.
+fn order(facts: &ColumnFacts, known: &Datum, value: &Datum) -> Option<Ordering> {
+    match (known, value) {
+        (Datum::Array(a), Datum::Array(b)) if a.elem_type != b.elem_type => None,
+        (Datum::Record(a), Datum::Record(b)) if a.type_oid != b.type_oid => None,
+        _ if std::mem::discriminant(known) == std::mem::discriminant(value) => {
+            Some(compare::cmp(facts.type_oid, known, value))
+        }
+        _ => scalar(known)?.partial_cmp(&scalar(value)?),
+    }
+}
+
+/// The column below the implicit casts of built-in types, which keep values apart: its statistics still apply.
+fn strip_casts(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } => strip_casts(arg),
+        Expr::Call(call) if call.form == CallForm::ImplicitCast && call.function.is_some() => {
+            strip_casts(&call.args[0])
+        }
+        _ => expr,
+    }
 }

@@ -195,7 +195,7 @@ impl Builder<'_> {
     }
 
     /// Whether the comparisons can be answered by a hash table: hashable, strict operators.
-    fn hashable_tests(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
+    pub(super) fn hashable_tests(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
         for test in tests {
             let CallForm::Operator { oid, .. } = test.call.form else { return Ok(false) };
             let hashable = self.ctx.catalog.operator(oid)?.is_some_and(|facts| facts.can_hash);
@@ -321,7 +321,7 @@ fn case_test_type(expr: &Expr) -> ColumnType {
     found
 }
 
-fn symbol(call: &Call) -> &str {
+pub(super) fn symbol(call: &Call) -> &str {
     match &call.form {
         CallForm::Operator { symbol, .. } => symbol,
         _ => "",

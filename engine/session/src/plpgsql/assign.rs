@@ -6,6 +6,7 @@ use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::limits::reserve_elements;
 use redoubt_functions::{
     ArrayValue, Attribute, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice,
     types,
@@ -39,6 +40,31 @@ impl Machine<'_> {
         };
         self.values[target.slot] = value;
         result
+    }
+
+    /// Carries out `x := array_append(x, element)` without copying the array; false for any other assignment.
+    pub fn append_in_place(
+        &mut self,
+        target: &Target,
+        value: &super::expression::Expression,
+    ) -> PgResult<bool> {
+        let Datum::Array(array) = &self.values[target.slot] else { return Ok(false) };
+        let ([dimension], []) = (&array.dims[..], &target.path[..]) else { return Ok(false) };
+        if dimension.lower.checked_add(dimension.len + 1).is_none() {
+            return Ok(false);
+        }
+        let element_type = array.elem_type;
+        let Some(element) = value.appended_to(target.slot, self)? else { return Ok(false) };
+        let element =
+            self.cast(element.datum, element.ty, (element_type, self.type_of(target.slot).typmod))?;
+        let Datum::Array(array) = &mut self.values[target.slot] else {
+            unreachable!("expressions assign nothing")
+        };
+        let array = Arc::make_mut(array);
+        reserve_elements(&mut array.elems, 1)?;
+        array.elems.push(element);
+        array.dims[0].len += 1;
+        Ok(true)
     }
 
     /// Gives a variable a value.
@@ -265,6 +291,9 @@ impl Machine<'_> {
         let own = Arc::get_mut(&mut array).expect("the caller has looked");
         let at = (subscript - own.dims[0].lower) as usize;
         if at == own.elems.len() {
+            if let Err(error) = reserve_elements(&mut own.elems, 1) {
+                return Err((error, Datum::Array(array)));
+            }
             own.elems.push(part);
             own.dims[0].len += 1;
         } else {

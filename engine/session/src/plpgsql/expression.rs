@@ -99,6 +99,8 @@ struct Simple {
     guarded: Vec<Oid>,
     /// More than one is needed where a function calls itself.
     evaluators: Mutex<Vec<RowEvaluator>>,
+    /// Of `array_append(variable, element)`: the variable, and the element by itself.
+    appends: Option<(Slot, Box<Simple>)>,
 }
 
 /// A value with its type.
@@ -287,6 +289,17 @@ impl Expression {
 
     /// The value, if it can be computed without an executor; nothing otherwise.
     pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        self.simple(machine)?.map(|simple| self.compute(&simple, machine)).transpose()
+    }
+
+    /// If the expression appends an element to the array in this variable: the element.
+    pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        let Some(simple) = self.simple(machine)? else { return Ok(None) };
+        let element = simple.appends.as_ref().filter(|(array, _)| *array == slot);
+        element.map(|(_, element)| self.compute(element, machine)).transpose()
+    }
+
+    fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
         let known = match &*self.ready.lock() {
             Some(Ready { plan: Kept::Query(..), shapes }) if self.fits(machine, shapes) => return Ok(None),
             Some(Ready { plan: Kept::Simple(simple), shapes }) if self.fits(machine, shapes) => {
@@ -295,14 +308,14 @@ impl Expression {
             _ => None,
         };
         let access = machine.kept_access()?;
-        let simple = match known.filter(|simple| simple.made_under.hold(machine.session, &access)) {
-            Some(simple) => simple,
-            None => match self.analyze_simple(machine, &access).map_err(|error| self.blame(error))? {
-                Some(simple) => simple,
-                None => return Ok(None),
-            },
-        };
-        let access = if simple.is_immutable { access } else { machine.new_access()? };
+        match known.filter(|simple| simple.made_under.hold(machine.session, &access)) {
+            Some(simple) => Ok(Some(simple)),
+            None => self.analyze_simple(machine, &access).map_err(|error| self.blame(error)),
+        }
+    }
+
+    fn compute(&self, simple: &Simple, machine: &mut Machine<'_>) -> PgResult<Value> {
+        let access = if simple.is_immutable { machine.kept_access()? } else { machine.new_access()? };
         for function in &simple.guarded {
             check_execute(&access.catalog(), machine.session.facts.user_oid(), *function)?;
         }
@@ -326,7 +339,7 @@ impl Expression {
             Some(_) => self.blame(error),
             None => error,
         })?;
-        Ok(Some(Value { datum, ty: simple.ty }))
+        Ok(Value { datum, ty: simple.ty })
     }
 
     /// Analyzes the expression, and keeps it if it is nothing but that.
@@ -341,7 +354,6 @@ impl Expression {
         let Some(made_under) = Circumstances::now(machine.session, access) else { return Ok(None) };
         let guarded = guarded_functions(&access.catalog(), &query)?;
         let mut expr = query.target_list.swap_remove(0).expr;
-        let ty = expr.ty();
         let is_immutable = redoubt_analyze::is_immutable(&expr);
         visit::params_to_columns(&mut expr);
         let attribute = |input: &Input| {
@@ -351,8 +363,20 @@ impl Expression {
         };
         let tables = self.tables(machine).map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
         let row = TupleDesc::new(self.inputs.iter().map(attribute).chain(tables).collect::<Vec<_>>());
-        let evaluators = Mutex::default();
-        let simple = Arc::new(Simple { made_under, expr, row, ty, is_immutable, guarded, evaluators });
+        let simple_of = |expr: &Expr, appends| Simple {
+            made_under: made_under.clone(),
+            expr: expr.clone(),
+            row: row.clone(),
+            ty: expr.ty(),
+            is_immutable,
+            guarded: guarded.clone(),
+            evaluators: Mutex::default(),
+            appends,
+        };
+        let appends = appended(&expr).and_then(|(input, element)| {
+            Some((self.inputs.get(input)?.slot, Box::new(simple_of(element, None))))
+        });
+        let simple = Arc::new(simple_of(&expr, appends));
         let plan = Kept::Simple(simple.clone());
         *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
         Ok(Some(simple))
@@ -369,7 +393,12 @@ impl Expression {
             }
             _ => None,
         };
+        let values = known
+            .as_ref()
+            .filter(|(cached, _)| session.plans_for_values(cached.planned.reads_many_partitions()))
+            .map(|_| self.values(machine));
         if let Some((cached, columns)) = known
+            && values.is_none()
             && let Some(planned) = session.reuse_under(&cached, look)?
         {
             return Ok((planned, columns));
@@ -380,11 +409,16 @@ impl Expression {
             let env = access.env();
             let params = self.params(machine);
             let context = AnalyzeContext { catalog: access.catalog(), env: &env, path: &access.path, params };
-            let (query, params) = analyze_statement(&dml, context)?;
+            let (mut query, params) = analyze_statement(&dml, context)?;
             columns = columns_of(&query);
+            if let Some(values) = &values {
+                visit::params_to_constants(&mut query, values);
+            }
             session.plan_by_rows(access, query, &params)
         })?;
-        if let Some(cached) = session.to_keep(&look()?, &planned) {
+        if values.is_none()
+            && let Some(cached) = session.to_keep(&look()?, &planned)
+        {
             let plan = Kept::Query(Arc::new(cached), columns.clone());
             *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
         }
@@ -444,4 +478,13 @@ fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
         && one.attrs.iter().zip(other.attrs.iter()).all(|(a, b)| {
             a.name == b.name && a.type_oid == b.type_oid && a.typmod == b.typmod && a.dropped == b.dropped
         })
+}
+
+/// Of `array_append(variable, element)` and `variable || element`: the variable's place among the inputs, and the element.
+fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
+    /// `pg_proc.oid` of `array_append`.
+    const ARRAY_APPEND: Oid = 378;
+    let Expr::Call(call) = expr else { return None };
+    let [Expr::Var(array), element] = &call.args[..] else { return None };
+    (call.proc_oid == ARRAY_APPEND).then(|| (array.attno as usize - 1, element))
 }

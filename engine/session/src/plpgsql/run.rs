@@ -23,6 +23,10 @@ pub(super) enum Flow {
 impl Machine<'_> {
     /// Runs statements one after the other.
     pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
+        // The body of a loop may be empty.
+        if statements.is_empty() {
+            self.session.facts.backend.check_for_interrupts()?;
+        }
         for statement in statements {
             match self.statement(statement)? {
                 Flow::Next => {}
@@ -65,6 +69,7 @@ impl Machine<'_> {
     fn kind(&mut self, kind: &Kind) -> PgResult<Flow> {
         match kind {
             Kind::Block(block) => return self.block(block),
+            Kind::Assign(target, value) if self.append_in_place(target, value)? => {}
             Kind::Assign(target, value) => {
                 let origin = &value.origin;
                 let value = self.value(value)?;

@@ -36,6 +36,7 @@ const SHARDS: usize = 16;
 #[derive(Default)]
 pub(crate) struct TableCounters {
     shards: [Mutex<FxHashMap<TableKey, Counted>>; SHARDS],
+    pub(super) catalog_samples: super::catalog_samples::CatalogSamples,
 }
 
 impl TableCounters {

@@ -29,7 +29,8 @@ pub(super) fn looks_at_frame(function: &WindowFunction) -> bool {
 }
 
 impl<'a> Window<'a, '_> {
-    /// An aggregate over the frame. As long as the frame only grows at its end, rows are only added.
+    /// An aggregate over the frame. Rows that enter it are added; those that leave it are taken out, if the
+    /// aggregate has an inverse.
     pub(super) fn aggregate(
         &self,
         x: &mut Exec<'a>,
@@ -40,6 +41,18 @@ impl<'a> Window<'a, '_> {
         (from, to): (usize, usize),
     ) -> PgResult<Datum> {
         let excludes = self.node.frame.exclude != FrameExclude::NoOthers;
+        if let Some(running) = &mut partition.aggregates[call]
+            && aggregate.inverse.is_some()
+        {
+            while running.from < from && from < running.upto {
+                x.ctx.check_for_interrupts()?;
+                partition.rows.load(x, self.slots, running.from)?;
+                if !x.retract(aggregate, &mut running.state)? {
+                    break;
+                }
+                running.from += 1;
+            }
+        }
         let mut running = match partition.aggregates[call].take() {
             Some(running) if !excludes && running.from == from && running.upto <= to => running,
             used => {
@@ -111,7 +124,10 @@ impl<'a> Window<'a, '_> {
                     ));
                 }
                 let mut included = (frame.0..frame.1).filter(|&at| !self.is_excluded(partition, row, at));
-                let found = included.nth(nth as usize - 1);
+                let found = match self.node.frame.exclude {
+                    FrameExclude::NoOthers => (frame.0..frame.1).nth(nth as usize - 1),
+                    _ => included.nth(nth as usize - 1),
+                };
                 self.value_at(x, partition, program, *args, found)?
             }
         })

@@ -79,6 +79,10 @@ impl Explainer<'_> {
                 self.group_properties(&mut list, aggregation)?;
                 self.filter(&mut list, node, Prefix::Aggregate, stats)?;
             }
+            NodeKind::Memoize { child, keys } => {
+                list.push(("Cache Key", self.group_key_list(keys, *child)?));
+                list.push(("Cache Mode", Property::Text("binary".to_owned())));
+            }
             NodeKind::Group { child, keys } => {
                 list.push(("Group Key", self.group_key_list(keys, *child)?));
                 self.filter(&mut list, node, Prefix::ByPlan, stats)?;

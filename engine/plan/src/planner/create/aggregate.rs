@@ -102,6 +102,15 @@ impl Builder<'_> {
     /// Compiles an aggregate call.
     pub(super) fn aggregate_call(&mut self, call: &Aggregate, out: Slot) -> PgResult<AggCall> {
         let facts = self.aggregate_facts(call.proc_oid, &call.name)?;
+        self.aggregate_call_by(&facts, call, out)
+    }
+
+    fn aggregate_call_by(
+        &mut self,
+        facts: &AggregateFacts,
+        call: &Aggregate,
+        out: Slot,
+    ) -> PgResult<AggCall> {
         let aggregated = &call.args[call.direct_args..];
         let args = self.new_slots(aggregated.len() + 1);
         let filter = call.filter.as_ref().map(|filter| self.compile(filter)).transpose()?;
@@ -136,12 +145,12 @@ impl Builder<'_> {
             }
         }
         let arg_types = &call.arg_types[call.direct_args.min(call.arg_types.len())..];
-        let mut compiled = self.transition(&facts, call, arg_types, args, program, out)?;
+        let mut compiled = self.transition(facts, call, arg_types, args, program, out)?;
         compiled.filter = filter;
         compiled.distinct = distinct;
         compiled.order = order;
         compiled.inputs = inputs.into();
-        compiled.finalizer = self.finalizer(&facts, call, &compiled)?;
+        compiled.finalizer = self.finalizer(facts, call, &compiled)?;
         Ok(compiled)
     }
 
@@ -180,7 +189,7 @@ impl Builder<'_> {
         program: Program,
         out: Slot,
     ) -> PgResult<AggCall> {
-        let state_type = self.state_type(facts.transition_type, call.ty.type_oid, arg_types);
+        let state_type = self.state_type(facts, call.ty.type_oid, arg_types)?;
         let (transition, transition_site) = self.transition_function(
             (&facts.transition, facts.transition_proc),
             &call.name,
@@ -203,6 +212,7 @@ impl Builder<'_> {
             state_type,
             transition_site,
             finalizer: None,
+            inverse: None,
             distinct: None,
             order: Vec::new(),
             inputs: Box::default(),
@@ -213,12 +223,16 @@ impl Builder<'_> {
     }
 
     /// A polymorphic state type made actual.
-    fn state_type(&self, declared: Oid, result: Oid, arg_types: &[Oid]) -> Oid {
-        match declared {
-            types::ANYELEMENT => arg_types.first().copied().unwrap_or(result),
-            declared if crate::planner::inspect::is_polymorphic(declared) => result,
-            declared => declared,
-        }
+    fn state_type(&self, facts: &AggregateFacts, result: Oid, arg_types: &[Oid]) -> PgResult<Oid> {
+        let first = arg_types.first().copied().unwrap_or(result);
+        Ok(match facts.transition_type {
+            declared if !redoubt_analyze::is_polymorphic(declared) => declared,
+            _ if facts.finalizer.is_none() => result,
+            types::ANYARRAY | types::ANYCOMPATIBLEARRAY => {
+                self.ctx.catalog.array_type(first)?.unwrap_or(first)
+            }
+            _ => first,
+        })
     }
 
     fn transition_function(
@@ -279,6 +293,7 @@ impl Builder<'_> {
         let mut arg_types = call.arg_types.clone();
         let mut proc_oid = call.proc_oid;
         if matches!(function, FinalFunction::Scalar(_)) {
+            arg_types.truncate(direct.len() + extra);
             arg_types.insert(0, compiled.state_type);
             proc_oid = facts.final_proc;
         }
@@ -301,8 +316,13 @@ impl Builder<'_> {
         }))
     }
 
-    /// An aggregate used as a window function.
-    pub(super) fn window_aggregate(&mut self, call: &WindowFunc, out: Slot) -> PgResult<AggCall> {
+    /// An aggregate used as a window function. `moves` says that rows leave the frame at its start.
+    pub(super) fn window_aggregate(
+        &mut self,
+        call: &WindowFunc,
+        out: Slot,
+        moves: bool,
+    ) -> PgResult<AggCall> {
         let aggregate = Aggregate {
             proc_oid: call.proc_oid,
             name: call.name.clone(),
@@ -318,6 +338,20 @@ impl Builder<'_> {
             levels_up: 0,
             position: call.position,
         };
-        self.aggregate_call(&aggregate, out)
+        let facts = self.aggregate_facts(call.proc_oid, &call.name)?;
+        // The arguments are computed a second time when a row leaves.
+        let repeatable = !call.args.iter().chain(&call.filter).any(crate::planner::inspect::is_volatile);
+        let Some(moving) = facts.moving.as_ref().filter(|_| moves && repeatable) else {
+            return self.aggregate_call_by(&facts, &aggregate, out);
+        };
+        let mut compiled = self.aggregate_call_by(&moving.forward, &aggregate, out)?;
+        compiled.inverse = Some(self.transition_function(
+            (&moving.inverse, moving.inverse_proc),
+            &call.name,
+            compiled.state_type,
+            &call.arg_types,
+            call.input_collation,
+        )?);
+        Ok(compiled)
     }
 }

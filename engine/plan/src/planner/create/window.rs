@@ -7,7 +7,7 @@ use crate::planner::path::{Path, SortItem, WindowSpec};
 use crate::program::CallSite;
 use crate::slot::Slot;
 use crate::window::*;
-use redoubt_analyze::query::{Expr, FrameBound, FrameMode, WindowFunc};
+use redoubt_analyze::query::{Expr, FrameBound, FrameExclude, FrameMode, WindowFunc};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ScalarFn, types};
 
@@ -25,10 +25,12 @@ impl Builder<'_> {
             exclude: spec.frame.exclude,
             in_range,
         };
+        let moves = spec.frame.start != FrameBound::UnboundedPreceding
+            && spec.frame.exclude == FrameExclude::NoOthers;
         let mut calls = Vec::with_capacity(spec.calls.len());
         for (index, call) in spec.calls.iter().enumerate() {
             let out = self.column(spec.range, index as i16 + 1);
-            calls.push(self.window_call(call, out)?);
+            calls.push(self.window_call(call, out, moves)?);
         }
         Ok(self.node(NodeKind::Window(Windowing { child, partition, order, order_keys, frame, calls })))
     }
@@ -94,11 +96,11 @@ impl Builder<'_> {
         Ok((function, site))
     }
 
-    fn window_call(&mut self, call: &WindowFunc, out: Slot) -> PgResult<WindowCall> {
+    fn window_call(&mut self, call: &WindowFunc, out: Slot, moves: bool) -> PgResult<WindowCall> {
         let expr = Expr::WindowFunc(Box::new(call.clone()));
         let result_type = call.ty.type_oid;
         if call.is_aggregate {
-            let aggregate = Box::new(self.window_aggregate(call, out)?);
+            let aggregate = Box::new(self.window_aggregate(call, out, moves)?);
             let function = WindowFunction::Aggregate(aggregate);
             return Ok(WindowCall { function, out, result_type, expr });
         }

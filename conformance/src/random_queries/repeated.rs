@@ -1,0 +1,42 @@
+//! One statement several times with other values: as text, which makes the server keep a plan, or prepared with
+//! parameters of every integer type.
+
+use super::{Kind, RandomQueries, Scope};
+
+const INTEGERS: &[&str] = &["smallint", "integer", "bigint"];
+/// What the values are compared as.
+const COMPARED: &[&str] = &["smallint", "integer", "bigint", "numeric", "oid", "oid", "regclass", "regtype"];
+const EXECUTIONS: usize = 3;
+
+impl RandomQueries {
+    /// The statements, the first one last.
+    pub(super) fn repeated(&mut self) -> Vec<String> {
+        let query = self.with_parameters();
+        let prepared = self.dice.in_hundred(50).then(|| self.name());
+        let mut statements = Vec::new();
+        for _ in 0..EXECUTIONS {
+            let [a, b] = [(); 2].map(|()| self.dice.between(1, 4).to_string());
+            statements.push(match &prepared {
+                Some(name) => format!("EXECUTE {name}({a}, {b})"),
+                None => query.replace("$1", &a).replace("$2", &b),
+            });
+        }
+        let (a, b) = (self.dice.pick(INTEGERS), self.dice.pick(INTEGERS));
+        statements.extend(prepared.map(|name| format!("PREPARE {name}({a}, {b}) AS {query}")));
+        statements
+    }
+
+    fn with_parameters(&mut self) -> String {
+        let (from, scope) = self.from(&Scope::default(), 1);
+        let compared = *self.dice.pick(COMPARED);
+        let [x, y] = [(); 2].map(|()| format!("({})::{compared}", self.value(Kind::Int, &scope, 9)));
+        let condition = match self.dice.roll(5) {
+            0 => format!("{x} = $1 AND {x} = $2"),
+            1 => format!("{x} = {y} AND {y} = $1"),
+            2 => format!("{x} IN ($1, $2)"),
+            3 => format!("{x} = $1::{compared} OR {y} < $2"),
+            _ => format!("{x} = $1 AND {}", self.condition(&scope, 2)),
+        };
+        format!("SELECT {x}::bigint, {} FROM {from} WHERE {condition}", self.value(Kind::Text, &scope, 2))
+    }
+}

@@ -1,0 +1,79 @@
+//! What a scan through an index does besides reading: it removes dead entries and fetches pages ahead.
+
+mod common;
+
+use common::{begin, insert, table, via_index};
+use redoubt_access::{BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, KeyRange, Tid, Unique};
+use redoubt_buffer::RelNode;
+use redoubt_txn::{LockWait, Snapshot, Xid};
+use std::sync::Arc;
+
+const ROWS: usize = 2000;
+
+fn filled(engine: &Engine, heap: &Heap) -> (Arc<BTree>, Vec<Tid>) {
+    let index = engine.create_btree(RelNode(20_001), Xid::INVALID).unwrap();
+    let txn = begin(engine);
+    let rows: Vec<Tid> = (0..ROWS).map(|id| insert(heap, &txn, id as i64, 0)).collect();
+    for (id, tid) in rows.iter().enumerate() {
+        index.insert_unique(&txn, heap, &id.to_be_bytes(), *tid, b"", Unique::Immediate).unwrap();
+    }
+    txn.commit().unwrap();
+    (index, rows)
+}
+
+/// Entries with a row, and entries without.
+fn scan(index: &Arc<BTree>, heap: &Heap, snapshot: &Snapshot) -> (usize, usize) {
+    let mut scan = BTreeScan::new(index.clone(), KeyRange::all());
+    let (mut found, mut missing) = (0, 0);
+    while let Some(entry) = scan.next(Direction::Forward).unwrap() {
+        if via_index(heap, entry.tid, snapshot).is_some() {
+            found += 1;
+        } else {
+            missing += 1;
+            scan.row_missing(heap).unwrap();
+        }
+    }
+    (found, missing)
+}
+
+#[test]
+fn entries_go_once_nobody_sees_their_rows() {
+    let (engine, _volume, heap) = table();
+    let (index, rows) = filled(&engine, &heap);
+    let fresh = || {
+        let txn = begin(&engine);
+        scan(&index, &heap, &txn.statement_snapshot().unwrap())
+    };
+    let reader = begin(&engine);
+    let old = reader.statement_snapshot().unwrap();
+    let txn = begin(&engine);
+    for tid in &rows[..ROWS - 10] {
+        heap.delete(&txn, *tid, LockWait::Block).unwrap();
+    }
+    txn.commit().unwrap();
+    assert_eq!(fresh(), (10, ROWS - 10));
+    assert_eq!(scan(&index, &heap, &old), (ROWS, 0));
+    drop((old, reader));
+    // The second scan finds the leaves that the first has left a few entries in.
+    fresh();
+    fresh();
+    let (found, missing) = fresh();
+    assert!(found == 10 && missing < 16, "{found} with a row, {missing} without");
+}
+
+#[test]
+fn pages_are_fetched_ahead_from_the_second_miss_on() {
+    let (engine, _volume, heap) = table();
+    filled(&engine, &heap);
+    let txn = begin(&engine);
+    let snapshot = txn.statement_snapshot().unwrap();
+    engine.pool().drop_unpinned();
+    let mut buf = FetchBuf::default();
+    let ahead = [0, 1, 2, 3, 4].map(|block| {
+        heap.fetch_from_index(Tid::new(block, 1), &snapshot, &mut buf).unwrap();
+        let before = engine.pool().cached_pages().len();
+        heap.read_ahead(&mut buf, block + 1..100).unwrap();
+        engine.pool().cached_pages().len() - before
+    });
+    assert_eq!(ahead, [0, 2, 0, 0, 4]);
+}

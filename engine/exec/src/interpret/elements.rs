@@ -1,0 +1,106 @@
+//! `scalar op ANY|ALL (array)`, for both executors. A long array that stays the same from row to row is hashed.
+
+use crate::keys::hash_keys;
+use redoubt_error::PgResult;
+use redoubt_functions::{ArrayValue, CallContext, Datum, Oid};
+use redoubt_plan::program::ArrayOp;
+use std::sync::Arc;
+
+/// Shorter arrays are searched from end to end.
+const MIN_ELEMENTS: usize = 9;
+/// How often an array is searched before hashing it pays.
+const MIN_SEARCHES: u32 = 8;
+
+/// The elements of an array by their hashes.
+#[derive(Debug)]
+pub struct ElementSet {
+    type_oid: Oid,
+    /// Hash and place of the elements that are not NULL, sorted.
+    hashes: Vec<(u64, usize)>,
+}
+
+impl ElementSet {
+    /// Hashes the elements as values of this type; `None` for a short array.
+    pub fn new(type_oid: Oid, array: &ArrayValue) -> Option<ElementSet> {
+        if array.elems.len() < MIN_ELEMENTS {
+            return None;
+        }
+        let present = array.elems.iter().enumerate().filter(|(_, element)| !element.is_null());
+        let mut hashes: Vec<_> = present.map(|(at, element)| (hash(type_oid, element), at)).collect();
+        hashes.sort_unstable();
+        Some(ElementSet { type_oid, hashes })
+    }
+
+    /// The places of the elements that may equal a value.
+    fn places(&self, value: &Datum) -> impl Iterator<Item = usize> {
+        let wanted = hash(self.type_oid, value);
+        let first = self.hashes.partition_point(|(hash, _)| *hash < wanted);
+        self.hashes[first..].iter().take_while(move |(hash, _)| *hash == wanted).map(|(_, at)| *at)
+    }
+}
+
+fn hash(type_oid: Oid, value: &Datum) -> u64 {
+    hash_keys(std::iter::once((type_oid, value)))
+}
+
+/// The array that an expression met last.
+#[derive(Debug)]
+pub(crate) struct ArrayCache {
+    array: Arc<ArrayValue>,
+    searches: u32,
+    set: Option<ElementSet>,
+}
+
+impl ArrayCache {
+    /// The set of an array that has been met often enough in a row.
+    pub(super) fn meet<'c>(
+        cache: &'c mut Option<Self>,
+        type_oid: Oid,
+        array: &Datum,
+    ) -> Option<&'c ElementSet> {
+        let Datum::Array(array) = array else { return None };
+        cache.take_if(|known| !Arc::ptr_eq(&known.array, array));
+        let known = cache.get_or_insert_with(|| ArrayCache { array: array.clone(), searches: 0, set: None });
+        known.searches = known.searches.saturating_add(1);
+        if known.searches == MIN_SEARCHES {
+            known.set = ElementSet::new(type_oid, array);
+        }
+        known.set.as_ref()
+    }
+}
+
+/// Compares by SQL's three-valued logic. `set` is that of `array`, for an operator that is hashed.
+///
+/// # Errors
+/// Those of the operator.
+pub fn compare_with_elements(
+    op: &ArrayOp,
+    context: &CallContext<'_>,
+    scalar: &Datum,
+    array: &Datum,
+    set: Option<&ElementSet>,
+) -> PgResult<Datum> {
+    let elements = match array {
+        Datum::Null => return Ok(Datum::Null),
+        Datum::Array(array) => &array.elems,
+        other => return Err(other.mismatch("array")),
+    };
+    if op.strict && scalar.is_null() && !elements.is_empty() {
+        return Ok(Datum::Null);
+    }
+    let mut unknown = set.is_some_and(|set| set.hashes.len() < elements.len());
+    let places: &mut dyn Iterator<Item = usize> = match set {
+        Some(set) => &mut set.places(scalar),
+        None => &mut (0..elements.len()),
+    };
+    let mut pair = [scalar.clone(), Datum::Null];
+    for at in places {
+        pair[1] = elements[at].clone();
+        match if op.strict && pair[1].is_null() { Datum::Null } else { (op.function)(context, &pair)? } {
+            Datum::Bool(answer) if answer == op.any => return Ok(Datum::Bool(answer)),
+            Datum::Bool(_) => {}
+            _ => unknown = true,
+        }
+    }
+    Ok(if unknown { Datum::Null } else { Datum::Bool(!op.any) })
+}

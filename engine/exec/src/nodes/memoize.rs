@@ -1,0 +1,123 @@
+//! Memoize: caches its input's rows by the outer values that they depend on. A full cache is emptied.
+
+use crate::exec::Exec;
+use crate::keys::hash_keys;
+use crate::node::{Node, PlanState};
+use crate::spill::{Reservation, row_bytes};
+use redoubt_analyze::equal::same_datum;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_plan::node::GroupKey;
+use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use rustc_hash::FxHashMap;
+
+pub(crate) struct MemoizeState {
+    id: NodeId,
+    child: PlanState,
+    /// Complete results by the hash of their key.
+    cache: FxHashMap<u64, Entry>,
+    held: Option<Reservation>,
+    scan: Scan,
+    /// The child has run, and must start over before it is asked again.
+    used: bool,
+}
+
+struct Entry {
+    key: Vec<Datum>,
+    rows: Vec<Box<[Datum]>>,
+}
+
+enum Scan {
+    Fresh,
+    Cached {
+        hash: u64,
+        next: usize,
+    },
+    Filling {
+        hash: u64,
+        entry: Entry,
+    },
+    /// The rows do not fit.
+    Passing,
+}
+
+impl MemoizeState {
+    pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
+        MemoizeState { id, child, cache: FxHashMap::default(), held: None, scan: Scan::Fresh, used: false }
+    }
+
+    fn keys<'a>(&self, x: &Exec<'a>) -> &'a [GroupKey] {
+        let NodeKind::Memoize { keys, .. } = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+        keys
+    }
+
+    fn start(&mut self, x: &mut Exec<'_>) -> PgResult<()> {
+        let values = self.keys(x).iter().map(|key| (key.equality.type_oid, x.get(key.slot)));
+        let hash = hash_keys(values.clone());
+        // Equal is not enough: the subquery may tell 1.0 from 1.00.
+        let is_same = |entry: &Entry| {
+            values.clone().zip(&entry.key).all(|((type_oid, a), b)| same_datum(type_oid, a, b))
+        };
+        if self.cache.get(&hash).is_some_and(is_same) {
+            self.scan = Scan::Cached { hash, next: 0 };
+            return Ok(());
+        }
+        let key: Vec<Datum> = values.map(|(_, value)| value.clone()).collect();
+        let bytes = size_of::<Entry>() + row_bytes(&key);
+        self.scan = Scan::Filling { hash, entry: Entry { key, rows: Vec::new() } };
+        if std::mem::replace(&mut self.used, true) {
+            self.child.rescan(x, &x.plan.nodes[self.child.id().index()].external)?;
+        }
+        self.hold(x, bytes)
+    }
+
+    fn hold(&mut self, x: &Exec<'_>, bytes: usize) -> PgResult<()> {
+        let work = &x.ctx.storage.work;
+        let held = self.held.get_or_insert_with(|| work.reserve());
+        if held.bytes() + bytes <= work.sort_bytes {
+            return held.add(bytes);
+        }
+        self.cache.clear();
+        (self.held, self.scan) = (None, Scan::Passing);
+        Ok(())
+    }
+}
+
+impl Node for MemoizeState {
+    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        if let Scan::Fresh = self.scan {
+            self.start(x)?;
+        }
+        let slots = &x.plan.nodes[self.child.id().index()].live;
+        if let Scan::Cached { hash, next } = &mut self.scan {
+            let Some(row) = self.cache[hash].rows.get(*next) else { return Ok(false) };
+            slots.iter().zip(row).for_each(|(slot, value)| x.set(*slot, value.clone()));
+            *next += 1;
+            return Ok(true);
+        }
+        if !self.child.next(x)? {
+            if let Scan::Filling { hash, entry } = std::mem::replace(&mut self.scan, Scan::Passing) {
+                self.cache.insert(hash, entry);
+            }
+            return Ok(false);
+        }
+        if let Scan::Filling { entry, .. } = &mut self.scan {
+            let row: Box<[Datum]> = slots.iter().map(|slot| x.get(*slot).clone()).collect();
+            let bytes = size_of::<Box<[Datum]>>() + row_bytes(&row);
+            entry.rows.push(row);
+            self.hold(x, bytes)?;
+        }
+        Ok(true)
+    }
+
+    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        let mut others = changed.clone();
+        others.subtract(&self.keys(x).iter().map(|key| key.slot).collect());
+        if self.child.depends_on(x, &others) {
+            self.cache.clear();
+            self.held = None;
+        }
+        self.scan = Scan::Fresh;
+        Ok(())
+    }
+}

@@ -1,0 +1,243 @@
+//! Reading the stored form. A value from a table stays in that form until a function needs all of it, so that one
+//! field of a large document costs a binary search and not a tree of allocations.
+
+use super::*;
+use crate::json_get::path_index;
+use std::borrow::Cow;
+use std::ops::Deref;
+use std::sync::OnceLock;
+
+/// A `jsonb` datum; it dereferences to the decoded value.
+#[derive(Debug)]
+pub struct JsonbValue {
+    /// Checked when it was read; none for a computed value.
+    stored: Option<Box<[u8]>>,
+    decoded: OnceLock<Jsonb>,
+}
+
+impl From<Jsonb> for JsonbValue {
+    fn from(value: Jsonb) -> Self {
+        JsonbValue { stored: None, decoded: value.into() }
+    }
+}
+
+impl Deref for JsonbValue {
+    type Target = Jsonb;
+
+    fn deref(&self) -> &Jsonb {
+        self.decoded
+            .get_or_init(|| self.root().and_then(Stored::decode).expect("the stored form was checked"))
+    }
+}
+
+impl JsonbValue {
+    /// Takes the stored form; `None` when the bytes are damaged.
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        Stored { kind: ENTRY_CONTAINER, bytes }.check(0)?;
+        Some(JsonbValue { stored: Some(bytes.into()), decoded: OnceLock::new() })
+    }
+
+    /// The stored form.
+    ///
+    /// # Errors
+    /// As [`Jsonb::to_bytes`].
+    pub fn stored_form(&self) -> PgResult<Cow<'_, [u8]>> {
+        match &self.stored {
+            Some(bytes) => Ok(Cow::Borrowed(bytes)),
+            None => self.to_bytes().map(Cow::Owned),
+        }
+    }
+
+    /// Bytes of memory in the form that the value came in.
+    pub(crate) fn held_bytes(&self) -> usize {
+        size_of::<Self>() + self.stored.as_ref().map_or_else(|| self.memory_bytes(), |bytes| bytes.len())
+    }
+
+    fn root(&self) -> Option<Stored<'_>> {
+        Some(Stored { kind: ENTRY_CONTAINER, bytes: self.stored.as_ref()? })
+    }
+
+    /// The member of an object.
+    pub(crate) fn field(&self, key: &str) -> Option<Cow<'_, Jsonb>> {
+        match self.root() {
+            Some(root) => root.container()?.member(key)?.decode().map(Cow::Owned),
+            None => self.member(key).map(Cow::Borrowed),
+        }
+    }
+
+    /// What a path of keys and indexes leads to.
+    pub(crate) fn part(&self, path: &[&str]) -> Option<Cow<'_, Jsonb>> {
+        match self.root() {
+            Some(root) => path
+                .iter()
+                .try_fold(root, |value, step| value.container()?.at_step(step))?
+                .decode()
+                .map(Cow::Owned),
+            None => path.iter().try_fold(&**self, |value, step| value.at_step(step)).map(Cow::Borrowed),
+        }
+    }
+}
+
+/// A value or a key in the stored form.
+#[derive(Clone, Copy)]
+struct Stored<'a> {
+    kind: u32,
+    bytes: &'a [u8],
+}
+
+/// An array, an object, or a scalar that is the whole value.
+struct Container<'a> {
+    header: u32,
+    /// Elements, or members.
+    count: usize,
+    entries: &'a [[u8; 4]],
+    data: &'a [u8],
+}
+
+impl<'a> Stored<'a> {
+    fn container(self) -> Option<Container<'a>> {
+        let (header, rest) = self.bytes.split_first_chunk::<4>().filter(|_| self.kind == ENTRY_CONTAINER)?;
+        let header = u32::from_le_bytes(*header);
+        let count = (header & COUNT_MASK) as usize;
+        let parts = if header & OBJECT_FLAG != 0 { count * 2 } else { count };
+        let (entries, data) = rest.split_at_checked(parts * 4)?;
+        Some(Container { header, count, entries: entries.as_chunks().0, data })
+    }
+
+    fn number(self) -> Option<Numeric> {
+        let (header, digits) = self.bytes.split_first_chunk::<8>()?;
+        let [count, weight, sign, scale] =
+            [0, 2, 4, 6].map(|at| u16::from_be_bytes([header[at], header[at + 1]]));
+        if digits.len() != 2 * usize::from(count) {
+            return None;
+        }
+        Numeric::from_fields(weight.cast_signed(), sign, scale, digits).ok()
+    }
+
+    /// Whether [`Stored::decode`] will succeed, and keys can be searched.
+    fn check(self, depth: usize) -> Option<()> {
+        let is_sound = match self.kind {
+            ENTRY_STRING => self.bytes.is_ascii() || std::str::from_utf8(self.bytes).is_ok(),
+            ENTRY_NUMBER => self.number().is_some(),
+            ENTRY_FALSE | ENTRY_TRUE | ENTRY_NULL => true,
+            _ => depth <= MAX_DEPTH && self.container()?.check(depth).is_some(),
+        };
+        is_sound.then_some(())
+    }
+
+    fn decode(self) -> Option<Jsonb> {
+        Some(match self.kind {
+            ENTRY_STRING => Jsonb::String(std::str::from_utf8(self.bytes).ok()?.into()),
+            ENTRY_NUMBER => Jsonb::Number(self.number()?),
+            ENTRY_FALSE => Jsonb::Bool(false),
+            ENTRY_TRUE => Jsonb::Bool(true),
+            ENTRY_NULL => Jsonb::Null,
+            _ => self.container()?.decode()?,
+        })
+    }
+}
+
+impl<'a> Container<'a> {
+    fn is_object(&self) -> bool {
+        self.header & OBJECT_FLAG != 0
+    }
+
+    fn is_scalar(&self) -> bool {
+        self.header & SCALAR_FLAG != 0 && self.count == 1
+    }
+
+    /// The parts from one on; `None` for a part beyond the data.
+    fn parts(&self, first: usize) -> impl Iterator<Item = Option<Stored<'a>>> {
+        let mut start = 0;
+        for entry in self.entries[..first].iter().rev().map(|entry| u32::from_le_bytes(*entry)) {
+            start += (entry & COUNT_MASK) as usize;
+            if entry & ENTRY_HAS_OFFSET != 0 {
+                break;
+            }
+        }
+        self.entries[first..].iter().map(move |entry| {
+            let entry = u32::from_le_bytes(*entry);
+            let number = (entry & COUNT_MASK) as usize;
+            let end = if entry & ENTRY_HAS_OFFSET != 0 { number } else { start + number };
+            Some(Stored {
+                kind: entry & ENTRY_KIND,
+                bytes: self.data.get(std::mem::replace(&mut start, end)..end)?,
+            })
+        })
+    }
+
+    fn member(&self, key: &str) -> Option<Stored<'a>> {
+        let (mut low, mut high) = (0, if self.is_object() { self.count } else { 0 });
+        while low < high {
+            let middle = usize::midpoint(low, high);
+            let found = self.parts(middle).next()??.bytes;
+            match (found.len(), found).cmp(&(key.len(), key.as_bytes())) {
+                Ordering::Less => low = middle + 1,
+                Ordering::Greater => high = middle,
+                Ordering::Equal => return self.parts(self.count + middle).next()?,
+            }
+        }
+        None
+    }
+
+    fn at_step(&self, step: &str) -> Option<Stored<'a>> {
+        if self.is_object() || self.is_scalar() {
+            return self.member(step);
+        }
+        let index = path_index(step)? as isize;
+        let at = if index < 0 { self.count.checked_add_signed(index)? } else { index as usize };
+        self.parts(at.min(self.count)).next()?
+    }
+
+    fn check(&self, depth: usize) -> Option<()> {
+        let (mut last_key, mut bytes) = (None, 0);
+        for (at, part) in self.parts(0).enumerate() {
+            let part = part?;
+            part.check(depth + 1)?;
+            bytes += part.bytes.len();
+            if self.is_object() && at < self.count {
+                let key = Some((part.bytes.len(), part.bytes));
+                if part.kind != ENTRY_STRING || key <= last_key {
+                    return None;
+                }
+                last_key = key;
+            }
+        }
+        (bytes == self.data.len()).then_some(())
+    }
+
+    fn decode(&self) -> Option<Jsonb> {
+        if self.is_object() {
+            let members = self.parts(0).zip(self.parts(self.count));
+            let members = members
+                .map(|(key, value)| Some((std::str::from_utf8(key?.bytes).ok()?.into(), value?.decode()?)));
+            return members.collect::<Option<_>>().map(Jsonb::Object);
+        }
+        let mut items = self.parts(0).map(|part| part?.decode());
+        if self.is_scalar() { items.next()? } else { items.collect::<Option<_>>().map(Jsonb::Array) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_found_without_decoding_the_whole() {
+        let members: Vec<String> =
+            (0..100).map(|at| format!("\"k{at}\": [{at}, {{\"x\": \"{at}\"}}]")).collect();
+        let computed = JsonbValue::from(Jsonb::from_text(&format!("{{{}}}", members.join(","))).unwrap());
+        let stored = JsonbValue::from_bytes(&computed.stored_form().unwrap()).unwrap();
+        for at in 0..102 {
+            let key = format!("k{at}");
+            assert_eq!(stored.field(&key).is_some(), at < 100);
+            for index in ["0", "1", "2", "-1", "-2", "-3", "x"] {
+                for path in [&[&key, index][..], &[&key, index, "x"]] {
+                    assert_eq!(stored.part(path), computed.part(path), "{path:?}");
+                }
+            }
+        }
+        assert!(stored.decoded.get().is_none());
+        assert_eq!(*stored, *computed);
+    }
+}

@@ -1,0 +1,63 @@
+//! How large a value may be. Whatever makes a value grow asks here before it allocates (`docs/limits.md`).
+
+use crate::Datum;
+use crate::composite::{MAX_ARRAY_SIZE, size_limit};
+use crate::text::check_allocation;
+use redoubt_error::{PgError, PgResult, code};
+
+/// The length word that PostgreSQL counts with every string.
+const HEADER_BYTES: usize = 4;
+/// The most memory that a decoded `jsonb` value may take.
+const MAX_JSONB_BYTES: usize = 1 << 30;
+
+fn out_of_memory(bytes: usize) -> PgError {
+    PgError::new(code::OUT_OF_MEMORY, "out of memory").detail(format!("Failed on request of size {bytes}."))
+}
+
+/// Makes room for more elements of an array.
+///
+/// # Errors
+/// `54000` for too many elements, `53200` when the system has no memory for them.
+pub fn reserve_elements(elements: &mut Vec<Datum>, more: usize) -> PgResult<()> {
+    let count = elements.len().saturating_add(more);
+    if count > MAX_ARRAY_SIZE {
+        return Err(size_limit());
+    }
+    elements.try_reserve(more).map_err(|_| out_of_memory(count * size_of::<Datum>()))
+}
+
+/// The elements of both lists; errors as [`reserve_elements`].
+pub(crate) fn joined_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec<Datum>> {
+    let mut elements = Vec::new();
+    reserve_elements(&mut elements, first.len() + second.len())?;
+    elements.extend_from_slice(first);
+    elements.extend_from_slice(second);
+    Ok(elements)
+}
+
+/// Appends to a string that is to become a value.
+pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
+    let bytes = text.len() + more.len();
+    check_allocation(bytes + HEADER_BYTES)?;
+    text.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
+    text.push_str(more);
+    Ok(())
+}
+
+/// As [`push_text`].
+pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
+    let bytes = value.len() + more.len();
+    check_allocation(bytes + HEADER_BYTES)?;
+    value.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
+    value.extend_from_slice(more);
+    Ok(())
+}
+
+/// Refuses a `jsonb` value that would take this much memory.
+pub(crate) fn check_jsonb(bytes: usize) -> PgResult<()> {
+    if bytes <= MAX_JSONB_BYTES {
+        return Ok(());
+    }
+    let message = format!("jsonb value exceeds the maximum of {MAX_JSONB_BYTES} bytes in memory");
+    Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message))
+}

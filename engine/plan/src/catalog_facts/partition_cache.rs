@@ -1,0 +1,72 @@
+//! Partition bounds that a session has read. The catalogs keep them as text, and a table may have thousands.
+
+use super::CatalogFacts;
+use crate::facts::PartitionFacts;
+use crate::partition::{PartitionBound, PartitionKey};
+use redoubt_catalog::{CatalogState, Relation};
+use redoubt_error::PgResult;
+use redoubt_functions::{Oid, builtin_type};
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+/// Bounds that are cached before those of dropped partitions are looked for.
+const SWEEP_BOUNDS: usize = 1024;
+
+/// One session's cache.
+#[derive(Default)]
+pub struct PartitionCache {
+    /// By partitioned table; good for one state of the catalogs.
+    tables: RefCell<HashMap<Oid, (CatalogState, Arc<PartitionFacts>)>>,
+    /// By partition; good while the catalogs give the same description of it.
+    bounds: RefCell<HashMap<Oid, (Weak<Relation>, PartitionBound)>>,
+}
+
+impl CatalogFacts<'_> {
+    pub(super) fn cached_partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
+        let (tables, state) = (&self.host.partition_cache().tables, self.view.state());
+        if let Some((read_in, facts)) = tables.borrow().get(&relid)
+            && Some(*read_in) == state
+        {
+            return Ok(facts.clone());
+        }
+        let relation = self.relation(relid)?;
+        let found = self.partitions_of(&relation)?;
+        let facts = Arc::new(PartitionFacts {
+            name: relation.name.clone(),
+            desc: relation.desc.clone(),
+            key: found.key,
+            partitions: found.tables.iter().map(|table| super::tree::tree_table(table)).collect(),
+            table: found.table,
+        });
+        if let Some(state) = state {
+            let mut tables = tables.borrow_mut();
+            tables.retain(|_, (read_in, _)| *read_in == state);
+            tables.insert(relid, (state, facts.clone()));
+        }
+        Ok(facts)
+    }
+
+    pub(super) fn cached_bound(
+        &self,
+        key: &PartitionKey,
+        partition: &Arc<Relation>,
+    ) -> PgResult<PartitionBound> {
+        let bounds = &self.host.partition_cache().bounds;
+        if let Some((of, bound)) = bounds.borrow().get(&partition.oid)
+            && of.as_ptr() == Arc::as_ptr(partition)
+        {
+            return Ok(bound.clone());
+        }
+        let bound = self.partition_bound(key, partition)?;
+        // Values of a user's type may change with the type: an enum is renumbered.
+        if key.columns.iter().all(|column| builtin_type(column.type_oid).is_some()) {
+            let mut bounds = bounds.borrow_mut();
+            if bounds.len().is_multiple_of(SWEEP_BOUNDS) {
+                bounds.retain(|_, (of, _)| of.strong_count() > 0);
+            }
+            bounds.insert(partition.oid, (Arc::downgrade(partition), bound.clone()));
+        }
+        Ok(bound)
+    }
+}

@@ -1,0 +1,103 @@
+//! An EXISTS that could not become a join scans its table for every outer row. If no index helps and only equalities
+//! link it with that row, it is asked as `(outer values) IN (SELECT ...) IS TRUE`, which is hashed once.
+
+use super::clause::{conjuncts, operator_of};
+use super::equivalence::strip_relabel;
+use super::inspect;
+use super::sublink::{outer_ranges, simplify_exists};
+use crate::builder::Builder;
+use crate::facts::operator_call;
+use crate::range::RangeKind;
+use crate::walk;
+use redoubt_analyze::query::*;
+use redoubt_error::PgResult;
+
+/// Kilobytes of a page.
+const PAGE_KB: f64 = 8.0;
+
+impl Builder<'_> {
+    /// The hashed form of a subquery, if it has one that pays.
+    pub(crate) fn hashed_exists(&self, link: &SubLink) -> PgResult<Option<Expr>> {
+        let (SubLinkKind::Exists, &[FromItem::Rte(range)]) = (link.kind, &link.query.jointree.items[..])
+        else {
+            return Ok(None);
+        };
+        let RangeKind::Relation { relid, relkind: 'r', .. } = self.ranges[range].kind else {
+            return Ok(None);
+        };
+        let mut query = link.query.clone();
+        simplify_exists(&mut query);
+        let is_plain =
+            super::pullup::is_plain(&query) && query.target_list.is_empty() && query.limit_count.is_none();
+        let Some(condition) =
+            query.jointree.quals.take().filter(|condition| is_plain && !inspect::is_volatile(condition))
+        else {
+            return Ok(None);
+        };
+        let (mut conditions, mut rest, mut tests) = (Vec::new(), Vec::new(), Vec::new());
+        conjuncts(condition, &mut conditions);
+        let (catalog, settings) = (self.ctx.catalog, self.ctx.settings);
+        let indexes = catalog.indexes(relid)?;
+        for condition in conditions {
+            let Some((test, expr)) = self.link_of(&condition, range)? else {
+                rest.push(condition);
+                continue;
+            };
+            let Expr::Var(var) = strip_relabel(&expr) else { return Ok(None) };
+            if var.attno <= 0
+                || indexes.iter().flat_map(|index| &index.columns).any(|column| column.attno == var.attno)
+            {
+                return Ok(None);
+            }
+            query.target_list.push(TargetEntry {
+                expr,
+                name: "".into(),
+                junk: false,
+                target_attno: 0,
+                origin: (0, 0),
+            });
+            tests.push(test);
+        }
+        query.jointree.quals = Some(Expr::And(rest));
+        let fits = f64::from(catalog.relation_size(relid)?.pages) * PAGE_KB
+            <= settings.work_mem_kb as f64 * settings.hash_mem_multiplier;
+        if !fits
+            || !outer_ranges(&query).is_empty()
+            || !self.hashable_tests(&tests)?
+            || catalog.inheritance_tree(relid)?.is_some()
+        {
+            return Ok(None);
+        }
+        let any = Expr::SubLink(Box::new(SubLink { kind: SubLinkKind::Any, query, tests, ty: BOOL_TYPE }));
+        Ok(Some(Expr::BooleanTest { arg: Box::new(any), value: Some(true), negated: false }))
+    }
+
+    /// A comparison of an outer column with something of `range`: as a test of IN, and that something.
+    fn link_of(&self, condition: &Expr, range: usize) -> PgResult<Option<(SubLinkTest, Expr)>> {
+        let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
+        let is_outer = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if var.rt != range);
+        let is_own =
+            |expr: &Expr| walk::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range));
+        let (outer, own, operator) = match &call.args[..] {
+            [a, b] if is_outer(a) && is_own(b) => (a, b, operator),
+            [a, b] if is_outer(b) && is_own(a) => {
+                (b, a, self.ctx.catalog.operator(operator)?.map_or(0, |facts| facts.commutator))
+            }
+            _ => return Ok(None),
+        };
+        Ok(
+            match operator_call(
+                self.ctx.catalog,
+                operator,
+                outer.clone(),
+                Expr::CaseTest(own.ty()),
+                call.input_collation,
+            )? {
+                Some(Expr::Call(call)) => {
+                    Some((SubLinkTest { left: outer.clone(), call: *call }, own.clone()))
+                }
+                _ => None,
+            },
+        )
+    }
+}

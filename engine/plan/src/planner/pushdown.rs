@@ -1,0 +1,112 @@
+//! Conditions on the columns of a subquery move into it, where they can use indexes and keep rows out of joins, groups
+//! and sorts. A condition moves only if dropping rows early cannot change the rows that stay.
+
+use super::clause::conjuncts;
+use super::inspect;
+use crate::walk;
+use redoubt_analyze::query::*;
+
+/// Moves a condition over `range` into the subquery that `range` stands for; false if it has to stay outside.
+pub(super) fn push_down(query: &mut Query, range: usize, condition: &Expr) -> bool {
+    let mut columns = Vec::new();
+    inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
+    let moves =
+        is_repeatable(condition) && !super::pullup::has_level_up(condition) && accepts(query, &columns);
+    if moves {
+        insert(query, range, condition);
+    }
+    moves
+}
+
+/// Moves what HAVING asks of the keys alone to WHERE.
+pub(super) fn having_to_where(query: &mut Query) {
+    if query.group_by.is_empty() || query.grouping_sets.is_some() {
+        return;
+    }
+    let Some(having) = query.having.take() else { return };
+    let mut conditions = Vec::new();
+    conjuncts(having, &mut conditions);
+    for condition in conditions {
+        let of_groups =
+            walk::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
+        let stays = of_groups || !is_repeatable(&condition);
+        add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
+    }
+}
+
+/// Whether a copy of the expression has the same value, at little cost.
+fn is_repeatable(expr: &Expr) -> bool {
+    !inspect::is_volatile(expr)
+        && !inspect::returns_set(expr)
+        && !walk::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+}
+
+/// The place in the target list of an output column; none for the whole row.
+fn target_of(query: &Query, attno: i16) -> Option<usize> {
+    let mut shown = (0..query.target_list.len()).filter(|at| !query.target_list[*at].junk);
+    shown.nth(usize::try_from(attno - 1).ok()?)
+}
+
+/// Whether the query can test a condition over these output columns itself.
+fn accepts(query: &Query, columns: &[i16]) -> bool {
+    if query.limit_count.is_some() || query.limit_offset.is_some() || query.grouping_sets.is_some() {
+        return false;
+    }
+    let Some(operation) = &query.set_operation else {
+        return columns
+            .iter()
+            .all(|attno| target_of(query, *attno).is_some_and(|at| accepts_target(query, at)));
+    };
+    let type_in =
+        |query: &Query, attno| target_of(query, attno).map(|at| query.target_list[at].expr.ty().type_oid);
+    !has_except(operation)
+        && query.rtable.iter().all(|entry| match &entry.kind {
+            RteKind::Subquery(leaf) => {
+                accepts(leaf, columns)
+                    && columns.iter().all(|attno| type_in(leaf, *attno) == type_in(query, *attno))
+            }
+            _ => true,
+        })
+}
+
+/// Windows and DISTINCT ON look at a row's neighbours: only whole partitions may go.
+fn accepts_target(query: &Query, target: usize) -> bool {
+    let is_in = |keys: &[SortGroup]| keys.iter().any(|key| key.target == target);
+    is_repeatable(&query.target_list[target].expr)
+        && query.windows.iter().all(|window| is_in(&window.partition_by))
+        && !matches!(&query.distinct, Some(Distinct::On(keys)) if !is_in(keys))
+}
+
+/// A condition may tell apart values that EXCEPT takes for equal, such as 1.0 and 1.00.
+fn has_except(operation: &SetOperation) -> bool {
+    match operation {
+        SetOperation::Leaf(_) => false,
+        SetOperation::Node { op, left, right, .. } => {
+            *op == SetOp::Except || has_except(left) || has_except(right)
+        }
+    }
+}
+
+fn insert(query: &mut Query, range: usize, condition: &Expr) {
+    if query.set_operation.is_some() {
+        for entry in &mut query.rtable {
+            if let RteKind::Subquery(leaf) = &mut entry.kind {
+                insert(leaf, range, condition);
+            }
+        }
+        return;
+    }
+    let mut condition = condition.clone();
+    inspect::replace_vars(&mut condition, &mut |var| {
+        let target = target_of(query, var.attno).filter(|_| var.rt == range)?;
+        Some(query.target_list[target].expr.clone())
+    });
+    add(if query.has_aggs { &mut query.having } else { &mut query.jointree.quals }, condition);
+}
+
+fn add(conditions: &mut Option<Expr>, condition: Expr) {
+    *conditions = Some(match conditions.take() {
+        Some(known) => Expr::And(vec![known, condition]),
+        None => condition,
+    });
+}
