@@ -231,7 +231,7 @@ impl Parser<'_> {
                 }
             }
         }
-        crate::jsonpath_regex::compile(&pattern, flags)?;
+        crate::jsonpath_regex::compile(&pattern, flags, crate::unicode::Letters::Ascii)?;
         Ok(predicate(Step::LikeRegex { expr: left.chain, pattern, flags }))
     }
 

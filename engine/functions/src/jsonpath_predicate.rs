@@ -4,6 +4,7 @@ use crate::Jsonb;
 use crate::jsonpath::{Binary, Chain, Step, Unary};
 use crate::jsonpath_exec::{Evaluation, Fault, Outcome};
 use crate::jsonpath_item::Item;
+use crate::unicode::Letters;
 use redoubt_error::PgError;
 
 /// SQL's three truth values; `None` is unknown.
@@ -48,7 +49,8 @@ impl<'a> Evaluation<'a, '_> {
             }
             Step::LikeRegex { expr, pattern, flags } => {
                 let Some(values) = suppressed(self.operand(expr, item, true))? else { return Ok(None) };
-                let regex = crate::jsonpath_regex::compile(pattern, *flags)?;
+                let regex =
+                    crate::jsonpath_regex::compile(pattern, *flags, Letters::of_database(self.ctx.env))?;
                 self.any_of(values.iter().map(|value| match value.value() {
                     Jsonb::String(text) if value.datetime().is_none() => {
                         regex.is_match(text).map(Some).map_err(Fault::Hard)

@@ -3,6 +3,7 @@
 use crate::jsonpath::RegexFlags;
 use crate::regex::{Regex, compile as compile_regex};
 use crate::regex_parse::{Flags, Flavor};
+use crate::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
 
@@ -10,7 +11,7 @@ use std::rc::Rc;
 ///
 /// # Errors
 /// `2201B` for a malformed pattern, `0A000` for the flag `x`.
-pub(crate) fn compile(pattern: &str, flags: RegexFlags) -> PgResult<Rc<Regex>> {
+pub(crate) fn compile(pattern: &str, flags: RegexFlags, letters: Letters) -> PgResult<Rc<Regex>> {
     if flags.white_space && !flags.quote {
         let message = "XQuery \"x\" flag (expanded regular expressions) is not implemented";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
@@ -20,6 +21,7 @@ pub(crate) fn compile(pattern: &str, flags: RegexFlags) -> PgResult<Rc<Regex>> {
         flavor: if flags.quote { Flavor::Literal } else { Flavor::Advanced },
         newline_stops: !flags.quote && !flags.dot_all,
         newline_anchors: !flags.quote && flags.multi_line,
+        letters,
         ..Flags::DEFAULT
     };
     compile_regex(pattern, flags)

@@ -1,6 +1,8 @@
 //! `LIKE`, `ILIKE` and their escape functions, on strings and on `bytea`.
 
+use crate::CallContext;
 use crate::args::builtins;
+use crate::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 
 /// What matching a text against the rest of a pattern tells.
@@ -118,12 +120,15 @@ fn not_like(text: &str, pattern: &str) -> PgResult<bool> {
 ///
 /// # Errors
 /// As [`like`].
-pub(crate) fn ilike(text: &str, pattern: &str) -> PgResult<bool> {
-    run(text.as_bytes(), pattern.as_bytes(), true, true)
+pub(crate) fn ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    match Letters::for_call(ctx, &[text, pattern]) {
+        Letters::Ascii => run(text.as_bytes(), pattern.as_bytes(), true, true),
+        letters => like(&letters.lower_text(text), &letters.lower_text(pattern)),
+    }
 }
 
-fn not_ilike(text: &str, pattern: &str) -> PgResult<bool> {
-    ilike(text, pattern).map(|found| !found)
+fn not_ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    ilike(ctx, text, pattern).map(|found| !found)
 }
 
 fn bytea_like(text: &[u8], pattern: &[u8]) -> PgResult<bool> {
@@ -205,12 +210,12 @@ fn like_escape_bytea(pattern: &[u8], escape: &[u8]) -> PgResult<Vec<u8>> {
 builtins! {
     "textlike" = like: 2;
     "textnlike" = not_like: 2;
-    "texticlike" = ilike: 2;
-    "texticnlike" = not_ilike: 2;
+    "texticlike" = ilike: (ctx, 2);
+    "texticnlike" = not_ilike: (ctx, 2);
     "namelike" = like: 2;
     "namenlike" = not_like: 2;
-    "nameiclike" = ilike: 2;
-    "nameicnlike" = not_ilike: 2;
+    "nameiclike" = ilike: (ctx, 2);
+    "nameicnlike" = not_ilike: (ctx, 2);
     "bytealike" = bytea_like: 2;
     "byteanlike" = bytea_not_like: 2;
     "like_escape" = like_escape: 2;

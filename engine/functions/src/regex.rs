@@ -10,6 +10,7 @@
 
 use crate::regex_parse::{Flags, invalid, parse};
 use crate::regex_syntax_tree::{Node, NodeId, Preference, Tree};
+use crate::unicode::Letters;
 use redoubt_error::PgResult;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;
@@ -214,7 +215,7 @@ impl Automaton {
 /// (`relaxed`) conditions on the surroundings do not count either, because they held elsewhere.
 fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
     match &tree.nodes[id] {
-        Node::Empty | Node::Around { .. } => Hir::empty(),
+        Node::Empty | Node::Boundary(_) | Node::Around { .. } => Hir::empty(),
         Node::Class(class) => Hir::class(Class::Unicode(class.clone())),
         Node::Look(_) if relaxed => Hir::empty(),
         Node::Look(look) => Hir::look(*look),
@@ -284,6 +285,11 @@ impl Division<'_> {
             Node::BackReference(group) => {
                 let matched = self.groups[group - 1].clone();
                 Ok(matched.is_some_and(|range| self.same_text(range, start..end)))
+            }
+            Node::Boundary(holds) => {
+                let in_word = |c| c == '_' || Letters::Unicode.is_alphanumeric(c);
+                Ok(start == end
+                    && holds(self.text[..start].ends_with(in_word), self.text[start..].starts_with(in_word)))
             }
             Node::Around { node, behind, negated } => {
                 Ok(start == end && self.look_around(*node, *behind, start)? != *negated)

@@ -1,6 +1,7 @@
-//! Bracket expressions and character classes. Classes are those of the C locale: ASCII only.
+//! Bracket expressions and character classes.
 
 use crate::regex_parse::{BAD_BRACKETS, BAD_ESCAPE, Escape, Parser, invalid};
+use crate::unicode::{Letters, class_of};
 use redoubt_error::PgResult;
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
@@ -8,33 +9,39 @@ fn ranges(parts: &[(char, char)]) -> ClassUnicode {
     ClassUnicode::new(parts.iter().map(|(first, last)| ClassUnicodeRange::new(*first, *last)))
 }
 
-/// A set of one character, or of its two cases.
-pub(crate) fn single_char(c: char, ignore_case: bool) -> ClassUnicode {
-    let class = ranges(&[(c, c)]);
-    if ignore_case { fold_case(class) } else { class }
+/// A set of one character.
+pub(crate) fn single_char(c: char) -> ClassUnicode {
+    ranges(&[(c, c)])
 }
 
-/// Adds the other case of ASCII letters.
-pub(crate) fn fold_case(mut class: ClassUnicode) -> ClassUnicode {
-    let mut added = Vec::new();
-    for range in class.ranges() {
-        let mut other = |low: char, high: char, flip: fn(&char) -> char| {
-            let (first, last) = (range.start().max(low), range.end().min(high));
-            if first <= last {
-                added.push(ClassUnicodeRange::new(flip(&first), flip(&last)));
-            }
-        };
-        other('a', 'z', char::to_ascii_uppercase);
-        other('A', 'Z', char::to_ascii_lowercase);
-    }
-    for range in added {
-        class.push(range);
-    }
+/// Adds the other case of letters.
+pub(crate) fn fold_case(mut class: ClassUnicode, letters: Letters) -> ClassUnicode {
+    let cases = letters.cased_in(&class).into_iter().flat_map(|c| [letters.lower(c), letters.upper(c)]);
+    class.union(&ClassUnicode::new(cases.map(|c| ClassUnicodeRange::new(c, c))));
     class
 }
 
+/// The classes that have more in them where all of Unicode's letters count. Digits of other scripts are letters, and
+/// spaces that forbid a line break are punctuation.
+const UNICODE_CLASSES: &[(&str, &str)] = &[
+    ("alnum", r"\p{Alphabetic}\p{Nd}"),
+    ("alpha", r"\p{Alphabetic}\p{Nd}--0-9"),
+    ("graph", r"[^\p{Cc}\p{Cn}\s]\xA0\u2007\u202F"),
+    ("lower", r"\p{Lowercase}\u01C5\u01C8\u01CB\u01F2"),
+    ("print", r"^\p{Cc}\p{Cn}\p{Zl}\p{Zp}"),
+    ("punct", r"[^\p{Cc}\p{Cn}\s\p{Alphabetic}\p{Nd}]\xA0\u2007\u202F"),
+    ("space", r"\s--\x85\xA0\u2007\u202F"),
+    ("upper", r"\p{Uppercase}\p{Lt}"),
+    ("word", r"\p{Alphabetic}\p{Nd}_"),
+];
+
 /// A named class: `alpha`, `digit`, ...
-fn named_class(name: &str) -> Option<ClassUnicode> {
+fn named_class(name: &str, letters: Letters) -> Option<ClassUnicode> {
+    if letters == Letters::Unicode
+        && let Some((_, set)) = UNICODE_CLASSES.iter().find(|(known, _)| *known == name)
+    {
+        return Some(class_of(set));
+    }
     Some(match name {
         "alnum" => ranges(&[('0', '9'), ('A', 'Z'), ('a', 'z')]),
         "alpha" => ranges(&[('A', 'Z'), ('a', 'z')]),
@@ -55,14 +62,14 @@ fn named_class(name: &str) -> Option<ClassUnicode> {
 }
 
 /// `\d`, `\s`, `\w` and their complements.
-pub(crate) fn class_escape(c: char) -> Option<ClassUnicode> {
+pub(crate) fn class_escape(c: char, letters: Letters) -> Option<ClassUnicode> {
     let name = match c.to_ascii_lowercase() {
         'd' => "digit",
         's' => "space",
         'w' => "word",
         _ => return None,
     };
-    let mut class = named_class(name)?;
+    let mut class = named_class(name, letters)?;
     if c.is_ascii_uppercase() {
         // Unlike negated brackets, these match newlines even where the dot does not.
         class.negate();
@@ -207,7 +214,7 @@ impl Parser {
         let mut class = self.folded(class);
         if negated {
             if self.flags.newline_stops {
-                class.union(&single_char('\n', false));
+                class.union(&single_char('\n'));
             }
             class.negate();
         }
@@ -256,7 +263,9 @@ impl Parser {
                     "upper" | "lower" if self.flags.ignore_case => "alpha",
                     name => name,
                 };
-                named_class(name).map(Element::Class).ok_or_else(|| invalid("invalid character class"))
+                named_class(name, self.flags.letters)
+                    .map(Element::Class)
+                    .ok_or_else(|| invalid("invalid character class"))
             }
             Some('.') => {
                 let name = self.delimited('.')?;
@@ -264,7 +273,7 @@ impl Parser {
             }
             Some('=') => {
                 let name = self.delimited('=')?;
-                collating_element(&name).map(|c| Element::Class(single_char(c, false)))
+                collating_element(&name).map(|c| Element::Class(single_char(c)))
             }
             Some(_) => Ok(Element::Char('[')),
         }

@@ -6,6 +6,7 @@ use crate::regex::{Match, Regex, compile};
 use crate::regex_parse::{Flags, Flavor};
 use crate::set_returning::{Family, Rows};
 use crate::string_ops::char_count;
+use crate::unicode::Letters;
 use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
@@ -48,25 +49,30 @@ fn options_without_global(text: &str, function: &str) -> PgResult<Flags> {
 
 const IGNORE_CASE: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
 
-fn matches(text: &str, pattern: &str) -> PgResult<bool> {
-    compile(pattern, Flags::DEFAULT)?.is_match(text)
+/// An expression with the letters of the call's collation, to be matched with this text.
+fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
+    compile(pattern, Flags { letters: Letters::for_call(ctx, &[text, pattern]), ..flags })
 }
 
-fn not_matches(text: &str, pattern: &str) -> PgResult<bool> {
-    matches(text, pattern).map(|found| !found)
+fn matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    compile_for(ctx, text, pattern, Flags::DEFAULT)?.is_match(text)
 }
 
-fn imatches(text: &str, pattern: &str) -> PgResult<bool> {
-    compile(pattern, IGNORE_CASE)?.is_match(text)
+fn not_matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    matches(ctx, text, pattern).map(|found| !found)
 }
 
-fn not_imatches(text: &str, pattern: &str) -> PgResult<bool> {
-    imatches(text, pattern).map(|found| !found)
+fn imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    compile_for(ctx, text, pattern, IGNORE_CASE)?.is_match(text)
+}
+
+fn not_imatches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    imatches(ctx, text, pattern).map(|found| !found)
 }
 
 /// `substring(text from pattern)`: the first group, or the whole match when there is none.
-fn substring(text: &str, pattern: &str) -> PgResult<Option<String>> {
-    let regex = compile(pattern, Flags::DEFAULT)?;
+fn substring(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<Option<String>> {
+    let regex = compile_for(ctx, text, pattern, Flags::DEFAULT)?;
     let Some(found) = regex.find(text, 0, true)? else { return Ok(None) };
     let range = if regex.group_count() > 0 { found.groups[0].clone() } else { Some(found.whole) };
     Ok(range.map(|range| text[range].to_owned()))
@@ -134,11 +140,17 @@ fn next_search(text: &str, whole: &std::ops::Range<usize>) -> usize {
     whole.end + text[whole.end..].chars().next().map_or(1, char::len_utf8)
 }
 
-fn regexp_replace(text: &str, pattern: &str, replacement: &str) -> PgResult<String> {
-    replace(text, &*compile(pattern, Flags::DEFAULT)?, replacement, 0, 1)
+fn regexp_replace(ctx: &CallContext<'_>, text: &str, pattern: &str, replacement: &str) -> PgResult<String> {
+    replace(text, &*compile_for(ctx, text, pattern, Flags::DEFAULT)?, replacement, 0, 1)
 }
 
-fn regexp_replace_flags(text: &str, pattern: &str, replacement: &str, options: &str) -> PgResult<String> {
+fn regexp_replace_flags(
+    ctx: &CallContext<'_>,
+    text: &str,
+    pattern: &str,
+    replacement: &str,
+    options: &str,
+) -> PgResult<String> {
     // A number here is likely meant for the longer form of the function.
     if options.starts_with(|c: char| c.is_ascii_digit()) {
         return Err(invalid_parameter(format!(
@@ -148,7 +160,13 @@ fn regexp_replace_flags(text: &str, pattern: &str, replacement: &str, options: &
         .hint("If you meant to use regexp_replace() with a start parameter, cast the fourth argument to integer explicitly."));
     }
     let options = parse_options(options)?;
-    replace(text, &*compile(pattern, options.flags)?, replacement, 0, usize::from(!options.global))
+    replace(
+        text,
+        &*compile_for(ctx, text, pattern, options.flags)?,
+        replacement,
+        0,
+        usize::from(!options.global),
+    )
 }
 
 fn invalid_value(parameter: &str, value: i32) -> PgError {
@@ -168,8 +186,8 @@ fn start_offset(text: &str, start: i32) -> PgResult<Option<usize>> {
     })
 }
 
-/// `regexp_replace(text, pattern, replacement, start [, n [, flags]])`.
-fn regexp_replace_extended(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+/// `regexp_replace(ctx, text, pattern, replacement, start [, n [, flags]])`.
+fn regexp_replace_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, pattern, replacement): (&str, &str, &str) = (arg(args, 0)?, arg(args, 1)?, arg(args, 2)?);
     let start = start_offset(text, arg(args, 3)?)?;
     let nth: i32 = if args.len() > 4 { arg(args, 4)? } else { 1 };
@@ -179,15 +197,15 @@ fn regexp_replace_extended(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datu
     let options = parse_options(if args.len() > 5 { arg(args, 5)? } else { "" })?;
     // "g" only counts when no number is given.
     let nth = if options.global && args.len() <= 4 { 0 } else { nth };
-    let regex = compile(pattern, options.flags)?;
+    let regex = compile_for(ctx, text, pattern, options.flags)?;
     match start {
         Some(from) => replace(text, &regex, replacement, from, nth as usize).map(Datum::text),
         None => Ok(args[0].clone()),
     }
 }
 
-fn regexp_like(text: &str, pattern: &str, options: &str) -> PgResult<bool> {
-    compile(pattern, options_without_global(options, "regexp_like()")?)?.is_match(text)
+fn regexp_like(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) -> PgResult<bool> {
+    compile_for(ctx, text, pattern, options_without_global(options, "regexp_like()")?)?.is_match(text)
 }
 
 /// What a match shows as an array: its groups, or the whole when there are none.
@@ -203,22 +221,22 @@ fn match_array(text: &str, regex: &Regex, found: &Match) -> Datum {
     Datum::Array(ArrayValue::from_elems(types::TEXT, elems).into())
 }
 
-fn first_match(text: &str, pattern: &str, flags: Flags) -> PgResult<Datum> {
-    let regex = compile(pattern, flags)?;
+fn first_match(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Datum> {
+    let regex = compile_for(ctx, text, pattern, flags)?;
     Ok(regex.find(text, 0, true)?.map_or(Datum::Null, |found| match_array(text, &regex, &found)))
 }
 
-fn regexp_match(text: &str, pattern: &str) -> PgResult<Datum> {
-    first_match(text, pattern, Flags::DEFAULT)
+fn regexp_match(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<Datum> {
+    first_match(ctx, text, pattern, Flags::DEFAULT)
 }
 
-fn regexp_match_flags(text: &str, pattern: &str, options: &str) -> PgResult<Datum> {
+fn regexp_match_flags(ctx: &CallContext<'_>, text: &str, pattern: &str, options: &str) -> PgResult<Datum> {
     let options = parse_options(options)?;
     if options.global {
         return Err(invalid_parameter("regexp_match() does not support the \"global\" option".to_owned())
             .hint("Use the regexp_matches function instead."));
     }
-    first_match(text, pattern, options.flags)
+    first_match(ctx, text, pattern, options.flags)
 }
 
 /// All matches in order. Splitting ignores empty matches at the end of the text and right after
@@ -250,10 +268,10 @@ fn all_matches(
     Ok(matches)
 }
 
-fn regexp_matches(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+fn regexp_matches(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let options = parse_options(if args.len() > 2 { arg(args, 2)? } else { "" })?;
-    let regex = compile(pattern, options.flags)?;
+    let regex = compile_for(ctx, text, pattern, options.flags)?;
     let rows: Vec<PgResult<Datum>> = all_matches(text, &regex, 0, options.global, false, true)?
         .iter()
         .map(|found| Ok(match_array(text, &regex, found)))
@@ -262,10 +280,10 @@ fn regexp_matches(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 }
 
 /// The pieces between matches.
-fn split(args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
+fn split(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let flags = options_without_global(if args.len() > 2 { arg(args, 2)? } else { "" }, function)?;
-    let regex = compile(pattern, flags)?;
+    let regex = compile_for(ctx, text, pattern, flags)?;
     let mut pieces = Vec::new();
     let mut start = 0;
     for found in all_matches(text, &regex, 0, true, true, false)? {
@@ -276,22 +294,22 @@ fn split(args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
     Ok(pieces)
 }
 
-fn split_to_array(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let pieces = split(args, "regexp_split_to_array()")?;
+fn split_to_array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let pieces = split(ctx, args, "regexp_split_to_array()")?;
     Ok(Datum::Array(ArrayValue::from_elems(types::TEXT, pieces).into()))
 }
 
-fn split_to_table(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let pieces = split(args, "regexp_split_to_table()")?;
+fn split_to_table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let pieces = split(ctx, args, "regexp_split_to_table()")?;
     Ok(Box::new(pieces.into_iter().map(Ok)))
 }
 
 /// `regexp_count(text, pattern [, start [, flags]])`.
-fn regexp_count(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn regexp_count(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let start = start_offset(text, if args.len() > 2 { arg(args, 2)? } else { 1 })?;
     let flags = options_without_global(if args.len() > 3 { arg(args, 3)? } else { "" }, "regexp_count()")?;
-    let regex = compile(pattern, flags)?;
+    let regex = compile_for(ctx, text, pattern, flags)?;
     let Some(from) = start else { return Ok(Datum::Int4(0)) };
     Ok(Datum::Int4(all_matches(text, &regex, from, true, false, false)?.len() as i32))
 }
@@ -328,7 +346,7 @@ impl Selection {
     }
 }
 
-fn selection(args: &[Datum], flags_at: usize, function: &str) -> PgResult<Selection> {
+fn selection(ctx: &CallContext<'_>, args: &[Datum], flags_at: usize, function: &str) -> PgResult<Selection> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let number = |at: usize, default: i32| if args.len() > at { arg::<i32>(args, at) } else { Ok(default) };
     let start = number(2, 1)?;
@@ -352,7 +370,7 @@ fn selection(args: &[Datum], flags_at: usize, function: &str) -> PgResult<Select
     let flags =
         options_without_global(if args.len() > flags_at { arg(args, flags_at)? } else { "" }, function)?;
     Ok(Selection {
-        regex: compile(pattern, flags)?,
+        regex: compile_for(ctx, text, pattern, flags)?,
         from: start_offset(text, start)?,
         nth: nth as usize,
         group: group as usize,
@@ -360,9 +378,9 @@ fn selection(args: &[Datum], flags_at: usize, function: &str) -> PgResult<Select
 }
 
 /// `regexp_instr(text, pattern, start, n, endoption, flags, subexpr)`.
-fn regexp_instr(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn regexp_instr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text: &str = arg(args, 0)?;
-    let selection = selection(args, 5, "regexp_instr()")?;
+    let selection = selection(ctx, args, 5, "regexp_instr()")?;
     let at_end = args.len() > 4 && arg::<i32>(args, 4)? == 1;
     let place = |range: std::ops::Range<usize>| {
         let at = if at_end { range.end } else { range.start };
@@ -372,9 +390,9 @@ fn regexp_instr(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 /// `regexp_substr(text, pattern, start, n, flags, subexpr)`.
-fn regexp_substr(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn regexp_substr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let text: &str = arg(args, 0)?;
-    let range = selection(args, 4, "regexp_substr()")?.range(text)?;
+    let range = selection(ctx, args, 4, "regexp_substr()")?.range(text)?;
     Ok(range.map_or(Datum::Null, |range| Datum::text(&text[range])))
 }
 
@@ -475,24 +493,24 @@ pub(crate) static SET_RETURNING: Family = &[
 ];
 
 builtins! {
-    "textregexeq" = matches: 2;
-    "textregexne" = not_matches: 2;
-    "texticregexeq" = imatches: 2;
-    "texticregexne" = not_imatches: 2;
-    "nameregexeq" = matches: 2;
-    "nameregexne" = not_matches: 2;
-    "nameicregexeq" = imatches: 2;
-    "nameicregexne" = not_imatches: 2;
-    "textregexsubstr" = substring: 2;
-    "textregexreplace_noopt" = regexp_replace: 3;
-    "textregexreplace" = regexp_replace_flags: 4;
+    "textregexeq" = matches: (ctx, 2);
+    "textregexne" = not_matches: (ctx, 2);
+    "texticregexeq" = imatches: (ctx, 2);
+    "texticregexne" = not_imatches: (ctx, 2);
+    "nameregexeq" = matches: (ctx, 2);
+    "nameregexne" = not_matches: (ctx, 2);
+    "nameicregexeq" = imatches: (ctx, 2);
+    "nameicregexne" = not_imatches: (ctx, 2);
+    "textregexsubstr" = substring: (ctx, 2);
+    "textregexreplace_noopt" = regexp_replace: (ctx, 3);
+    "textregexreplace" = regexp_replace_flags: (ctx, 4);
     "textregexreplace_extended" = regexp_replace_extended;
     "textregexreplace_extended_no_flags" = regexp_replace_extended;
     "textregexreplace_extended_no_n" = regexp_replace_extended;
-    "regexp_like" = regexp_like: 3;
-    "regexp_like_no_flags" = matches: 2;
-    "regexp_match" = regexp_match_flags: 3;
-    "regexp_match_no_flags" = regexp_match: 2;
+    "regexp_like" = regexp_like: (ctx, 3);
+    "regexp_like_no_flags" = matches: (ctx, 2);
+    "regexp_match" = regexp_match_flags: (ctx, 3);
+    "regexp_match_no_flags" = regexp_match: (ctx, 2);
     "regexp_split_to_array" = split_to_array;
     "regexp_split_to_array_no_flags" = split_to_array;
     "regexp_count" = regexp_count;

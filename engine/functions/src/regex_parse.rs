@@ -2,6 +2,7 @@
 
 use crate::regex_bracket::{class_escape, fold_case, single_char};
 use crate::regex_syntax_tree::{Node, NodeId, Preference, Tree};
+use crate::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 
@@ -13,6 +14,7 @@ const MAX_REPEAT: u32 = 255;
 pub(crate) struct Flags {
     pub(crate) flavor: Flavor,
     pub(crate) ignore_case: bool,
+    pub(crate) letters: Letters,
     /// A dot and negated brackets do not match newlines.
     pub(crate) newline_stops: bool,
     /// `^` and `$` match at newlines.
@@ -36,6 +38,7 @@ impl Flags {
     pub(crate) const DEFAULT: Flags = Flags {
         flavor: Flavor::Advanced,
         ignore_case: false,
+        letters: Letters::Ascii,
         newline_stops: false,
         newline_anchors: false,
         expanded: false,
@@ -117,6 +120,9 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
             parser.tree.root = parser.alternation(false, false)?;
         }
     }
+    if flags.letters == Letters::Unicode {
+        parser.tree.widen_word_boundaries();
+    }
     Ok(parser.tree)
 }
 
@@ -181,8 +187,8 @@ impl Parser {
     }
 
     fn become_literal(&mut self) {
-        let ignore_case = self.flags.ignore_case;
-        self.flags = Flags { flavor: Flavor::Literal, ignore_case, ..Flags::DEFAULT };
+        let Flags { ignore_case, letters, .. } = self.flags;
+        self.flags = Flags { flavor: Flavor::Literal, ignore_case, letters, ..Flags::DEFAULT };
     }
 
     fn literal(&mut self) -> NodeId {
@@ -192,7 +198,7 @@ impl Parser {
     }
 
     pub(crate) fn char_node(&mut self, c: char) -> NodeId {
-        let class = single_char(c, self.flags.ignore_case);
+        let class = self.folded(single_char(c));
         self.tree.push(Node::Class(class))
     }
 
@@ -337,7 +343,7 @@ impl Parser {
     pub(crate) fn any_char(&self) -> ClassUnicode {
         let mut class = ClassUnicode::new([ClassUnicodeRange::new('\0', char::MAX)]);
         if self.flags.newline_stops {
-            class.difference(&single_char('\n', false));
+            class.difference(&single_char('\n'));
         }
         class
     }
@@ -471,7 +477,7 @@ impl Parser {
         if !self.is_advanced() || !c.is_ascii_alphanumeric() {
             return Ok(Escape::Char(c));
         }
-        if let Some(class) = class_escape(c) {
+        if let Some(class) = class_escape(c, self.flags.letters) {
             return Ok(Escape::Class(class));
         }
         Ok(match c {
@@ -557,7 +563,7 @@ impl Parser {
 
     /// Applies case-insensitivity to a set.
     pub(crate) fn folded(&self, class: ClassUnicode) -> ClassUnicode {
-        if self.flags.ignore_case { fold_case(class) } else { class }
+        if self.flags.ignore_case { fold_case(class, self.flags.letters) } else { class }
     }
 }
 

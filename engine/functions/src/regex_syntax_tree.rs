@@ -22,6 +22,8 @@ pub(crate) enum Node {
     Class(ClassUnicode),
     /// A zero-width condition that a DFA can check.
     Look(Look),
+    /// A condition on whether there is a word character before and behind, among Unicode's letters: no DFA checks it.
+    Boundary(fn(bool, bool) -> bool),
     /// Lookahead or lookbehind for another expression.
     Around {
         node: NodeId,
@@ -62,6 +64,19 @@ impl Tree {
         self.nodes.len() - 1
     }
 
+    /// Lets the conditions on words know letters beyond ASCII.
+    pub(crate) fn widen_word_boundaries(&mut self) {
+        for node in &mut self.nodes {
+            *node = Node::Boundary(match node {
+                Node::Look(Look::WordStartAscii) => |before, behind| !before && behind,
+                Node::Look(Look::WordEndAscii) => |before, behind| before && !behind,
+                Node::Look(Look::WordAscii) => |before, behind| before != behind,
+                Node::Look(Look::WordAsciiNegate) => |before, behind| before == behind,
+                _ => continue,
+            });
+        }
+    }
+
     /// Long or short: the first part of a sequence that has a preference decides, several
     /// branches always prefer long matches.
     pub(crate) fn preference(&self, id: NodeId) -> Preference {
@@ -83,7 +98,7 @@ impl Tree {
     /// True when a DFA decides exactly what the node matches: no lookaround, no back references.
     pub(crate) fn is_regular(&self, id: NodeId) -> bool {
         match &self.nodes[id] {
-            Node::Around { .. } | Node::BackReference(_) => false,
+            Node::Around { .. } | Node::Boundary(_) | Node::BackReference(_) => false,
             Node::Group { node, .. } | Node::Repeat { node, .. } => self.is_regular(*node),
             Node::Concat(parts) | Node::Alternation(parts) => parts.iter().all(|part| self.is_regular(*part)),
             _ => true,

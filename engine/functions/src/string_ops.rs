@@ -2,8 +2,10 @@
 //!
 //! Positions and lengths count characters. Case mapping is that of the C locale: ASCII only.
 
+use crate::CallContext;
 use crate::args::builtins;
 use crate::text::{NAME_MAX_BYTES, bpchar_key};
+use crate::unicode::Letters;
 use crate::{Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;
@@ -299,21 +301,22 @@ fn btrim_blanks(text: &Arc<str>) -> Arc<str> {
     share(text, text.trim_matches(' '))
 }
 
-fn lower(text: &str) -> String {
-    text.to_ascii_lowercase()
+fn lower(ctx: &CallContext<'_>, text: &str) -> String {
+    Letters::for_call(ctx, &[text]).lower_text(text)
 }
 
-fn upper(text: &str) -> String {
-    text.to_ascii_uppercase()
+fn upper(ctx: &CallContext<'_>, text: &str) -> String {
+    Letters::for_call(ctx, &[text]).upper_text(text)
 }
 
-/// First letters of words upper, the rest lower; words are runs of ASCII letters and digits.
-fn initcap(text: &str) -> String {
+/// First letters of words upper, the rest lower; words are runs of letters and digits.
+fn initcap(ctx: &CallContext<'_>, text: &str) -> String {
+    let letters = Letters::for_call(ctx, &[text]);
     let mut in_word = false;
     text.chars()
         .map(|c| {
-            let mapped = if in_word { c.to_ascii_lowercase() } else { c.to_ascii_uppercase() };
-            in_word = c.is_ascii_alphanumeric();
+            let mapped = if in_word { letters.lower(c) } else { letters.upper(c) };
+            in_word = letters.is_alphanumeric(c);
             mapped
         })
         .collect()
@@ -517,9 +520,9 @@ builtins! {
     "btrim" = btrim: 2;
     "ltrim1" = ltrim_blanks: 1;
     "btrim1" = btrim_blanks: 1;
-    "lower" = lower: 1;
-    "upper" = upper: 1;
-    "initcap" = initcap: 1;
+    "lower" = lower: (ctx, 1);
+    "upper" = upper: (ctx, 1);
+    "initcap" = initcap: (ctx, 1);
     "text_reverse" = reverse: 1;
     "replace_text" = replace: 3;
     "translate" = translate: 3;

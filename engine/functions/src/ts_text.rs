@@ -7,9 +7,11 @@
 
 use crate::args::{OidArg, builtins};
 use crate::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
+use crate::unicode::Letters;
 use crate::{CallContext, Oid};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use rust_stemmers::{Algorithm, Stemmer};
+use unicode_normalization::char::is_combining_mark;
 
 /// Rows of `pg_ts_config`.
 const SIMPLE: Oid = 3748;
@@ -92,8 +94,8 @@ impl Config {
     }
 
     /// The lexeme of a token; `None` for one that is left out.
-    fn lexeme(&self, kind: Kind, token: &str) -> Option<Box<str>> {
-        let lower = token.to_ascii_lowercase();
+    fn lexeme(&self, kind: Kind, token: &str, letters: Letters) -> Option<Box<str>> {
+        let lower = letters.lower_text(token);
         match self {
             Config::English(_) if kind == Kind::Word && STOP_WORDS.binary_search(&lower.as_str()).is_ok() => {
                 None
@@ -117,6 +119,11 @@ pub(crate) fn lexemes(
     text: &str,
 ) -> PgResult<Vec<(u16, Option<Box<str>>)>> {
     let config = Config::by_oid(config)?;
+    let letters = Letters::of_database(ctx.env);
+    // Where the locale knows them, signs beyond ASCII part words as blanks do; combining accents do not.
+    let is_sign = |c: char| !c.is_ascii() && !letters.is_alphanumeric(c) && !is_combining_mark(c);
+    let spaced = (letters == Letters::Unicode && !text.is_ascii()).then(|| text.replace(is_sign, " "));
+    let text = spaced.as_deref().unwrap_or(text);
     let (mut rest, mut found, mut at) = (text, Vec::new(), 0_u16);
     while let Some((kind, token, after)) = next_token(rest)? {
         rest = after;
@@ -128,7 +135,7 @@ pub(crate) fn lexemes(
             continue;
         }
         at = (at + 1).min(MAX_POSITION);
-        found.push((at, config.lexeme(kind, token)));
+        found.push((at, config.lexeme(kind, token, letters)));
     }
     Ok(found)
 }
@@ -188,8 +195,8 @@ mod tests {
             // Case is ASCII's alone, as in the locale C.
             (Kind::Word, "É", Some("É"), "É"),
         ] {
-            assert_eq!(english.lexeme(kind, token).as_deref(), stem, "{token}");
-            assert_eq!(simple.lexeme(kind, token).as_deref(), Some(lower), "{token}");
+            assert_eq!(english.lexeme(kind, token, Letters::Ascii).as_deref(), stem, "{token}");
+            assert_eq!(simple.lexeme(kind, token, Letters::Ascii).as_deref(), Some(lower), "{token}");
         }
         assert!(STOP_WORDS.is_sorted());
     }

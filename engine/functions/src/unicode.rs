@@ -3,6 +3,10 @@
 //! PostgreSQL 15 knows Unicode 14.0, and the normal form of a character that came later is the character itself.
 //! The crate is therefore held at the version whose tables are those of 14.0.
 
+mod letters;
+
+pub(crate) use letters::{Letters, class_of};
+
 use crate::args::builtins;
 use redoubt_error::{PgError, PgResult, code};
 use unicode_normalization::{UNICODE_VERSION, UnicodeNormalization};
