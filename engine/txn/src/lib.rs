@@ -20,6 +20,7 @@
 
 mod backend;
 mod combo;
+mod exported;
 mod interrupts;
 mod locks;
 mod manager;

@@ -9,6 +9,7 @@ use redoubt_buffer::{Ceiling, Fate, Lsn, Space};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId, Backends};
+use crate::exported::Exported;
 use crate::locks::LockManager;
 use crate::rowlocks::RowLocks;
 use crate::snapshot::{Horizon, Shared, Snapshot};
@@ -37,6 +38,7 @@ pub(crate) struct Inner {
     pub(crate) backends: Arc<Backends>,
     pub(crate) locks: LockManager,
     pub(crate) row_locks: RowLocks,
+    pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
     /// Held while a number is given out.
     assigning: Mutex<()>,
     next_xid: AtomicU64,
@@ -62,6 +64,7 @@ impl TxnManager {
                 locks: LockManager::new(backends.clone()),
                 backends,
                 row_locks: RowLocks::default(),
+                exported: parking_lot::RwLock::default(),
                 assigning: Mutex::new(()),
                 next_xid: AtomicU64::new(next.get()),
                 settled: AtomicU64::new(next.get()),
@@ -154,6 +157,8 @@ impl TxnManager {
         let mut xmin = Xid::new(inner.settled.load(Ordering::Acquire));
         let mut lsn = inner.space.pool().vdl();
         let directory = inner.table.directory();
+        // No exporter lets go meanwhile: its snapshot could have passed to a backend that was looked at before.
+        let _exported = inner.exported.read();
         inner.backends.for_each(|backend| {
             for &(kept_lsn, kept_xmin) in backend.snapshots.lock().iter() {
                 lsn = lsn.min(kept_lsn);

@@ -97,6 +97,14 @@ impl Snapshot {
         Self { shared: self.shared.clone(), command }
     }
 
+    /// The same snapshot for another connection.
+    pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId) -> Self {
+        let Shared { lsn, xmin, xmax, .. } = *self.shared;
+        backend.snapshots.lock().push((lsn, xmin));
+        let (txns, directory) = (self.shared.txns.clone(), self.shared.directory.clone());
+        Self::new(Shared { txns, backend: backend.clone(), lsn, xmin, xmax, directory }, command)
+    }
+
     /// The transactions in `[xmin, xmax)` that it does not see and that have not failed, for
     /// `pg_current_snapshot()`.
     pub fn in_progress(&self) -> Vec<Xid> {

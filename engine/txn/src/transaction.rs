@@ -57,6 +57,8 @@ struct State {
     next_sub: u32,
     /// The one snapshot of a repeatable-read transaction.
     snapshot: Option<Snapshot>,
+    /// How many snapshots it has exported.
+    exports: u32,
 }
 
 struct Level {
@@ -79,7 +81,7 @@ impl Txn {
             command: AtomicU32::new(0),
             last_command: AtomicU32::new(0),
             command_used: AtomicBool::new(false),
-            state: Mutex::new(State { levels: vec![top], next_sub: 2, snapshot: None }),
+            state: Mutex::new(State { levels: vec![top], next_sub: 2, snapshot: None, exports: 0 }),
         }
     }
 
@@ -229,6 +231,18 @@ impl Txn {
         let snapshot = self.txns.take_snapshot(&self.backend, command)?;
         self.state.lock().snapshot = Some(snapshot.clone());
         Ok(snapshot)
+    }
+
+    /// Whether the one snapshot of repeatable read has been taken.
+    pub(crate) fn has_snapshot(&self) -> bool {
+        self.state.lock().snapshot.is_some()
+    }
+
+    /// The number of a snapshot that it exports, from 1.
+    pub(crate) fn count_export(&self) -> u32 {
+        let mut state = self.state.lock();
+        state.exports += 1;
+        state.exports
     }
 
     /// Makes the transaction see through `snapshot` (`SET TRANSACTION SNAPSHOT`, parallel workers).
@@ -418,7 +432,11 @@ impl Txn {
         self.current.store(0, Ordering::Relaxed);
         let snapshot = state.snapshot.take();
         let levels = std::mem::take(&mut state.levels);
+        let exports = std::mem::take(&mut state.exports);
         drop(state);
+        if exports > 0 {
+            self.txns.inner.exported.write().retain(|exported| exported.by != self.backend.id());
+        }
         drop(snapshot);
         levels
     }

@@ -1,0 +1,64 @@
+//! Snapshots that a transaction offers to others until it ends.
+
+use redoubt_error::{PgError, PgResult, code};
+
+use crate::backend::BackendId;
+use crate::snapshot::Snapshot;
+use crate::transaction::{Isolation, Txn};
+
+/// One snapshot on offer.
+pub(crate) struct Exported {
+    name: String,
+    pub(crate) by: BackendId,
+    database: u32,
+    snapshot: Snapshot,
+}
+
+impl Txn {
+    /// Offers one of its snapshots to the transactions of a database, and returns the name to ask for.
+    ///
+    /// # Errors
+    /// `25001` in a subtransaction.
+    pub fn export_snapshot(&self, snapshot: Snapshot, database: u32) -> PgResult<String> {
+        if self.nesting() > 1 {
+            return Err(PgError::new(
+                code::ACTIVE_SQL_TRANSACTION,
+                "cannot export a snapshot from a subtransaction",
+            ));
+        }
+        let backend = self.backend();
+        let name = format!("{:08X}-{:08X}-{}", backend.pid(), backend.local_xid(), self.count_export());
+        let exported = Exported { name: name.clone(), by: backend.id(), database, snapshot };
+        self.manager().inner.exported.write().push(exported);
+        Ok(name)
+    }
+
+    /// `SET TRANSACTION SNAPSHOT`: sees what another transaction's snapshot sees, but not that one's own changes.
+    ///
+    /// # Errors
+    /// `25001` after the first query, `22023` for an unknown name, `0A000` where snapshots cannot be shared.
+    pub fn import_snapshot(&self, name: &str, database: u32) -> PgResult<()> {
+        let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        if self.has_snapshot() || self.top_xid().is_some() || self.nesting() > 1 {
+            let message = "SET TRANSACTION SNAPSHOT must be called before any query";
+            return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
+        }
+        if self.isolation() == Isolation::ReadCommitted {
+            return refuse(
+                "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ",
+            );
+        }
+        let all = self.manager().inner.exported.read();
+        let Some(found) = all.iter().find(|exported| exported.name == name) else {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("invalid snapshot identifier: \"{name}\""),
+            ));
+        };
+        if found.database != database {
+            return refuse("cannot import a snapshot from a different database");
+        }
+        self.adopt_snapshot(found.snapshot.copy_for(self.backend(), self.command()));
+        Ok(())
+    }
+}
