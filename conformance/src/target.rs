@@ -132,7 +132,7 @@ impl Target {
             }
             result.is_ok()
         };
-        let made = attempt(format!("CREATE DATABASE \"{database}\" TEMPLATE=template0"));
+        let made = attempt(format!("CREATE DATABASE \"{database}\" TEMPLATE=template0 LOCALE='C'"));
         let used = if made { database } else { "postgres" };
         for (name, value) in SETTINGS {
             attempt(format!("ALTER DATABASE \"{used}\" SET {name} TO '{value}'"));

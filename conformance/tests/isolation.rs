@@ -502,3 +502,62 @@ fn a_row_that_went_to_another_partition_is_not_taken_for_deleted() {
         ],
     );
 }
+
+#[test]
+fn two_drops_share_what_depends_on_both() {
+    let server = server("drops");
+    for dependent in ["CREATE VIEW v AS SELECT FROM a, b", "CREATE TABLE c (x int REFERENCES a REFERENCES b)"]
+    {
+        check(
+            dependent,
+            &server,
+            &format!("CREATE TABLE a (x int PRIMARY KEY); CREATE TABLE b (y int PRIMARY KEY); {dependent}"),
+            &[
+                (0, "SET client_min_messages = error; BEGIN; DROP TABLE a CASCADE", Ends(""), None),
+                (1, "SET client_min_messages = error; DROP TABLE b CASCADE", Blocks, None),
+                (0, "COMMIT", Ends(""), Some((1, ""))),
+                (0, "SELECT count(*) FROM pg_class WHERE relname IN ('a', 'b', 'v')", Ends("0"), None),
+            ],
+        );
+    }
+}
+
+#[test]
+fn a_deferred_check_waits_at_commit() {
+    const DUPLICATE: &str = "23505: duplicate key value violates unique constraint \"t_a_key\"";
+    let server = server("deferred");
+    for (end, outcome) in [("ROLLBACK", ""), ("COMMIT", DUPLICATE)] {
+        check(
+            end,
+            &server,
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (a int UNIQUE INITIALLY DEFERRED)",
+            &[
+                (0, "BEGIN; INSERT INTO t VALUES (1)", Ends(""), None),
+                (1, "BEGIN; INSERT INTO t VALUES (1)", Ends(""), None),
+                (1, "COMMIT", Blocks, None),
+                (0, end, Ends(""), Some((1, outcome))),
+                (0, "SELECT count(*) FROM t", Ends("1"), None),
+            ],
+        );
+    }
+}
+
+#[test]
+fn an_imported_snapshot_outlives_its_exporter() {
+    let server = server("exported");
+    server.psql(SETUP);
+    let (mut exporter, mut importer) = (Session::open(&server), Session::open(&server));
+    let ask = |session: &mut Session, sql: &str| {
+        session.send(sql);
+        session.wait()
+    };
+    let name = ask(&mut exporter, "BEGIN; DELETE FROM account WHERE id = 1; SELECT pg_export_snapshot()");
+    server.psql("DELETE FROM account WHERE id = 2");
+    let import = format!("BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{name}'");
+    assert_eq!(ask(&mut importer, &import), "");
+    ask(&mut exporter, "COMMIT");
+    server.psql("VACUUM account");
+    assert_eq!(ask(&mut importer, "SELECT id FROM account ORDER BY id"), "1 2 3");
+    assert!(ask(&mut exporter, &import).starts_with("22023"));
+    assert!(ask(&mut importer, &import).starts_with("25001"));
+}

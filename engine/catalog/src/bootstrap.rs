@@ -12,11 +12,11 @@ use redoubt_buffer::{Register, RelKey};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Isolation, Txn};
 
-/// Which facts the catalogs of a volume were made from. To be raised whenever the facts, the row format of a
-/// catalog or the storage numbers change: a volume with another one is not opened.
+/// The layout of a volume's catalogs: their columns, their indexes and their storage numbers. A volume with another one
+/// is not opened. New facts need no new version.
 pub const CATALOG_VERSION: u64 = 3;
 
-/// Makes the catalogs if the volume has none yet; otherwise checks that they are of this version.
+/// Makes the catalogs if the volume has none yet; otherwise brings them up to the facts, if those have changed.
 ///
 /// It is one transaction: after a crash there is all of it or nothing, and nothing of the nothing stays.
 ///
@@ -24,7 +24,10 @@ pub const CATALOG_VERSION: u64 = 3;
 /// `XX001` when the catalogs are of another version; those of reading and writing pages.
 pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     match engine.space().register(Register::CatalogVersion) {
-        CATALOG_VERSION => return Ok(()),
+        CATALOG_VERSION if engine.space().register(Register::CatalogFacts) == facts::checksum() => {
+            return Ok(());
+        }
+        CATALOG_VERSION => return write_facts(engine, crate::upgrade::upgrade),
         0 => {}
         other => {
             return Err(PgError::new(
@@ -38,15 +41,21 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
     // written any more.
     let pg_class = RelKey::main(system_node(TEMPLATE1, 1259));
     if engine.space().relation(pg_class)?.is_none() {
-        let backend = engine.txns().connect(0);
-        let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
-        let made = write_catalogs(engine, &txn);
-        let end = made.and_then(|()| txn.commit());
-        drop(txn);
-        engine.txns().disconnect(&backend);
-        end?;
+        write_facts(engine, write_catalogs)?;
     }
     engine.space().set_register(Register::CatalogVersion, CATALOG_VERSION)
+}
+
+/// Runs `write` as one transaction, after which the catalogs have this program's facts.
+fn write_facts(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
+    let backend = engine.txns().connect(0);
+    let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
+    let end = write(engine, &txn).and_then(|()| txn.commit());
+    drop(txn);
+    engine.txns().disconnect(&backend);
+    // Snapshots see what is durable.
+    engine.pool().wait_durable(end?)?;
+    engine.space().set_register(Register::CatalogFacts, facts::checksum())
 }
 
 fn write_catalogs(engine: &Engine, txn: &Txn) -> PgResult<()> {

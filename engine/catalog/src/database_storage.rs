@@ -74,6 +74,14 @@ pub fn database_pages(store: &PageStore<'_>, database: Oid) -> PgResult<i64> {
     Ok(pages)
 }
 
+/// Whether a database stores nothing of its users.
+///
+/// # Errors
+/// Those of reading pages.
+pub fn is_empty_database(store: &PageStore<'_>, database: Oid) -> PgResult<bool> {
+    Ok(user_relations(store.engine(), database, store.snapshot())?.is_empty())
+}
+
 /// The relations of a database that have storage, other than where bootstrap put the system's, with it.
 fn user_relations(engine: &Engine, database: Oid, snapshot: &Snapshot) -> PgResult<Vec<(PgClass, RelNode)>> {
     let catalog = catalog_of::<PgClass>();

@@ -5,7 +5,8 @@ use crate::rows::{CatalogColumns, CatalogRow, PgProc, PgRewrite, array_datum, el
 use crate::sql_bodies::sql_body;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types as t};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxBuildHasher, FxHashMap};
+use std::hash::BuildHasher;
 use std::sync::LazyLock;
 
 macro_rules! facts {
@@ -76,6 +77,11 @@ pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
 pub fn typed<R: CatalogRow>() -> Vec<R> {
     let typed: PgResult<Vec<R>> = rows(&R::CATALOG).iter().map(|row| R::from_datums(row)).collect();
     typed.expect("the facts have the row struct's types")
+}
+
+/// A number, never 0, that changes when the facts or the bodies of views and functions do.
+pub(crate) fn checksum() -> u64 {
+    FxBuildHasher.hash_one((FACTS, crate::system_views::SOURCES, crate::sql_bodies::BODIES)).max(1)
 }
 
 fn parse(catalog: &CatalogColumns) -> PgResult<Vec<Vec<Datum>>> {

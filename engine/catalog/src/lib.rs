@@ -41,11 +41,12 @@ mod system;
 mod system_views;
 mod trigger;
 pub mod type_names;
+mod upgrade;
 mod view;
 
 pub use bootstrap::{CATALOG_VERSION, bootstrap};
 pub use cache::{Key, Pending};
-pub use database_storage::{copy_database, database_pages, drop_database_storage};
+pub use database_storage::{copy_database, database_pages, drop_database_storage, is_empty_database};
 pub use index_methods::{INDEX_METHODS, IndexMethod};
 pub use memory::MemoryCatalog;
 pub use nodes::{POSTGRES, TEMPLATE0, TEMPLATE1};

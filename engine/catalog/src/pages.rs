@@ -1,9 +1,11 @@
 //! Catalog rows on pages: heaps and btrees under a transaction.
 
 use crate::ddl::{ObjectAddress, class};
+use crate::index_oids as index;
 use crate::invalidation::keys_of_row;
 use crate::nodes::{NODES_PER_DATABASE, system_node};
 use crate::page_index;
+use crate::rows::{PgAttrdef, PgRewrite, PgTrigger};
 use crate::store::{RowId, Store, Visit, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
@@ -71,12 +73,17 @@ impl<'a> PageStore<'a> {
         &self.snapshot
     }
 
-    /// The table that an index or constraint belongs to: whoever uses that relies on it, and has locked it alone.
+    /// The table that an object is a part of: whoever uses that relies on the part, and has locked the table alone.
     fn table_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
-        let view = self.view();
+        let (view, key) = (self.view(), [Datum::Oid(object.object)]);
         Ok(match object.class {
             class::RELATION => view.index_by_oid(object.object)?.map(|index| index.table),
             class::CONSTRAINT => view.constraint_by_oid(object.object)?.map(|row| row.conrelid),
+            class::REWRITE => {
+                view.probe::<PgRewrite>(index::REWRITE_OID, &key)?.pop().map(|row| row.ev_class)
+            }
+            class::TRIGGER => view.probe::<PgTrigger>(index::TRIGGER_OID, &key)?.pop().map(|row| row.tgrelid),
+            class::ATTRDEF => view.probe::<PgAttrdef>(index::ATTRDEF_OID, &key)?.pop().map(|row| row.adrelid),
             _ => None,
         }
         .filter(|table| *table != 0))
@@ -239,6 +246,16 @@ impl WriteStore for PageStore<'_> {
 
     fn drop_storage(&self, node: RelNode) -> PgResult<()> {
         self.engine.drop_storage(node, self.txn.xid()?)
+    }
+
+    fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
+        let now = self.txn.latest_snapshot()?;
+        if now.lsn() == self.snapshot.lsn() {
+            return Ok(None);
+        }
+        // What the transaction has answered itself so far is as old as the snapshot.
+        self.session.note_change([]);
+        Ok(Some(Box::new(PageStore::new(self.engine, self.catalog, self.session, self.txn, &now))))
     }
 
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()> {

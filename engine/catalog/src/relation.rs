@@ -168,9 +168,14 @@ impl Relation {
         self.constraints.iter().filter(|row| row.contype == 'c')
     }
 
-    /// Foreign keys of this table.
+    /// Foreign keys of this table, without the parts that they have for each partition of a referenced table.
     pub fn foreign_keys(&self) -> impl Iterator<Item = &Arc<PgConstraint>> {
-        self.constraints.iter().filter(|row| row.contype == 'f')
+        let is_checked = |oid| {
+            self.triggers.iter().any(|trigger| trigger.tgconstraint == oid && trigger.checks_foreign_key())
+        };
+        self.constraints
+            .iter()
+            .filter(move |row| row.contype == 'f' && (row.conparentid == 0 || is_checked(row.oid)))
     }
 
     /// A view's query, as canonical SQL text.

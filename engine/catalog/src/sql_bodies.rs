@@ -18,7 +18,7 @@ const POINTS_PERIOD: &str = "SELECT ($1, $2) OVERLAPS ($3, $3 + $4)";
 const PERIOD_POINTS: &str = "SELECT ($1, $1 + $2) OVERLAPS ($3, $4)";
 
 /// In order of OID.
-static BODIES: &[(Oid, &str)] = &[
+pub(crate) static BODIES: &[(Oid, &str)] = &[
     (879, "SELECT lpad($1, $2, ' ')"),
     (880, "SELECT rpad($1, $2, ' ')"),
     (1176, "SELECT CAST($1 + $2 AS timestamptz)"),

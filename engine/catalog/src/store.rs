@@ -107,6 +107,14 @@ pub trait WriteStore: Store {
     /// # Errors
     /// Those of waiting for locks.
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()>;
+
+    /// The catalogs as they are now, if others have committed anything since this store's snapshot.
+    ///
+    /// # Errors
+    /// When this instance is fenced.
+    fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {
+        Ok(None)
+    }
 }
 
 /// The system catalog of a row type.

@@ -6,7 +6,7 @@
 use rustc_hash::FxHashMap;
 use std::sync::LazyLock;
 
-static SOURCES: &[&str] =
+pub(crate) static SOURCES: &[&str] =
     &[include_str!("../views/pg_catalog.sql"), include_str!("../views/information_schema.sql")];
 
 static BODIES: LazyLock<FxHashMap<&'static str, &'static str>> =

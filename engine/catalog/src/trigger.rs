@@ -1,6 +1,11 @@
 //! What the bits of `pg_trigger.tgtype` say.
 
 use crate::rows::PgTrigger;
+use redoubt_functions::Oid;
+
+/// OIDs of `RI_FKey_check_ins` and `RI_FKey_check_upd`.
+pub(crate) const CHECK_INSERT: Oid = 1644;
+pub(crate) const CHECK_UPDATE: Oid = 1645;
 
 /// What a trigger fires for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +87,19 @@ impl PgTrigger {
         self.is_for(event) && self.is_row() && self.timing() == TriggerTiming::Before
     }
 
-    /// Whether it fires in ordinary sessions, and is not one of those that foreign keys are made of.
+    /// Whether it fires in some sessions, and is not one of those that foreign keys are made of.
     pub fn fires(&self) -> bool {
-        !self.tgisinternal && matches!(self.tgenabled, 'O' | 'A')
+        !self.tgisinternal && self.tgenabled != 'D'
+    }
+
+    /// Whether it is a foreign key's, on the referencing table.
+    pub fn checks_foreign_key(&self) -> bool {
+        self.tgisinternal && matches!(self.tgfoid, CHECK_INSERT | CHECK_UPDATE)
+    }
+
+    /// Whether it is a foreign key's, on the referenced table.
+    pub fn acts_for_foreign_key(&self) -> bool {
+        self.tgisinternal && !self.checks_foreign_key()
     }
 
     /// `tgargs` as texts.

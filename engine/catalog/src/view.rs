@@ -85,6 +85,16 @@ impl SessionCatalog {
         self.local.touched.store(!local.keys.is_empty(), Ordering::Release);
     }
 
+    /// Notes a label that the transaction has added to an enumeration.
+    pub fn note_new_label(&self, label: Oid) {
+        self.local.state.lock().new_labels.push(label);
+    }
+
+    /// Whether a label may still be taken back, so that nothing may use it yet.
+    pub fn is_new_label(&self, label: Oid) -> bool {
+        self.has_changes() && self.local.state.lock().new_labels.contains(&label)
+    }
+
     /// Part of the transaction was rolled back: what it sees of itself is no longer what it saw.
     pub fn rolled_back_to_savepoint(&self) {
         self.note_change([]);
@@ -116,6 +126,7 @@ impl SessionCatalog {
         if self.local.is_touched() {
             let mut local = self.local.state.lock();
             local.keys.clear();
+            local.new_labels.clear();
             local.answers.clear();
             self.local.touched.store(false, Ordering::Release);
         }
@@ -144,6 +155,8 @@ struct LocalCatalog {
 struct LocalState {
     keys: HashSet<Key, FxBuildHasher>,
     answers: HashMap<Key, Answer, FxBuildHasher>,
+    /// Labels that the transaction has added to enumerations.
+    new_labels: Vec<Oid>,
 }
 
 impl LocalCatalog {

@@ -1,15 +1,19 @@
 //! What an execution works with: session, storage, transaction.
 
 use crate::offload::Offload;
+use crate::referential::DeferredEvents;
+use crate::row_evaluator::RowEvaluator;
 use crate::spill::Work;
 use crate::triggers::Fired;
-use redoubt_access::{BTree, Engine, Gist, GistColumns, Heap, Tid};
+use redoubt_access::{BTree, Engine, Gist, GistColumns, Heap};
+use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Env, Oid};
+use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_plan::Plan;
-use redoubt_plan::facts::{IndexFacts, IndexForm};
+use redoubt_plan::facts::{IndexFacts, IndexForm, PgTrigger, TableRules};
 use redoubt_txn::{Snapshot, Txn};
+use std::cell::RefCell;
 use std::sync::Arc;
 
 /// What the session lends to each call. An execution may be resumed under another context of the
@@ -69,8 +73,32 @@ pub trait Relations {
         Err(PgError::unsupported("changing rows that foreign keys refer to"))
     }
 
-    /// Fires a trigger. One that fires before or instead of a change gives the row to go on with; nothing leaves the
-    /// row alone.
+    /// What a table's rows must obey by now; nothing if it has been dropped.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>>;
+
+    /// Compiles an expression over a table's row.
+    ///
+    /// # Errors
+    /// Those of planning.
+    fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator>;
+
+    /// The events that wait for the end of the transaction.
+    fn deferred(&self) -> &RefCell<DeferredEvents>;
+
+    /// Whether a trigger fires under the session's `session_replication_role`.
+    fn is_enabled(&self, trigger: &PgTrigger) -> bool;
+
+    /// Whether a trigger's WHEN holds, or it has none.
+    ///
+    /// # Errors
+    /// Those of the condition.
+    fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool>;
+
+    /// Runs a trigger's function. One that fires before or instead of a change gives the row to go on with; nothing
+    /// leaves the row alone.
     ///
     /// # Errors
     /// Those of its function; `0A000` where there is nobody to run it.
@@ -85,23 +113,6 @@ pub(crate) enum OpenIndex {
     BTree(Arc<BTree>),
     /// Entries under keys that stand for several values.
     Gist(Arc<Gist>, Arc<GistColumns>),
-}
-
-impl OpenIndex {
-    /// A row with this key that is alive for `txn` and is not `own` ([`BTree::find_conflict`]). Keys that stand for
-    /// several values are never unique.
-    pub(crate) fn find_conflict(
-        &self,
-        txn: &Txn,
-        heap: &Heap,
-        key: &[u8],
-        own: Tid,
-    ) -> PgResult<Option<Tid>> {
-        match self {
-            OpenIndex::BTree(tree) => tree.find_conflict(txn, heap, key, own),
-            OpenIndex::Gist(..) => Ok(None),
-        }
-    }
 }
 
 impl Storage<'_> {

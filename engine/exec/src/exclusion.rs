@@ -5,10 +5,14 @@
 //! `check_exclusion_or_unique_constraint`).
 
 use crate::context::ExecContext;
-use redoubt_access::{FetchBuf, GistCondition, GistSearch, GistTest, Heap, Liveness, Tid, TupleRef};
-use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{CallContext, Datum, types};
-use redoubt_plan::facts::{IndexFacts, IndexForm};
+use crate::index_key::encode_key;
+use redoubt_access::{
+    BTreeScan, Direction, FetchBuf, GistCondition, GistSearch, GistTest, Heap, KeyRange, Liveness, Tid,
+    TupleRef,
+};
+use redoubt_error::PgResult;
+use redoubt_functions::{CallContext, Datum, Oid, TupleDesc, types};
+use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
 use redoubt_txn::Xid;
 
 /// A row that excludes another.
@@ -34,23 +38,12 @@ pub fn find_rival(
     own: Tid,
     read: &mut dyn FnMut(TupleRef<'_>) -> PgResult<Vec<Datum>>,
 ) -> PgResult<Option<Rival>> {
-    let IndexForm::Searched(columns) = &index.form else {
-        return Err(PgError::internal("an exclusion constraint's index cannot be searched"));
-    };
     let keys = &values[..index.key_columns];
     // Operators know nothing of NULLs: such rows exclude none.
     if keys.iter().any(Datum::is_null) {
         return Ok(None);
     }
-    let mut conditions = Vec::with_capacity(keys.len());
-    for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
-        let mut query = Vec::new();
-        columns[column].compress(value, &mut query)?;
-        let test = GistTest::Operator { strategy: operator.strategy, query };
-        conditions.push(GistCondition { column, test });
-    }
-    let tree = ctx.storage.open_gist(index.storage)?;
-    let mut search = GistSearch::new(tree, columns.clone(), conditions);
+    let mut search = Search::new(ctx, index, keys)?;
     let mut buf = FetchBuf::default();
     while let Some(root) = search.next_tid()? {
         ctx.check_for_interrupts()?;
@@ -74,6 +67,40 @@ pub fn find_rival(
     Ok(None)
 }
 
+/// The entries of rows that may exclude a new one.
+enum Search {
+    Gist(Box<GistSearch>),
+    /// Equality is the only operator of B-tree and hash indexes that is its own commutator.
+    Equal(Box<BTreeScan>),
+}
+
+impl Search {
+    fn new(ctx: &ExecContext<'_>, index: &IndexFacts, keys: &[Datum]) -> PgResult<Search> {
+        let IndexForm::Searched(columns) = &index.form else {
+            let mut key = Vec::new();
+            encode_key(index, ctx.env, keys.iter(), &mut key)?;
+            let tree = ctx.storage.open_index(index.storage)?;
+            return Ok(Search::Equal(Box::new(BTreeScan::new(tree, KeyRange::prefix(&key)))));
+        };
+        let mut conditions = Vec::with_capacity(keys.len());
+        for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
+            let mut query = Vec::new();
+            columns[column].compress(value, &mut query)?;
+            let test = GistTest::Operator { strategy: operator.strategy, query };
+            conditions.push(GistCondition { column, test });
+        }
+        let tree = ctx.storage.open_gist(index.storage)?;
+        Ok(Search::Gist(Box::new(GistSearch::new(tree, columns.clone(), conditions))))
+    }
+
+    fn next_tid(&mut self) -> PgResult<Option<Tid>> {
+        match self {
+            Search::Gist(search) => search.next_tid(),
+            Search::Equal(scan) => Ok(scan.next(Direction::Forward)?.map(|entry| entry.tid)),
+        }
+    }
+}
+
 /// Whether all operators hold between two rows.
 fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &[Datum]) -> PgResult<bool> {
     for (at, (operator, (new, old))) in index.exclusion.iter().zip(new.iter().zip(old)).enumerate() {
@@ -86,4 +113,12 @@ fn excludes(ctx: &ExecContext<'_>, index: &IndexFacts, new: &[Datum], old: &[Dat
         }
     }
     Ok(true)
+}
+
+/// The type of the values that an index column is made of. The column's own may be that of a hash code.
+pub fn value_type(column: &IndexColumn, table: &TupleDesc) -> Oid {
+    match &column.expr {
+        Some(expr) => expr.ty().type_oid,
+        None => table.attrs[column.attno as usize - 1].type_oid,
+    }
 }

@@ -30,12 +30,13 @@ mod table;
 mod triggers;
 
 pub use context::{ExecContext, OpenTable, Relations, Storage};
-pub use exclusion::{Rival, find_rival};
+pub use exclusion::{Rival, find_rival, value_type};
 pub use exec::Execution;
 pub use index_key::{encode_key, encode_payload};
 pub use interpret::{ElementSet, apply_fast, compare_with_elements};
 pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows};
+pub use referential::{DeferredEvents, Event};
 pub use row_evaluator::RowEvaluator;
 pub use spill::{Account, ExternalSort, Sortable, Work, WorkSpace};
 pub use triggers::{ChangedRows, Fired};

@@ -1,130 +1,119 @@
-//! Foreign keys: checked, and acted on, when the statement is done. AFTER triggers wait in the same queue.
-//!
-//! As PostgreSQL's ri_triggers.c: a new or changed referencing row must find its key in the index on
-//! the referenced table, and locks that row FOR KEY SHARE; a deleted or changed referenced row makes the
-//! constraint's action happen, which is an SQL statement of its own.
+//! What follows the change of a row: checks and actions of foreign keys, second looks at deferrable unique and
+//! exclusion constraints, AFTER triggers. Each is an event that waits for the end of the statement, or, if its
+//! constraint is deferred, of the transaction (`referential/README.md`).
 
 mod actions;
+mod deferred;
+mod index_check;
 mod lookup;
+mod noting;
 mod queue;
 
+pub use deferred::DeferredEvents;
+pub(crate) use index_check::{conflicting, duplicate};
+pub(crate) use noting::{Change, row_changed, row_moved};
 pub(crate) use queue::EventQueue;
 
+use crate::context::ExecContext;
 use crate::exec::Exec;
-use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, TupleDesc, compare};
-use redoubt_plan::Slot;
-use redoubt_plan::facts::{ForeignKey, TableRules, TriggerEvent};
-use redoubt_plan::modify::ModifyTable;
+use crate::triggers::Touched;
+use redoubt_access::Tid;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::facts::{ForeignKey, PgTrigger, TableRules};
 use std::sync::Arc;
 
-/// Something that a statement has done to a foreign key's rows.
-pub(crate) enum Event {
-    /// A referencing row has these values now.
-    Referencing {
-        /// The constraint.
-        key: Arc<ForeignKey>,
-        /// The values, in the order of the constraint's columns.
-        values: Vec<Datum>,
-    },
-    /// A referenced row had these values.
-    Referenced {
-        /// The constraint.
-        key: Arc<ForeignKey>,
-        /// The values before, in the order of the constraint's referenced columns.
-        old: Vec<Datum>,
-        /// The values now; nothing if the row is deleted.
-        new: Option<Vec<Datum>>,
-    },
-    /// A row of a table with triggers has been changed.
-    Changed {
-        /// The table's.
-        rules: Arc<TableRules>,
-        /// The columns that the statement assigns.
-        assigned: Arc<[i16]>,
-        /// The row before, unless it is new.
-        old: Option<Vec<Datum>>,
-        /// The row now, unless it is deleted.
-        new: Option<Vec<Datum>>,
-    },
+/// Who wants to know of a change.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Source {
+    /// A user's trigger, which gets whole rows, or a foreign key's, which gets the key's columns.
+    Trigger(Oid),
+    /// The index of a deferrable constraint, which gets its own columns.
+    Index(Oid),
 }
 
-/// Notes an inserted row, whose values are in the new row's slots.
-pub(crate) fn row_inserted(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<()> {
-    note_inserted(x, node)?;
-    x.after_row(node, TriggerEvent::Insert)
+/// One change of a row, for one trigger or index.
+#[derive(Clone)]
+pub struct Event {
+    /// The changed table's.
+    pub(crate) rules: Arc<TableRules>,
+    pub(crate) source: Source,
+    /// The new version of the row, if there is one.
+    pub(crate) tid: Tid,
+    /// The values before, where they matter.
+    pub(crate) old: Option<Vec<Datum>>,
+    /// The values now, unless the row is deleted.
+    pub(crate) new: Option<Vec<Datum>>,
 }
 
-fn note_inserted(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<()> {
-    for key in &node.rules.foreign_keys {
-        refuse_deferred(key)?;
-        let values = read(x, node.new_row, &key.columns);
-        x.note_event(Event::Referencing { key: key.clone(), values })?;
+impl Event {
+    /// Handles an event that was deferred, by the catalogs as they are now.
+    ///
+    /// # Errors
+    /// The constraint's violation; those of a trigger's function.
+    pub fn fire(mut self, ctx: &ExecContext<'_>) -> PgResult<()> {
+        let Some(rules) = ctx.storage.relations.rules_of(self.rules.relid)? else { return Ok(()) };
+        self.rules = rules;
+        let mut firing = Firing { ctx, events: EventQueue::default(), touched: Vec::new() };
+        firing.fire(&self)?;
+        firing.finish()
     }
-    Ok(())
 }
 
-/// Notes an updated row.
-pub(crate) fn row_updated(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<()> {
-    note_updated(x, node)?;
-    x.after_row(node, TriggerEvent::Update)
+/// The end of a statement. What the actions of foreign keys change counts as the statement's own work: their events
+/// join its queue.
+pub(crate) struct Firing<'a> {
+    pub ctx: &'a ExecContext<'a>,
+    events: EventQueue,
+    pub touched: Vec<Touched>,
 }
 
-fn note_updated(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<()> {
-    let Some(old_row) = node.old_row else { return Ok(()) };
-    for key in &node.rules.foreign_keys {
-        let (old, new) = (read(x, old_row, &key.columns), read(x, node.new_row, &key.columns));
-        if !same_values(&key.desc, &key.columns, &old, &new) {
-            refuse_deferred(key)?;
-            x.note_event(Event::Referencing { key: key.clone(), values: new })?;
+impl Firing<'_> {
+    fn finish(mut self) -> PgResult<()> {
+        let storage = self.ctx.storage;
+        let mut position = 0;
+        while let Some(event) = self.events.take(&mut position)? {
+            self.ctx.check_for_interrupts()?;
+            let due = storage.relations.deferred().borrow_mut().keep_if_deferred(&storage.work, event)?;
+            if let Some(event) = due {
+                self.fire(&event)?;
+            }
+        }
+        storage.txn.advance_command()?;
+        self.after_statement()
+    }
+
+    /// Handles one event, unless its trigger or index has been dropped since.
+    fn fire(&mut self, event: &Event) -> PgResult<()> {
+        // It sees what the statement and the events before it have done.
+        self.ctx.storage.txn.advance_command()?;
+        let (rules, old, new) = (&event.rules, event.old.as_deref(), event.new.as_deref());
+        let trigger = match event.source {
+            Source::Index(index) => {
+                return self.check_index(rules, index, event.tid, new.unwrap_or_default());
+            }
+            Source::Trigger(oid) => trigger_of(rules, oid),
+        };
+        let Some(trigger) = trigger else { return Ok(()) };
+        match (key_of(rules, trigger), old) {
+            (None, _) => self.fire_after_row(trigger, old, new),
+            (Some(key), None) => self.check_referencing(key, event.tid, new.unwrap_or_default()),
+            (Some(key), Some(old)) => self.act_on_referenced(key, old, new),
         }
     }
-    for key in &node.rules.referenced_by {
-        let columns = &key.referenced_columns;
-        let (old, new) = (read(x, old_row, columns), read(x, node.new_row, columns));
-        if !same_values(&key.referenced_desc, columns, &old, &new) {
-            refuse_deferred(key)?;
-            x.note_event(Event::Referenced { key: key.clone(), old, new: Some(new) })?;
-        }
+}
+
+fn trigger_of(rules: &TableRules, oid: Oid) -> Option<&Arc<PgTrigger>> {
+    rules.relation.triggers.iter().find(|trigger| trigger.oid == oid)
+}
+
+/// The foreign key that a trigger enforces; nothing for a user's trigger.
+fn key_of<'r>(rules: &'r TableRules, trigger: &PgTrigger) -> Option<&'r Arc<ForeignKey>> {
+    if trigger.checks_foreign_key() {
+        return rules.foreign_keys.iter().find(|key| key.oid == trigger.tgconstraint);
     }
-    Ok(())
-}
-
-/// Notes a deleted row, whose values are in the old row's slots.
-pub(crate) fn row_deleted(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<()> {
-    note_deleted(x, node)?;
-    x.after_row(node, TriggerEvent::Delete)
-}
-
-fn note_deleted(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<()> {
-    let Some(old_row) = node.old_row else { return Ok(()) };
-    for key in &node.rules.referenced_by {
-        refuse_deferred(key)?;
-        let old = read(x, old_row, &key.referenced_columns);
-        x.note_event(Event::Referenced { key: key.clone(), old, new: None })?;
-    }
-    Ok(())
-}
-
-/// Checks at the end of a transaction have no place to wait yet.
-fn refuse_deferred(key: &ForeignKey) -> PgResult<()> {
-    if key.initially_deferred {
-        return Err(PgError::unsupported(format!("deferred foreign key constraint \"{}\"", key.name)));
-    }
-    Ok(())
-}
-
-fn read(x: &Exec<'_>, row: Slot, columns: &[i16]) -> Vec<Datum> {
-    columns.iter().map(|attno| x.get(row.plus(*attno as usize - 1)).clone()).collect()
-}
-
-/// Whether the values are the same, NULLs included.
-fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) -> bool {
-    columns.iter().zip(old.iter().zip(new)).all(|(attno, (old, new))| match (old, new) {
-        (Datum::Null, Datum::Null) => true,
-        (Datum::Null, _) | (_, Datum::Null) => false,
-        _ => compare::eq(desc.attrs[*attno as usize - 1].type_oid, old, new),
-    })
+    let at = rules.referenced_by.binary_search_by_key(&trigger.tgconstraint, |key| key.oid).ok()?;
+    Some(&rules.referenced_by[at])
 }
 
 impl Exec<'_> {
@@ -132,27 +121,17 @@ impl Exec<'_> {
         self.events.push(&self.ctx.storage.work, event)
     }
 
-    /// Looks after the foreign keys that the statement has touched, and fires its AFTER triggers.
+    /// Handles the statement's events, or hands them to the transaction, and fires its AFTER STATEMENT triggers.
     ///
     /// # Errors
-    /// `23503`; those of the actions.
+    /// Violations of constraints; those of actions and triggers.
     pub(crate) fn run_events(&mut self) -> PgResult<()> {
-        if self.events.is_empty() && self.touched.is_empty() {
+        if self.events.end() == 0 && self.touched.is_empty() {
             return Ok(());
         }
-        // The checks see what the statement has done.
-        self.ctx.storage.txn.advance_command()?;
-        let mut events = std::mem::take(&mut self.events);
-        while let Some(event) = events.pop()? {
-            self.ctx.check_for_interrupts()?;
-            match event {
-                Event::Referencing { key, values } => self.check_referencing(&key, &values)?,
-                Event::Referenced { key, old, new } => self.act_on_referenced(&key, &old, new.as_deref())?,
-                Event::Changed { rules, assigned, old, new } => {
-                    self.fire_after_row(&rules, &assigned, old.as_deref(), new.as_deref())?;
-                }
-            }
-        }
-        self.after_statement()
+        let mut firing =
+            Firing { ctx: self.ctx, events: std::mem::take(&mut self.events), touched: Vec::new() };
+        firing.absorb(std::mem::take(&mut self.touched));
+        firing.finish()
     }
 }

@@ -1,10 +1,12 @@
 //! Triggers: before, during and after what a statement does to a table's rows (PostgreSQL's
 //! src/backend/commands/trigger.c). The executor says when; the session runs the functions.
 
+use crate::context::Relations;
 use crate::exec::Exec;
-use crate::referential::Event;
+use crate::referential::Firing;
+use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Attribute, Datum, TupleDesc};
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc};
 use redoubt_plan::Slot;
 use redoubt_plan::facts::{PgTrigger, TableRules, TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{ConflictUpdate, ModifyTable};
@@ -22,6 +24,16 @@ pub struct Fired<'a> {
     pub new: Option<&'a [Datum]>,
     /// What the statement has done, for triggers that ask for transition tables.
     pub changed: Option<&'a ChangedRows>,
+}
+
+impl Fired<'_> {
+    /// Whether the trigger is enabled and its condition holds.
+    ///
+    /// # Errors
+    /// Those of the condition.
+    pub fn applies(&self, relations: &dyn Relations) -> PgResult<bool> {
+        Ok(relations.is_enabled(self.trigger) && relations.condition_holds(self)?)
+    }
 }
 
 /// The rows that a statement has changed in one table, as they were and as they are.
@@ -87,19 +99,22 @@ fn is_wanted(
             || trigger.tgattr.iter().any(|attno| assigned.contains(attno)))
 }
 
-/// The event that a node's operation is.
-pub(crate) fn event_of(node: &ModifyTable) -> TriggerEvent {
-    use redoubt_analyze::query::CommandType;
-    match node.operation {
-        CommandType::Insert => TriggerEvent::Insert,
-        CommandType::Update => TriggerEvent::Update,
-        CommandType::Delete => TriggerEvent::Delete,
-        CommandType::Merge | CommandType::Select => unreachable!("the planner refuses them over triggers"),
-    }
+/// What a node may do to rows.
+fn events_of(node: &ModifyTable) -> Vec<TriggerEvent> {
+    let does = |operation, command| {
+        node.operation == operation || node.merge.iter().any(|when| when.command == command)
+    };
+    let updates = does(CommandType::Update, MergeCommand::Update) || update_on_conflict(node).is_some();
+    let events = [
+        does(CommandType::Insert, MergeCommand::Insert).then_some(TriggerEvent::Insert),
+        updates.then_some(TriggerEvent::Update),
+        does(CommandType::Delete, MergeCommand::Delete).then_some(TriggerEvent::Delete),
+    ];
+    events.into_iter().flatten().collect()
 }
 
 /// A row with the columns of another table of the same tree, in their order.
-fn row_as(row: Vec<Datum>, from: &TupleDesc, to: &TupleDesc) -> Vec<Datum> {
+pub(crate) fn row_as(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Datum> {
     let place = |(at, column): (usize, &Attribute)| {
         // Most tables of a tree are alike.
         let is_same = from.attrs.get(at).is_some_and(|own| own.name == column.name && !own.dropped);
@@ -135,8 +150,15 @@ impl<'a> Exec<'a> {
         triggers.iter().any(|trigger| is_wanted(trigger, event, TriggerTiming::Before, true, &assigned))
     }
 
-    fn row_at(&self, first: Slot, node: &ModifyTable) -> Vec<Datum> {
-        self.frame[first.index()..first.index() + node.rules.desc.len()].to_vec()
+    /// The row before and after an event, as far as there is one.
+    pub(crate) fn rows_of(
+        &self,
+        node: &ModifyTable,
+        event: TriggerEvent,
+    ) -> (Option<&[Datum]>, Option<&[Datum]>) {
+        let row = |first: Slot| &self.frame[first.index()..first.index() + node.rules.desc.len()];
+        let old = node.old_row.filter(|_| event != TriggerEvent::Insert);
+        (old.map(row), (event != TriggerEvent::Delete).then(|| row(node.new_row)))
     }
 
     /// BEFORE ... FOR EACH STATEMENT, of the table that the statement names. An INSERT that may update fires for both.
@@ -149,7 +171,9 @@ impl<'a> Exec<'a> {
             for trigger in &node.rules.triggers {
                 if is_wanted(trigger, *event, TriggerTiming::Before, false, assigned) {
                     let fired = Fired { trigger, event: *event, old: None, new: None, changed: None };
-                    self.ctx.storage.relations.fire(&fired)?;
+                    if fired.applies(self.ctx.storage.relations)? {
+                        self.ctx.storage.relations.fire(&fired)?;
+                    }
                 }
             }
         }
@@ -170,11 +194,8 @@ impl<'a> Exec<'a> {
             return Ok(true);
         }
         let columns = self.assigned_in(node, event);
-        let old = match event {
-            TriggerEvent::Insert => None,
-            _ => node.old_row.map(|first| self.row_at(first, node)),
-        };
-        let mut new = (event != TriggerEvent::Delete).then(|| self.row_at(node.new_row, node));
+        let (old, new) = self.rows_of(node, event);
+        let (old, mut new) = (old.map(<[_]>::to_vec), new.map(<[_]>::to_vec));
         if let Some(new) = &mut new {
             // They are computed later, of what the triggers leave.
             for (attno, _) in &node.rules.generated {
@@ -186,6 +207,9 @@ impl<'a> Exec<'a> {
                 continue;
             }
             let fired = Fired { trigger, event, old: old.as_deref(), new: new.as_deref(), changed: None };
+            if !fired.applies(self.ctx.storage.relations)? {
+                continue;
+            }
             match self.ctx.storage.relations.fire(&fired)? {
                 None => return Ok(false),
                 Some(row) if new.is_some() => new = Some(row),
@@ -215,58 +239,71 @@ impl<'a> Exec<'a> {
         )))
     }
 
-    /// A row has been changed: notes what AFTER triggers want to know.
-    pub(crate) fn after_row(&mut self, node: &ModifyTable, event: TriggerEvent) -> PgResult<()> {
-        if !node.has_triggers() {
-            return Ok(());
+    /// Whether a user's trigger is to fire after the change of the current row.
+    pub(crate) fn wants_after_row(
+        &self,
+        node: &ModifyTable,
+        trigger: &Arc<PgTrigger>,
+        event: TriggerEvent,
+    ) -> PgResult<bool> {
+        if !is_wanted(trigger, event, TriggerTiming::After, true, &self.assigned_in(node, event)) {
+            return Ok(false);
         }
-        let columns = self.assigned_in(node, event);
-        let old = match event {
-            TriggerEvent::Insert => None,
-            _ => node.old_row.map(|first| self.row_at(first, node)),
-        };
-        let new = (event != TriggerEvent::Delete).then(|| self.row_at(node.new_row, node));
-        self.keep_for_transitions(node, event, &old, &new);
-        let fires =
-            |trigger: &Arc<PgTrigger>| is_wanted(trigger, event, TriggerTiming::After, true, &columns);
-        if !node.rules.triggers.iter().any(fires) {
-            return Ok(());
-        }
-        self.note_event(Event::Changed { rules: node.rules.clone(), assigned: columns, old, new })
+        let (old, new) = self.rows_of(node, event);
+        self.ctx.storage.relations.condition_holds(&Fired { trigger, event, old, new, changed: None })
     }
 
     /// Keeps a changed row if a trigger of the table that the statement names has asked for them.
-    fn keep_for_transitions(
-        &mut self,
-        node: &ModifyTable,
-        event: TriggerEvent,
-        old: &Option<Vec<Datum>>,
-        new: &Option<Vec<Datum>>,
-    ) {
+    pub(crate) fn keep_for_transitions(&mut self, node: &ModifyTable, event: TriggerEvent) {
         let named = node.named.as_ref().unwrap_or(&node.rules);
-        let is_it = |touched: &&mut Touched| touched.is_named && Arc::ptr_eq(&touched.rules, named);
-        let Some(touched) = self.touched.iter_mut().rev().find(is_it) else { return };
+        let is_it = |touched: &Touched| touched.is_named && Arc::ptr_eq(&touched.rules, named);
+        let Some(table) = self.touched.iter().rposition(is_it) else { return };
+        let done = &self.touched[table].done;
         // What goes from one partition to another is deleted and inserted there, and updated for the statement.
-        let at = touched.done.iter().position(|done| done.event == event).unwrap_or(0);
-        let done = &mut touched.done[at];
+        let at = done.iter().position(|done| done.event == event).unwrap_or(0);
         let (mut wants_old, mut wants_new) = (false, false);
-        for trigger in named.triggers.iter().filter(|trigger| trigger.is_for(done.event)) {
+        for trigger in named.triggers.iter().filter(|trigger| trigger.is_for(done[at].event)) {
             wants_old |= trigger.tgoldtable.is_some();
             wants_new |= trigger.tgnewtable.is_some();
         }
-        let shown = |row: Vec<Datum>| match node.named {
-            Some(_) => row_as(row, &node.rules.desc, &named.desc),
-            None => row,
-        };
-        done.changed.old.extend(old.clone().filter(|_| wants_old).map(shown));
-        done.changed.new.extend(new.clone().filter(|_| wants_new).map(shown));
+        let shown = |row: &[Datum]| row_as(row, &node.rules.desc, &named.desc);
+        let (old, new) = self.rows_of(node, event);
+        let (old, new) = (old.filter(|_| wants_old).map(shown), new.filter(|_| wants_new).map(shown));
+        let changed = &mut self.touched[table].done[at].changed;
+        changed.old.extend(old);
+        changed.new.extend(new);
+    }
+}
+
+impl Firing<'_> {
+    /// What the statement has done in a table that it names.
+    fn done_in(&mut self, table: Oid, event: TriggerEvent) -> Option<&mut Done> {
+        let named =
+            self.touched.iter_mut().filter(|touched| touched.is_named && touched.rules.relid == table);
+        named.flat_map(|touched| &mut touched.done).find(|done| done.event == event)
+    }
+
+    /// Takes over what a part of the statement has done: AFTER STATEMENT triggers fire once for a table and an event.
+    pub(crate) fn absorb(&mut self, tables: Vec<Touched>) {
+        for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
+            touched.done.retain_mut(|done| {
+                let Some(known) = self.done_in(touched.rules.relid, done.event) else { return true };
+                known.changed.old.append(&mut done.changed.old);
+                known.changed.new.append(&mut done.changed.new);
+                let more = done.assigned.iter().filter(|attno| !known.assigned.contains(attno));
+                known.assigned = known.assigned.iter().chain(more).copied().collect();
+                false
+            });
+            if !touched.done.is_empty() {
+                self.touched.push(touched);
+            }
+        }
     }
 
     /// AFTER ... FOR EACH ROW.
     pub(crate) fn fire_after_row(
-        &self,
-        rules: &Arc<TableRules>,
-        assigned: &[i16],
+        &mut self,
+        trigger: &Arc<PgTrigger>,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
     ) -> PgResult<()> {
@@ -275,15 +312,9 @@ impl<'a> Exec<'a> {
             (Some(_), None) => TriggerEvent::Delete,
             (Some(_), Some(_)) => TriggerEvent::Update,
         };
-        let done =
-            self.touched(rules).and_then(|touched| touched.done.iter().find(|done| done.event == event));
-        for trigger in &rules.triggers {
-            if is_wanted(trigger, event, TriggerTiming::After, true, assigned) {
-                let changed = done.map(|done| &done.changed);
-                self.ctx.storage.relations.fire(&Fired { trigger, event, old, new, changed })?;
-            }
-        }
-        Ok(())
+        let relations = self.ctx.storage.relations;
+        let changed = self.done_in(trigger.tgrelid, event).map(|done| &done.changed);
+        relations.fire(&Fired { trigger, event, old, new, changed }).map(drop)
     }
 
     /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
@@ -297,7 +328,9 @@ impl<'a> Exec<'a> {
                     }
                     let fired =
                         Fired { trigger, event: *event, old: None, new: None, changed: Some(changed) };
-                    self.ctx.storage.relations.fire(&fired)?;
+                    if fired.applies(self.ctx.storage.relations)? {
+                        self.ctx.storage.relations.fire(&fired)?;
+                    }
                 }
             }
         }
@@ -307,11 +340,7 @@ impl<'a> Exec<'a> {
 
 impl Touched {
     fn new(node: &ModifyTable, is_named: bool) -> Touched {
-        let mut events = vec![event_of(node)];
-        if update_on_conflict(node).is_some() {
-            events.push(TriggerEvent::Update);
-        }
         let done = |event| Done { event, assigned: assigned(node, event), changed: ChangedRows::default() };
-        Touched { rules: node.rules.clone(), is_named, done: events.into_iter().map(done).collect() }
+        Touched { rules: node.rules.clone(), is_named, done: events_of(node).into_iter().map(done).collect() }
     }
 }

@@ -390,10 +390,6 @@ pub struct ForeignKey {
     pub delete_set_columns: Vec<i16>,
     /// MATCH FULL, as opposed to SIMPLE.
     pub match_full: bool,
-    /// DEFERRABLE.
-    pub deferrable: bool,
-    /// INITIALLY DEFERRED.
-    pub initially_deferred: bool,
 }
 
 /// The catalog as the planner sees it. Every method may read catalog pages and fail as that does.

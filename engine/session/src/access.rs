@@ -2,14 +2,18 @@
 
 use crate::env::StatementEnv;
 use crate::session::{Session, SessionFacts};
+use crate::settings::Parameter;
 use redoubt_access::TableId;
+use redoubt_analyze::query::Expr;
 use redoubt_catalog::acl::{AclObject, Privileges};
-use redoubt_catalog::{CatalogView, PageStore, TriggerTiming};
+use redoubt_catalog::{CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{OpenTable, Relations};
-use redoubt_functions::Oid;
+use redoubt_exec::{DeferredEvents, ExecContext, Fired, OpenTable, Relations, RowEvaluator, Storage};
+use redoubt_functions::{Oid, TupleDesc};
 use redoubt_page::Lsn;
+use redoubt_plan::facts::{PgTrigger, TableRules};
 use redoubt_txn::{Isolation, Snapshot};
+use std::cell::RefCell;
 use std::sync::Arc;
 
 /// `pg_namespace.oid` of `pg_catalog`.
@@ -119,6 +123,23 @@ impl<'a> Access<'a> {
             path: &self.path,
             formats: None,
             random: &self.session.random,
+        }
+    }
+
+    /// Lends the row executor what it works with.
+    pub(crate) fn with_executor<T>(&self, run: impl FnOnce(&ExecContext<'_>) -> T) -> T {
+        run(&ExecContext { env: &self.env(), storage: &self.storage() })
+    }
+
+    /// Tables, for the row executor alone.
+    pub(crate) fn storage(&self) -> Storage<'_> {
+        Storage {
+            engine: self.engine(),
+            txn: self.session.txn(),
+            snapshot: self.snapshot.clone(),
+            relations: self,
+            work: self.session.work(),
+            offload: None,
         }
     }
 
@@ -306,12 +327,35 @@ impl Relations for Access<'_> {
     }
 
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
-        self.session.carry_on_as(self.relation(relid)?.owner, run)
+        self.session.as_owner(self.relation(relid)?.owner, run)
     }
 
-    fn fire(&self, fired: &redoubt_exec::Fired<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
-        let is_after = fired.trigger.timing() == TriggerTiming::After;
-        self.session.run_trigger(is_after, || self.session.fire_trigger(fired))
+    fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>> {
+        self.session.current_rules(self, relid)
+    }
+
+    fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator> {
+        self.check_may_compute([expr])?;
+        self.session.with_planner(self, &self.session.planner_settings(), |planner| {
+            redoubt_plan::plan_row(std::slice::from_ref(expr), desc, planner).map(RowEvaluator::new)
+        })
+    }
+
+    fn deferred(&self) -> &RefCell<DeferredEvents> {
+        &self.session.triggers.deferred
+    }
+
+    fn is_enabled(&self, trigger: &PgTrigger) -> bool {
+        let is_replica = self.session.settings.borrow().text(Parameter::SessionReplicationRole) == "replica";
+        trigger.tgenabled == 'A' || trigger.tgenabled == if is_replica { 'R' } else { 'O' }
+    }
+
+    fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool> {
+        Ok(fired.trigger.tgqual.is_none() || self.session.trigger_condition(fired)?)
+    }
+
+    fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
+        self.session.fire_trigger(fired)
     }
 
     fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {

@@ -60,7 +60,7 @@ impl Session {
             if chosen.oid != self.facts.login_oid && !self.facts.login_superuser {
                 return Err(PgError::new(
                     code::INSUFFICIENT_PRIVILEGE,
-                    "permission denied to set session authorization",
+                    format!("permission denied to set session authorization \"{name}\""),
                 ));
             }
             self.roles.borrow_mut().by_name.insert(name.into(), chosen);
@@ -141,24 +141,21 @@ impl Session {
         result
     }
 
-    /// Carries on a change of the current user's in another table, as that table's owner.
-    pub(crate) fn carry_on_as(&self, owner: Oid, run: impl FnOnce() -> PgResult<()>) -> PgResult<()> {
-        let before = self.acting_for.get();
-        self.acting_for.set(before.or(Some(self.facts.user_oid())));
-        let result = self.as_user(owner, |_| run());
-        self.acting_for.set(before);
+    /// Builds an index or a materialized view as its owner, whose code can leave no trigger to fire later.
+    pub(crate) fn as_owner_of<T>(&self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let owner = Access::current(self)?.relation(table)?.owner;
+        let before = self.triggers.deferred.borrow_mut().restrict(true);
+        let result = self.as_owner(owner, run);
+        self.triggers.deferred.borrow_mut().restrict(before);
         result
     }
 
-    /// Runs a trigger. One that fires after a change that was carried on is run as the user who has begun it: PostgreSQL
-    /// fires it at the end of that one's statement.
-    pub(crate) fn run_trigger<T>(&self, is_after: bool, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        let beginner = self.acting_for.take();
-        let result = match beginner.filter(|_| is_after) {
-            Some(user) => self.as_user(user, |_| run()),
-            None => run(),
-        };
-        self.acting_for.set(beginner);
+    /// Runs code that an object's owner has chosen as that role, which cannot become another meanwhile.
+    pub(crate) fn as_owner<T>(&self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let definers = &self.routines.definers;
+        definers.set(definers.get() + 1);
+        let result = self.as_user(owner, |_| run());
+        definers.set(definers.get() - 1);
         result
     }
 

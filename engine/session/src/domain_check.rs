@@ -28,6 +28,8 @@ struct Known {
 struct Rules {
     not_null: bool,
     names: Vec<Arc<str>>,
+    /// What the conditions call.
+    functions: Vec<Oid>,
     /// One output per name. Taken out while they are being checked: a condition may use the domain itself.
     checks: Option<RowEvaluator>,
 }
@@ -53,6 +55,7 @@ impl StatementEnv<'_> {
             let shown = self.type_name(domain, -1)?;
             return refuse(code::NOT_NULL_VIOLATION, format!("domain {shown} does not allow null values"));
         }
+        self.access.check_may_call(&rules.lock().functions)?;
         let Some(mut checks) = rules.lock().checks.take() else { return Ok(()) };
         let storage = Storage {
             engine: self.access.engine(),
@@ -97,7 +100,7 @@ impl StatementEnv<'_> {
 
     /// The rules of a domain and of those under it; theirs come first.
     fn compile_rules(&self, domain: Oid) -> PgResult<Rules> {
-        let mut rules = Rules { not_null: false, names: Vec::new(), checks: None };
+        let mut rules = Rules { not_null: false, names: Vec::new(), functions: Vec::new(), checks: None };
         let (mut exprs, mut levels) = (Vec::new(), Vec::new());
         let mut at = domain;
         loop {
@@ -127,6 +130,7 @@ impl StatementEnv<'_> {
             }
             desc = Some(shape.desc);
         }
+        rules.functions = crate::privileges::functions_in(&exprs);
         if let Some(desc) = desc.filter(|_| !exprs.is_empty()) {
             let facts = CatalogFacts { view: self.catalog, env: self, path: self.path, host: self.access };
             let settings = self.session.planner_settings();

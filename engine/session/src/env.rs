@@ -4,7 +4,7 @@ use crate::access::Access;
 use crate::functions::{SessionFn, SessionSetFn};
 use crate::session::{Session, SessionFacts};
 use redoubt_catalog::CatalogView;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
 use redoubt_functions::{
     CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, Rows, Settings as FormatSettings, TupleDesc,
@@ -56,7 +56,14 @@ impl Env for StatementEnv<'_> {
     }
 
     fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
-        self.catalog.enum_by_label(type_oid, label)
+        let found = self.catalog.enum_by_label(type_oid, label)?;
+        if found.as_ref().is_some_and(|member| self.session.catalog.is_new_label(member.oid)) {
+            let message =
+                format!("unsafe use of new value \"{label}\" of enum type {}", self.type_name(type_oid, -1)?);
+            return Err(PgError::new(code::UNSAFE_NEW_ENUM_VALUE_USAGE, message)
+                .hint("New enum values must be committed before they can be used."));
+        }
+        Ok(found)
     }
 
     fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {

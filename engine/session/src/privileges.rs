@@ -12,10 +12,13 @@ use redoubt_analyze::query::{CommandType, Expr, Query};
 use redoubt_analyze::visit;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgLanguage;
 use redoubt_catalog::{CatalogView, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_plan::node::{Permission, Plan};
+use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::node::{NodeKind, Permission, Plan};
 
 /// Privileges that may also be held on columns.
 const ON_COLUMNS: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
@@ -28,13 +31,7 @@ impl Session {
     /// `42501` when it may not.
     pub(crate) fn check_privileges(&self, access: &Access<'_>, planned: &Planned) -> PgResult<()> {
         self.check_permissions(access, &planned.plan)?;
-        let catalog = access.catalog();
-        if !self.facts.superuser() {
-            for function in planned.guarded_functions.iter() {
-                check_execute(&catalog, self.facts.user_oid(), *function)?;
-            }
-        }
-        Ok(())
+        access.check_may_call(&planned.guarded_functions)
     }
 
     /// Whether the current role may use the relations of a plan as it does.
@@ -65,7 +62,12 @@ impl Session {
             }
             check_permission(&catalog, role, permission)?;
         }
-        Ok(())
+        plan.nodes.iter().try_for_each(|node| match &node.kind {
+            NodeKind::ModifyTable(modify) if modify.operation != CommandType::Delete => {
+                access.check_may_store(modify)
+            }
+            _ => Ok(()),
+        })
     }
 
     /// Whether the current role may read these columns of a table; all of them, if none is named.
@@ -86,6 +88,26 @@ impl Session {
         Ok(named && on_columns(&catalog, role, &relation, Privileges::SELECT, columns)?)
     }
 
+    /// Whether the current role may make a foreign key to these columns of a table.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub(crate) fn check_may_reference(
+        &self,
+        access: &Access<'_>,
+        table: &Relation,
+        columns: &[i16],
+    ) -> PgResult<()> {
+        let (catalog, role) = (access.catalog(), self.facts.user_oid());
+        if self.facts.superuser()
+            || catalog.privileges_on_relation(role, table)?.contains(Privileges::REFERENCES)
+            || on_columns(&catalog, role, table, Privileges::REFERENCES, columns)?
+        {
+            return Ok(());
+        }
+        Err(denied(format!("permission denied for table {}", table.name)))
+    }
+
     /// A transaction that only reads changes nothing.
     ///
     /// # Errors
@@ -103,6 +125,75 @@ impl Session {
         };
         let message = format!("cannot execute {verb} in a read-only transaction");
         Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message))
+    }
+}
+
+impl Access<'_> {
+    /// Whether the current role may call these functions.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub(crate) fn check_may_call(&self, functions: &[Oid]) -> PgResult<()> {
+        if self.facts().superuser() {
+            return Ok(());
+        }
+        functions.iter().try_for_each(|oid| check_execute(&self.catalog(), self.facts().user_oid(), *oid))
+    }
+
+    /// As [`Access::check_may_call`], for the functions in expressions that are no part of a query.
+    pub(crate) fn check_may_compute<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<()> {
+        if self.facts().superuser() { Ok(()) } else { self.check_may_call(&functions_in(exprs)) }
+    }
+
+    /// The same for what a table computes of its new rows: checks, generated columns, index entries.
+    fn check_may_store(&self, node: &ModifyTable) -> PgResult<()> {
+        let rules = &node.rules;
+        self.check_may_compute(rules.checks.iter().map(|(_, expr)| expr))?;
+        self.check_may_compute(rules.generated.iter().map(|(_, expr)| expr))?;
+        self.check_may_compute(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
+        self.check_may_compute(&rules.partition)?;
+        let tables = node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
+        let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
+        tables.chain(leaves).try_for_each(|node| self.check_may_store(node))
+    }
+
+    /// Whether the current role may make objects that depend on these types. An array goes by its element.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub(crate) fn check_type_usage(&self, types: impl IntoIterator<Item = Oid>) -> PgResult<()> {
+        let (catalog, facts) = (self.catalog(), self.facts());
+        if facts.superuser() {
+            return Ok(());
+        }
+        for oid in types {
+            let Some(found) = catalog.type_by_oid(catalog.array_element(oid)?.unwrap_or(oid))? else {
+                continue;
+            };
+            let row = &found.row;
+            let held =
+                catalog.privileges(facts.user_oid(), AclObject::Type, row.typowner, row.typacl.as_ref())?;
+            if !held.contains(Privileges::USAGE) {
+                return Err(denied(format!(
+                    "permission denied for type {}",
+                    catalog.format_type(row.oid, None, &self.path)?
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the current role may write code in a language. One that is not trusted is for superusers.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub(crate) fn check_language_usage(&self, language: &PgLanguage) -> PgResult<()> {
+        let (role, acl) = (self.facts().user_oid(), language.lanacl.as_ref());
+        let held = self.catalog().privileges(role, AclObject::Language, language.lanowner, acl)?;
+        if self.facts().superuser() || language.lanpltrusted && held.contains(Privileges::USAGE) {
+            return Ok(());
+        }
+        Err(denied(format!("permission denied for language {}", language.lanname)))
     }
 }
 
@@ -181,7 +272,11 @@ pub(crate) fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid)
     if held.contains(Privileges::EXECUTE) {
         return Ok(());
     }
-    let word = if row.prokind == 'p' { "procedure" } else { "function" };
+    let word = match row.prokind {
+        'p' => "procedure",
+        'a' => "aggregate",
+        _ => "function",
+    };
     Err(denied(format!("permission denied for {word} {}", row.proname)))
 }
 
@@ -189,15 +284,7 @@ pub(crate) fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid)
 pub(crate) fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
     let mut called = Vec::new();
     visit::visit_query(query, 0, &mut |node, _| {
-        match node {
-            Expr::Call(call)
-            | Expr::Distinct { equality: call, .. }
-            | Expr::NullIf { equality: call, .. }
-            | Expr::ScalarArrayOp { call, .. } => called.push(call.proc_oid),
-            Expr::Aggregate(aggregate) => called.push(aggregate.proc_oid),
-            Expr::WindowFunc(function) => called.push(function.proc_oid),
-            _ => {}
-        }
+        called.extend(function_of(node));
         true
     });
     called.sort_unstable();
@@ -209,6 +296,35 @@ pub(crate) fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgR
         }
     }
     Ok(guarded)
+}
+
+/// The functions that expressions call.
+pub(crate) fn functions_in<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Oid> {
+    let mut called = Vec::new();
+    for expr in exprs {
+        visit::visit(expr, 0, &mut |node, _| {
+            called.extend(function_of(node));
+            true
+        });
+    }
+    called
+}
+
+/// What an index computes of a row.
+pub(crate) fn index_expressions(index: &IndexFacts) -> impl Iterator<Item = &Expr> {
+    index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate)
+}
+
+fn function_of(node: &Expr) -> Option<Oid> {
+    match node {
+        Expr::Call(call)
+        | Expr::Distinct { equality: call, .. }
+        | Expr::NullIf { equality: call, .. }
+        | Expr::ScalarArrayOp { call, .. } => Some(call.proc_oid),
+        Expr::Aggregate(aggregate) => Some(aggregate.proc_oid),
+        Expr::WindowFunc(function) => Some(function.proc_oid),
+        _ => None,
+    }
 }
 
 fn denied(message: String) -> PgError {

@@ -143,9 +143,7 @@ pub struct Session {
     pub(crate) temporary: crate::temporary::Temporary,
     pub(crate) domain_checks: RefCell<crate::domain_check::DomainChecks>,
     pub(crate) routines: crate::routine::Routines,
-    pub(crate) trigger_conditions: crate::triggers::TriggerConditions,
-    /// Whose change is being carried on as somebody else.
-    pub(crate) acting_for: std::cell::Cell<Option<Oid>>,
+    pub(crate) triggers: crate::triggers::TriggerState,
     /// Where its statements keep what they hold back.
     pub(crate) work_space: redoubt_exec::WorkSpace,
     /// The schema that a CREATE SCHEMA with elements is making: it is searched, and filled, before all others.
@@ -251,8 +249,7 @@ impl Session {
             temporary: crate::temporary::Temporary::default(),
             domain_checks: RefCell::default(),
             routines: crate::routine::Routines::default(),
-            trigger_conditions: crate::triggers::TriggerConditions::default(),
-            acting_for: std::cell::Cell::new(None),
+            triggers: crate::triggers::TriggerState::default(),
             schema_in_making: std::cell::Cell::new(None),
             seen_reloads,
             statement_timer: None,
@@ -412,7 +409,7 @@ impl Session {
 
     /// Commits the transaction, and leaves it there, ended.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
-        let ready = self.keep_held_cursors().and_then(|()| self.act_on_commit());
+        let ready = self.finish_deferred_work().and_then(|()| self.act_on_commit());
         if let Err(error) = ready.and_then(|()| self.check_room_to_speak()) {
             self.undo(0);
             return Err(error);

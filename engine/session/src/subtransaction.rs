@@ -14,6 +14,7 @@ impl Session {
     /// Begins a part.
     pub(crate) fn begin_subtransaction(&self) -> PgResult<()> {
         self.txn().begin_sub()?;
+        self.triggers.deferred.borrow_mut().begin_subtransaction();
         self.facts.said.borrow_mut().push();
         Ok(())
     }
@@ -22,6 +23,7 @@ impl Session {
     pub(crate) fn commit_subtransaction(&self) {
         let level = self.subtransactions();
         self.txn().commit_sub();
+        self.triggers.deferred.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
         self.facts.said.borrow_mut().release(level);
         self.settings.end_level(level as u32 + 1, true);
@@ -32,6 +34,7 @@ impl Session {
     pub(crate) fn abort_subtransaction(&self) {
         let level = self.subtransactions();
         self.txn().abort_sub();
+        self.triggers.deferred.borrow_mut().end_subtransaction(false);
         self.drop_cursors(level);
         let mut said = self.facts.said.borrow_mut();
         said.roll_back(level);
@@ -45,6 +48,7 @@ impl Session {
     /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
     pub(crate) fn undo(&self, level: u32) {
         self.drop_cursors(0);
+        self.triggers.deferred.take();
         self.facts.said.borrow_mut().clear();
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
             self.facts.instance.measures.rolled_back();

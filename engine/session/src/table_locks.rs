@@ -31,7 +31,7 @@ impl Session {
         mode: ast::LockMode,
         nowait: bool,
     ) -> PgResult<()> {
-        if self.block.state() == State::Idle {
+        if self.block.state() == State::Idle && self.routines.depth.get() == 0 {
             let message = "LOCK TABLE can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
         }

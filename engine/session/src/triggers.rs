@@ -1,5 +1,7 @@
 //! Running triggers for the executor: their conditions, and their functions.
 
+mod deferred;
+
 use crate::access::Access;
 use crate::env::StatementEnv;
 use crate::plan_cache::Circumstances;
@@ -12,17 +14,25 @@ use redoubt_analyze::{
 use redoubt_catalog::rows::PgTrigger;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ExecContext, Fired, RowEvaluator, Storage};
+use redoubt_exec::{DeferredEvents, Fired, Relations, RowEvaluator};
 use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, RecordValue, TupleDesc};
-use redoubt_plan::plan_row;
 use redoubt_sql::tree as ast;
 use rustc_hash::FxHashMap;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-/// The compiled conditions of the triggers that a session has met.
+/// What a session keeps for its triggers.
 #[derive(Default)]
-pub(crate) struct TriggerConditions(RefCell<FxHashMap<Oid, (Circumstances, RowEvaluator)>>);
+pub(crate) struct TriggerState {
+    /// The compiled conditions of those that it has met, by trigger and by the role that may compute them.
+    conditions: RefCell<FxHashMap<(Oid, Oid), (Circumstances, RowEvaluator)>>,
+    /// The rules of tables that have had deferred events.
+    rules: RefCell<Option<deferred::KnownRules>>,
+    /// How many of their functions are running, inside each other.
+    pub depth: Cell<i32>,
+    /// The events that wait for the end of the transaction.
+    pub deferred: RefCell<DeferredEvents>,
+}
 
 /// A trigger that fires, as its function sees it.
 pub(crate) struct Occasion<'a> {
@@ -40,24 +50,14 @@ impl Session {
     /// Fires a trigger; gives the row to go on with, or nothing to leave the row alone.
     ///
     /// # Errors
-    /// Those of the condition and of the function.
+    /// Those of the function.
     pub(crate) fn fire_trigger(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
         let access = Access::current(self)?;
         let trigger = fired.trigger;
         let table = access.relation(trigger.tgrelid)?;
-        let row = |values: Option<&[Datum]>| match values {
-            None => Datum::Null,
-            Some(values) => Datum::Record(Arc::new(RecordValue {
-                type_oid: table.class.reltype,
-                desc: table.desc.clone(),
-                fields: values.into(),
-            })),
-        };
+        let row = |values: Option<&[Datum]>| record(&table, values);
         let (old, new) = (row(fired.old), row(fired.new));
         let unchanged = || Some(fired.new.or(fired.old).unwrap_or_default().to_vec());
-        if trigger.tgqual.is_some() && !self.trigger_condition(&access, trigger, &table, [&old, &new])? {
-            return Ok(unchanged());
-        }
         let schema = access.catalog().namespace_by_oid(table.namespace)?;
         let schema = schema.map_or_else(|| "".into(), |schema| schema.nspname.clone());
         let mut tables = Vec::new();
@@ -73,7 +73,10 @@ impl Session {
         }
         drop(access);
         let occasion = Occasion { trigger, table: &table, schema, event: fired.event, old, new, tables };
-        let result = self.call_trigger(&occasion)?;
+        let depth = self.triggers.depth.replace(self.triggers.depth.get() + 1);
+        let result = self.call_trigger(&occasion);
+        self.triggers.depth.set(depth);
+        let result = result?;
         if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
             return Ok(unchanged());
         }
@@ -84,33 +87,20 @@ impl Session {
     }
 
     /// Whether a trigger's WHEN holds.
-    fn trigger_condition(
-        &self,
-        access: &Access<'_>,
-        trigger: &PgTrigger,
-        table: &Relation,
-        rows: [&Datum; 2],
-    ) -> PgResult<bool> {
-        let conditions = &self.trigger_conditions.0;
-        let known = conditions.borrow_mut().remove(&trigger.oid);
+    pub(crate) fn trigger_condition(&self, fired: &Fired<'_>) -> PgResult<bool> {
+        let (access, trigger) = (&Access::current(self)?, fired.trigger);
+        let table = &*access.relation(trigger.tgrelid)?;
+        let (conditions, key) = (&self.triggers.conditions, (trigger.oid, self.facts.user_oid()));
+        let known = conditions.borrow_mut().remove(&key);
         let mut evaluator = match known.filter(|(made_under, _)| made_under.hold(self, access)) {
             Some((_, evaluator)) => evaluator,
             None => self.compile_condition(access, trigger, table)?,
         };
-        let env = access.env();
-        let storage = Storage {
-            engine: access.engine(),
-            txn: self.txn(),
-            snapshot: access.snapshot.clone(),
-            relations: access,
-            work: self.work(),
-            offload: None,
-        };
-        let context = ExecContext { env: &env, storage: &storage };
-        let computed = evaluator.evaluate(&context, &rows.map(Datum::clone));
+        let rows = [fired.old, fired.new].map(|values| record(table, values));
+        let computed = access.with_executor(|context| evaluator.evaluate(context, &rows));
         let holds = matches!(evaluator.output(0), Datum::Bool(true));
         if let Some(made_under) = Circumstances::now(self, access) {
-            conditions.borrow_mut().insert(trigger.oid, (made_under, evaluator));
+            conditions.borrow_mut().insert(key, (made_under, evaluator));
         }
         computed.map(|()| holds)
     }
@@ -125,11 +115,15 @@ impl Session {
         visit::params_to_columns(&mut expr);
         let row_type = table.class.reltype;
         let desc = TupleDesc::new(vec![Attribute::new("old", row_type), Attribute::new("new", row_type)]);
-        let settings = self.planner_settings();
-        self.with_planner(access, &settings, |planner| {
-            plan_row(&[expr], &desc, planner).map(RowEvaluator::new)
-        })
+        access.compile(&expr, &desc)
     }
+}
+
+/// A row of a table as one value.
+fn record(table: &Relation, values: Option<&[Datum]>) -> Datum {
+    let Some(values) = values else { return Datum::Null };
+    let (type_oid, desc) = (table.class.reltype, table.desc.clone());
+    Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
 }
 
 /// What a condition calls the rows that are its parameters.

@@ -114,6 +114,10 @@ impl Session {
             UtilityStatement::CreateTable(create) => self.create_table(create)?,
             UtilityStatement::CreateIndex(create) => self.create_index(create)?,
             UtilityStatement::CreateTrigger(create) => self.create_trigger(create)?,
+            UtilityStatement::SetConstraints { names, deferred } => self.set_constraints(names, *deferred)?,
+            UtilityStatement::CreateExtension { name, if_not_exists, .. } => {
+                self.create_extension(name.as_str(), *if_not_exists)?;
+            }
             UtilityStatement::Truncate { relations, restart_identity, behavior } => {
                 self.truncate(relations, *restart_identity, *behavior)?;
             }
@@ -446,7 +450,10 @@ impl Session {
             SetAction::FromCurrent { name } => {
                 self.change_setting(name, Some(&self.settings.show(name)?), set.local)
             }
-            SetAction::TransactionSnapshot(_) => Err(PgError::unsupported("SET TRANSACTION SNAPSHOT")),
+            SetAction::TransactionSnapshot(name) => {
+                self.ensure_transaction()?;
+                self.txn().import_snapshot(name, self.facts.database)
+            }
         }
     }
 

@@ -49,6 +49,8 @@ pub enum Register {
     CatalogGeneration = 1,
     /// Free for the session layer.
     Session = 2,
+    /// A checksum of the facts that the catalogs were last compared with; 0 if they never were.
+    CatalogFacts = 3,
 }
 
 /// The control page's numbers, kept in memory beside the pinned page.

@@ -77,7 +77,7 @@ impl NewConstraint {
 impl Ddl<'_> {
     /// Adds a constraint and returns its OID. For a key, make the index afterwards, with
     /// [`Ddl::create_index`], and give it to [`Ddl::set_constraint_index`]; for a foreign key, its
-    /// triggers with [`Ddl::create_foreign_key_triggers`].
+    /// triggers with [`Ddl::create_action_triggers`] and [`Ddl::create_check_triggers`].
     ///
     /// # Errors
     /// `42710` when the table or domain has one of that name.

@@ -12,6 +12,7 @@ use crate::rows::*;
 use crate::system::system_catalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
+use rustc_hash::FxHashSet;
 
 /// What happens to objects that depend on a dropped one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,21 +68,7 @@ impl Ddl<'_> {
     /// `2BP01` when something depends on them, when one is part of another object, or when the
     /// system needs one.
     pub fn drop_objects(&self, objects: &[ObjectAddress], behavior: Behavior) -> PgResult<Dropped> {
-        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: objects };
-        for object in objects {
-            self.store.lock_for_drop(*object)?;
-            let original = Reached { original: true, ..Reached::default() };
-            self.collect(*object, original, None, &mut search)?;
-        }
-        let mut dropped = Dropped::default();
-        self.report(&search, behavior, objects, &mut dropped)?;
-        for target in &search.targets {
-            if !target.reached.as_part {
-                self.drop_one(target.object)?;
-            }
-            dropped.objects.push(target.object);
-        }
-        Ok(dropped)
+        self.drop_set(objects, behavior, None, &FxHashSet::default())
     }
 
     /// Drops what depends on objects, but not the objects themselves.
@@ -89,12 +76,34 @@ impl Ddl<'_> {
     /// # Errors
     /// As for [`Ddl::drop_objects`].
     pub fn drop_dependents(&self, object: ObjectAddress, behavior: Behavior) -> PgResult<Dropped> {
-        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: &[object] };
-        let original = Reached { original: true, ..Reached::default() };
-        self.collect(object, original, None, &mut search)?;
+        self.drop_set(&[object], behavior, Some(object), &FxHashSet::default())
+    }
+
+    /// Finds, locks and drops the set, but for `kept`. Whoever had one of the locks before may have changed it, so it is
+    /// looked for again until all of it was `locked` before the catalogs were read.
+    fn drop_set(
+        &self,
+        objects: &[ObjectAddress],
+        behavior: Behavior,
+        kept: Option<ObjectAddress>,
+        locked: &FxHashSet<ObjectAddress>,
+    ) -> PgResult<Dropped> {
+        let mut search = Search { targets: Vec::new(), stack: Vec::new(), originals: objects };
+        for object in objects {
+            self.store.lock_for_drop(*object)?;
+            if locked.is_empty() || object_row(self.store, *object)?.is_some() {
+                self.collect(*object, Reached { original: true, ..Reached::default() }, None, &mut search)?;
+            }
+        }
+        let found: FxHashSet<ObjectAddress> = search.targets.iter().map(|target| target.object).collect();
+        if !found.is_subset(locked)
+            && let Some(newer) = self.store.newer()?
+        {
+            return Ddl::new(&*newer, self.path).drop_set(objects, behavior, kept, &found);
+        }
         let mut dropped = Dropped::default();
-        self.report(&search, behavior, &[object], &mut dropped)?;
-        for target in search.targets.iter().filter(|target| target.object != object) {
+        self.report(&search, behavior, objects, &mut dropped)?;
+        for target in search.targets.iter().filter(|target| Some(target.object) != kept) {
             if !target.reached.as_part {
                 self.drop_one(target.object)?;
             }
@@ -126,6 +135,7 @@ impl Ddl<'_> {
         if let Some(owner) = self.owner_to_drop_instead(object, because_of, search)? {
             // The whole is dropped; this part, and why it was reached, follow from it.
             let through = Reached { original: false, ..reached };
+            self.store.lock_for_drop(owner)?;
             return self.collect(owner, through, because_of, search);
         }
         search.stack.push((object, reached));

@@ -3,6 +3,7 @@
 use super::{Behavior, Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::{PgConstraint, PgTrigger};
+use crate::trigger::{CHECK_INSERT, CHECK_UPDATE};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 
@@ -29,10 +30,6 @@ pub struct NewForeignKey {
     pub fk_fk_operators: Vec<Oid>,
 }
 
-/// OIDs of the `RI_FKey_*` functions.
-const CHECK_INSERT: Oid = 1644;
-const CHECK_UPDATE: Oid = 1645;
-
 /// The bits of `tgtype` (PostgreSQL's catalog/pg_trigger.h).
 const ROW: i16 = 1;
 const INSERT: i16 = 4;
@@ -52,16 +49,7 @@ fn action_function(action: char) -> PgResult<Oid> {
 }
 
 impl Ddl<'_> {
-    /// Adds the triggers that enforce a foreign key: two on the referenced table, two on the referencing.
-    ///
-    /// # Errors
-    /// Those of writing pages.
-    pub fn create_foreign_key_triggers(&self, constraint: Oid) -> PgResult<()> {
-        self.create_action_triggers(constraint)?;
-        self.create_check_triggers(constraint)
-    }
-
-    /// Adds those on the referenced table alone.
+    /// Adds a foreign key's two triggers on the referenced table.
     ///
     /// # Errors
     /// Those of writing pages.
@@ -74,7 +62,7 @@ impl Ddl<'_> {
         self.change_relation(row.confrelid, |class| class.relhastriggers = true)
     }
 
-    /// Adds those on the referencing table alone.
+    /// Adds its two on the referencing table.
     ///
     /// # Errors
     /// Those of writing pages.
@@ -90,8 +78,7 @@ impl Ddl<'_> {
     /// # Errors
     /// Those of writing pages.
     pub fn drop_action_triggers(&self, constraint: Oid) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
-        for trigger in self.triggers_of(row.confrelid, constraint)? {
+        for trigger in self.triggers_of(constraint)?.into_iter().filter(PgTrigger::acts_for_foreign_key) {
             let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
             self.forget_dependencies(address, Some(DependencyKind::Internal), None)?;
             self.drop_objects(&[address], Behavior::Restrict)?;
@@ -104,25 +91,36 @@ impl Ddl<'_> {
     /// # Errors
     /// Those of writing pages.
     pub fn set_parent_triggers(&self, constraint: Oid, parent: Oid) -> PgResult<()> {
-        let (_, row) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, constraint)?;
-        let others = match parent {
-            0 => Vec::new(),
-            parent => {
-                let (_, whole) = self.find_oid::<PgConstraint>(index::CONSTRAINT_OID, parent)?;
-                self.triggers_of(whole.conrelid, parent)?
-            }
-        };
-        for trigger in self.triggers_of(row.conrelid, constraint)? {
+        let others = if parent == 0 { Vec::new() } else { self.triggers_of(parent)? };
+        for trigger in self.triggers_of(constraint)? {
             let other = others.iter().find(|other| other.tgfoid == trigger.tgfoid);
             self.change_trigger(trigger.oid, |row| row.tgparentid = other.map_or(0, |other| other.oid))?;
         }
         Ok(())
     }
 
-    /// The triggers on a table that a constraint has.
-    fn triggers_of(&self, table: Oid, constraint: Oid) -> PgResult<Vec<PgTrigger>> {
-        let found = self.find::<PgTrigger>(index::TRIGGER_TGRELID, &[Datum::Oid(table)])?;
-        Ok(found.into_iter().map(|(_, row)| row).filter(|row| row.tgconstraint == constraint).collect())
+    /// Says when a foreign key is checked, in its row and in those of its triggers.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn set_deferrability(&self, constraint: Oid, deferrable: bool, deferred: bool) -> PgResult<()> {
+        self.change_constraint(constraint, |row| {
+            (row.condeferrable, row.condeferred) = (deferrable, deferred)
+        })?;
+        let no_action = action_function('a')?;
+        for trigger in self.triggers_of(constraint)? {
+            if trigger.checks_foreign_key() || [no_action, no_action + 1].contains(&trigger.tgfoid) {
+                self.change_trigger(trigger.oid, |row| {
+                    (row.tgdeferrable, row.tginitdeferred) = (deferrable, deferred)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The triggers that a constraint has.
+    fn triggers_of(&self, constraint: Oid) -> PgResult<Vec<PgTrigger>> {
+        self.view().probe(index::TRIGGER_CONSTRAINT, &[Datum::Oid(constraint)])
     }
 
     fn add_action_trigger(
@@ -166,14 +164,10 @@ impl Ddl<'_> {
         let address = ObjectAddress::new(class::TRIGGER, oid);
         let function = ObjectAddress::new(class::PROC, trigger.tgfoid);
         self.record_dependency(address, function, DependencyKind::Normal)?;
-        if trigger.tgconstraint == 0 {
-            self.record_dependency(address, ObjectAddress::relation(trigger.tgrelid), DependencyKind::Auto)?;
-            self.record_dependency(
-                address,
-                ObjectAddress::relation(trigger.tgconstrrelid),
-                DependencyKind::Auto,
-            )?;
-        } else {
+        for table in [trigger.tgrelid, trigger.tgconstrrelid] {
+            self.record_dependency(address, ObjectAddress::relation(table), DependencyKind::Auto)?;
+        }
+        if trigger.tgconstraint != 0 {
             // The constraint is made for a constraint trigger, and goes with it.
             self.record_dependency(
                 ObjectAddress::new(class::CONSTRAINT, trigger.tgconstraint),

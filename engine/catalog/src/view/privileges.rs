@@ -60,7 +60,10 @@ impl CatalogView<'_> {
             }
         };
         let roles = self.roles_of(role, true)?;
-        Ok(acl.privileges(|grantee| roles.contains(&grantee)))
+        let held = acl.privileges(|grantee| roles.contains(&grantee));
+        let reaches_all = matches!(kind, AclObject::Schema)
+            && [READ_ALL_DATA, WRITE_ALL_DATA].iter().any(|all| roles.contains(all));
+        Ok(if reaches_all { held.union(Privileges::USAGE) } else { held })
     }
 
     /// What a role may do with a table, view or sequence as a whole. System catalogs are written by nobody

@@ -127,6 +127,20 @@ impl CatalogView<'_> {
         self.row(key, index::CONSTRAINT_OID, &[Datum::Oid(oid)])
     }
 
+    /// The constraints that partitions have for this one, at all levels.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn constraints_below(&self, constraint: Oid) -> PgResult<Vec<PgConstraint>> {
+        let children = |oid| self.probe::<PgConstraint>(index::CONSTRAINT_PARENT, &[Datum::Oid(oid)]);
+        let (mut found, mut next) = (children(constraint)?, 0);
+        while next < found.len() {
+            found.extend(children(found[next].oid)?);
+            next += 1;
+        }
+        Ok(found)
+    }
+
     /// Tables that inherit from, or are partitions of, this one; direct children only, in order of OID.
     ///
     /// # Errors

@@ -199,7 +199,8 @@ fn make_u(ddl: &Ddl<'_>, schema: Oid, t: Oid, id_seq: Oid, i_seq: Oid) -> Oid {
         ..NewConstraint::new('f', schema, u, "u_r_fkey")
     };
     let constraint = ddl.create_constraint(&constraint).unwrap();
-    ddl.create_foreign_key_triggers(constraint).unwrap();
+    ddl.create_action_triggers(constraint).unwrap();
+    ddl.create_check_triggers(constraint).unwrap();
     u
 }
 

@@ -54,8 +54,6 @@ pub(crate) struct Target {
     key: Vec<u8>,
     /// Where what is stored along with them is.
     payload: Vec<u8>,
-    /// Unique keys to be looked at again when the statement is done: index, key, row.
-    unsettled: Vec<(usize, Vec<u8>, Tid)>,
 }
 
 impl Target {
@@ -72,7 +70,6 @@ impl Target {
             old: FetchBuf::default(),
             key: Vec::new(),
             payload: Vec::new(),
-            unsettled: Vec::new(),
         })
     }
 
@@ -178,7 +175,6 @@ impl Node for ModifyTableState {
             }
             if !self.child.next(x)? {
                 self.done = true;
-                index_entries::settle(x, node, &mut target)?;
                 return Ok(false);
             }
             if self.change_row(x, node, &mut target)? && finish_row(x, node)? {

@@ -1,24 +1,22 @@
 //! What happens to referencing rows when the row they refer to is deleted or gets another key.
 
+use super::Firing;
 use crate::context::{ExecContext, Storage};
 use crate::exec::{Exec, Execution};
+use crate::node::PlanState;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
 use redoubt_plan::facts::{ForeignAction, ForeignKey};
 use redoubt_txn::{Isolation, Snapshot};
 
-impl Exec<'_> {
+impl Firing<'_> {
     /// Carries out a constraint's action.
     pub(super) fn act_on_referenced(
-        &self,
+        &mut self,
         key: &ForeignKey,
         old: &[Datum],
         new: Option<&[Datum]>,
     ) -> PgResult<()> {
-        // Nothing refers to a key with a NULL.
-        if old.iter().any(Datum::is_null) {
-            return Ok(());
-        }
         let action = if new.is_some() { key.on_update } else { key.on_delete };
         if !matches!(action, ForeignAction::NoAction | ForeignAction::Restrict) {
             self.check_same_rows(key, old)?;
@@ -45,21 +43,25 @@ impl Exec<'_> {
                 }
             },
             ForeignAction::SetNull => self.set_columns(key, old, new.is_none(), "NULL"),
-            ForeignAction::SetDefault => self.set_columns(key, old, new.is_none(), "DEFAULT"),
+            ForeignAction::SetDefault => {
+                self.set_columns(key, old, new.is_none(), "DEFAULT")?;
+                // The default may be the very key that has gone.
+                if self.key_is_back(key, old)? { Ok(()) } else { self.refuse_if_referenced(key, old) }
+            }
         }
     }
 
     /// Whether the referenced table has a row with this key again.
-    fn key_is_back(&self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
+    fn key_is_back(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
         let as_referenced = ForeignKey {
             desc: key.referenced_desc.clone(),
             columns: key.referenced_columns.clone(),
             ..key.clone()
         };
-        self.find_referenced(&as_referenced, old, false)
+        self.find_referenced(&as_referenced, old)
     }
 
-    fn refuse_if_referenced(&self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
+    fn refuse_if_referenced(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
         let text = format!("SELECT 1 FROM {} x WHERE {} FOR KEY SHARE OF x", table(key), condition(key, 1));
         if self.run_action(key, &text, &types(&key.referenced_desc, key), old)? == 0 {
             return Ok(());
@@ -75,7 +77,7 @@ impl Exec<'_> {
             .constraint(&*key.name))
     }
 
-    fn set_columns(&self, key: &ForeignKey, old: &[Datum], deleted: bool, value: &str) -> PgResult<()> {
+    fn set_columns(&mut self, key: &ForeignKey, old: &[Datum], deleted: bool, value: &str) -> PgResult<()> {
         let named = deleted && !key.delete_set_columns.is_empty();
         let columns = if named { &key.delete_set_columns } else { &key.columns };
         let text = format!(
@@ -89,28 +91,42 @@ impl Exec<'_> {
 
     /// Under REPEATABLE READ the rows to be changed must be those that the transaction sees: changing rows that it
     /// cannot see is a serialization failure, and overlooking them would leave them without their key.
-    fn check_same_rows(&self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
+    fn check_same_rows(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
         let txn = self.ctx.storage.txn;
         if txn.isolation() == Isolation::ReadCommitted {
             return Ok(());
         }
         let text = format!("SELECT 1 FROM {} x WHERE {}", table(key), condition(key, 1));
         let types = types(&key.referenced_desc, key);
-        let seen = self.run_at(key, txn.statement_snapshot()?, &text, &types, old)?;
-        if seen == self.run_at(key, txn.latest_snapshot()?, &text, &types, old)? {
+        let seen = self.run_at(key.table, txn.statement_snapshot()?, &text, &types, old)?;
+        if seen == self.run_at(key.table, txn.latest_snapshot()?, &text, &types, old)? {
             return Ok(());
         }
         Err(super::lookup::serialization("update"))
     }
 
     /// Runs a statement over the latest rows of the referencing table to its end; says how many rows it returned.
-    fn run_action(&self, key: &ForeignKey, text: &str, types: &[Oid], params: &[Datum]) -> PgResult<u64> {
-        self.run_at(key, self.ctx.storage.txn.latest_snapshot()?, text, types, params)
+    fn run_action(&mut self, key: &ForeignKey, text: &str, types: &[Oid], params: &[Datum]) -> PgResult<u64> {
+        self.run_at(key.table, self.ctx.storage.txn.latest_snapshot()?, text, types, params)
     }
 
+    /// Whether a partitioned table has a row with these values (of the referencing columns' types); locks it.
+    pub(super) fn find_in_partitions(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
+        let text = format!(
+            "SELECT 1 FROM {}.{} x WHERE {} FOR KEY SHARE OF x",
+            quote_identifier(&key.referenced_schema),
+            quote_identifier(&key.referenced_name),
+            equalities(&key.referenced_desc, &key.referenced_columns, 1)
+        );
+        let types: Vec<Oid> =
+            key.columns.iter().map(|attno| key.desc.attrs[*attno as usize - 1].type_oid).collect();
+        Ok(self.run_at(key.referenced, self.check_snapshot()?, &text, &types, values)? > 0)
+    }
+
+    /// Runs a statement as the owner of a table. Its events join the queue.
     fn run_at(
-        &self,
-        key: &ForeignKey,
+        &mut self,
+        table: Oid,
         snapshot: Snapshot,
         text: &str,
         types: &[Oid],
@@ -128,11 +144,16 @@ impl Exec<'_> {
         let context = ExecContext { env: self.ctx.env, storage: &storage };
         let mut rows = 0;
         // Who may delete a row need not have any privilege on what refers to it.
-        outer.relations.as_owner_of(key.table, &mut || {
-            let mut execution = Execution::new(outer.relations.plan_internal(text, types)?, params);
-            while execution.next(&context)? {
+        outer.relations.as_owner_of(table, &mut || {
+            let plan = outer.relations.plan_internal(text, types)?;
+            let mut x = Exec::resume(&plan, &context, Execution::new(plan.clone(), params).into_runtime());
+            x.events = std::mem::take(&mut self.events);
+            let mut root = PlanState::new(&plan, plan.root);
+            while root.next(&mut x)? {
                 rows += 1;
             }
+            self.events = std::mem::take(&mut x.events);
+            self.absorb(std::mem::take(&mut x.touched));
             Ok(())
         })?;
         outer.txn.advance_command()?;
@@ -150,13 +171,17 @@ fn column(desc: &TupleDesc, attno: i16) -> String {
     quote_identifier(&desc.attrs[attno as usize - 1].name).to_string()
 }
 
-/// `$1 = a AND $2 = b`, the parameters counted from `first`.
+/// What finds the rows that refer to a key.
 fn condition(key: &ForeignKey, first: usize) -> String {
-    let parts: Vec<String> = key
-        .columns
+    equalities(&key.desc, &key.columns, first)
+}
+
+/// `$1 = a AND $2 = b`, the parameters counted from `first`.
+fn equalities(desc: &TupleDesc, columns: &[i16], first: usize) -> String {
+    let parts: Vec<String> = columns
         .iter()
         .enumerate()
-        .map(|(at, attno)| format!("${} OPERATOR(pg_catalog.=) {}", first + at, column(&key.desc, *attno)))
+        .map(|(at, attno)| format!("${} OPERATOR(pg_catalog.=) {}", first + at, column(desc, *attno)))
         .collect();
     parts.join(" AND ")
 }

@@ -1,6 +1,6 @@
 //! Looking a key up in the table it refers to.
 
-use crate::exec::Exec;
+use super::Firing;
 use crate::index_key::{encode_column, encode_key, key_type};
 use redoubt_access::{BTreeScan, Direction, FetchBuf, KeyRange, Tid, TmResult, deform};
 use redoubt_error::{PgError, PgResult, code};
@@ -8,10 +8,10 @@ use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io};
 use redoubt_plan::facts::ForeignKey;
 use redoubt_txn::{Isolation, LockWait, RowLockMode, Snapshot};
 
-impl Exec<'_> {
+impl Firing<'_> {
     /// A snapshot that sees what the statement has done, and under READ COMMITTED what others have
     /// committed by now.
-    fn check_snapshot(&self) -> PgResult<Snapshot> {
+    pub(super) fn check_snapshot(&self) -> PgResult<Snapshot> {
         let txn = self.ctx.storage.txn;
         match txn.isolation() {
             Isolation::ReadCommitted => txn.latest_snapshot(),
@@ -19,27 +19,31 @@ impl Exec<'_> {
         }
     }
 
-    /// A referencing row must find its key.
-    pub(super) fn check_referencing(&self, key: &ForeignKey, values: &[Datum]) -> PgResult<()> {
-        let nulls = values.iter().filter(|value| value.is_null()).count();
-        if nulls > 0 {
-            if key.match_full && nulls < values.len() {
-                return Err(
-                    violation(key).detail("MATCH FULL does not allow mixing of null and nonnull key values.")
-                );
-            }
+    /// The referencing row at `tid` must find its key, unless that version of it is gone by now.
+    pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
+        let has_null = values.iter().any(Datum::is_null);
+        if !has_null && self.find_referenced(key, values)? {
             return Ok(());
         }
-        if self.find_referenced(key, values, true)? {
+        let heap = self.ctx.storage.relations.open(key.table)?.heap;
+        if !heap.fetch(tid, &self.check_snapshot()?, &mut FetchBuf::default())? {
             return Ok(());
+        }
+        if has_null {
+            return Err(
+                violation(key).detail("MATCH FULL does not allow mixing of null and nonnull key values.")
+            );
         }
         let text = self.key_text(key.table, &key.desc, &key.columns, values)?;
         Err(violation(key).detail(format!("Key {text}is not present in table \"{}\".", key.referenced_name)))
     }
 
     /// Whether the referenced table has a row with these values (of the referencing columns' types),
-    /// which is locked FOR KEY SHARE if that is asked.
-    pub(super) fn find_referenced(&self, key: &ForeignKey, values: &[Datum], lock: bool) -> PgResult<bool> {
+    /// which is locked FOR KEY SHARE.
+    pub(super) fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
+        if key.referenced_is_partitioned {
+            return self.find_in_partitions(key, values);
+        }
         let Some(search) = self.search_key(key, values)? else { return Ok(false) };
         let storage = self.ctx.storage;
         let table = storage.relations.open(key.referenced)?;
@@ -53,7 +57,7 @@ impl Exec<'_> {
             if !self.has_key(key, &buf, &search)? {
                 continue;
             }
-            if !lock || self.lock_referenced(key, tid, &search)? {
+            if self.lock_referenced(key, tid, &search)? {
                 return Ok(true);
             }
         }

@@ -1,18 +1,23 @@
-//! The events of a statement until it is done: in memory as far as `work_mem` goes, then in a file.
+//! Events in the order in which they came: in memory as far as `work_mem` goes, then in a file.
 
-use super::Event;
+use super::{Event, Source};
 use crate::spill::block_file::{BlockFile, Cursor, Stream};
 use crate::spill::row_format::RowFormat;
 use crate::spill::{Reservation, Work, row_bytes};
+use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
-use redoubt_plan::facts::{ForeignKey, TableRules};
+use redoubt_plan::facts::TableRules;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Events in the order in which they came.
+/// Where an event is in its queue: counted in events through memory, and on from there in bytes of the file.
+pub(super) type Position = u64;
+
+/// The queue. It may grow while it is read.
 #[derive(Default)]
 pub(crate) struct EventQueue {
-    events: std::collections::VecDeque<Event>,
+    events: Vec<Event>,
     held: Option<Reservation>,
     spilled: Option<Box<Spilled>>,
 }
@@ -21,134 +26,155 @@ pub(crate) struct EventQueue {
 struct Spilled {
     file: BlockFile,
     stream: Stream,
-    cursor: Cursor,
+    /// The last reader's cursor, and the byte it is at.
+    cursor: (Cursor, u64),
     format: RowFormat,
-    /// What they are about, which the records name by number.
-    subjects: Vec<Subject>,
+    /// What the events are about, which the records name by number.
+    subjects: Vec<(Source, Arc<TableRules>)>,
+    /// Bytes that were taken back: from, to.
+    gaps: BTreeMap<u64, u64>,
+    /// The end of the last record that was written whole.
+    end: u64,
     scratch: Vec<u8>,
 }
 
-/// What an event is about.
-#[derive(Clone)]
-enum Subject {
-    Key(Arc<ForeignKey>),
-    Table(Arc<TableRules>, Arc<[i16]>),
-}
-
-impl Subject {
-    fn is(&self, other: &Subject) -> bool {
-        match (self, other) {
-            (Subject::Key(one), Subject::Key(other)) => Arc::ptr_eq(one, other),
-            (Subject::Table(one, columns), Subject::Table(other, others)) => {
-                Arc::ptr_eq(one, other) && Arc::ptr_eq(columns, others)
-            }
-            _ => false,
-        }
-    }
-}
-
-/// What a record begins with: the subject's number, values before, values after.
-const HEADER_BYTES: usize = 8;
-/// There are no values after.
+/// What a record begins with: the subject's number, the row's place, how many values before and after.
+const HEADER_BYTES: usize = 14;
+/// What a stream puts before each record.
+const LENGTH_BYTES: u64 = 4;
+/// There are no such values.
 const NONE: u16 = u16::MAX;
 
 impl EventQueue {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.events.is_empty() && self.spilled.is_none()
+    /// The position of the next event to be added.
+    pub(super) fn end(&self) -> Position {
+        self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end)
     }
 
     /// Adds an event.
     ///
     /// # Errors
     /// `53200`, `53400`, `53100`; those of the file system.
-    pub(crate) fn push(&mut self, work: &Work, event: Event) -> PgResult<()> {
+    pub(super) fn push(&mut self, work: &Work, event: Event) -> PgResult<()> {
         if let Some(spilled) = &mut self.spilled {
-            return spilled.put(event);
+            return spilled.put(&event);
         }
         let held = self.held.get_or_insert_with(|| work.reserve());
-        let (_, before, after) = event.parts();
-        held.add(
-            size_of::<Event>() + row_bytes(before.unwrap_or_default()) + row_bytes(after.unwrap_or_default()),
-        )?;
-        self.events.push_back(event);
+        let bytes = event.bytes();
+        self.events.push(event);
+        held.add(bytes)?;
         if held.bytes() > work.sort_bytes {
             self.spilled = Some(Box::new(Spilled {
                 file: BlockFile::new(work)?,
                 stream: Stream::default(),
-                cursor: Cursor::default(),
+                cursor: (Cursor::default(), 0),
                 format: RowFormat::default(),
                 subjects: Vec::new(),
+                gaps: BTreeMap::new(),
+                end: 0,
                 scratch: Vec::new(),
             }));
         }
         Ok(())
     }
 
-    /// Takes the first event out.
+    /// The event at a position, which moves on; nothing at the end.
     ///
     /// # Errors
     /// Those of the file system.
-    pub(crate) fn pop(&mut self) -> PgResult<Option<Event>> {
-        match (self.events.pop_front(), &mut self.spilled) {
-            (Some(event), _) => Ok(Some(event)),
-            (None, Some(spilled)) => spilled.next(),
-            (None, None) => Ok(None),
+    pub(super) fn read(&mut self, position: &mut Position) -> PgResult<Option<Event>> {
+        if let Some(event) = self.events.get(*position as usize) {
+            *position += 1;
+            return Ok(Some(event.clone()));
+        }
+        let Some(spilled) = &mut self.spilled else { return Ok(None) };
+        let first = self.events.len() as u64;
+        let event = spilled.read(*position - first)?;
+        *position = first + spilled.cursor.1;
+        Ok(event)
+    }
+
+    /// As [`EventQueue::read`], for an event that is not read again.
+    pub(super) fn take(&mut self, position: &mut Position) -> PgResult<Option<Event>> {
+        let Some(event) = self.events.get_mut(*position as usize) else { return self.read(position) };
+        *position += 1;
+        Ok(Some(Event { rules: event.rules.clone(), old: event.old.take(), new: event.new.take(), ..*event }))
+    }
+
+    /// Takes back the events from a position on.
+    pub(super) fn truncate(&mut self, position: Position) {
+        let first = self.events.len() as u64;
+        if let Some(spilled) = self.spilled.as_mut().filter(|_| position > first) {
+            if position - first < spilled.end {
+                spilled.gaps.insert(position - first, spilled.end);
+            }
+            return;
+        }
+        self.spilled = None;
+        let freed: usize = self.events.drain(position as usize..).map(|event| event.bytes()).sum();
+        if let Some(held) = &mut self.held {
+            // Giving memory back is no fault, even while the session is over its limit.
+            held.set(held.bytes().saturating_sub(freed)).ok();
         }
     }
 }
 
 impl Spilled {
-    fn put(&mut self, event: Event) -> PgResult<()> {
-        let (subject, before, after) = event.parts();
-        let number = self.subjects.iter().position(|known| known.is(&subject)).unwrap_or_else(|| {
-            self.subjects.push(subject);
-            self.subjects.len() - 1
-        });
-        self.scratch.clear();
-        self.scratch.extend((number as u32).to_le_bytes());
-        // A referencing row's event has no values before, a deleted one's none after.
-        for values in [before, after] {
-            self.scratch.extend(values.map_or(NONE, |values| values.len() as u16).to_le_bytes());
+    /// A stream is of no use after a failed write, though the transaction may go on from a savepoint.
+    fn check_whole(&self) -> PgResult<()> {
+        if self.end == self.stream.bytes() {
+            return Ok(());
         }
-        let values = before.unwrap_or_default().iter().chain(after.unwrap_or_default());
-        self.format.write(values, &mut self.scratch)?;
-        self.stream.put(&mut self.file, &self.scratch)
+        Err(PgError::new(code::IO_ERROR, "pending trigger events could not be written to a temporary file"))
     }
 
-    fn next(&mut self) -> PgResult<Option<Event>> {
-        let Some(bytes) = self.cursor.next(&mut self.file, &self.stream, true)? else { return Ok(None) };
+    fn put(&mut self, event: &Event) -> PgResult<()> {
+        self.check_whole()?;
+        let number =
+            self.subjects.iter().position(|(known, _)| *known == event.source).unwrap_or_else(|| {
+                self.subjects.push((event.source, event.rules.clone()));
+                self.subjects.len() - 1
+            });
+        self.scratch.clear();
+        self.scratch.extend((number as u32).to_le_bytes());
+        self.scratch.extend(event.tid.block.to_le_bytes());
+        self.scratch.extend(event.tid.slot.to_le_bytes());
+        for values in [&event.old, &event.new] {
+            self.scratch.extend(values.as_ref().map_or(NONE, |values| values.len() as u16).to_le_bytes());
+        }
+        self.format.write(event.old.iter().chain(&event.new).flatten(), &mut self.scratch)?;
+        self.stream.put(&mut self.file, &self.scratch)?;
+        self.end = self.stream.bytes();
+        Ok(())
+    }
+
+    fn read(&mut self, mut at: u64) -> PgResult<Option<Event>> {
+        self.check_whole()?;
+        while let Some(behind) = self.gaps.get(&at) {
+            at = *behind;
+        }
+        if self.cursor.1 != at {
+            self.cursor = (Cursor::at(at), at);
+        }
+        let Some(bytes) = self.cursor.0.next(&mut self.file, &self.stream, false)? else { return Ok(None) };
+        self.cursor.1 += LENGTH_BYTES + bytes.len() as u64;
         let damaged = || PgError::new(code::DATA_CORRUPTED, "an event in a temporary file is damaged");
         let (header, values) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
-        let [n0, n1, n2, n3, b0, b1, a0, a1] = *header;
-        let subject = self.subjects.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize).ok_or_else(damaged)?;
+        let [n0, n1, n2, n3, t0, t1, t2, t3, s0, s1, b0, b1, a0, a1] = *header;
+        let subject = self.subjects.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize);
+        let (source, rules) = subject.ok_or_else(damaged)?.clone();
+        let tid = Tid::new(u32::from_le_bytes([t0, t1, t2, t3]), u16::from_le_bytes([s0, s1]));
         let count = |bytes| Some(u16::from_le_bytes(bytes)).filter(|count| *count != NONE).map(usize::from);
         let (before, after) = (count([b0, b1]), count([a0, a1]));
         let mut old: Vec<Datum> = Vec::new();
         self.format.read(values, before.unwrap_or(0) + after.unwrap_or(0), &mut old)?;
         let new = after.map(|_| old.split_off(before.unwrap_or(0)));
-        let old = before.map(|_| old);
-        Ok(Some(match (subject, old, new) {
-            (Subject::Key(key), None, Some(values)) => Event::Referencing { key: key.clone(), values },
-            (Subject::Key(key), Some(old), new) => Event::Referenced { key: key.clone(), old, new },
-            (Subject::Key(_), None, None) => return Err(damaged()),
-            (Subject::Table(rules, assigned), old, new) => {
-                Event::Changed { rules: rules.clone(), assigned: assigned.clone(), old, new }
-            }
-        }))
+        Ok(Some(Event { rules, source, tid, old: before.map(|_| old), new }))
     }
 }
 
 impl Event {
-    /// What it is about, the values before, and those after.
-    fn parts(&self) -> (Subject, Option<&[Datum]>, Option<&[Datum]>) {
-        match self {
-            Event::Referencing { key, values } => (Subject::Key(key.clone()), None, Some(values.as_slice())),
-            Event::Referenced { key, old, new } => {
-                (Subject::Key(key.clone()), Some(old.as_slice()), new.as_deref())
-            }
-            Event::Changed { rules, assigned, old, new } => {
-                (Subject::Table(rules.clone(), assigned.clone()), old.as_deref(), new.as_deref())
-            }
-        }
+    fn bytes(&self) -> usize {
+        size_of::<Event>() + self.old.iter().chain(&self.new).map(|values| row_bytes(values)).sum::<usize>()
     }
 }

@@ -56,8 +56,6 @@ impl CatalogFacts<'_> {
             on_update: action(row.confupdtype),
             delete_set_columns: row.confdelsetcols.clone().unwrap_or_default(),
             match_full: row.confmatchtype == 'f',
-            deferrable: row.condeferrable,
-            initially_deferred: row.condeferred,
         })
     }
 }

@@ -89,9 +89,6 @@ impl Builder<'_> {
         if operation == CommandType::Merge && is_tree {
             return Err(PgError::unsupported("MERGE into a table with children or partitions"));
         }
-        if operation == CommandType::Merge && !target.rules.triggers.is_empty() {
-            return Err(PgError::unsupported("MERGE into a table with triggers"));
-        }
         if operation != CommandType::Insert && is_tree {
             node.tree = Some(Box::new(self.target_tree(&node, &target)?));
         } else if self.is_partitioned(target.range) {

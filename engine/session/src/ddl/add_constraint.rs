@@ -9,8 +9,14 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::TableConstraint;
 
 impl Session {
-    /// Adds a constraint to a table that the transaction has locked; its rows must obey it.
-    pub(crate) fn add_constraint(&self, table: Oid, constraint: &TableConstraint) -> PgResult<()> {
+    /// Adds a constraint to a table that the transaction has locked; its rows must obey it. A key that is for `only`
+    /// a partitioned table waits for its partitions' indexes to be attached, as in dumps.
+    pub(crate) fn add_constraint(
+        &self,
+        table: Oid,
+        constraint: &TableConstraint,
+        only: bool,
+    ) -> PgResult<()> {
         let mut constraints = Constraints::default();
         constraints.take(constraint)?;
         // A CHECK may be one that is inherited already.
@@ -20,7 +26,7 @@ impl Session {
         }
         self.add_checks(table, &constraints.checks, true)?;
         for key in &constraints.keys {
-            self.add_key(table, key, true)?;
+            self.add_key(table, key, !only || self.current(table)?.kind != 'p')?;
         }
         for exclusion in &constraints.exclusions {
             self.add_exclusion(table, exclusion, true)?;

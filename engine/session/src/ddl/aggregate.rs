@@ -369,6 +369,8 @@ impl Access<'_> {
                 return Err(PgError::new(code::DATATYPE_MISMATCH, message));
             }
         }
+        crate::privileges::check_execute(&self.catalog(), self.facts().user_oid(), found.proc.oid)?;
+        self.check_type_usage(takes.iter().copied().chain([found.proc.prorettype]))?;
         Ok(found)
     }
 

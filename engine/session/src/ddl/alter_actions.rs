@@ -78,9 +78,9 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
 /// What messages call an action, and the kinds of relation that it is for; none listed means all.
 pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
     match command {
-        C::AddColumn { .. } => ("ADD COLUMN", "rpf"),
-        C::DropColumn { .. } => ("DROP COLUMN", "rpf"),
-        C::AlterType { .. } => ("ALTER COLUMN ... SET DATA TYPE", "rpf"),
+        C::AddColumn { .. } => ("ADD COLUMN", "rpfc"),
+        C::DropColumn { .. } => ("DROP COLUMN", "rpfc"),
+        C::AlterType { .. } => ("ALTER COLUMN ... SET DATA TYPE", "rpfc"),
         C::SetDefault { .. } => ("ALTER COLUMN ... SET DEFAULT", "rpvf"),
         C::DropDefault { .. } => ("ALTER COLUMN ... DROP DEFAULT", "rpvf"),
         C::SetNotNull { .. } => ("ALTER COLUMN ... SET NOT NULL", "rpf"),

@@ -37,6 +37,7 @@ impl Session {
         let at = relation.desc.len();
         let mut constraints = Constraints::default();
         let mut new = self.new_column(&access, column, at, &relation.name, &mut constraints)?;
+        access.check_type_usage([new.type_oid])?;
         let has_rows = relation.has_storage() && access.open(table)?.heap.nblocks() > 0;
         let mut computed =
             new.generated != '\0' || !constraints.serials.is_empty() || !constraints.identities.is_empty();
@@ -165,7 +166,9 @@ impl Session {
             self.drop_part(ObjectAddress::new(class::ATTRDEF, old.oid), DropBehavior::Restrict)?;
         }
         match expr {
-            Some(expr) => self.add_defaults(table, &[(attnum as usize - 1, expr.clone())]),
+            Some(expr) => self
+                .add_defaults(table, &[(attnum as usize - 1, expr.clone())])
+                .map_err(redoubt_analyze::without_position),
             None => Ok(()),
         }
     }

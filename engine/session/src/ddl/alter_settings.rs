@@ -3,7 +3,7 @@
 
 use super::alter_column::column_number;
 use super::move_object::owned_sequences;
-use super::storage_options::{index_options, table_options, without};
+use super::storage_options::{column_options, index_options, table_options, without};
 use super::view::view_options;
 use crate::access::Access;
 use crate::session::Session;
@@ -44,6 +44,9 @@ impl Session {
         }
         let access = Access::current(self)?;
         let ddl = Ddl::new(access.store(), &access.path);
+        for part in access.catalog().constraints_below(constraint.oid)? {
+            ddl.change_constraint(part.oid, |row| row.convalidated = true)?;
+        }
         ddl.change_constraint(constraint.oid, |row| row.convalidated = true)
     }
 
@@ -126,6 +129,22 @@ impl Session {
         let target = target.min(MAX_STATISTICS_TARGET);
         let ddl = Ddl::new(access.store(), &access.path);
         ddl.change_column(table, attnum, |row| row.attstattarget = target)
+    }
+
+    /// ALTER COLUMN ... SET (...) and RESET (...).
+    pub(super) fn set_column_options(
+        &self,
+        table: Oid,
+        name: &Ident,
+        options: &[DefElem],
+        reset: bool,
+    ) -> PgResult<()> {
+        let access = Access::current(self)?;
+        let relation = access.relation(table)?;
+        let attnum = column_number(&relation, name)?;
+        let before = relation.attributes[attnum as usize - 1].attoptions.as_deref();
+        let after = if reset { without(before, options) } else { column_options(before, options)? };
+        Ddl::new(access.store(), &access.path).change_column(table, attnum, |row| row.attoptions = after)
     }
 
     /// SET (...) and RESET (...).

@@ -12,7 +12,7 @@ use redoubt_txn::LockMode;
 impl Session {
     /// Carries out the actions of ALTER TABLE on a relation.
     pub(crate) fn alter_table(&self, alter: &AlterTable) -> PgResult<()> {
-        if matches!(alter.object, ObjectType::Type | ObjectType::ForeignTable) {
+        if alter.object == ObjectType::ForeignTable {
             return Err(PgError::unsupported(format!("ALTER {}", alter.object.tag_words())));
         }
         // Who detaches at leisure waits for nobody's statement, so the refusal must not either.
@@ -33,6 +33,10 @@ impl Session {
         }
         self.check_not_in_use(&relation, "ALTER TABLE")?;
         alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
+        // A stored value has the attributes that its type had when it was written.
+        if relation.kind == 'c' {
+            super::row_type::check_rows_stored_nowhere_else(&Access::current(self)?, &relation)?;
+        }
         let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
         commands.sort_by_key(|command| pass_of(command));
         for command in commands {
@@ -56,6 +60,7 @@ impl Session {
             C::DropConstraint { name, if_exists, behavior } => {
                 self.drop_constraint(oid, name, *if_exists, *behavior, only)
             }
+            C::AlterConstraint { name, attributes } => self.alter_constraint(oid, name, attributes),
             C::ValidateConstraint { name } => self.validate_in_tree(oid, name, only),
             C::AttachPartition { partition, bound: Some(bound) } => {
                 self.attach_partition(relation, partition, bound)
@@ -92,6 +97,8 @@ impl Session {
                 self.alter_type_in_tree(oid, name, type_name, collation.as_ref(), using.as_ref(), only)
             }
             C::OwnerTo(role) => self.change_owner(oid, role),
+            C::SetColumnOptions { name, options } => self.set_column_options(oid, name, options, false),
+            C::ResetColumnOptions { name, options } => self.set_column_options(oid, name, options, true),
             C::SetOptions(options) => self.set_relation_options(oid, options, false),
             C::ResetOptions(options) => self.set_relation_options(oid, options, true),
             // There are no OIDs in rows to be without.

@@ -88,6 +88,7 @@ impl Session {
                 .detail(format!("Column \"{}\" is a generated column.", attribute.attname)));
         }
         let (type_oid, typmod) = with_analysis(access, |context| resolve_type_name(type_name, context))?;
+        access.check_type_usage([type_oid])?;
         let collation = column_collation(access, type_oid, collation, Some(type_name.pos))?;
         let mut new = NewColumn::new(attribute.attname.clone(), type_oid, typmod, collation);
         new.dimensions = type_name.array_bounds.len() as i32;

@@ -119,7 +119,7 @@ impl Session {
             return Err(PgError::new(code::UNDEFINED_TABLE, message));
         }
         self.disinherit_triggers(&table)?;
-        self.disinherit_foreign_keys(&table)?;
+        self.disinherit_references(&table)?;
         let access = Access::current(self)?;
         let ddl = Ddl::new(access.store(), &access.path);
         let is_default = parent.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid);
@@ -138,7 +138,8 @@ impl Session {
         for row in table.checks().filter(|row| row.coninhcount > 0) {
             ddl.change_constraint(row.oid, |row| (row.conislocal, row.coninhcount) = (true, 0))?;
         }
-        table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))
+        table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))?;
+        self.disinherit_foreign_keys(&table)
     }
 }
 

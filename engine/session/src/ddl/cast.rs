@@ -31,6 +31,7 @@ impl Session {
             }
         }
         self.check_may_cast(&access, source, target)?;
+        access.check_type_usage([source, target])?;
         for (info, side) in [(&from, "source"), (&to, "target")] {
             if info.typtype == 'd' {
                 let message = format!("cast will be ignored because the {side} data type is a domain");

@@ -192,7 +192,7 @@ impl Session {
         Ok(ObjectAddress::new(class, oid))
     }
 
-    fn commented_by_name(
+    pub(super) fn commented_by_name(
         &self,
         access: &Access<'_>,
         class: Oid,

@@ -124,8 +124,8 @@ impl Session {
     ) -> PgResult<()> {
         self.check_outside("REINDEX CONCURRENTLY")?;
         self.ensure_transaction()?;
-        if kind == ReindexKind::Schema {
-            return self.reindex_schema_concurrently(name, client);
+        if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
+            return self.reindex_all_concurrently(kind, name, client);
         }
         let access = Access::current(self)?;
         let found = access.relation_named(name)?;
@@ -141,7 +141,7 @@ impl Session {
                 let message = format!("\"{}\" is not {what}", found.name);
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             }
-            _ => return Err(PgError::unsupported("REINDEX CONCURRENTLY of more than a table")),
+            _ => return Err(PgError::unsupported("REINDEX SYSTEM")),
         };
         self.check_object_owner(&access, ObjectAddress::relation(found.oid), false)?;
         if found.oid < FIRST_NORMAL_OID {
@@ -159,9 +159,14 @@ impl Session {
         Ok(())
     }
 
-    /// REINDEX SCHEMA CONCURRENTLY: table by table; who has gone when it is his turn is passed over.
-    fn reindex_schema_concurrently(&mut self, name: &ObjectName, client: &mut dyn Client) -> PgResult<()> {
-        let tables = self.tables_to_reindex(name)?;
+    /// A schema or a database: table by table; who has gone when it is his turn is passed over.
+    fn reindex_all_concurrently(
+        &mut self,
+        kind: ReindexKind,
+        name: &ObjectName,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
+        let tables = self.tables_to_reindex(kind, name)?;
         if tables.iter().any(|oid| *oid < FIRST_NORMAL_OID) {
             let message = "cannot reindex system catalogs concurrently, skipping all";
             self.warn(code::FEATURE_NOT_SUPPORTED, message.to_string());

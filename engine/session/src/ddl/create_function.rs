@@ -2,7 +2,6 @@
 
 use super::function_options::FunctionOptions;
 use super::function_parameters::{Parameters, Use, invalid, type_names};
-use super::role::denied;
 use crate::access::Access;
 use crate::functions;
 use crate::session::Session;
@@ -45,9 +44,7 @@ impl Session {
             let message = format!("language \"{language_name}\" does not exist");
             PgError::new(code::UNDEFINED_OBJECT, message)
         })?;
-        if !language.lanpltrusted && !self.facts.superuser() {
-            return Err(denied(format!("permission denied for language {language_name}")));
-        }
+        access.check_language_usage(&language)?;
         let is_plpgsql = &*language.lanname == PLPGSQL;
         if !is_plpgsql && !matches!(language.oid, INTERNAL_LANGUAGE | C_LANGUAGE | SQL_LANGUAGE) {
             return Err(PgError::unsupported(format!("language {language_name}")));
@@ -55,6 +52,9 @@ impl Session {
         let makes_shell = self.define_result_shell(&access, create, language.oid)?;
         let access = if makes_shell { Access::current(self)? } else { access };
         let mut parameters = Parameters::read(create, &access)?;
+        access.check_type_usage(
+            parameters.all.as_ref().unwrap_or(&parameters.inputs).iter().copied().chain([parameters.result]),
+        )?;
         if makes_shell {
             // It was just said that there is no such type.
             parameters.shells.retain(|(used, _)| *used == Use::Argument);

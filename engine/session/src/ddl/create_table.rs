@@ -69,6 +69,7 @@ impl Session {
             let message = "ON COMMIT can only be used on temporary tables";
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
+        access.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
         let table = Ddl::new(access.store(), &access.path).create_relation(&relation)?;
         for (at, parent) in parents.iter().enumerate() {
             let ddl = Ddl::new(access.store(), &access.path);

@@ -74,6 +74,7 @@ impl Session {
         relation.persistence = place.persistence;
         relation.columns = columns;
         relation.options = table_options(None, &into.options)?;
+        access.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
         let table = Ddl::new(access.store(), &access.path).create_relation(&relation)?;
         self.temporary.at_commit(table, into.on_commit);
         Ok(table)

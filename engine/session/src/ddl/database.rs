@@ -48,7 +48,6 @@ impl Session {
             self.check_member_of(&access, owner)?;
             (owner, self.lock_template(options.template.as_deref().unwrap_or("template1"))?)
         };
-        options.check_against(&template)?;
         if Access::current(self)?.catalog().database_by_name(name.as_str())?.is_some() {
             let message = format!("database \"{}\" already exists", name.name);
             return Err(PgError::new(code::DUPLICATE_DATABASE, message));
@@ -59,7 +58,10 @@ impl Session {
         // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
         self.facts.backend.depend_on(self.facts.instance.engine.txns().last_commit());
         let access = Access::current(self)?;
-        let oid = Ddl::new(access.store(), &access.path).create_database(&NewDatabase {
+        let [collate, ctype] =
+            options.locale(&template, redoubt_catalog::is_empty_database(access.store(), template.oid)?)?;
+        let ddl = Ddl::new(access.store(), &access.path);
+        let oid = ddl.create_database(&NewDatabase {
             name: name.as_str().into(),
             owner,
             template: template.oid,
@@ -67,6 +69,7 @@ impl Session {
             is_template: options.changes.is_template.unwrap_or(false),
             allow_connections: options.changes.allow_connections.unwrap_or(true),
         })?;
+        ddl.change_database(oid, |row| (row.datcollate, row.datctype) = (collate, ctype))?;
         redoubt_buffer::blocking(|| copy_database(access.store(), template.oid, oid))
     }
 

@@ -5,6 +5,7 @@ use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{DefElem, DefValue};
+use std::sync::Arc;
 
 /// What both statements can say.
 #[derive(Debug, Default)]
@@ -97,15 +98,11 @@ impl NewDatabaseOptions {
                 "template" => read.template = text,
                 "encoding" => check_encoding(text.as_deref()).map_err(|error| error.at(Some(option.pos)))?,
                 "locale" => {
-                    if options.iter().any(|o| matches!(o.name.as_str(), "lc_collate" | "lc_ctype")) {
-                        let message = "conflicting or redundant options";
-                        return Err(PgError::new(code::SYNTAX_ERROR, message)
-                            .detail("LOCALE cannot be specified together with LC_COLLATE or LC_CTYPE."));
-                    }
-                    (read.collate, read.ctype) = (text.clone(), text);
+                    read.collate = read.collate.or(text.clone());
+                    read.ctype = read.ctype.or(text);
                 }
-                "lc_collate" => read.collate = text,
-                "lc_ctype" => read.ctype = text,
+                "lc_collate" => read.collate = text.or(read.collate),
+                "lc_ctype" => read.ctype = text.or(read.ctype),
                 "locale_provider" => check_provider(text.as_deref())?,
                 "tablespace" => match text.as_deref() {
                     None | Some("pg_default") => {}
@@ -121,13 +118,33 @@ impl NewDatabaseOptions {
         Ok(read)
     }
 
-    /// A copy has the locale of what it is copied from: another one would put indexes out of order.
-    pub(super) fn check_against(&self, template: &PgDatabase) -> PgResult<()> {
-        let wanted = [(&self.collate, &template.datcollate), (&self.ctype, &template.datctype)];
-        match wanted.into_iter().find_map(|(said, is)| said.as_ref().filter(|said| said[..] != **is)) {
-            Some(locale) => Err(PgError::unsupported(format!("locale \"{locale}\""))),
-            None => Ok(()),
-        }
+    /// `LC_COLLATE` and `LC_CTYPE` of the new database. Other ones than the template's could put its indexes out of
+    /// order, so they are for copies of a template that `is_empty`.
+    pub(super) fn locale(&self, template: &PgDatabase, is_empty: bool) -> PgResult<[Arc<str>; 2]> {
+        let choose = |said: &Option<String>, own: &Arc<str>, what: &str| {
+            let name = match said.as_deref() {
+                None => return Ok(own.clone()),
+                Some("C" | "POSIX") => "C",
+                Some(name) if matches!(&*name.to_ascii_lowercase(), "c.utf-8" | "c.utf8") => name,
+                Some(name) => {
+                    return Err(PgError::unsupported(format!("locale \"{name}\""))
+                        .hint("The locales are \"C.UTF-8\" and \"C\". Both sort by code point."));
+                }
+            };
+            if is_empty || name == &**own {
+                return Ok(name.into());
+            }
+            let message = format!(
+                "new {what} ({name}) is incompatible with the {what} of the template database ({own})"
+            );
+            Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).hint(format!(
+                "Use the same {what} as in the template database, or use template0 as template."
+            )))
+        };
+        Ok([
+            choose(&self.collate, &template.datcollate, "collation")?,
+            choose(&self.ctype, &template.datctype, "LC_CTYPE")?,
+        ])
     }
 }
 

@@ -3,13 +3,13 @@
 //!
 //! Why texts and not trees: docs/decisions/0010-stored-text-is-rewritten.md.
 
-use super::stored_text::{canonical, canonical_query, read_expression, read_query, shape_of};
+use super::stored_text::{canonical, canonical_query, read_expression, read_over, read_query, shape_of};
 use crate::access::Access;
 use redoubt_analyze::query::{Expr, Query};
-use redoubt_analyze::rename_in_query;
+use redoubt_analyze::{TableShape, domain_shape, rename_in_query};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{
-    PgAttrdef, PgConstraint, PgDepend, PgPolicy, PgRewrite, PgStatisticExt, PgTrigger,
+    PgAttrdef, PgConstraint, PgDepend, PgPolicy, PgProc, PgRewrite, PgStatisticExt, PgTrigger, PgType,
 };
 use redoubt_catalog::{Relation, index_oids, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult};
@@ -24,6 +24,10 @@ enum Dependent {
     View { view: Oid, rule: Oid, query: Box<Query> },
     Default { oid: Oid, table: Oid, expr: Expr },
     Check { oid: Oid, table: Oid, expr: Expr },
+    DomainDefault { domain: Oid, expr: Expr },
+    DomainCheck { oid: Oid, domain: Oid, expr: Expr },
+    ParameterDefaults { function: Oid, exprs: Vec<Expr> },
+    Trigger { oid: Oid, expr: Expr },
     Index { oid: Oid, table: Oid, expressions: Vec<Expr>, predicate: Option<Expr> },
 }
 
@@ -102,6 +106,29 @@ impl DependentTexts {
                     let text = printed(access, &expr, table)?;
                     ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
                 }
+                Dependent::DomainDefault { domain, expr } => {
+                    let text = Some(canonical(access, &expr, None)?);
+                    ddl.change::<PgType>(index_oids::TYPE_OID, domain, |row| {
+                        (row.typdefault, row.typdefaultbin) = (text.clone(), text)
+                    })?;
+                }
+                Dependent::DomainCheck { oid, domain, expr } => {
+                    let text = canonical(access, &expr, Some(&shape_of_domain(access, domain)?))?;
+                    ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
+                }
+                Dependent::ParameterDefaults { function, exprs } => {
+                    let texts = exprs
+                        .iter()
+                        .map(|expr| canonical(access, expr, None))
+                        .collect::<PgResult<Vec<_>>>()?;
+                    ddl.change::<PgProc>(index_oids::PROC_OID, function, |row| {
+                        row.proargdefaults = Some(texts.join(", ").into())
+                    })?;
+                }
+                Dependent::Trigger { oid, expr } => {
+                    let text = super::trigger::condition_text(access, &expr)?;
+                    ddl.change_trigger(oid, |row| row.tgqual = Some(text))?;
+                }
                 Dependent::Index { oid, table, expressions, predicate } => {
                     let print = |expr: &Expr| printed(access, expr, table);
                     let texts = expressions.iter().map(print).collect::<PgResult<Vec<_>>>()?;
@@ -115,6 +142,10 @@ impl DependentTexts {
         }
         Ok(())
     }
+}
+
+fn shape_of_domain(access: &Access<'_>, domain: Oid) -> PgResult<TableShape> {
+    domain_shape(&access.catalog().type_must(domain)?.row, &access.catalog())
 }
 
 fn printed(access: &Access<'_>, expr: &Expr, table: Oid) -> PgResult<Arc<str>> {
@@ -135,7 +166,10 @@ impl Search<'_> {
             // The row type of a relation, an array, a domain: their names follow, or texts reach through them.
             class::TYPE => {
                 let found = self.access.catalog().type_by_oid(row.objid)?;
-                refuse(found.is_some_and(|found| found.typdefaultbin.is_some()), "a domain's default")?;
+                if let Some(text) = found.as_ref().and_then(|found| found.typdefaultbin.as_ref()) {
+                    let expr = read_over(self.access, text, None)?;
+                    self.found.push(Dependent::DomainDefault { domain: row.objid, expr });
+                }
                 self.add(object);
             }
             // A column whose type it is: its fields are named in texts about that table.
@@ -151,7 +185,11 @@ impl Search<'_> {
             class::CONSTRAINT => self.take_constraint(row.objid)?,
             class::TRIGGER => {
                 let (_, trigger) = self.ddl.find_oid::<PgTrigger>(index_oids::TRIGGER_OID, row.objid)?;
-                refuse(trigger.tgqual.is_some(), "a trigger's WHEN")?;
+                if let Some(text) = &trigger.tgqual {
+                    let table = self.access.relation(trigger.tgrelid)?;
+                    let expr = crate::triggers::read_condition(&self.access.env(), &table, text)?;
+                    self.found.push(Dependent::Trigger { oid: trigger.oid, expr });
+                }
             }
             class::POLICY => {
                 let (_, policy) = self.ddl.find_oid::<PgPolicy>(index_oids::POLICY_OID, row.objid)?;
@@ -166,7 +204,12 @@ impl Search<'_> {
                 let function = self.access.catalog().proc_by_oid(row.objid)?;
                 let function = function.as_ref();
                 refuse(function.is_some_and(|row| row.prosqlbody.is_some()), "a function's body")?;
-                refuse(function.is_some_and(|row| row.proargdefaults.is_some()), "a function's defaults")?;
+                if let Some(list) = function.and_then(|row| row.proargdefaults.as_deref())
+                    && let Expr::Row { fields: exprs, .. } =
+                        read_over(self.access, &format!("ROW({list})"), None)?
+                {
+                    self.found.push(Dependent::ParameterDefaults { function: row.objid, exprs });
+                }
             }
             _ => {}
         }
@@ -201,7 +244,12 @@ impl Search<'_> {
     fn take_constraint(&mut self, oid: Oid) -> PgResult<()> {
         let (_, row) = self.ddl.find_oid::<PgConstraint>(index_oids::CONSTRAINT_OID, oid)?;
         let Some(text) = row.conbin.as_ref().filter(|_| row.contype == 'c') else { return Ok(()) };
-        refuse(row.conrelid == 0, "a domain's constraint")?;
+        if row.conrelid == 0 {
+            let shape = shape_of_domain(self.access, row.contypid)?;
+            let expr = read_over(self.access, text, Some(&shape))?;
+            self.found.push(Dependent::DomainCheck { oid, domain: row.contypid, expr });
+            return Ok(());
+        }
         let expr = self.read(text, row.conrelid)?;
         self.found.push(Dependent::Check { oid, table: row.conrelid, expr });
         Ok(())

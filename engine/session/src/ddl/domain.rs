@@ -39,6 +39,7 @@ impl Session {
                 format!("\"{}\" is not a valid base type for a domain", create.type_name.name.dotted());
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
+        access.check_type_usage([base])?;
         let mut collation = base_type.row.typcollation;
         if let Some(name) = &create.collation {
             if collation == 0 {

@@ -4,11 +4,11 @@
 use crate::access::Access;
 use crate::session::Session;
 use crate::utility::not_from_inside;
+use redoubt_catalog::WriteStore;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
-use redoubt_txn::LockMode;
 
 impl Session {
     pub(crate) fn drop_objects(&self, drop: &Drop) -> PgResult<()> {
@@ -41,29 +41,23 @@ impl Session {
         Ok(())
     }
 
-    /// The object, locked if it is a relation. What the name means may have changed while the lock was waited for: it
+    /// The object, locked. What the name means may have changed while the lock was waited for: it
     /// is looked up again.
     fn find_and_lock(&self, drop: &Drop, target: &ObjectRef) -> PgResult<ObjectAddress> {
         let mut locked = None;
         loop {
             let access = Access::current(self)?;
             let address = self.find_object(&access, drop.object, target)?;
-            if address.class != class::RELATION {
-                self.check_may_drop(&access, address)?;
-                return Ok(address);
-            }
             if locked == Some(address) {
-                if let Some(relation) = access.catalog().relation_by_oid(address.object)? {
+                if address.class == class::RELATION
+                    && let Some(relation) = access.catalog().relation_by_oid(address.object)?
+                {
                     self.check_not_in_use(&relation, &format!("DROP {}", drop.object.tag_words()))?;
                 }
                 return Ok(address);
             }
             self.check_may_drop(&access, address)?;
-            // Whoever uses a table uses its indexes, and locks the table alone.
-            if let Some(index) = access.catalog().index_by_oid(address.object)? {
-                self.lock_relation(&access, index.table, LockMode::AccessExclusive)?;
-            }
-            self.lock_relation(&access, address.object, LockMode::AccessExclusive)?;
+            access.store().lock_for_drop(address)?;
             locked = Some(address);
         }
     }

@@ -6,7 +6,6 @@ use super::storage_options::index_options;
 use super::stored_text::with_analysis;
 use crate::access::Access;
 use crate::session::Session;
-use redoubt_access::IndexKind;
 use redoubt_analyze::resolve_operator;
 use redoubt_catalog::ddl::{Ddl, NewConstraint, NewIndex, NewIndexColumn};
 use redoubt_catalog::{IndexMethod, Relation};
@@ -23,12 +22,14 @@ impl Session {
         let TableConstraintKind::Exclude { elements, .. } = &constraint.kind else {
             return Err(PgError::internal("the constraint is no exclusion constraint"));
         };
-        if constraint.attributes.deferrable == Some(true) {
-            return Err(PgError::unsupported("deferrable exclusion constraints"));
-        }
+        let deferrable = constraint.attributes.deferrable == Some(true);
         let access = Access::current(self)?;
         let relation = access.relation(table)?;
         check_indexable(&relation)?;
+        if relation.kind == 'p' {
+            let message = "exclusion constraints are not supported on partitioned tables";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(constraint.pos)));
+        }
         let create = index_of(constraint, &relation);
         super::check_tablespace(create.tablespace.as_ref())?;
         check_column_count(create.columns.len() + create.include.len())?;
@@ -39,9 +40,6 @@ impl Session {
             return Err(method_lacks(name, "exclusion constraints"));
         }
         let method = method_of(&access, &create)?;
-        if method.kind() != Some(IndexKind::Gist) {
-            return Err(PgError::unsupported("exclusion constraints with btree and hash indexes"));
-        }
         let columns = IndexColumns::resolve(&access, &relation, method, &create)?;
         let mut operators = Vec::with_capacity(elements.len());
         for ((_, operator), column) in elements.iter().zip(&columns.columns) {
@@ -62,6 +60,7 @@ impl Session {
         };
         let new = NewIndex {
             exclusion: true,
+            immediate: !deferrable,
             method: method.oid,
             options: index_options(method.oid, None, &create.options)?,
             ..new_index(name.clone(), table, columns)
@@ -71,6 +70,8 @@ impl Session {
         let constraint = ddl.create_constraint(&NewConstraint {
             columns: new.columns[..new.key_columns].iter().map(|column| column.attnum).collect(),
             exclusion_operators: Some(operators),
+            deferrable,
+            deferred: constraint.attributes.initially_deferred == Some(true),
             ..NewConstraint::new('x', relation.namespace, table, name)
         })?;
         let index = ddl.create_index(&new, Some(constraint))?;

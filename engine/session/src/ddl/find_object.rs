@@ -37,6 +37,10 @@ impl Session {
             }
             O::Operator => access.operator_named(target),
             O::Trigger => self.find_trigger(access, target),
+            O::Extension => {
+                self.commented_by_name(access, class::EXTENSION, &target.name)?;
+                Err(PgError::unsupported("changing or dropping a built-in extension"))
+            }
             other => Err(PgError::unsupported(format!("{} as the object of a statement", other.tag_words()))),
         }
     }

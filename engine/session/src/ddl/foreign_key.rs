@@ -57,6 +57,7 @@ impl Session {
         }
         let columns = key_columns(&relation, &spec.columns)?;
         let (index, target) = referenced_key(&access.catalog(), &referenced, &spec.references.columns)?;
+        self.check_may_reference(&access, &referenced, &target)?;
         if columns.len() != target.len() {
             let message = "number of referencing and referenced columns for foreign key disagree";
             return Err(PgError::new(code::INVALID_FOREIGN_KEY, message));
@@ -106,11 +107,64 @@ impl Session {
             no_inherit: relation.kind != 'p',
             ..NewConstraint::new('f', relation.namespace, table, name)
         })?;
-        ddl.create_foreign_key_triggers(constraint)?;
+        ddl.create_action_triggers(constraint)?;
+        self.refer_to_partitions(constraint)?;
+        ddl.create_check_triggers(constraint)?;
         if validate && relation.kind != 'p' {
             self.check_references(constraint)?;
         }
         Ok(constraint)
+    }
+
+    /// ALTER CONSTRAINT: says when a foreign key is checked.
+    pub(super) fn alter_constraint(
+        &self,
+        table: Oid,
+        name: &Ident,
+        attributes: &ConstraintAttributes,
+    ) -> PgResult<()> {
+        let access = Access::current(self)?;
+        let table = access.relation(table)?;
+        let named = format!("constraint \"{}\" of relation \"{}\"", name.name, table.name);
+        let Some(row) = table.constraints.iter().find(|row| row.conname == name.name) else {
+            return Err(PgError::new(code::UNDEFINED_OBJECT, format!("{named} does not exist")));
+        };
+        if row.contype != 'f' {
+            return Err(PgError::new(
+                code::WRONG_OBJECT_TYPE,
+                format!("{named} is not a foreign key constraint"),
+            ));
+        }
+        if attributes.not_valid || attributes.no_inherit {
+            let word = if attributes.not_valid { "NOT VALID" } else { "NO INHERIT" };
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("FOREIGN KEY constraints cannot be marked {word}"),
+            ));
+        }
+        let mut top = row.clone();
+        while let Some(parent) = access.catalog().constraint_by_oid(top.conparentid)? {
+            top = parent;
+        }
+        if top.oid != row.oid {
+            let message = format!("cannot alter constraint \"{}\" on relation \"{}\"", name.name, table.name);
+            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .detail(format!(
+                    "Constraint \"{}\" is derived from constraint \"{}\" of relation \"{}\".",
+                    name.name,
+                    top.conname,
+                    access.relation(top.conrelid)?.name
+                ))
+                .hint("You may alter the constraint it derives from, instead."));
+        }
+        let ddl = Ddl::new(access.store(), &access.path);
+        let (deferrable, deferred) =
+            (attributes.deferrable == Some(true), attributes.initially_deferred == Some(true));
+        for part in access.catalog().constraints_below(row.oid)? {
+            self.lock_relation(&access, part.conrelid, LockMode::AccessExclusive)?;
+            ddl.set_deferrability(part.oid, deferrable, deferred)?;
+        }
+        ddl.set_deferrability(row.oid, deferrable, deferred)
     }
 
     /// Whether every row of a foreign key's table has its key in the referenced table.
@@ -122,7 +176,7 @@ impl Session {
         let row = access.catalog().constraint_by_oid(constraint)?;
         let row = row.ok_or_else(|| PgError::internal("the foreign key has gone"))?;
         let (table, referenced) = (access.relation(row.conrelid)?, access.relation(row.confrelid)?);
-        let text = self.orphan_query(&access, &row, &table, &referenced)?;
+        let text = self.key_query(&access, &row, false)?;
         let found = self.query_latest(&text, 1)?;
         let Some(values) = found.first() else { return Ok(()) };
         let message = format!(
@@ -135,29 +189,39 @@ impl Session {
         if values.iter().any(Datum::is_null) {
             return Err(error.detail("MATCH FULL does not allow mixing of null and nonnull key values."));
         }
-        let env = access.env();
-        let (mut names, mut texts) = (Vec::new(), Vec::new());
-        for (attnum, value) in row.conkey.iter().flatten().zip(values) {
-            let attribute = &table.desc.attrs[*attnum as usize - 1];
-            names.push(attribute.name.to_string());
-            texts.push(io::output_string(value, attribute.type_oid, &env)?);
-        }
-        Err(error.detail(format!(
-            "Key ({})=({}) is not present in table \"{}\".",
-            names.join(", "),
-            texts.join(", "),
-            referenced.name
-        )))
+        let key = self.key_text(&access, &row, values)?;
+        Err(error.detail(format!("Key {key}is not present in table \"{}\".", referenced.name)))
     }
 
-    /// A query for the keys that refer to nothing.
-    fn orphan_query(
+    /// `(a, b)=(1, 2) ` for the referencing columns, or nothing for somebody who may not read them.
+    pub(super) fn key_text(
         &self,
         access: &Access<'_>,
         row: &PgConstraint,
-        table: &Relation,
-        referenced: &Relation,
+        values: &[Datum],
     ) -> PgResult<String> {
+        let (table, columns) = (access.relation(row.conrelid)?, row.conkey.as_deref().unwrap_or_default());
+        if !self.may_read(access, table.oid, columns)? {
+            return Ok(String::new());
+        }
+        let (mut names, mut texts) = (Vec::new(), Vec::new());
+        for (attnum, value) in columns.iter().zip(values) {
+            let attribute = &table.desc.attrs[*attnum as usize - 1];
+            names.push(attribute.name.to_string());
+            texts.push(io::output_string(value, attribute.type_oid, &access.env())?);
+        }
+        Ok(format!("({})=({}) ", names.join(", "), texts.join(", ")))
+    }
+
+    /// A query for the referencing rows' keys that are `present` in the referenced table, or that are not.
+    pub(super) fn key_query(
+        &self,
+        access: &Access<'_>,
+        row: &PgConstraint,
+        present: bool,
+    ) -> PgResult<String> {
+        let (table, referenced) = (&*access.relation(row.conrelid)?, &*access.relation(row.confrelid)?);
+        let only = |relation: &Relation| if relation.kind == 'p' { "" } else { "ONLY " };
         let name = |relation: &Relation, attnum: i16| {
             quote_identifier(&relation.desc.attrs[attnum as usize - 1].name)
         };
@@ -173,12 +237,15 @@ impl Session {
         let is_set: Vec<String> = list.iter().map(|column| format!("{column} IS NOT NULL")).collect();
         let full = row.confmatchtype == 'f';
         Ok(format!(
-            "SELECT {} FROM ONLY {} fk LEFT OUTER JOIN ONLY {} pk ON ({}) WHERE pk.{} IS NULL AND ({})",
+            "SELECT {} FROM {}{} fk LEFT OUTER JOIN {}{} pk ON ({}) WHERE pk.{} IS {} AND ({})",
             list.join(", "),
+            only(table),
             self.qualified(table)?,
+            only(referenced),
             self.qualified(referenced)?,
             pairs.join(" AND "),
             name(referenced, target[0]),
+            if present { "NOT NULL" } else { "NULL" },
             is_set.join(if full { " OR " } else { " AND " }),
         ))
     }
@@ -202,10 +269,7 @@ pub(super) fn impossible(table: &Relation, what: &str, referenced: &str) -> PgEr
 }
 
 fn check_tables(table: &Relation, referenced: &Relation) -> PgResult<()> {
-    if referenced.kind == 'p' {
-        return Err(PgError::unsupported("foreign keys that refer to partitioned tables"));
-    }
-    if referenced.kind != 'r' {
+    if !matches!(referenced.kind, 'r' | 'p') {
         let message = format!("referenced relation \"{}\" is not a table", referenced.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
@@ -258,7 +322,7 @@ fn referenced_key(
     };
     if names.is_empty() {
         let index = match table.primary_key {
-            Some(oid) => catalog.index_by_oid(oid)?,
+            Some(oid) => catalog.index_by_oid(oid)?.filter(|index| index.row.indisvalid),
             None => None,
         };
         let Some(index) = index else {

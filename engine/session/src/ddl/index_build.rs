@@ -52,7 +52,7 @@ impl Session {
     /// # Errors
     /// `23505` when a unique index would have duplicates; those of the index's expressions.
     pub(crate) fn build_index(&self, table: Oid, index: Oid) -> PgResult<()> {
-        redoubt_buffer::blocking(|| self.fill_index(table, index, Fill::Whole))
+        self.as_owner_of(table, || redoubt_buffer::blocking(|| self.fill_index(table, index, Fill::Whole)))
     }
 
     /// Makes the entries that an index lacks which writers maintain already: those of the rows that a new snapshot sees.
@@ -60,7 +60,7 @@ impl Session {
     /// # Errors
     /// As [`Session::build_index`].
     pub(super) fn fill_gaps_of_index(&self, table: Oid, index: Oid) -> PgResult<()> {
-        redoubt_buffer::blocking(|| self.fill_index(table, index, Fill::Missing))
+        self.as_owner_of(table, || redoubt_buffer::blocking(|| self.fill_index(table, index, Fill::Missing)))
     }
 
     fn fill_index(&self, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
@@ -81,7 +81,7 @@ impl Session {
             let (pages, entries) = match &keys.facts.clone().form {
                 IndexForm::Searched(columns) => {
                     let tree = access.engine().gist(catalog_index.node)?;
-                    let entries = self.fill_searched(ctx, &access, (&tree, columns), fillfactor, keys)?;
+                    let entries = self.fill_searched((&tree, columns), fillfactor, keys)?;
                     (tree.nblocks(), entries)
                 }
                 _ => {
@@ -94,6 +94,11 @@ impl Session {
                     (tree.nblocks(), entries?)
                 }
             };
+            if !keys.facts.exclusion.is_empty() {
+                let table = access.open(keys.maker.table)?;
+                let rows = RowVersions::new(table.heap.clone(), self.txn());
+                check_exclusion(ctx, &table, rows, &mut keys.maker)?;
+            }
             self.note_built(&access, (table, heap.nblocks()), (index, pages, entries), &keys.counted)
         })
     }
@@ -131,6 +136,7 @@ impl Session {
             work: self.work(),
             offload: None,
         };
+        access.check_may_compute(crate::privileges::index_expressions(&index_facts))?;
         let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
         let ctx = ExecContext { env: &env, storage: &storage };
         let limit = self.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
@@ -143,8 +149,6 @@ impl Session {
     /// Fills a GiST index, and says how many entries it has.
     fn fill_searched(
         &self,
-        ctx: &ExecContext<'_>,
-        access: &Access<'_>,
         (tree, columns): (&Gist, &GistColumns),
         fillfactor: Option<u8>,
         keys: &mut SortedKeys,
@@ -154,11 +158,6 @@ impl Session {
         while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
             tree.insert(columns, pair.key(), pair.tid, spare)?;
             self.count_entry(&mut entries)?;
-        }
-        if !keys.facts.exclusion.is_empty() {
-            let table = access.open(keys.maker.table)?;
-            let rows = RowVersions::new(table.heap.clone(), self.txn());
-            check_exclusion(ctx, &table, rows, &mut keys.maker)?;
         }
         Ok(entries)
     }
@@ -403,7 +402,7 @@ impl KeyMaker {
             });
             texts.push(match value {
                 Datum::Null => "null".to_string(),
-                value => io::output_string(value, column.type_oid, ctx.env)?,
+                value => io::output_string(value, redoubt_exec::value_type(column, desc), ctx.env)?,
             });
         }
         Ok(format!("({})=({})", names.join(", "), texts.join(", ")))

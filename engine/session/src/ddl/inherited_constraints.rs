@@ -32,14 +32,14 @@ impl Session {
             && !constraint.attributes.no_inherit
             && !self.locked_children(table)?.is_empty();
         if !inherited {
-            return self.add_constraint(table, constraint);
+            return self.add_constraint(table, constraint, only);
         }
         if only {
             let message = "constraint must be added to child tables too";
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
         }
         let before = self.current(table)?;
-        self.add_constraint(table, constraint)?;
+        self.add_constraint(table, constraint, only)?;
         let after = self.current(table)?;
         let is_new = |row: &PgConstraint| before.constraints.iter().all(|known| known.oid != row.oid);
         match after.checks().find(|row| is_new(row)) {
@@ -86,6 +86,12 @@ impl Session {
             let message =
                 format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name);
             return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+        }
+        for part in Access::current(self)?.catalog().constraints_below(constraint.oid)? {
+            self.check_no_pending_events(&*self.current(part.conrelid)?, "ALTER TABLE")?;
+        }
+        if constraint.contype == 'f' {
+            self.check_no_pending_events(&*self.current(constraint.confrelid)?, "ALTER TABLE")?;
         }
         let mut found = Vec::new();
         self.constraints_to_drop(constraint, only, &mut found)?;

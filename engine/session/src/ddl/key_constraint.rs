@@ -69,11 +69,8 @@ pub(crate) fn settle_keys(specs: Vec<KeySpec>, table: &str) -> PgResult<Vec<KeyS
 }
 
 impl Session {
-    /// Adds a key to a table that the transaction has locked. With `fill` its rows are indexed.
+    /// Adds a key to a table that the transaction has locked. With `fill` its rows, or its partitions', are indexed.
     pub(crate) fn add_key(&self, table: Oid, spec: &KeySpec, fill: bool) -> PgResult<()> {
-        if spec.attributes.initially_deferred == Some(true) {
-            return Err(PgError::unsupported("INITIALLY DEFERRED unique constraints"));
-        }
         let access = Access::current(self)?;
         let relation = access.relation(table)?;
         super::create_index::check_indexable(&relation)?;
@@ -101,12 +98,13 @@ impl Session {
         let constraint = ddl.create_constraint(&NewConstraint {
             columns: new.columns[..new.key_columns].iter().map(|column| column.attnum).collect(),
             deferrable: spec.attributes.deferrable == Some(true),
+            deferred: spec.attributes.initially_deferred == Some(true),
             ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, relation.namespace, table, name)
         })?;
         let index = ddl.create_index(&new, Some(constraint))?;
         ddl.set_constraint_index(constraint, index)?;
         if relation.kind == 'p' {
-            self.fill_new_index(&relation, index, true)?;
+            self.fill_new_index(&relation, index, fill)?;
         } else if fill {
             self.build_index(table, index)?;
             nullable.iter().try_for_each(|column| self.check_no_nulls(&relation, column))?;
@@ -163,6 +161,7 @@ impl Session {
             columns: index.columns[..index.key_columns].iter().map(|column| column.attnum).collect(),
             index: index.oid,
             deferrable,
+            deferred: spec.attributes.initially_deferred == Some(true),
             ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, table.namespace, table.oid, name)
         })?;
         ddl.give_index_to_constraint(index.oid, constraint)?;

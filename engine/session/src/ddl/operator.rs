@@ -57,7 +57,10 @@ impl Session {
             });
         };
         let arguments: Vec<Oid> = [left, right].into_iter().filter(|oid| *oid != 0).collect();
+        access.check_type_usage(arguments.iter().copied())?;
         let function = access.exact_function(&function, &arguments)?;
+        crate::privileges::check_execute(&access.catalog(), self.facts.user_oid(), function.oid)?;
+        access.check_type_usage([function.prorettype])?;
         let restrict = said.function("restrict")?;
         let join = said.function("join")?;
         let row = PgOperator {
@@ -220,6 +223,9 @@ impl Access<'_> {
             (None, true) => own,
             (None, false) => schemas[0],
         };
+        if found.is_none() {
+            self.check_may_create_in(namespace)?;
+        }
         Ok(OperatorKey { namespace, name: name.symbol.clone(), left, right })
     }
 

@@ -98,7 +98,10 @@ impl Session {
                 let relation = access.relation(object.object)?;
                 if relation.owner == owner { Ok(()) } else { self.give_relation(access, &relation, owner) }
             }
-            class::NAMESPACE => ddl.change_schema_owner(object.object, owner),
+            class::NAMESPACE => {
+                self.check_may_create_in_database(access)?;
+                ddl.change_schema_owner(object.object, owner)
+            }
             class::TYPE => ddl.change_type_owner(object.object, owner),
             class::DATABASE => Err(PgError::unsupported("REASSIGN OWNED of a database")),
             _ => ddl.change_object_owner(object, owner),

@@ -65,6 +65,9 @@ impl Session {
                 };
                 (row.proowner, row.pronamespace, format!("{word} {}", row.proname))
             }),
+            class::OPERATOR => catalog
+                .operator_by_oid(oid)?
+                .map(|row| (row.oprowner, row.oprnamespace, format!("operator {}", row.oprname))),
             class::NAMESPACE => {
                 catalog.namespace_by_oid(oid)?.map(|row| (row.nspowner, 0, format!("schema {}", row.nspname)))
             }

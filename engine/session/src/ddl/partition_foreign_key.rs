@@ -4,18 +4,29 @@
 //! Rows are checked by their partition's. What happens when a referenced row goes is the whole table's affair: the
 //! triggers for that belong to its constraint alone.
 
+use super::referenced_partition::drop_part;
 use crate::access::Access;
 use crate::session::Session;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, NewForeignKey, ObjectAddress, class};
 use redoubt_catalog::rows::PgConstraint;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_txn::LockMode;
 
 impl Session {
-    /// Gives a partition a foreign key for each of its parent's. With `check` its rows must have their keys.
+    /// Gives a partition its part in the foreign keys from and to its parent. With `check` its rows must have their keys.
     pub(super) fn inherit_foreign_keys(&self, partition: Oid, parent: Oid, check: bool) -> PgResult<()> {
         let parent = self.current(parent)?;
+        if let Some(key) = parent.foreign_keys().find(|key| key.confrelid == partition) {
+            let message = format!(
+                "cannot attach table \"{}\" as a partition because it is referenced by foreign key \"{}\"",
+                self.current(partition)?.name,
+                key.conname
+            );
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        self.inherit_references(partition, &parent)?;
         parent.foreign_keys().try_for_each(|key| self.inherit_foreign_key(partition, &parent, key, check))
     }
 
@@ -43,45 +54,24 @@ impl Session {
         check: bool,
     ) -> PgResult<()> {
         let table = self.current(partition)?;
+        // The referenced rows must stay as they are until the partition's constraint is there for all.
+        self.lock_relation(&Access::current(self)?, key.confrelid, LockMode::ShareRowExclusive)?;
         let access = Access::current(self)?;
         let ddl = Ddl::new(access.store(), &access.path);
         let columns = columns_in(&table, parent, key.conkey.as_deref())?;
         if let Some(own) = table.foreign_keys().find(|own| is_alike(own, key, &columns)) {
             ddl.drop_action_triggers(own.oid)?;
+            for part in table.constraints.iter().filter(|part| part.conparentid == own.oid) {
+                drop_part(&ddl, part.oid)?;
+            }
             return belong_to(&ddl, table.oid, own.oid, key.oid);
-        }
-        let mut name = key.conname.to_string();
-        if ddl.find_constraint(table.oid, 0, &name)?.is_some() {
-            let names: Vec<&str> =
-                columns.iter().map(|attnum| &*table.desc.attrs[*attnum as usize - 1].name).collect();
-            let catalog = access.catalog();
-            let addition = names.join("_");
-            name =
-                catalog.choose_constraint_name(&table.name, Some(&addition), "fkey", table.namespace, &[])?;
         }
         let set_columns = match &key.confdelsetcols {
             Some(_) => Some(columns_in(&table, parent, key.confdelsetcols.as_deref())?),
             None => None,
         };
-        let made = ddl.create_constraint(&NewConstraint {
-            index: key.conindid,
-            columns,
-            deferrable: key.condeferrable,
-            deferred: key.condeferred,
-            no_inherit: false,
-            foreign: Some(NewForeignKey {
-                table: key.confrelid,
-                columns: key.confkey.clone().unwrap_or_default(),
-                on_update: key.confupdtype,
-                on_delete: key.confdeltype,
-                match_type: key.confmatchtype,
-                set_columns,
-                pk_fk_operators: key.conpfeqop.clone().unwrap_or_default(),
-                pk_pk_operators: key.conppeqop.clone().unwrap_or_default(),
-                fk_fk_operators: key.conffeqop.clone().unwrap_or_default(),
-            }),
-            ..NewConstraint::new('f', table.namespace, table.oid, name)
-        })?;
+        let foreign = NewForeignKey { set_columns, ..reference_of(key) };
+        let made = ddl.create_constraint(&counterpart(&ddl, key, &table, columns, foreign)?)?;
         ddl.create_check_triggers(made)?;
         belong_to(&ddl, table.oid, made, key.oid)?;
         drop(access);
@@ -105,13 +95,57 @@ impl Session {
             })?;
             ddl.set_parent_triggers(key.oid, 0)?;
             ddl.create_action_triggers(key.oid)?;
+            self.refer_to_partitions(key.oid)?;
         }
         Ok(())
     }
 }
 
+/// What a foreign key refers to, and how.
+pub(super) fn reference_of(key: &PgConstraint) -> NewForeignKey {
+    NewForeignKey {
+        table: key.confrelid,
+        columns: key.confkey.clone().unwrap_or_default(),
+        on_update: key.confupdtype,
+        on_delete: key.confdeltype,
+        match_type: key.confmatchtype,
+        set_columns: key.confdelsetcols.clone(),
+        pk_fk_operators: key.conpfeqop.clone().unwrap_or_default(),
+        pk_pk_operators: key.conppeqop.clone().unwrap_or_default(),
+        fk_fk_operators: key.conffeqop.clone().unwrap_or_default(),
+    }
+}
+
+/// A foreign key like `key` over these columns of a table, under the same name if that is free there.
+pub(super) fn counterpart(
+    ddl: &Ddl<'_>,
+    key: &PgConstraint,
+    table: &Relation,
+    columns: Vec<i16>,
+    foreign: NewForeignKey,
+) -> PgResult<NewConstraint> {
+    let mut name = key.conname.to_string();
+    if ddl.find_constraint(table.oid, 0, &name)?.is_some() {
+        let names: Vec<&str> =
+            columns.iter().map(|attnum| &*table.desc.attrs[*attnum as usize - 1].name).collect();
+        let addition = names.join("_");
+        name =
+            ddl.view().choose_constraint_name(&table.name, Some(&addition), "fkey", table.namespace, &[])?;
+    }
+    Ok(NewConstraint {
+        index: key.conindid,
+        columns,
+        deferrable: key.condeferrable,
+        deferred: key.condeferred,
+        validated: key.convalidated,
+        no_inherit: false,
+        foreign: Some(foreign),
+        ..NewConstraint::new('f', table.namespace, table.oid, name)
+    })
+}
+
 /// The numbers that a parent's columns have in a partition.
-fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[i16]>) -> PgResult<Vec<i16>> {
+pub(super) fn columns_in(table: &Relation, parent: &Relation, columns: Option<&[i16]>) -> PgResult<Vec<i16>> {
     let column = |attno: &i16| {
         let at = table.desc.position(&parent.desc.attrs[*attno as usize - 1].name);
         at.map(|at| at as i16 + 1).ok_or_else(|| PgError::internal("a partition lacks a column"))

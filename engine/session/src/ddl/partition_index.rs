@@ -56,7 +56,7 @@ impl Session {
         for own in access.catalog().indexes_of(&table)? {
             let free = ddl.parents_of(own.oid)?.is_empty();
             let as_key = ddl.constraint_of_index(own.oid)?;
-            if free && constraint.is_some() == as_key.is_some() && is_alike(&access, parent, &own)? {
+            if free && (constraint.is_none() || as_key.is_some()) && is_alike(&access, parent, &own)? {
                 return self.attach_index(own.oid, parent.oid);
             }
         }
@@ -243,7 +243,9 @@ fn is_alike(access: &Access<'_>, parent: &Index, own: &Index) -> PgResult<bool> 
         && parent.method == own.method
         && parent.key_columns == own.key_columns
         && parent.row.indisunique == own.row.indisunique
-        && parent.row.indisprimary == own.row.indisprimary
+        && (own.row.indisprimary || !parent.row.indisprimary)
+        && !own.row.indisexclusion
+        && parent.row.indimmediate == own.row.indimmediate
         && parent.row.indnullsnotdistinct == own.row.indnullsnotdistinct
         && parent.predicate == own.predicate)
 }

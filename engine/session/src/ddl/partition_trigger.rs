@@ -2,11 +2,10 @@
 //! (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
 
 use super::drop::behavior_of;
-use super::trigger::duplicate;
+use super::trigger::{condition_references, duplicate};
 use crate::access::Access;
 use crate::session::Session;
 use crate::triggers::read_condition;
-use redoubt_analyze::references_of;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, ObjectAddress, class};
 use redoubt_catalog::rows::PgTrigger;
@@ -45,7 +44,7 @@ impl Session {
         };
         let columns = trigger.tgattr.iter().map(column).collect::<PgResult<Vec<i16>>>()?;
         let mut depends = match &trigger.tgqual {
-            Some(text) => references_of(&read_condition(&access.env(), &table, text)?).objects,
+            Some(text) => condition_references(&read_condition(&access.env(), &table, text)?, table.oid),
             None => Vec::new(),
         };
         depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));

@@ -43,6 +43,10 @@ impl Recreated {
         let row = access.catalog().constraint_by_oid(oid)?;
         let row =
             row.ok_or_else(|| PgError::internal(format!("cache lookup failed for constraint {oid}")))?;
+        // The parts of a foreign key go and come with it.
+        if row.contype == 'f' && row.conparentid != 0 {
+            return self.add_constraint(access, row.conparentid);
+        }
         let constraint = parsed_constraint(access, &row)?;
         if matches!(row.contype, 'p' | 'u')
             && let Some(index) = access.catalog().index_by_oid(row.conindid)?
@@ -90,7 +94,7 @@ impl Recreated {
             _ => 1,
         });
         for (row, constraint, comment) in &self.constraints {
-            session.add_constraint(row.conrelid, constraint)?;
+            session.add_constraint(row.conrelid, constraint, false)?;
             let access = Access::current(session)?;
             let ddl = Ddl::new(access.store(), &access.path);
             if let Some(made) = ddl.find_constraint(row.conrelid, 0, &row.conname)?

@@ -3,7 +3,7 @@
 use crate::access::Access;
 use crate::session::Session;
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::ObjectAddress;
+use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgClass;
 use redoubt_error::{PgError, PgResult, code};
@@ -12,7 +12,7 @@ use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
 use redoubt_txn::LockMode;
 
 impl Session {
-    /// REINDEX INDEX, TABLE and SCHEMA.
+    /// REINDEX INDEX, TABLE, SCHEMA and DATABASE. The last leaves the system catalogs' indexes as they are.
     pub(crate) fn reindex(
         &self,
         kind: ReindexKind,
@@ -31,24 +31,29 @@ impl Session {
             ReindexKind::Table => {
                 self.ensure_transaction()?;
                 let table = self.lock_existing(name, LockMode::Share)?;
-                if table.kind == 'p' {
-                    return Err(PgError::unsupported("REINDEX of a partitioned table"));
-                }
-                if !matches!(table.kind, 'r' | 'm') {
+                if !matches!(table.kind, 'r' | 'm' | 'p') {
                     let message = format!("\"{}\" is not a table or materialized view", table.name);
                     return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
                 }
                 let access = Access::current(self)?;
                 self.check_object_owner(&access, ObjectAddress::relation(table.oid), false)?;
+                if table.kind == 'p' {
+                    self.check_outside("REINDEX TABLE")?;
+                    return self
+                        .reindex_each(access.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid));
+                }
                 self.reindex_table(&table)
             }
-            ReindexKind::Schema => {
-                self.check_outside("REINDEX SCHEMA")?;
+            ReindexKind::Schema | ReindexKind::Database => {
+                self.check_outside(if kind == ReindexKind::Schema {
+                    "REINDEX SCHEMA"
+                } else {
+                    "REINDEX DATABASE"
+                })?;
                 self.ensure_transaction()?;
-                self.reindex_schema(name)
+                self.reindex_each(self.tables_to_reindex(kind, name)?)
             }
             ReindexKind::System => Err(PgError::unsupported("REINDEX SYSTEM")),
-            ReindexKind::Database => Err(PgError::unsupported("REINDEX DATABASE")),
         }
     }
 
@@ -91,26 +96,41 @@ impl Session {
         self.rebuild_indexes(table.oid)
     }
 
-    fn reindex_schema(&self, name: &ObjectName) -> PgResult<()> {
-        for oid in self.tables_to_reindex(name)? {
-            let access = Access::current(self)?;
-            let Some(table) = access.catalog().relation_by_oid(oid)? else { continue };
-            if table.indexes.is_empty() {
-                continue;
+    /// Each table in a transaction of its own, so that one is locked at a time. Those that have gone are passed over.
+    fn reindex_each(&self, tables: impl IntoIterator<Item = Oid>) -> PgResult<()> {
+        for oid in tables {
+            self.lock_relation(&Access::current(self)?, oid, LockMode::AccessExclusive)?;
+            let table = Access::current(self)?.catalog().relation_by_oid(oid)?;
+            if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
+                self.reindex_table(&table)?;
             }
-            self.reindex_table(&table)?;
+            self.end_in_procedure(true, false)?;
         }
         Ok(())
     }
 
-    /// The tables of a schema that the user may reindex.
-    pub(super) fn tables_to_reindex(&self, schema: &ObjectName) -> PgResult<Vec<Oid>> {
-        let access = Access::current(self)?;
-        let schema = access.schema_named(schema.last().as_str())?;
-        let address = ObjectAddress::new(redoubt_catalog::ddl::class::NAMESPACE, schema);
-        self.check_object_owner(&access, address, false)?;
+    /// The tables of a schema or of the database, if the user owns that.
+    pub(super) fn tables_to_reindex(&self, kind: ReindexKind, name: &ObjectName) -> PgResult<Vec<Oid>> {
+        let (access, name) = (Access::current(self)?, name.last().as_str());
         let mut classes = access.catalog().scan::<PgClass>()?;
-        classes.retain(|class| class.relnamespace == schema && matches!(class.relkind, 'r' | 'm'));
+        let whole = if kind == ReindexKind::Schema {
+            let schema = access.schema_named(name)?;
+            classes.retain(|class| class.relnamespace == schema);
+            ObjectAddress::new(class::NAMESPACE, schema)
+        } else if name == access.database_name() {
+            classes.retain(|class| class.oid >= FIRST_NORMAL_OID);
+            ObjectAddress::new(class::DATABASE, self.facts.database)
+        } else {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "can only reindex the currently open database",
+            ));
+        };
+        self.check_object_owner(&access, whole, false)?;
+        classes.retain(|class| {
+            matches!(class.relkind, 'r' | 'm')
+                && (class.relpersistence != 't' || access.own_temporary_schema() == Some(class.relnamespace))
+        });
         classes.sort_by_key(|class| class.oid);
         Ok(classes.into_iter().map(|class| class.oid).collect())
     }

@@ -138,6 +138,7 @@ impl Session {
         self.check_owner(access, relation)?;
         let wanted = match object {
             ObjectType::Sequence => Some(("a sequence", &['S'] as &[char])),
+            ObjectType::Type => Some(("a composite type", &['c'] as &[char])),
             ObjectType::View => Some(("a view", &['v'] as &[char])),
             ObjectType::MaterializedView => Some(("a materialized view", &['m'] as &[char])),
             ObjectType::ForeignTable => Some(("a foreign table", &['f'] as &[char])),
@@ -149,7 +150,7 @@ impl Session {
         {
             return Err(wrong(format!("\"{}\" is not {what}", relation.name)));
         }
-        if relation.kind == 'c' {
+        if relation.kind == 'c' && object != ObjectType::Type {
             let message = format!("\"{}\" is a composite type", relation.name);
             return Err(wrong(message).hint("Use ALTER TYPE instead."));
         }

@@ -9,7 +9,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Relations, RowEvaluator, Storage};
+use redoubt_exec::{ExecContext, Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogFacts, plan_row};
@@ -22,9 +22,7 @@ impl Session {
     pub(super) fn evaluate(&self, access: &Access<'_>, expr: &Expr) -> PgResult<Datum> {
         let columns = TupleDesc::new(Vec::new());
         let mut evaluator = self.evaluator(access, std::slice::from_ref(expr), &columns)?;
-        let env = access.env();
-        let storage = self.storage(access);
-        evaluator.evaluate(&ExecContext { env: &env, storage: &storage }, &[])?;
+        access.with_executor(|context| evaluator.evaluate(context, &[]))?;
         Ok(evaluator.output(0).clone())
     }
 
@@ -39,18 +37,8 @@ impl Session {
             params: None,
             tuple_fraction: 0.0,
         };
+        access.check_may_compute(exprs)?;
         Ok(RowEvaluator::new(plan_row(exprs, desc, &planner)?))
-    }
-
-    fn storage<'a>(&'a self, access: &'a Access<'_>) -> Storage<'a> {
-        Storage {
-            engine: access.engine(),
-            txn: self.txn(),
-            snapshot: access.snapshot.clone(),
-            relations: access,
-            work: self.work(),
-            offload: None,
-        }
     }
 
     /// Rewrites a table that the transaction has locked. `values` are the columns that change, by attribute number,
@@ -59,8 +47,8 @@ impl Session {
     /// # Errors
     /// `23502` when a column that must have values gets none; those of the expressions and of the indexes.
     pub(super) fn rewrite_table(&self, table: Oid, values: &[(i16, Expr)], desc: &TupleDesc) -> PgResult<()> {
-        // The rows of a partitioned table are its partitions'.
-        if self.current(table)?.kind == 'p' {
+        // The rows of a partitioned table are its partitions', and a composite type has none.
+        if !self.current(table)?.has_storage() {
             return Ok(());
         }
         redoubt_buffer::blocking(|| self.rewrite_rows(table, values, desc))
@@ -73,7 +61,7 @@ impl Session {
         let exprs: Vec<Expr> = values.iter().map(|(_, expr)| expr.clone()).collect();
         let mut evaluator = self.evaluator(&access, &exprs, &relation.desc)?;
         let env = access.env();
-        let storage = self.storage(&access);
+        let storage = access.storage();
         let context = ExecContext { env: &env, storage: &storage };
         let old = access.open(table)?;
         let options = InsertOptions { fillfactor: old.fillfactor };

@@ -23,6 +23,7 @@ impl Session {
         let mut access = Access::new(self, self.txn().latest_snapshot()?)?;
         access.path = vec![PG_CATALOG];
         let planned = self.plan_under(&access, &dml, &Params::fixed(Vec::new()), Origin::Server)?;
+        access.check_may_call(&planned.guarded_functions)?;
         let env = access.env();
         let storage = Storage {
             engine: access.engine(),

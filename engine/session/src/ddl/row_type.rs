@@ -30,8 +30,10 @@ fn check_type(access: &Access<'_>, table: &Relation, type_oid: Oid, seen: &mut V
                 let other = access.relation(row.objid)?;
                 let column = &other.attributes[row.objsubid as usize - 1].attname;
                 if matches!(other.kind, 'r' | 'm' | 'p') {
+                    let (what, used) =
+                        if table.kind == 'c' { ("type", "it") } else { ("table", "its row type") };
                     let message = format!(
-                        "cannot alter table \"{}\" because column \"{}.{column}\" uses its row type",
+                        "cannot alter {what} \"{}\" because column \"{}.{column}\" uses {used}",
                         table.name, other.name
                     );
                     return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));

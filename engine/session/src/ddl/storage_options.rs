@@ -94,6 +94,18 @@ pub(crate) fn index_options(
     merged(before, options, known)
 }
 
+/// `attoptions` of a column.
+///
+/// # Errors
+/// As for [`table_options`].
+pub(crate) fn column_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    const DISTINCT: Kind = Kind::Real(-1.0, f64::MAX);
+    merged(before, options, &[("n_distinct", DISTINCT), ("n_distinct_inherited", DISTINCT)])
+}
+
 /// `reloptions` without some parameters.
 pub(crate) fn without(before: Option<&[Arc<str>]>, options: &[DefElem]) -> Option<Vec<Arc<str>>> {
     let gone = |option: &str| options.iter().any(|reset| has_name(option, reset.name.as_str()));

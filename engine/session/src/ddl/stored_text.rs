@@ -81,6 +81,12 @@ pub(crate) fn read_expression(access: &Access<'_>, text: &str, table: &Relation)
     analysis_under(access, &path, |context| analyze_expression(&raw, Place::Other, Some(&shape), context))
 }
 
+/// Reads an expression that is kept about a domain or a function.
+pub(super) fn read_over(access: &Access<'_>, text: &str, shape: Option<&TableShape>) -> PgResult<Expr> {
+    let raw = redoubt_sql::parse_expression(text)?;
+    analysis_under(access, &[PG_CATALOG], |context| analyze_expression(&raw, Place::Other, shape, context))
+}
+
 /// Reads the expression that a generated column is kept with, cast to the column's type.
 pub(crate) fn read_generated(
     access: &Access<'_>,

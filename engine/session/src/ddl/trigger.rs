@@ -26,9 +26,6 @@ fn invalid(message: impl Into<String>) -> PgError {
 
 impl Session {
     pub(crate) fn create_trigger(&self, create: &CreateTrigger) -> PgResult<()> {
-        if create.initially_deferred {
-            return Err(PgError::unsupported("INITIALLY DEFERRED constraint triggers"));
-        }
         self.ensure_transaction()?;
         let table = self.lock_existing(&create.relation, LockMode::ShareRowExclusive)?;
         let access = Access::current(self)?;
@@ -248,9 +245,9 @@ impl Session {
                 continue;
             }
             found = true;
-            if trigger.tgisinternal {
-                // They are not run as triggers: switching them off would not keep a foreign key from being checked.
-                return Err(PgError::unsupported("enabling and disabling the triggers of foreign keys"));
+            if trigger.tgisinternal && !self.facts.superuser() {
+                let message = format!("permission denied: \"{}\" is a system trigger", trigger.tgname);
+                return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
             }
             let enable = |_: &Relation, trigger: &PgTrigger| {
                 ddl.change_trigger(trigger.oid, |row| row.tgenabled = letter)
@@ -410,9 +407,27 @@ fn condition(
     if let Some(error) = error {
         return Err(error);
     }
+    Ok((condition_text(access, &expr)?, condition_references(&expr, table.oid)))
+}
+
+/// A condition as the catalogs keep it.
+pub(super) fn condition_text(access: &Access<'_>, expr: &Expr) -> PgResult<Arc<str>> {
     let printing = printing(access);
-    let path = &[PG_CATALOG];
-    let context = DeparseContext { catalog: access.catalog(), env: &printing, path, pretty: false };
-    let text = deparse_over_rows(&expr, ROWS, context)?;
-    Ok((text.into(), references_of(&expr).objects))
+    let context =
+        DeparseContext { catalog: access.catalog(), env: &printing, path: &[PG_CATALOG], pretty: false };
+    Ok(deparse_over_rows(expr, ROWS, context)?.into())
+}
+
+/// What a condition refers to, the table's columns included.
+pub(super) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
+    let mut objects = references_of(expr).objects;
+    visit::visit(expr, 0, &mut |node, _| {
+        if let Expr::FieldSelect { arg, field, .. } = node
+            && matches!(**arg, Expr::Param { .. })
+        {
+            objects.push(ObjectAddress::column(table, *field));
+        }
+        true
+    });
+    objects
 }

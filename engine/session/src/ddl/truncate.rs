@@ -68,7 +68,10 @@ impl Session {
             };
             for trigger in table.triggers.iter().filter(fires) {
                 self.txn().advance_command()?;
-                self.fire_trigger(&Fired { trigger, event, old: None, new: None, changed: None })?;
+                let fired = Fired { trigger, event, old: None, new: None, changed: None };
+                if fired.applies(&Access::current(self)?)? {
+                    self.fire_trigger(&fired)?;
+                }
             }
         }
         Ok(())
@@ -189,7 +192,10 @@ impl Session {
                 && row.contype == 'f'
                 && row.confrelid == table.oid
             {
-                found.push(row.conrelid);
+                match access.relation(row.conrelid)?.kind {
+                    'p' => found.extend(access.catalog().tree_of(row.conrelid)?.iter().map(|(oid, _)| *oid)),
+                    _ => found.push(row.conrelid),
+                }
             }
         }
         found.sort_unstable();
@@ -218,8 +224,8 @@ impl Session {
     /// called the function which is about to change it.
     pub(crate) fn check_not_in_use(&self, table: &Relation, statement: &str) -> PgResult<()> {
         let is_running = self.running.borrow().iter().any(|plan| crate::extended::reads(plan, table.oid));
-        if !is_running && self.portals.values().all(|portal| !portal.reads(table.oid)) {
-            return Ok(());
+        if !is_running && !self.has_portal_on(table.oid) {
+            return self.check_no_pending_events(table, statement);
         }
         let message = format!(
             "cannot {statement} \"{}\" because it is being used by active queries in this session",

@@ -47,6 +47,7 @@ impl Session {
         for column in columns {
             relation.columns.push(self.attribute(access, column)?);
         }
+        access.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
         Ddl::new(access.store(), &access.path).create_relation(&relation).map(|_| ())
     }
 
@@ -102,7 +103,11 @@ impl Session {
                     Some((neighbour, false)) => NewEnumLabel::Before(neighbour),
                     Some((neighbour, true)) => NewEnumLabel::After(neighbour),
                 };
-                ddl.add_enum_label(address.object, label, place)
+                ddl.add_enum_label(address.object, label, place)?;
+                if let Some(added) = access.catalog().enum_by_label(address.object, label)? {
+                    self.catalog.note_new_label(added.oid);
+                }
+                Ok(())
             }
         }
     }

@@ -68,6 +68,7 @@ impl Session {
                 relation.columns = columns.clone();
                 relation.persistence = place.persistence;
                 relation.options = options;
+                access.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
                 ddl.create_relation(&relation)?
             }
         };
@@ -149,6 +150,7 @@ impl Session {
         }
         let ddl = Ddl::new(access.store(), &access.path);
         for column in &columns[view.attributes.len()..] {
+            access.check_type_usage([column.type_oid])?;
             ddl.add_column(view.oid, column)?;
         }
         ddl.change_relation(view.oid, |class| class.reloptions = options)

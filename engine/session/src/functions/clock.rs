@@ -12,6 +12,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_conf_load_time": start_time;
     "pg_current_xact_id": xact_id;
     "pg_current_xact_id_if_assigned": xact_id_if_assigned;
+    "pg_export_snapshot": export_snapshot;
     "pg_xact_status": xact_status;
     "pg_current_wal_lsn": durable_position;
     "pg_current_wal_flush_lsn": durable_position;
@@ -30,6 +31,10 @@ pub(super) const BUILTINS: Family = session_functions! {
 
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
+
+fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    env.session.txn().export_snapshot(env.access.snapshot.clone(), env.facts.database).map(Datum::text)
+}
 
 /// Settings are read once, when the server starts.
 fn start_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -116,6 +121,6 @@ fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }
 
-fn trigger_depth(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Int4(0))
+fn trigger_depth(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(Datum::Int4(env.session.triggers.depth.get()))
 }

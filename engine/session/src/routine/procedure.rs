@@ -109,6 +109,7 @@ impl Session {
         let Some(found) = found else {
             return Err(PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
         };
+        Access::current(self)?.check_language_usage(&found)?;
         if &*found.lanname != PLPGSQL {
             let message = format!("language \"{name}\" does not support inline code execution");
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));

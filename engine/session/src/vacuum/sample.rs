@@ -217,6 +217,11 @@ impl Session {
         }
         let mut row = slots.row(relation.oid, attno, statistics, attribute.type_oid, attribute.collation);
         row.stainherit = inherited;
+        // What the column's options say counts instead of the estimate, unless it is 0.
+        let option = if inherited { "n_distinct_inherited=" } else { "n_distinct=" };
+        let mut options = relation.attributes[attno as usize - 1].attoptions.iter().flatten();
+        let said = options.find_map(|text| text.strip_prefix(option)?.parse::<f32>().ok());
+        row.stadistinct = said.filter(|said| *said != 0.0).unwrap_or(row.stadistinct);
         Ddl::new(access.store(), &access.path).replace_statistics(&row)
     }
 }

@@ -4,7 +4,7 @@ use super::merge::Missed;
 use super::{ModifyTableState, Target, deliver_system, index_entries, row_place};
 use crate::exec::Exec;
 use crate::recheck::Candidate;
-use crate::referential;
+use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_analyze::query::CommandType;
@@ -60,7 +60,7 @@ impl ModifyTableState {
                 let heap = target.table.table.heap.clone();
                 let result = heap.move_away(x.ctx.storage.txn, tid, LockWait::Block)?;
                 if result == TmResult::Ok {
-                    referential::row_deleted(x, node)?;
+                    row_changed(x, node, Change::MovedAway)?;
                     self.moved = true;
                     return Ok(true);
                 }
@@ -89,7 +89,11 @@ impl ModifyTableState {
                 if !updated.hot {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
                 }
-                referential::row_updated(x, node)?;
+                row_changed(
+                    x,
+                    node,
+                    Change::Updated { tid: updated.tid, old_xmin: target.old.tuple().xmin() },
+                )?;
                 deliver_system(x, node, updated.tid, &target.tuple)?;
                 return Ok(true);
             }
@@ -130,7 +134,7 @@ impl ModifyTableState {
                 if node.returning || node.has_triggers() || !node.rules.referenced_by.is_empty() {
                     self.fetch_old(x, node, target, tid)?;
                 }
-                referential::row_deleted(x, node)?;
+                row_changed(x, node, Change::Deleted)?;
                 let bytes =
                     if node.returning_system.is_empty() { Vec::new() } else { target.old.bytes().to_vec() };
                 deliver_system(x, node, tid, &bytes)?;
@@ -288,7 +292,11 @@ fn self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgR
     if cmax == command {
         return Ok(());
     }
-    let what = if node.operation == CommandType::Delete { "deleted" } else { "updated" };
+    let what = match node.operation {
+        CommandType::Delete => "deleted",
+        CommandType::Merge => "updated or deleted",
+        _ => "updated",
+    };
     Err(PgError::new(
         code::TRIGGERED_DATA_CHANGE_VIOLATION,
         format!("tuple to be {what} was already modified by an operation triggered by the current command"),

@@ -8,14 +8,18 @@ use super::change::{concurrent, copy_row};
 use super::{Target, deliver_system, exclusion, index_entries, insert};
 use crate::context::OpenIndex;
 use crate::exec::Exec;
-use crate::referential;
+use crate::referential::{Change, row_changed};
 use crate::table::{deform_into, system_column};
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
+
+/// The attribute number of the system column `xmax`.
+const XMAX: i16 = -4;
 
 /// Inserts the new row or does what the clause says about the row in its way.
 pub(super) fn insert<'a>(
@@ -215,8 +219,12 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     if !updated.hot {
         index_entries::insert_all(x, node, target, updated.tid, None)?;
     }
-    referential::row_updated(x, node)?;
+    row_changed(x, node, Change::Updated { tid: updated.tid, old_xmin: target.old.tuple().xmin() })?;
     deliver_system(x, node, updated.tid, &target.tuple)?;
+    // PostgreSQL shows the holder of the row's lock here, by which clients tell an update from an insertion.
+    for &(_, slot) in node.returning_system.iter().filter(|(attno, _)| *attno == XMAX) {
+        x.set(slot, Datum::Oid(x.ctx.storage.txn.xid()?.get() as u32));
+    }
     Ok(true)
 }
 

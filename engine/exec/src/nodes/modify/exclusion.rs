@@ -1,12 +1,13 @@
 //! What exclusion constraints say to a new row.
 
 use super::Target;
-use super::index_entries::{Refused, column_names, may_read_key, value_texts};
+use super::index_entries::{Refused, check_later, values};
 use crate::exclusion::{Rival, find_rival};
 use crate::exec::Exec;
+use crate::referential::conflicting;
 use crate::table::deform_into;
 use redoubt_access::{Tid, TupleRef};
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::PgResult;
 use redoubt_functions::{Datum, TupleDesc};
 use redoubt_plan::Slot;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
@@ -19,7 +20,7 @@ pub(super) fn find<'a>(
     target: &Target,
     own: Tid,
 ) -> PgResult<Option<Rival>> {
-    let values: Vec<Datum> = index.columns.iter().map(|slot| x.get(*slot).clone()).collect();
+    let values = values(x, index);
     let (heap, desc) = (target.table.table.heap.clone(), target.table.desc.clone());
     let ctx = x.ctx;
     let read = &mut |tuple: TupleRef<'_>| columns_of(x, node, index, &desc, tuple);
@@ -59,28 +60,12 @@ pub(super) fn check<'a>(
     while let Some(rival) = find(x, node, index, target, own)? {
         match rival.undecided {
             _ if arbitrates => return Ok(Some(Refused)),
+            _ if !index.index.immediate => return check_later(x, node, index, own).map(|()| None),
             Some(xid) => x.ctx.storage.txn.wait_for(xid)?,
-            None => return Err(conflicting(x, index, target, &rival)),
+            None => {
+                return Err(conflicting(x.ctx, &node.rules, &index.index, &values(x, index), &rival.values)?);
+            }
         }
     }
     Ok(None)
-}
-
-/// `23P01`.
-fn conflicting(x: &Exec<'_>, index: &IndexMaintenance, target: &Target, rival: &Rival) -> PgError {
-    let facts = &index.index;
-    let names = column_names(facts, &target.table.desc);
-    let new = value_texts(x, facts, index.columns.iter().map(|slot| x.get(*slot)));
-    let old = value_texts(x, facts, rival.values.iter());
-    let message = format!("conflicting key value violates exclusion constraint \"{}\"", facts.name);
-    let table = &target.table.table;
-    let detail = match may_read_key(x, facts, target) {
-        Ok(true) => format!("Key ({names})=({new}) conflicts with existing key ({names})=({old})."),
-        Ok(false) => "Key conflicts with existing key.".into(),
-        Err(failure) => return failure,
-    };
-    PgError::new(code::EXCLUSION_VIOLATION, message)
-        .detail(detail)
-        .table(&*table.schema, &*table.name)
-        .constraint(&*facts.name)
 }

@@ -4,13 +4,13 @@
 //! row as every INSERT does, and puts rows into the heap and the indexes many at a time: a page is
 //! latched and logged once for all the rows that it takes.
 
-use super::routing::{place_row, settle_leaves};
+use super::routing::place_row;
 use super::{Target, exclusion, index_entries, modify_table};
 use crate::context::ExecContext;
 use crate::exec::{Exec, Execution};
 use crate::interpret::is_true;
 use crate::node::PlanState;
-use crate::referential;
+use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use redoubt_access::{Tid, TupleRef, form_tuple};
 use redoubt_error::{PgError, PgResult};
@@ -109,7 +109,6 @@ impl Feed {
         }
         batch.flush(&mut x, node, &mut target, source)?;
         source.all_stored();
-        index_entries::settle(&mut x, node, &mut target)?;
         x.run_events()?;
         Ok(x.processed)
     }
@@ -171,7 +170,6 @@ impl Batch {
             self.key_bytes.extend_from_slice(&payload);
             self.keys.push(Some(Key { key: start..end, payload: end..self.key_bytes.len(), has_null }));
         }
-        referential::row_inserted(x, node)?;
         self.lines.push(line);
         self.rows += 1;
         Ok(())
@@ -205,16 +203,20 @@ impl Batch {
                         checked.inspect_err(|_| source.blame(self.lines[row]))?;
                     }
                     Ok(Some(_)) => {
-                        source.blame(self.lines[row]);
                         load(x, node, target, &self.tuples[row])?;
                         x.run(&index.program)?;
-                        return Err(index_entries::duplicate(x, index, target));
+                        let met = index_entries::met_duplicate(x, node, index, self.tids[row]);
+                        met.inspect_err(|_| source.blame(self.lines[row]))?;
                     }
                     Err(error) => {
                         source.blame(self.lines[row]);
                         return Err(error);
                     }
                 }
+            }
+            if node.rules.relation.triggers.iter().any(|trigger| trigger.is_for(TriggerEvent::Insert)) {
+                load(x, node, target, &self.tuples[row])?;
+                row_changed(x, node, Change::Inserted(self.tids[row]))?;
             }
         }
         if node.sets_tag {
@@ -228,7 +230,7 @@ impl Batch {
     }
 }
 
-/// Puts a row of the batch back into the new row's slots, for a message.
+/// Puts a row of the batch back into the new row's slots.
 fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &Target, tuple: &[u8]) -> PgResult<()> {
     let desc = &target.table.desc;
     let columns: Vec<(i16, Slot)> =
@@ -272,7 +274,6 @@ fn run_routed<'a>(
         }
     }
     source.all_stored();
-    settle_leaves(x, routing, &mut leaves)?;
     x.run_events()?;
     Ok(x.processed)
 }

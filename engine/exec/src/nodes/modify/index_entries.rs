@@ -5,10 +5,10 @@ use crate::context::OpenIndex;
 use crate::exec::Exec;
 use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
+use crate::referential::{Event, Source, duplicate};
 use redoubt_access::{Inserted, Tid, Unique};
-use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, TupleDesc, io};
-use redoubt_plan::facts::IndexFacts;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 
 /// An arbiter of ON CONFLICT refused the row.
@@ -33,11 +33,10 @@ pub(super) fn insert_all<'a>(
         let waits = !arbitrates(at);
         let entered = enter(x, index, target, at, (&key, &payload), has_null, tid, waits);
         (target.key, target.payload) = (key, payload);
-        if entered?.is_some() {
-            if !arbitrates(at) {
-                return Err(duplicate(x, index, target));
-            }
-            refused = Some(Refused);
+        match entered? {
+            Some(Refused) if arbitrates(at) => refused = Some(Refused),
+            Some(Refused) => met_duplicate(x, node, index, tid)?,
+            None => {}
         }
         if !index.index.exclusion.is_empty()
             && exclusion::check(x, node, index, target, tid, arbitrates(at))?.is_some()
@@ -49,7 +48,7 @@ pub(super) fn insert_all<'a>(
 }
 
 /// Makes the entry of a row, key and what is stored along, in one index; refused by a duplicate in a unique one. Unless
-/// it `waits`, what may turn out to be a duplicate refuses it as well: the row is out of others' way sooner.
+/// it `waits` and the constraint is not deferrable, the entry is made anyway, and a possible duplicate counts too.
 #[allow(clippy::too_many_arguments)]
 pub(super) fn enter(
     x: &Exec<'_>,
@@ -72,29 +71,34 @@ pub(super) fn enter(
     }
     let unique = if facts.immediate && waits { Unique::Immediate } else { Unique::Deferred };
     let heap = &target.table.table.heap;
-    match tree.insert_unique(x.ctx.storage.txn, heap, key, tid, payload, unique)? {
-        Inserted::Done => {}
-        Inserted::PerhapsDuplicate if !waits => return Ok(Some(Refused)),
-        Inserted::PerhapsDuplicate => target.unsettled.push((at, key.to_vec(), tid)),
-        Inserted::Conflict(_) => return Ok(Some(Refused)),
-    }
-    Ok(None)
+    Ok(match tree.insert_unique(x.ctx.storage.txn, heap, key, tid, payload, unique)? {
+        Inserted::Done => None,
+        Inserted::PerhapsDuplicate | Inserted::Conflict(_) => Some(Refused),
+    })
 }
 
-/// Looks again at the keys of deferrable constraints, now that the statement is done.
-pub(super) fn settle<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target) -> PgResult<()> {
-    for (at, key, tid) in std::mem::take(&mut target.unsettled) {
-        let heap = &target.table.table.heap;
-        if target.indexes[at].find_conflict(x.ctx.storage.txn, heap, &key, tid)?.is_some() {
-            let index = &node.indexes[at];
-            let message = format!("duplicate key value violates unique constraint \"{}\"", index.index.name);
-            let table = &target.table.table;
-            return Err(PgError::new(code::UNIQUE_VIOLATION, message)
-                .table(&*table.schema, &*table.name)
-                .constraint(&*index.index.name));
-        }
+/// The new row has a duplicate in a unique index: an error, unless the constraint is deferrable.
+pub(super) fn met_duplicate(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    index: &IndexMaintenance,
+    tid: Tid,
+) -> PgResult<()> {
+    if index.index.immediate {
+        return Err(duplicate(x.ctx, &node.rules, &index.index, &values(x, index))?);
     }
-    Ok(())
+    check_later(x, node, index, tid)
+}
+
+/// Lets the new row stay for now, though it may have a rival in a deferrable constraint's index.
+pub(super) fn check_later(
+    x: &mut Exec<'_>,
+    node: &ModifyTable,
+    index: &IndexMaintenance,
+    tid: Tid,
+) -> PgResult<()> {
+    let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
+    x.note_event(Event { rules: node.rules.clone(), source, tid, old: None, new })
 }
 
 /// Makes the new row's key for an index; nothing if the index has no entry for the row: it is partial, or knows no
@@ -125,48 +129,7 @@ pub(super) fn make_payload(
     encode_payload(&index.index, values, key_bytes, payload)
 }
 
-/// `23505`.
-pub(super) fn duplicate(x: &Exec<'_>, index: &IndexMaintenance, target: &Target) -> PgError {
-    let facts = &index.index;
-    let names = column_names(facts, &target.table.desc);
-    let values = value_texts(x, facts, index.columns.iter().map(|slot| x.get(*slot)));
-    let message = format!("duplicate key value violates unique constraint \"{}\"", facts.name);
-    let table = &target.table.table;
-    let error = PgError::new(code::UNIQUE_VIOLATION, message)
-        .table(&*table.schema, &*table.name)
-        .constraint(&*facts.name);
-    match may_read_key(x, facts, target) {
-        Ok(true) => error.detail(format!("Key ({names})=({values}) already exists.")),
-        Ok(false) => error,
-        Err(failure) => failure,
-    }
-}
-
-/// Whether messages may show the user what is in an index (`BuildIndexValueDescription`).
-pub(super) fn may_read_key(x: &Exec<'_>, index: &IndexFacts, target: &Target) -> PgResult<bool> {
-    let columns: Vec<i16> = index.columns[..index.key_columns].iter().map(|column| column.attno).collect();
-    x.ctx.storage.relations.may_read(target.table.table.heap.table().relation, &columns)
-}
-
-/// What an index's key is over, as messages list it.
-pub(super) fn column_names(index: &IndexFacts, desc: &TupleDesc) -> String {
-    let keys = index.columns[..index.key_columns].iter();
-    let names = keys.map(|column| match &column.text {
-        Some(text) => &**text,
-        None => &*desc.attrs[column.attno as usize - 1].name,
-    });
-    names.collect::<Vec<_>>().join(", ")
-}
-
-/// The values of an index's key, as messages list them.
-pub(super) fn value_texts<'v>(
-    x: &Exec<'_>,
-    index: &IndexFacts,
-    values: impl Iterator<Item = &'v Datum>,
-) -> String {
-    let texts = index.columns[..index.key_columns].iter().zip(values).map(|(column, value)| match value {
-        Datum::Null => "null".to_owned(),
-        value => io::output_string(value, column.type_oid, x.ctx.env).unwrap_or_else(|_| "?".to_owned()),
-    });
-    texts.collect::<Vec<_>>().join(", ")
+/// The new row's values in an index's columns, once [`make_key`] has computed them.
+pub(super) fn values(x: &Exec<'_>, index: &IndexMaintenance) -> Vec<Datum> {
+    index.columns.iter().map(|slot| x.get(*slot).clone()).collect()
 }

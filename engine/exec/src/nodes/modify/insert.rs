@@ -2,7 +2,7 @@
 
 use super::{Target, conflict, deliver_system, index_entries};
 use crate::exec::Exec;
-use crate::referential;
+use crate::referential::{Change, row_changed};
 use redoubt_access::{Tid, form_tuple};
 use redoubt_error::PgResult;
 use redoubt_plan::facts::TriggerEvent;
@@ -40,6 +40,6 @@ pub(super) fn inserted<'a>(
     target: &Target,
     tid: Tid,
 ) -> PgResult<()> {
-    referential::row_inserted(x, node)?;
+    row_changed(x, node, Change::Inserted(tid))?;
     deliver_system(x, node, tid, &target.tuple)
 }

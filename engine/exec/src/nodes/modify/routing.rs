@@ -1,7 +1,7 @@
 //! Rows of a partitioned table find their partitions.
 
 use super::tree::copy;
-use super::{ModifyTableState, Target, finish_row, index_entries, insert};
+use super::{ModifyTableState, Target, finish_row, insert};
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use redoubt_error::{PgError, PgResult, code};
@@ -21,7 +21,6 @@ impl ModifyTableState {
             x.ctx.check_for_interrupts()?;
             if !self.child.next(x)? {
                 self.done = true;
-                self.settle_leaves(x, routing)?;
                 return Ok(false);
             }
             if let Some(condition) = &node.condition
@@ -43,11 +42,6 @@ impl ModifyTableState {
         routing: &'a Routing,
     ) -> PgResult<bool> {
         place_row(x, node, routing, &mut self.leaves)
-    }
-
-    /// Looks again at what could not be decided while rows came.
-    pub(super) fn settle_leaves<'a>(&mut self, x: &mut Exec<'a>, routing: &'a Routing) -> PgResult<()> {
-        settle_leaves(x, routing, &mut self.leaves)
     }
 }
 
@@ -75,19 +69,6 @@ pub(super) fn place_row<'a>(
     leaves[at] = Some(target);
     copy(x, &leaf.returned);
     Ok(inserted)
-}
-
-pub(super) fn settle_leaves<'a>(
-    x: &mut Exec<'a>,
-    routing: &'a Routing,
-    leaves: &mut [Option<Target>],
-) -> PgResult<()> {
-    for (leaf, target) in routing.leaves.iter().zip(leaves) {
-        if let Some(target) = target {
-            index_entries::settle(x, &leaf.node, target)?;
-        }
-    }
-    Ok(())
 }
 
 /// The partition of the new row, through all levels.

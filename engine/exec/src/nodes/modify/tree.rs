@@ -1,6 +1,6 @@
 //! UPDATE and DELETE of an inheritance tree: each row is changed in the table that it is in.
 
-use super::{ModifyTableState, Target, finish_row, index_entries};
+use super::{ModifyTableState, Target, finish_row};
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
@@ -23,14 +23,6 @@ impl ModifyTableState {
             }
             if !self.child.next(x)? {
                 self.done = true;
-                for (table, target) in tree.tables.iter().zip(&mut self.tables) {
-                    if let Some(target) = target {
-                        index_entries::settle(x, &table.node, target)?;
-                    }
-                }
-                if let Some(routing) = &node.routing {
-                    self.settle_leaves(x, routing)?;
-                }
                 return Ok(false);
             }
             let at = table_of_row(x, tree)?;
@@ -48,7 +40,9 @@ impl ModifyTableState {
                 copy(x, &table.returned);
                 let routing = node.routing.as_ref();
                 let routing = routing.ok_or_else(|| PgError::internal("a row moved without a way"))?;
-                self.place_row(x, node, routing)?
+                let arrived = self.place_row(x, node, routing)?;
+                crate::referential::row_moved(x, node, &table.node, arrived)?;
+                arrived
             } else {
                 if changed && node.shows_rows() {
                     copy(x, &table.returned);

@@ -1,0 +1,164 @@
+//! Bringing the catalogs that an earlier release made up to this program's facts.
+//!
+//! Built-in objects that a database lacks are added, and system views and functions get their present bodies. Nothing is
+//! removed, and what users may have changed (privileges, owners, comments, roles, schemas, databases) stays.
+
+use crate::ddl::class;
+use crate::facts;
+use crate::nodes::TEMPLATE1;
+use crate::pages::PageStore;
+use crate::relation::has_storage;
+use crate::rows::{CatalogRow, PgClass, PgDatabase, PgNamespace};
+use crate::store::{RowId, Store, WriteStore};
+use crate::system::{SystemCatalog, SystemIndex, system_catalogs};
+use crate::view::Catalog;
+use redoubt_access::Engine;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, compare};
+use redoubt_txn::Txn;
+use rustc_hash::FxHashSet;
+
+/// The catalogs that are compared, objects before their parts, each with the columns that follow the facts in rows that
+/// are there already.
+const COMPARED: &[(&str, &[&str])] = &[
+    ("pg_class", &["relnatts"]),
+    ("pg_type", &[]),
+    ("pg_proc", &["prolang", "prosrc"]),
+    ("pg_operator", &[]),
+    ("pg_am", &[]),
+    ("pg_opfamily", &[]),
+    ("pg_opclass", &[]),
+    ("pg_amop", &[]),
+    ("pg_amproc", &[]),
+    ("pg_aggregate", &[]),
+    ("pg_attribute", &[]),
+    ("pg_cast", &[]),
+    ("pg_collation", &[]),
+    ("pg_constraint", &[]),
+    ("pg_conversion", &[]),
+    ("pg_range", &[]),
+    ("pg_rewrite", &["ev_action"]),
+    ("pg_ts_parser", &[]),
+    ("pg_ts_template", &[]),
+    ("pg_ts_dict", &[]),
+    ("pg_ts_config", &[]),
+    ("pg_ts_config_map", &[]),
+];
+
+/// Catalogs whose rows come only with a new object, and the columns that name its catalog and its OID.
+const NOTES: &[(&str, [&str; 2])] =
+    &[("pg_depend", ["classid", "objid"]), ("pg_init_privs", ["classoid", "objoid"])];
+
+/// Compares every database with the facts, in this transaction. Nobody else may be using the volume.
+pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
+    let (caches, snapshot) = (Catalog::new(), txn.latest_snapshot()?);
+    let shared = caches.session(TEMPLATE1);
+    let databases = PageStore::new(engine, &caches, &shared, txn, &snapshot).view().scan::<PgDatabase>()?;
+    let rows: Vec<_> = COMPARED.iter().map(|(name, _)| facts::rows(named(name).columns)).collect();
+    for database in databases {
+        let session = caches.session(database.oid);
+        let store = PageStore::new(engine, &caches, &session, txn, &snapshot);
+        let mut upgrade = Upgrade { store, added: FxHashSet::default(), absent: FxHashSet::default() };
+        upgrade.find_dropped_schemas()?;
+        for ((name, followed), rows) in COMPARED.iter().zip(&rows) {
+            let catalog = named(name);
+            rows.iter().try_for_each(|fact| upgrade.compare(catalog, followed, fact))?;
+        }
+        upgrade.add_notes()?;
+    }
+    Ok(())
+}
+
+fn named(name: &str) -> &'static SystemCatalog {
+    system_catalogs().iter().find(|catalog| catalog.name == name).expect("there is such a catalog")
+}
+
+/// One database.
+struct Upgrade<'a> {
+    store: PageStore<'a>,
+    /// New objects: catalog and OID.
+    added: FxHashSet<(Oid, Oid)>,
+    /// Built-in objects that the database is left without; so it is without whatever refers to them.
+    absent: FxHashSet<Oid>,
+}
+
+impl Upgrade<'_> {
+    fn find_dropped_schemas(&mut self) -> PgResult<()> {
+        for schema in facts::typed::<PgNamespace>() {
+            if self.store.view().namespace_by_oid(schema.oid)?.is_none() {
+                self.absent.insert(schema.oid);
+            }
+        }
+        Ok(())
+    }
+
+    fn compare(
+        &mut self,
+        catalog: &'static SystemCatalog,
+        followed: &[&str],
+        fact: &[Datum],
+    ) -> PgResult<()> {
+        // The last unique index of `pg_attribute` is the one by number.
+        let key = catalog.oid_index().or_else(|| catalog.indexes.iter().rfind(|index| index.unique));
+        if let Some((id, old)) = self.find(key.expect("a compared catalog has a key"), fact)? {
+            let (mut new, mut differs) = (old.clone(), false);
+            for at in followed.iter().map(|name| catalog.column(name)) {
+                differs |= !compare::eq(catalog.desc.attrs[at].type_oid, &old[at], &fact[at]);
+                new[at] = fact[at].clone();
+            }
+            return if differs { self.store.update(catalog, id, &old, &new).map(drop) } else { Ok(()) };
+        }
+        let oid = fact[0].as_oid()?;
+        if self.can_add(catalog, fact)? {
+            self.store.insert(catalog, fact)?;
+            self.added.insert((catalog.oid, oid));
+        } else if catalog.oid_index().is_some()
+            && !matches!(catalog.oid, class::CAST | class::AMOP | class::AMPROC)
+        {
+            // Nothing refers to those three by OID, and theirs may be other objects' too.
+            self.absent.insert(oid);
+        }
+        Ok(())
+    }
+
+    /// A user's object keeps its name, a dropped schema stays empty, and a dropped table has no pages to come back to.
+    fn can_add(&self, catalog: &'static SystemCatalog, fact: &[Datum]) -> PgResult<bool> {
+        if fact.iter().any(|value| matches!(value, Datum::Oid(oid) if self.absent.contains(oid)))
+            || catalog.oid == class::RELATION && has_storage(PgClass::from_datums(fact)?.relkind)
+        {
+            return Ok(false);
+        }
+        for index in catalog.indexes.iter().filter(|index| index.unique) {
+            if self.find(index, fact)?.is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The row that has a fact's key in a unique index.
+    fn find(&self, index: &'static SystemIndex, fact: &[Datum]) -> PgResult<Option<(RowId, Vec<Datum>)>> {
+        let key: Vec<Datum> = index.key.iter().map(|at| fact[*at].clone()).collect();
+        let mut found = None;
+        self.store.probe(index, &key, &mut |id, row| {
+            found = Some((id, row.to_vec()));
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    fn add_notes(&self) -> PgResult<()> {
+        for (name, columns) in NOTES {
+            let catalog = named(name);
+            let [class, object] = columns.map(|name| catalog.column(name));
+            for fact in facts::rows(catalog.columns) {
+                if self.added.contains(&(fact[class].as_oid()?, fact[object].as_oid()?))
+                    && self.can_add(catalog, &fact)?
+                {
+                    self.store.insert(catalog, &fact)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,137 @@
+//! Unique and exclusion constraints: the second look at a row that a deferrable one has let in, and their errors.
+
+use super::Firing;
+use crate::context::ExecContext;
+use crate::exclusion::{find_rival, value_type};
+use crate::index_key::encode_key;
+use redoubt_access::{Heap, Liveness, Tid, TupleRef, deform};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, TupleDesc, io};
+use redoubt_plan::facts::{IndexFacts, TableRules};
+
+impl Firing<'_> {
+    /// The row whose index entry points to `tid`, with these values in the index's columns, has no rival any more, or
+    /// is gone itself. Waits for transactions whose end decides.
+    pub(super) fn check_index(
+        &self,
+        rules: &TableRules,
+        index: Oid,
+        tid: Tid,
+        values: &[Datum],
+    ) -> PgResult<()> {
+        let Some(index) = rules.indexes.iter().find(|facts| facts.oid == index) else { return Ok(()) };
+        let storage = self.ctx.storage;
+        let heap = storage.relations.open(rules.relid)?.heap;
+        if heap.liveness(storage.txn, tid)? == Liveness::Dead {
+            return Ok(());
+        }
+        if !index.exclusion.is_empty() {
+            return self.check_exclusion(rules, index, &heap, tid, values);
+        }
+        let mut key = Vec::new();
+        encode_key(index, self.ctx.env, values.iter(), &mut key)?;
+        match storage.open_index(index.storage)?.find_conflict(storage.txn, &heap, &key, tid)? {
+            Some(_) => Err(duplicate(self.ctx, rules, index, values)?),
+            None => Ok(()),
+        }
+    }
+
+    fn check_exclusion(
+        &self,
+        rules: &TableRules,
+        index: &IndexFacts,
+        heap: &Heap,
+        tid: Tid,
+        values: &[Datum],
+    ) -> PgResult<()> {
+        let (ctx, desc) = (self.ctx, &rules.desc);
+        let read = &mut |tuple: TupleRef<'_>| {
+            let mut row = Vec::with_capacity(desc.len());
+            deform(tuple, desc, desc.len(), &mut row)?;
+            let values = index.columns.iter().map(|column| match &column.expr {
+                None => Ok(row[column.attno as usize - 1].clone()),
+                Some(expr) => {
+                    let mut evaluator = ctx.storage.relations.compile(expr, desc)?;
+                    evaluator.evaluate(ctx, &row)?;
+                    Ok(evaluator.output(0).clone())
+                }
+            });
+            values.collect()
+        };
+        while let Some(rival) = find_rival(ctx, index, heap, values, tid, read)? {
+            match rival.undecided {
+                Some(xid) => ctx.storage.txn.wait_for(xid)?,
+                None => return Err(conflicting(ctx, rules, index, values, &rival.values)?),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `23505`.
+pub(crate) fn duplicate(
+    ctx: &ExecContext<'_>,
+    rules: &TableRules,
+    index: &IndexFacts,
+    values: &[Datum],
+) -> PgResult<PgError> {
+    let table = ctx.storage.relations.open(rules.relid)?;
+    let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
+    let error = PgError::new(code::UNIQUE_VIOLATION, message)
+        .table(&*table.schema, &*table.name)
+        .constraint(&*index.name);
+    Ok(match key_text(ctx, rules, index, values)? {
+        Some(key) => error.detail(format!("Key {key} already exists.")),
+        None => error,
+    })
+}
+
+/// `23P01`.
+pub(crate) fn conflicting(
+    ctx: &ExecContext<'_>,
+    rules: &TableRules,
+    index: &IndexFacts,
+    new: &[Datum],
+    old: &[Datum],
+) -> PgResult<PgError> {
+    let table = ctx.storage.relations.open(rules.relid)?;
+    let message = format!("conflicting key value violates exclusion constraint \"{}\"", index.name);
+    let detail = match key_text(ctx, rules, index, new)?.zip(key_text(ctx, rules, index, old)?) {
+        Some((new, old)) => format!("Key {new} conflicts with existing key {old}."),
+        None => "Key conflicts with existing key.".into(),
+    };
+    Ok(PgError::new(code::EXCLUSION_VIOLATION, message)
+        .detail(detail)
+        .table(&*table.schema, &*table.name)
+        .constraint(&*index.name))
+}
+
+/// `(a, b)=(1, 2)`, or nothing for somebody who may not read these columns.
+fn key_text(
+    ctx: &ExecContext<'_>,
+    rules: &TableRules,
+    index: &IndexFacts,
+    values: &[Datum],
+) -> PgResult<Option<String>> {
+    let keys = &index.columns[..index.key_columns];
+    let columns: Vec<i16> = keys.iter().map(|column| column.attno).collect();
+    if !ctx.storage.relations.may_read(rules.relid, &columns)? {
+        return Ok(None);
+    }
+    let texts = keys.iter().zip(values).map(|(column, value)| match value {
+        Datum::Null => "null".to_owned(),
+        value => io::output_string(value, value_type(column, &rules.desc), ctx.env)
+            .unwrap_or_else(|_| "?".to_owned()),
+    });
+    Ok(Some(format!("({})=({})", column_names(index, &rules.desc), texts.collect::<Vec<_>>().join(", "))))
+}
+
+/// What an index's key is over, as messages list it.
+fn column_names(index: &IndexFacts, desc: &TupleDesc) -> String {
+    let keys = index.columns[..index.key_columns].iter();
+    let names = keys.map(|column| match &column.text {
+        Some(text) => &**text,
+        None => &*desc.attrs[column.attno as usize - 1].name,
+    });
+    names.collect::<Vec<_>>().join(", ")
+}

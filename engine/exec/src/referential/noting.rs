@@ -1,0 +1,171 @@
+//! Which events the change of a row makes: at most one for each trigger, in the order of their names.
+
+use super::{Event, Source, key_of};
+use crate::exec::Exec;
+use crate::triggers::row_as;
+use redoubt_access::{Tid, value};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, TupleDesc, compare};
+use redoubt_plan::facts::{ForeignKey, PgTrigger, TableRules, TriggerEvent};
+use redoubt_plan::modify::ModifyTable;
+use redoubt_txn::Xid;
+use std::sync::Arc;
+
+/// What has happened to a row.
+#[derive(Clone, Copy)]
+pub(crate) enum Change {
+    /// It is new, and here.
+    Inserted(Tid),
+    /// Its new version is at `tid`; `old_xmin` made the one before.
+    Updated { tid: Tid, old_xmin: Xid },
+    /// It is gone.
+    Deleted,
+    /// It has left this partition for another; [`row_moved`] follows.
+    MovedAway,
+}
+
+/// The values before and after that an event carries.
+type Values = (Option<Vec<Datum>>, Option<Vec<Datum>>);
+
+/// Notes a changed row, whose values are in the node's slots.
+pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) -> PgResult<()> {
+    let (event, tid) = match change {
+        Change::Inserted(tid) => (TriggerEvent::Insert, tid),
+        Change::Updated { tid, .. } => (TriggerEvent::Update, tid),
+        Change::Deleted | Change::MovedAway => (TriggerEvent::Delete, Tid::INVALID),
+    };
+    if node.has_triggers() {
+        x.keep_for_transitions(node, event);
+    }
+    let storage = x.ctx.storage;
+    for trigger in &node.rules.relation.triggers {
+        if !trigger.is_for(event) || !storage.relations.is_enabled(trigger) {
+            continue;
+        }
+        let (old, new) = x.rows_of(node, event);
+        let values = match (key_of(&node.rules, trigger), change) {
+            (None, _) => x
+                .wants_after_row(node, trigger, event)?
+                .then(|| (old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
+            (Some(key), _) if trigger.checks_foreign_key() => {
+                // The check of the version before may still be waiting, and will pass because that version is gone.
+                let unchecked =
+                    matches!(change, Change::Updated { old_xmin, .. } if storage.txn.is_own(old_xmin));
+                referencing(key, old.filter(|_| !unchecked), new)
+            }
+            (Some(_), Change::MovedAway) if trigger.tgparentid != 0 => None,
+            (Some(key), _) => referenced(key, old, new),
+        };
+        note(x, &node.rules, trigger, tid, values)?;
+    }
+    Ok(())
+}
+
+/// A row has left the partition `from`. For the foreign keys that refer to `root`, the table that the statement names,
+/// that is an update, or a deletion if a trigger has kept the row from arriving.
+pub(crate) fn row_moved(
+    x: &mut Exec<'_>,
+    root: &ModifyTable,
+    from: &ModifyTable,
+    arrived: bool,
+) -> PgResult<()> {
+    if from.rules.referenced_by.is_empty() {
+        return Ok(());
+    }
+    refuse_referenced_between(x, &root.rules, &from.rules)?;
+    let event = if arrived { TriggerEvent::Update } else { TriggerEvent::Delete };
+    let old =
+        x.rows_of(from, TriggerEvent::Delete).0.map(|old| row_as(old, &from.rules.desc, &root.rules.desc));
+    for trigger in root.rules.relation.triggers.iter().filter(|trigger| trigger.acts_for_foreign_key()) {
+        if trigger.is_for(event) && x.ctx.storage.relations.is_enabled(trigger) {
+            let new = x.rows_of(root, TriggerEvent::Insert).1.filter(|_| arrived);
+            let values = key_of(&root.rules, trigger).and_then(|key| referenced(key, old.as_deref(), new));
+            note(x, &root.rules, trigger, Tid::INVALID, values)?;
+        }
+    }
+    Ok(())
+}
+
+/// Nobody would act for a foreign key that refers to a table between `root` and `leaf`.
+fn refuse_referenced_between(x: &Exec<'_>, root: &TableRules, leaf: &TableRules) -> PgResult<()> {
+    let mut parent = leaf.relation.parents.first().copied();
+    while let Some(oid) = parent.filter(|oid| *oid != root.relid) {
+        let Some(rules) = x.ctx.storage.relations.rules_of(oid)? else { break };
+        let between = &rules.relation;
+        if between.triggers.iter().any(|trigger| trigger.acts_for_foreign_key() && trigger.tgparentid == 0) {
+            let (name, root) = (&between.name, &root.relation.name);
+            let message = "cannot move tuple across partitions when a non-root ancestor of the source partition \
+                           is directly referenced in a foreign key";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .detail(format!(
+                    "A foreign key points to ancestor \"{name}\" but not the root ancestor \"{root}\"."
+                ))
+                .hint(format!("Consider defining the foreign key on table \"{root}\".")));
+        }
+        parent = between.parents.first().copied();
+    }
+    Ok(())
+}
+
+fn note(
+    x: &mut Exec<'_>,
+    rules: &Arc<TableRules>,
+    trigger: &PgTrigger,
+    tid: Tid,
+    values: Option<Values>,
+) -> PgResult<()> {
+    let Some((old, new)) = values else { return Ok(()) };
+    x.note_event(Event { rules: rules.clone(), source: Source::Trigger(trigger.oid), tid, old, new })
+}
+
+/// The key that a referencing row has to find, unless it had it before or is exempt by its NULLs.
+fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Option<Values> {
+    let (new, columns) = (new?, &key.columns);
+    let nulls = pick(new, columns).filter(|value| value.is_null()).count();
+    let exempt = if key.match_full { nulls == columns.len() } else { nulls > 0 };
+    if exempt || old.is_some_and(|old| same_values(&key.desc, columns, old, new)) {
+        return None;
+    }
+    Some((None, Some(pick(new, columns).cloned().collect())))
+}
+
+/// The key that a referenced row has given up, if it has. Nothing refers to a key with a NULL.
+fn referenced(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -> Option<Values> {
+    let (old, columns) = (old?, &key.referenced_columns);
+    if pick(old, columns).any(Datum::is_null)
+        || new.is_some_and(|new| {
+            same_values(&key.referenced_desc, columns, old, new)
+                && pick(old, columns).zip(pick(new, columns)).all(look_alike)
+        })
+    {
+        return None;
+    }
+    let values = |row| pick(row, columns).cloned().collect();
+    Some((Some(values(old)), new.map(values)))
+}
+
+fn pick<'r>(row: &'r [Datum], columns: &'r [i16]) -> impl Iterator<Item = &'r Datum> {
+    columns.iter().map(|attno| &row[*attno as usize - 1])
+}
+
+/// Whether two rows are the same in these columns, NULLs included.
+fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) -> bool {
+    columns.iter().map(|attno| *attno as usize - 1).all(|at| match (&old[at], &new[at]) {
+        (Datum::Null, Datum::Null) => true,
+        (Datum::Null, _) | (_, Datum::Null) => false,
+        (old, new) => compare::eq(desc.attrs[at].type_oid, old, new),
+    })
+}
+
+/// Whether two equal values are also written alike: a change from 1.0 to 1.00 cascades.
+fn look_alike((old, new): (&Datum, &Datum)) -> bool {
+    let stored = |datum| {
+        let mut bytes = Vec::new();
+        value::encode(datum, &mut bytes).ok().map(|()| bytes)
+    };
+    match (old, new) {
+        (Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) | Datum::Uuid(_), _) => true,
+        (Datum::Text(old), Datum::Text(new)) => old == new,
+        _ => stored(old) == stored(new),
+    }
+}
