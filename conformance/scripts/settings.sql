@@ -67,3 +67,11 @@ begin;
 select 1/0;
 prepare transaction 'x';
 commit prepared 'x';
+-- A transaction's modes outlast a change of its isolation level and AND CHAIN, and no more.
+begin read only, deferrable;
+set transaction_isolation = 'REPEATABLE READ';
+commit and chain;
+select name, setting from pg_settings where name like 'transaction%' order by name;
+commit;
+select name, setting from pg_settings where name like 'transaction%' order by name;
+set local work_mem = '1MB' \; show work_mem;

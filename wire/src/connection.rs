@@ -168,7 +168,7 @@ where
             {
                 self.instance.wait_durable(lsn).await?;
             }
-            match self.handle(message)? {
+            match self.session.lifeline().attend(|| self.handle(message))? {
                 Next::Continue => {}
                 Next::Answer => self.flush().await?,
                 Next::Close => {

@@ -7,6 +7,7 @@ use crate::interpret::ArrayCache;
 use crate::node::PlanState;
 use crate::recheck::Candidates;
 use crate::referential::EventQueue;
+use crate::spill::Work;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
 use crate::triggers::Touched;
@@ -103,6 +104,8 @@ pub struct Execution {
     runtime: Runtime,
     root: PlanState,
     done: bool,
+    /// All rows and the number of the next, if the plan runs to its end before the first is given.
+    kept: Option<Box<(TupleStore, usize)>>,
 }
 
 impl Execution {
@@ -124,7 +127,7 @@ impl Execution {
         let mut work_tables = Vec::new();
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
         let runtime = Runtime { frame, arrays, subplans, ctes, work_tables, ..Runtime::default() };
-        Execution { plan, runtime, root, done: false }
+        Execution { plan, runtime, root, done: false, kept: None }
     }
 
     /// As [`Execution::new`], measuring rows and loops of every node and, with `timing`, times.
@@ -133,6 +136,13 @@ impl Execution {
         let mut execution = Execution::new(plan, params);
         execution.runtime.meter = Some(meter);
         execution
+    }
+
+    /// As [`Execution::new`], but the first fetch runs the plan to its end, constraints and triggers included, and keeps
+    /// its rows. For a statement that changes something and whose rows may never all be fetched.
+    pub fn at_once(plan: Arc<Plan>, params: &[Datum], work: &Work) -> Execution {
+        let kept = Some(Box::new((TupleStore::new(work, plan.columns.len()), 0)));
+        Execution { kept, ..Execution::new(plan, params) }
     }
 
     /// What was measured so far; nothing unless the execution was made to measure.
@@ -158,6 +168,23 @@ impl Execution {
     /// # Errors
     /// Those of the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+        let Some(mut kept) = self.kept.take() else { return self.step(ctx) };
+        let (rows, at) = &mut *kept;
+        while self.step(ctx)? {
+            rows.push_row(&ctx.storage.work, self.row().iter().cloned())?;
+        }
+        if *at == rows.len() {
+            return Ok(false);
+        }
+        let row = rows.row(*at)?;
+        self.runtime.frame[self.plan.first_column.index()..][..row.len()].clone_from_slice(row);
+        *at += 1;
+        self.kept = Some(kept);
+        Ok(true)
+    }
+
+    #[inline]
+    fn step(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
         if self.done {
             return Ok(false);
         }

@@ -320,7 +320,7 @@ fn spread(count: i64, sum: &Numeric, squares: &Numeric, kind: Spread) -> PgResul
     let divisor = n.mul_finite(&other);
     let scale = numerator.quotient_scale(&divisor);
     let variance = numerator.div_finite(&divisor, scale, true)?;
-    let result = if kind.root { variance.sqrt_rounded(scale) } else { variance };
+    let result = if kind.root { variance.sqrt_rounded(scale)? } else { variance };
     result.checked().map(Datum::numeric)
 }
 

@@ -67,7 +67,7 @@ fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    Ok(b.elems.iter().all(|wanted| occurs(a, wanted)))
+    crate::interrupts::all(&b.elems, |wanted| Ok(occurs(a, wanted)))
 }
 
 fn occurs(array: &ArrayValue, wanted: &Datum) -> bool {
@@ -86,7 +86,7 @@ fn contained(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<
 fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    Ok(b.elems.iter().any(|wanted| occurs(a, wanted)))
+    crate::interrupts::any(&b.elems, |wanted| Ok(occurs(a, wanted)))
 }
 
 /// Elements are equal, NULL to NULL too.

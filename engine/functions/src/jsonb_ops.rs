@@ -44,28 +44,28 @@ fn hash_extended(value: &Jsonb, seed: i64) -> i64 {
 }
 
 /// Whether `whole` holds everything in `part`. An array holds a scalar that is one of its elements.
-fn contains(whole: &Jsonb, part: &Jsonb) -> bool {
+fn contains(whole: &Jsonb, part: &Jsonb) -> PgResult<bool> {
     match (whole, part) {
-        (Jsonb::Array(items), scalar) if scalar.is_scalar() => items.iter().any(|item| item == scalar),
+        (Jsonb::Array(items), scalar) if scalar.is_scalar() => Ok(items.contains(scalar)),
         _ => contains_nested(whole, part),
     }
 }
 
-fn contains_nested(whole: &Jsonb, part: &Jsonb) -> bool {
+fn contains_nested(whole: &Jsonb, part: &Jsonb) -> PgResult<bool> {
+    use crate::interrupts::{all, any};
     match (whole, part) {
-        (Jsonb::Object(_), Jsonb::Object(members)) => members
-            .iter()
-            .all(|(key, value)| whole.member(key).is_some_and(|found| contains_nested(found, value))),
-        (Jsonb::Array(items), Jsonb::Array(wanted)) => wanted.iter().all(|wanted| {
-            items
-                .iter()
-                .any(|item| if wanted.is_scalar() { item == wanted } else { contains_nested(item, wanted) })
+        (Jsonb::Object(_), Jsonb::Object(members)) => all(members, |(key, value)| {
+            whole.member(key).map_or(Ok(false), |found| contains_nested(found, value))
         }),
-        _ => whole == part,
+        (Jsonb::Array(items), Jsonb::Array(wanted)) => all(wanted, |wanted| match wanted.is_scalar() {
+            true => Ok(items.contains(wanted)),
+            false => any(items, |item| contains_nested(item, wanted)),
+        }),
+        _ => Ok(whole == part),
     }
 }
 
-fn contained(part: &Jsonb, whole: &Jsonb) -> bool {
+fn contained(part: &Jsonb, whole: &Jsonb) -> PgResult<bool> {
     contains(whole, part)
 }
 

@@ -61,6 +61,7 @@ mod inet;
 mod inet_text;
 mod integer;
 mod integer_ops;
+pub mod interrupts;
 mod interval;
 mod interval_ops;
 mod interval_parse;

@@ -5,6 +5,9 @@ use crate::args::builtins;
 use crate::unicode::Letters;
 use redoubt_error::{PgError, PgResult, code};
 
+/// With a pattern up to this length, matching is about as quick as reading the text.
+const SHORT_PATTERN_BYTES: usize = 32;
+
 /// What matching a text against the rest of a pattern tells.
 enum Outcome {
     Match,
@@ -90,6 +93,7 @@ impl Rules {
         while !text.is_empty() {
             if self.fold(text[0]) == self.fold(literal) {
                 match self.matches(text, pattern)? {
+                    Outcome::Mismatch if pattern.len() > SHORT_PATTERN_BYTES => crate::interrupts::check()?,
                     Outcome::Mismatch => {}
                     decided => return Ok(decided),
                 }

@@ -214,7 +214,7 @@ impl Numeric {
         if count <= 0 {
             return Ok(Self::zero_with_scale(scale));
         }
-        let digits = divide_digits(&self.digits, &other.digits, count as usize);
+        let digits = divide_digits(&self.digits, &other.digits, count as usize)?;
         let mut quotient = Self::from_parts(self.kind != other.kind, weight, scale, digits);
         quotient = if round { quotient.rounded(scale) } else { quotient.truncated(scale) };
         Ok(quotient)
@@ -291,18 +291,20 @@ fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
 
 /// The first `count` base-10000 digits of `a / b`, where both are read as fractions with the
 /// point after their first digit. (D. Knuth, The Art of Computer Programming, 4.3.1, algorithm D.)
-fn divide_digits(a: &[i16], b: &[i16], count: usize) -> Digits {
+fn divide_digits(a: &[i16], b: &[i16], count: usize) -> PgResult<Digits> {
+    /// From a divisor of so many digits on, a division may take long.
+    const LONG_DIGITS: usize = 64;
     let len = b.len();
     if len == 1 {
         let divisor = b[0] as u32;
         let mut rest = 0u32;
-        return (0..count)
+        return Ok((0..count)
             .map(|at| {
                 let value = rest * BASE as u32 + a.get(at).copied().unwrap_or(0) as u32;
                 rest = value % divisor;
                 (value / divisor) as i16
             })
-            .collect();
+            .collect());
     }
     // Scaling both makes the divisor's first digit large enough for good estimates.
     let scale = BASE / (i32::from(b[0]) + 1);
@@ -312,6 +314,9 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> Digits {
     let mut rest = scaled(padded, total, scale);
     let mut quotient = Digits::with_capacity(count);
     for at in 0..count {
+        if len >= LONG_DIGITS {
+            crate::interrupts::check()?;
+        }
         let top = rest[at] * BASE + rest[at + 1];
         let mut estimate = (top / divisor[0]).min(BASE - 1);
         let next = rest.get(at + 2).copied().unwrap_or(0);
@@ -326,7 +331,7 @@ fn divide_digits(a: &[i16], b: &[i16], count: usize) -> Digits {
         }
         quotient.push(estimate as i16);
     }
-    quotient
+    Ok(quotient)
 }
 
 /// `digits * factor` with room for one more digit in front.

@@ -61,13 +61,13 @@ impl Numeric {
             return Ok(self.clone());
         }
         let weight = (self.weight + 1) * DEC_DIGITS / 2 - 1;
-        self.sqrt_rounded(result_scale(MIN_SIGNIFICANT_DIGITS - weight, self.dscale)).checked()
+        self.sqrt_rounded(result_scale(MIN_SIGNIFICANT_DIGITS - weight, self.dscale))?.checked()
     }
 
     /// The square root of a finite number that is not negative, rounded to `scale` decimals.
-    pub(crate) fn sqrt_rounded(&self, scale: i32) -> Self {
+    pub(crate) fn sqrt_rounded(&self, scale: i32) -> PgResult<Self> {
         if self.digits.is_empty() {
-            return Self::zero_with_scale(scale.max(0));
+            return Ok(Self::zero_with_scale(scale.max(0)));
         }
         // Newton's iteration from a double, doubling the precision each time.
         let scale_needed = scale + 2;
@@ -80,7 +80,7 @@ impl Numeric {
         loop {
             correct = (correct * 2 - 2).min(target.max(4));
             let step_scale = correct - whole + 3;
-            let quotient = self.div_finite(&root, step_scale, true).expect("the estimate is not zero");
+            let quotient = self.div_finite(&root, step_scale, true)?;
             root = root.add_finite(&quotient).mul_finite(&half()).rounded(step_scale);
             if correct >= target {
                 break;
@@ -99,7 +99,7 @@ impl Numeric {
             }
             root = next;
         }
-        root.rounded(scale)
+        Ok(root.rounded(scale))
     }
 
     /// `e` to the power of this number.
@@ -207,7 +207,7 @@ impl Numeric {
         let mut x = self.clone();
         let mut roots = 0;
         while x <= low || x >= high {
-            x = x.sqrt_rounded(scale - x.weight * DEC_DIGITS / 2 + GUARD_DIGITS + 4);
+            x = x.sqrt_rounded(scale - x.weight * DEC_DIGITS / 2 + GUARD_DIGITS + 4)?;
             roots += 1;
         }
         let kept = scale + (f64::from(roots + 1) * LOG10_2) as i32 + GUARD_DIGITS;

@@ -178,6 +178,7 @@ impl Automaton {
 
     /// All places up to a limit where a match from `start` may end, ascending.
     fn ends(&self, text: &str, start: usize, limit: usize) -> PgResult<Vec<usize>> {
+        crate::interrupts::check()?;
         let cache = &mut *self.cache.borrow_mut();
         let input = Input::new(text).span(start..text.len()).anchored(Anchored::Yes);
         let mut state = self.dfa.start_state_forward(cache, &input).map_err(|_| too_complex())?;
@@ -250,6 +251,7 @@ impl Division<'_> {
     /// set only on success.
     fn divide(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
         self.attempts += 1;
+        crate::interrupts::check()?;
         if self.attempts > MAX_ATTEMPTS {
             return Err(too_complex());
         }

@@ -273,12 +273,24 @@ fn rpad(text: &str, len: i32, fill: &str) -> PgResult<String> {
     padding(text, len, fill).map(|(kept, pad)| [kept, &pad].concat())
 }
 
+/// Finds the first place of a character in a set. A long set is hashed, so that the work stays linear.
+fn place_in(set: &str) -> impl Fn(char) -> Option<usize> {
+    const SHORT_BYTES: usize = 128;
+    let mut places = rustc_hash::FxHashMap::default();
+    if set.len() > SHORT_BYTES {
+        set.chars().enumerate().for_each(|(at, c)| _ = places.entry(c).or_insert(at));
+    }
+    move |c| if places.is_empty() { set.chars().position(|own| own == c) } else { places.get(&c).copied() }
+}
+
 fn trim_start<'a>(text: &'a str, set: &str) -> &'a str {
-    text.trim_start_matches(|c| set.contains(c))
+    let place = place_in(set);
+    text.trim_start_matches(|c| place(c).is_some())
 }
 
 fn trim_end<'a>(text: &'a str, set: &str) -> &'a str {
-    text.trim_end_matches(|c| set.contains(c))
+    let place = place_in(set);
+    text.trim_end_matches(|c| place(c).is_some())
 }
 
 fn ltrim(text: &Arc<str>, set: &str) -> Arc<str> {
@@ -339,8 +351,9 @@ fn replace(text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
 /// Each character of `from` becomes the one at the same place in `to`, or is dropped.
 fn translate(text: &str, from: &str, to: &str) -> String {
     let to: Vec<char> = to.chars().collect();
+    let place = place_in(from);
     text.chars()
-        .filter_map(|c| match from.chars().position(|f| f == c) {
+        .filter_map(|c| match place(c) {
             Some(at) => to.get(at).copied(),
             None => Some(c),
         })

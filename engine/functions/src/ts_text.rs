@@ -127,6 +127,7 @@ pub(crate) fn lexemes(
     let (mut rest, mut found, mut at) = (text, Vec::new(), 0_u16);
     while let Some((kind, token, after)) = next_token(rest)? {
         rest = after;
+        ctx.env.check_interrupts()?;
         if token.len() >= MAX_LEXEME_BYTES {
             let detail = format!("Words longer than {} characters are ignored.", MAX_LEXEME_BYTES);
             let message = "word is too long to be indexed";

@@ -94,7 +94,7 @@ impl Session {
             end -= 1;
         }
         if end < text.len() {
-            *self.long_text.borrow_mut() = text.to_string();
+            text.clone_into(&mut self.long_text.borrow_mut());
         } else if !self.long_text.borrow().is_empty() {
             self.long_text.take();
         }

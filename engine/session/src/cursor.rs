@@ -287,7 +287,7 @@ fn no_cursor(name: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
-fn cannot_be_run(name: &str) -> PgError {
+pub(crate) fn cannot_be_run(name: &str) -> PgError {
     PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" cannot be run"))
 }
 

@@ -3,9 +3,12 @@
 use crate::access::Access;
 use crate::block::State;
 use crate::client::{Client, Format, OutputColumn};
+use crate::cursor::cannot_be_run;
 use crate::executor::Origin;
 use crate::plan_cache::CachedPlan;
-use crate::portal::{Bound, changes_nothing, check_counts, pick, read_format, with_formats};
+use crate::portal::{
+    Bound, changes_nothing, check_counts, check_types_known, pick, read_format, with_formats,
+};
 use crate::run::{Planned, fetch, tag};
 use crate::session::Session;
 use redoubt_analyze::Params;
@@ -72,7 +75,11 @@ impl Portal {
 
     /// Whether it has rows of this relation still to give.
     pub(crate) fn reads(&self, relation: Oid) -> bool {
-        self.running.is_some() && self.planned.as_ref().is_some_and(|planned| reads(&planned.plan, relation))
+        self.running.is_some()
+            && self
+                .planned
+                .as_ref()
+                .is_some_and(|planned| changes_nothing(&planned.plan) && reads(&planned.plan, relation))
     }
 }
 
@@ -93,9 +100,12 @@ impl Session {
             Ok(text) => text,
             Err(error) => return self.settle_extended(Err(error), text, client),
         };
+        self.report_running(text);
         let result = self.start_statement_timer().and_then(|()| self.prepare(name, text, types));
         if result.is_ok() {
             client.parse_complete();
+        } else if name.is_empty() {
+            self.prepared.get_mut().remove(name);
         }
         self.settle_extended(result, text, client)
     }
@@ -189,6 +199,7 @@ impl Session {
         {
             prepared.param_types = self.parameters_of_utility(&statement.kind, types)?;
         }
+        check_types_known(&prepared.param_types)?;
         self.prepared.borrow_mut().insert(name.to_string(), Arc::new(prepared));
         Ok(())
     }
@@ -248,6 +259,9 @@ impl Session {
     ) -> PgResult<()> {
         let known = self.prepared.borrow().get(statement).map(|prepared| prepared.text.clone());
         let text = known.unwrap_or_default();
+        // The transaction may begin here, and its time with it.
+        self.begin_message();
+        self.report_running(&text);
         let started = self.start_statement_timer();
         let result =
             started.and_then(|()| self.make_portal(portal, statement, formats, values, result_formats));
@@ -376,6 +390,9 @@ impl Session {
         let result = self.logged(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;
             match &mut portal {
+                Some(portal) if portal.finished && !portal.prepared.returns_rows() => {
+                    Err(cannot_be_run(name))
+                }
                 Some(portal) => session.run_portal(portal, limit, client),
                 None => session.run_cursor(name, limit, client),
             }
@@ -384,9 +401,7 @@ impl Session {
         if let Some(portal) = portal.filter(|_| result.is_ok() && self.txn.get().is_some()) {
             self.portals.insert(name.to_string(), portal);
         }
-        let settled = self.settle_extended(result, &text, client);
-        self.report_waiting();
-        settled
+        self.settle_extended(result, &text, client)
     }
 
     fn run_portal(&mut self, portal: &mut Portal, limit: u64, client: &mut dyn Client) -> PgResult<()> {
@@ -400,6 +415,7 @@ impl Session {
             let tag = self.run_client_utility(utility, &text, portal.bound(), client);
             self.portal_formats = None;
             let tag = tag?;
+            portal.finished = true;
             self.complete(&tag, client);
             return Ok(());
         }
@@ -411,25 +427,32 @@ impl Session {
             self.complete(&tag(&planned.plan, 0, 0), client);
             return Ok(());
         }
+        let is_first = portal.running.is_none();
         let (mut execution, snapshot) = match portal.running.take() {
             Some(running) => running,
             None => {
                 portal.prepared.runs.fetch_add(1, Ordering::Relaxed);
-                (Execution::new(planned.plan.clone(), &portal.params), self.txn().statement_snapshot()?)
+                let execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
+                    true => Execution::new(planned.plan.clone(), &portal.params),
+                    false => Execution::at_once(planned.plan.clone(), &portal.params, &self.work()),
+                };
+                (execution, self.txn().statement_snapshot()?)
             }
         };
         let access = Access::new(self, snapshot.clone())?;
         let (rows, more) = fetch(self, &access, &mut execution, Some(&portal.columns[..]), limit, client)?;
         drop(access);
+        if is_first {
+            self.count_changes(&planned.plan, execution.processed());
+        }
+        self.txn().advance_command()?;
         if more {
             portal.running = Some((execution, snapshot));
             client.portal_suspended();
             return Ok(());
         }
         portal.finished = true;
-        self.count_changes(&planned.plan, execution.processed());
         let tag = tag(&planned.plan, rows, execution.processed());
-        self.txn().advance_command()?;
         self.complete(&tag, client);
         Ok(())
     }
@@ -456,7 +479,9 @@ impl Session {
     pub fn sync(&mut self, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
         let result = self.finish_implicit(client);
-        self.settle(result, "", client)
+        let settled = self.settle(result, "", client);
+        self.report_waiting();
+        settled
     }
 
     /// As [`Session::settle`], but an error comes back, so that the connection skips to Sync.

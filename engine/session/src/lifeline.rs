@@ -1,6 +1,8 @@
 //! What a connection and its session know of each other's end while a statement runs.
 
 use parking_lot::Mutex;
+use redoubt_error::PgResult;
+use redoubt_functions::interrupts::Interruptible;
 use redoubt_txn::{Interrupt, Interrupts};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +17,12 @@ struct Shared {
     /// `client_connection_check_interval`; zero is never.
     check_after: Mutex<Duration>,
     terminated: AtomicBool,
+}
+
+impl Interruptible for Shared {
+    fn check(&self) -> PgResult<()> {
+        self.interrupts.check()
+    }
 }
 
 impl Lifeline {
@@ -33,6 +41,11 @@ impl Lifeline {
     pub(crate) fn raise(&self, interrupt: Interrupt) {
         self.0.terminated.fetch_or(interrupt == Interrupt::Terminate, Ordering::SeqCst);
         self.0.interrupts.raise(interrupt);
+    }
+
+    /// Runs a piece of the session's work, so that its interrupts reach into functions.
+    pub fn attend<T>(self, run: impl FnOnce() -> T) -> T {
+        redoubt_functions::interrupts::heeding(self.0, run)
     }
 
     /// The client has closed its connection under a statement that has run for so long.

@@ -69,13 +69,7 @@ impl Session {
             let context = AnalyzeContext { params, ..crate::prepared::analysis(&access, &env) };
             return Ok(analyze_statement(&dml, context)?.1.types().into());
         }
-        match declared.iter().position(|oid| matches!(*oid, 0 | types::UNKNOWN)) {
-            Some(at) => {
-                let message = format!("could not determine data type of parameter ${}", at + 1);
-                Err(PgError::new(code::INDETERMINATE_DATATYPE, message))
-            }
-            None => Ok(declared.into()),
-        }
+        Ok(declared.into())
     }
 
     /// The columns of a statement, if it returns rows. Those of one that runs another are known only now.
@@ -136,6 +130,17 @@ impl Session {
             shown.push(format!("${number} = '{}{more}'", kept.replace('\'', "''")));
         }
         Ok(Some(format!("parameters: {}", shown.join(", "))))
+    }
+}
+
+/// Every parameter has been declared or used in a way that tells its type.
+pub(crate) fn check_types_known(found: &[Oid]) -> PgResult<()> {
+    match found.iter().position(|oid| matches!(*oid, 0 | types::UNKNOWN)) {
+        Some(at) => {
+            let message = format!("could not determine data type of parameter ${}", at + 1);
+            Err(PgError::new(code::INDETERMINATE_DATATYPE, message))
+        }
+        None => Ok(()),
     }
 }
 

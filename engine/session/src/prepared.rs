@@ -54,7 +54,7 @@ impl Session {
     /// DEALLOCATE; without a name, of all.
     pub(crate) fn deallocate(&self, name: Option<&Ident>) -> PgResult<()> {
         match name {
-            None => self.prepared.borrow_mut().clear(),
+            None => self.prepared.borrow_mut().retain(|name, _| name.is_empty()),
             Some(name) => {
                 if self.prepared.borrow_mut().remove(name.as_str()).is_none() {
                     return Err(missing(name.as_str()));

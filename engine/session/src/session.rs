@@ -365,6 +365,10 @@ impl Session {
         self.settings.set_fact(Parameter::TransactionIsolation, isolation);
         let read_only = if self.settings.bool(Parameter::DefaultTransactionReadOnly) { "on" } else { "off" };
         self.settings.set_fact(Parameter::TransactionReadOnly, read_only);
+        let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
+        if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
+            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
+        }
         let txn = self.facts.instance.engine.txns().begin(&self.facts.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
         Ok(())

@@ -1,7 +1,7 @@
 //! Statements that are carried out, not planned.
 
 use crate::access::Access;
-use crate::block::{Action, Control};
+use crate::block::{Action, Control, State};
 use crate::client::Client;
 use crate::options::option_boolean;
 use crate::portal::Bound;
@@ -373,7 +373,15 @@ impl Session {
     }
 
     fn chain(&mut self, chain: bool, isolation: &str) -> PgResult<()> {
-        if chain { self.start_transaction(isolation) } else { Ok(()) }
+        if chain { self.start_like_last(isolation) } else { Ok(()) }
+    }
+
+    /// Starts a transaction that is read-only and deferrable if the last one was.
+    fn start_like_last(&self, isolation: &str) -> PgResult<()> {
+        let read_only = Some(self.settings.bool(Parameter::TransactionReadOnly));
+        let deferrable = Some(self.settings.bool(Parameter::TransactionDeferrable));
+        self.start_transaction(isolation)?;
+        self.set_modes(&TransactionModes { isolation: None, read_only, deferrable })
     }
 
     /// The isolation level that a SET asks for, if it is about that.
@@ -399,10 +407,10 @@ impl Session {
         {
             return Err(too_late_for_isolation());
         }
-        if let Some(txn) = self.txn.take() {
-            txn.abort();
-        }
-        self.start_transaction(level.as_str())
+        let Some(txn) = self.txn.take() else { return self.start_transaction(level.as_str()) };
+        txn.abort();
+        drop(txn);
+        self.start_like_last(level.as_str())
     }
 
     /// BEGIN's and SET TRANSACTION's modes.
@@ -465,7 +473,7 @@ impl Session {
     }
 
     fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        if local && self.block.status() == b'I' && self.routines.depth.get() == 0 {
+        if local && self.block.state() == State::Idle && self.routines.depth.get() == 0 {
             let message = "SET LOCAL can only be used in transaction blocks";
             let warning = PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
             self.notice(warning);
@@ -524,7 +532,7 @@ pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
 }
 
 fn isolation_level(text: &str) -> IsolationLevel {
-    match text {
+    match text.to_ascii_lowercase().as_str() {
         "repeatable read" => IsolationLevel::RepeatableRead,
         "read committed" => IsolationLevel::ReadCommitted,
         "read uncommitted" => IsolationLevel::ReadUncommitted,

@@ -266,7 +266,7 @@ parameters! {
     ParallelSetupCost "parallel_setup_cost" Kind::Real(0.0, f64::MAX, Unit::None), "1000", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     ParallelTupleCost "parallel_tuple_cost" Kind::Real(0.0, f64::MAX, Unit::None), "0.1", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     PasswordEncryption "password_encryption" Kind::Enum(&["md5", "scram-sha-256"]), "scram-sha-256", User, [], "Connections and Authentication / Authentication", "How passwords are stored.";
-    PlanCacheMode "plan_cache_mode" Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "auto", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_PLAN;
+    PlanCacheMode "plan_cache_mode" Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether prepared statements are planned for their parameters' values.";
     PlpgsqlCheckAsserts "plpgsql.check_asserts" Kind::Bool, "on", User, [], "Customized Options", "Whether ASSERT checks anything.";
     PlpgsqlExtraErrors "plpgsql.extra_errors" Kind::Only(&Kind::Text, &["none"]), "none", User, [], "Customized Options", "Doubtful code that is refused; there are no such checks.";
     PlpgsqlExtraWarnings "plpgsql.extra_warnings" Kind::Only(&Kind::Text, &["none"]), "none", User, [], "Customized Options", "Doubtful code that is warned of; there are no such checks.";

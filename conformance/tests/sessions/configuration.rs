@@ -1,0 +1,69 @@
+//! ALTER SYSTEM and the log.
+
+use super::{ask, begin, start, wait_until};
+use redoubt_conformance::Server;
+use redoubt_conformance::raw_client::RawClient;
+
+#[test]
+fn alter_system_counts_after_a_reload_and_a_crash() {
+    let server = start("alter-system", &[]);
+    let client = &mut RawClient::session(server.port);
+    for (change, code) in [
+        ("work_mem = '8MB'", ""),
+        ("work_mem = '9MB'", ""),
+        (r"cluster_name = 'it''s \n'", ""),
+        ("work_mem = 'much'", "22023"),
+        ("block_size = 8192", "55P02"),
+        ("no_such = 1", "42704"),
+    ] {
+        assert_eq!(ask(client, &format!("ALTER SYSTEM SET {change}")), code, "{change}");
+    }
+    assert_eq!(ask(client, "SHOW work_mem; SELECT pg_reload_conf()"), "4MB t");
+    assert_eq!(
+        ask(client, "SHOW work_mem; SELECT name FROM pg_settings WHERE pending_restart"),
+        "9MB cluster_name"
+    );
+    assert_eq!(ask(client, "SELECT name FROM pg_settings WHERE sourcefile LIKE '%.auto.conf'"), "work_mem");
+    assert_eq!(ask(client, "SELECT 1; ALTER SYSTEM RESET ALL"), "1 25001");
+    assert_eq!(ask(client, "ALTER SYSTEM RESET work_mem"), "");
+    ask(client, "CREATE ROLE plain; SET ROLE plain");
+    assert_eq!(ask(client, "ALTER SYSTEM SET work_mem = '1MB'"), "42501");
+    let server = Server::start(&server.kill());
+    assert_eq!(
+        server.psql("SELECT current_setting('work_mem'), current_setting('cluster_name')"),
+        r"4MB|it's \n"
+    );
+}
+
+#[test]
+fn the_log_has_what_is_asked_for() {
+    let settings = [
+        "log_line_prefix=%m %u@%-9d%e ",
+        "log_timezone=Asia/Tokyo",
+        "log_connections=on",
+        "log_disconnections=on",
+        "log_statement=ddl",
+        "log_lock_waits=on",
+        "deadlock_timeout=1",
+        "redoubt.io_metod=auto",
+    ];
+    let server = start("log", settings.map(|setting| ["-c", setting]).as_flattened());
+    let expect = |text: &str| wait_until(text, || Server::log(&server.dir).contains(text));
+    let [mut first, mut second] = [(); 2].map(|()| RawClient::session(server.port));
+    expect(r#""redoubt.io_metod" is ignored; the nearest is "redoubt.io_method""#);
+    expect(" JST postgres@postgres 00000 LOG:  connection authorized: user=postgres database=postgres");
+    for sql in ["CREATE TABLE t\n(a int)", "INSERT INTO t VALUES (1)", "SELECT 1/0", "BEGIN; LOCK t"] {
+        ask(&mut first, sql);
+    }
+    expect("LOG:  statement: CREATE TABLE t\n\t(a int)\n");
+    expect("22012 ERROR:  division by zero\n");
+    expect("22012 STATEMENT:  SELECT 1/0\n");
+    assert!(!Server::log(&server.dir).contains("INSERT"));
+    ask(&mut second, "SET log_min_duration_statement = 1");
+    begin(&mut second, "TABLE t");
+    expect("still waiting for AccessShareLock on relation");
+    drop(first);
+    expect("acquired AccessShareLock on relation");
+    expect(" ms  statement: TABLE t\n");
+    expect("LOG:  disconnection: session time: 0:0");
+}

@@ -1,0 +1,40 @@
+//! Sessions as drivers and operators meet them: beside each other, through the protocol, under their settings.
+
+mod configuration;
+mod neighbours;
+mod protocol;
+
+use redoubt_conformance::raw_client::{Message, RawClient};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+use std::time::{Duration, Instant};
+
+fn start(name: &str, arguments: &[&str]) -> Server {
+    Server::start_with(&scratch_dir(name).join("data"), unused_port(), arguments)
+}
+
+/// An answer in short: the first value of each row, errors' codes, and `s` for a suspended portal.
+fn gist(answer: &[Message]) -> String {
+    let word = |message: &Message| match message.kind {
+        b'D' => message.values()[0].map(|value| value.escape_ascii().to_string()),
+        b'E' => message.field(b'C'),
+        b's' => Some("s".into()),
+        _ => None,
+    };
+    answer.iter().filter_map(word).collect::<Vec<_>>().join(" ")
+}
+
+fn ask(client: &mut RawClient, sql: &str) -> String {
+    gist(&client.query(sql))
+}
+
+/// Sends a query without waiting for its answer.
+fn begin(client: &mut RawClient, sql: &str) {
+    assert!(client.send(b'Q', format!("{sql}\0").as_bytes()));
+}
+
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < deadline, "it never came about: {what}");
+    }
+}

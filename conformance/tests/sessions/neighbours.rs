@@ -1,0 +1,82 @@
+//! One connection never stops another, and every statement can be ended.
+
+use super::{ask, begin, gist, start, wait_until};
+use redoubt_conformance::raw_client::RawClient;
+
+/// Statements without an end that no estimate gives away.
+const ENDLESS: [&str; 3] = [
+    "DO $$ BEGIN LOOP END LOOP; END $$",
+    "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
+    "SELECT count(*) FROM (SELECT generate_series(1, (SELECT 9e18::bigint))) s",
+];
+const OTHERS: &str =
+    "FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'";
+
+fn wait_for_active(client: &mut RawClient, count: usize) {
+    let sql = format!("SELECT count(*) {OTHERS} AND state = 'active'");
+    wait_until(&format!("{count} statements run"), || ask(client, &sql) == count.to_string());
+}
+
+#[test]
+fn more_endless_statements_than_cores_stop_nobody_and_all_end() {
+    let count = std::thread::available_parallelism().map_or(1, usize::from) + ENDLESS.len();
+    let server = start("endless", &["-c", &format!("max_connections={}", 3 * count)]);
+    let occupy = || {
+        let mut clients: Vec<_> = (0..count).map(|_| RawClient::session(server.port)).collect();
+        clients.iter_mut().zip(ENDLESS.iter().cycle()).for_each(|(client, sql)| begin(client, sql));
+        let mut newcomer = RawClient::session(server.port);
+        wait_for_active(&mut newcomer, count);
+        (clients, newcomer)
+    };
+    for (function, code) in [("pg_cancel_backend", "57014"), ("pg_terminate_backend", "57P01")] {
+        let (mut clients, mut operator) = occupy();
+        ask(&mut operator, &format!("SELECT {function}(pid) {OTHERS}"));
+        clients.iter_mut().for_each(|client| assert_eq!(gist(&client.until_ready()), code));
+        wait_for_active(&mut operator, 0);
+    }
+    let (clients, mut operator) = occupy();
+    drop(clients);
+    wait_for_active(&mut operator, 0);
+    for sql in ENDLESS {
+        assert_eq!(ask(&mut operator, &format!("SET statement_timeout = 20; {sql}")), "57014");
+    }
+    let (mut clients, _) = occupy();
+    assert_eq!(server.stop(), Some(0));
+    clients.iter_mut().for_each(|client| assert_eq!(gist(&client.until_closed()), "57P01"));
+}
+
+#[test]
+fn waiting_sessions_end_too() {
+    let server = start("waiting", &[]);
+    let [mut operator, mut locked_out, mut deaf] = [(); 3].map(|()| RawClient::session(server.port));
+    ask(&mut operator, "SELECT pg_advisory_lock(1)");
+    begin(&mut locked_out, "SELECT pg_advisory_lock(1)");
+    wait_for_active(&mut operator, 1);
+    drop(locked_out);
+    wait_for_active(&mut operator, 0);
+    // One row that no socket holds: once its first byte is here, the server is in the write.
+    begin(&mut deaf, "SELECT repeat(repeat('x', 10000), 6000)");
+    deaf.receive_byte().expect("the answer begins");
+    ask(&mut operator, &format!("SELECT pg_terminate_backend(pid) {OTHERS}"));
+    wait_for_active(&mut operator, 0);
+}
+
+/// Each is one call that would take minutes or hours.
+#[test]
+fn a_timeout_reaches_into_functions() {
+    let server = start("long-calls", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "SET statement_timeout = 500");
+    for call in [
+        "repeat('a', 2000000) LIKE '%' || repeat('a_', 100000) || 'b'",
+        "repeat('a', 1000000) ~ 'a(?=a*b)'",
+        "array_fill(1, '{500000}') && array_fill(2, '{500000}')",
+        "to_jsonb(array_fill(1, '{200000}') || 2) @> to_jsonb(array_fill(2, '{200000}'))",
+    ] {
+        assert_eq!(ask(client, &format!("SELECT {call}")), "57014", "{call}");
+    }
+    let set = "repeat('ü', 300000) || 'é'";
+    let sql =
+        format!("SELECT btrim(t, {set}), translate(t, {set}, 'u') FROM concat(repeat('é', 300000), 'aü') t");
+    assert_eq!(server.psql(&sql), "a|au");
+}

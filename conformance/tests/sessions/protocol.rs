@@ -1,0 +1,159 @@
+//! What psql cannot ask: portals, parameters, pipelines, and the bytes of other encodings.
+
+use super::{ask, gist, start};
+use redoubt_conformance::raw_client::{RawClient, message};
+
+/// Parse and Bind; parameters and results are in `format`.
+fn bind(portal: &str, sql: &[u8], format: u8, values: &[&[u8]]) -> Vec<u8> {
+    let mut body = [portal.as_bytes(), &[0, 0, 0, 1, 0, format, 0, values.len() as u8]].concat();
+    for value in values {
+        body.extend((value.len() as u32).to_be_bytes());
+        body.extend(*value);
+    }
+    body.extend([0, 1, 0, format]);
+    [message(b'P', &[b"\0", sql, b"\0\0\0"].concat()), message(b'B', &body)].concat()
+}
+
+fn execute(portal: &str, limit: u8) -> Vec<u8> {
+    let describe = message(b'D', format!("P{portal}\0").as_bytes());
+    [describe, message(b'E', &[portal.as_bytes(), &[0, 0, 0, 0, limit]].concat())].concat()
+}
+
+fn sync(client: &mut RawClient, messages: &[u8]) -> String {
+    client.send_bytes(&[messages, &message(b'S', b"")].concat());
+    gist(&client.until_ready())
+}
+
+fn run(client: &mut RawClient, sql: &[u8], format: u8, values: &[&[u8]]) -> String {
+    sync(client, &[bind("", sql, format, values), execute("", 0)].concat())
+}
+
+#[test]
+fn portals_are_cursors_and_cursors_portals() {
+    let server = start("portals", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "BEGIN");
+    sync(client, &bind("p", b"SELECT generate_series(1, $1::int)", 0, &[b"7"]));
+    assert_eq!(sync(client, &execute("p", 2)), "1 2 s");
+    assert_eq!(ask(client, "MOVE 2 p; FETCH p; SELECT name FROM pg_cursors"), "5 p");
+    assert_eq!(ask(client, "SAVEPOINT s; SELECT 1/0"), "22012");
+    assert_eq!(sync(client, &execute("p", 1)), "25P02");
+    ask(client, "ROLLBACK TO s");
+    assert_eq!(sync(client, &execute("p", 0)), "6 7");
+    assert_eq!(run(client, b"DECLARE c CURSOR WITH HOLD FOR SELECT generate_series($1, 5)", 0, &[b"3"]), "");
+    ask(client, "COMMIT");
+    assert_eq!(sync(client, &execute("p", 1)), "34000");
+    assert_eq!(sync(client, &execute("c", 1)), "3 s");
+    assert_eq!(sync(client, &bind("c", b"SELECT 1", 0, &[])), "42P03");
+    sync(client, &message(b'C', b"Pc\0"));
+    assert_eq!(ask(client, "FETCH c"), "34000");
+}
+
+#[test]
+fn utility_statements_take_parameters() {
+    let server = start("utility-parameters", &[]);
+    let client = &mut RawClient::session(server.port);
+    assert_eq!(run(client, b"CREATE TABLE t AS SELECT $1 + 1 AS a", 0, &[b"4"]), "");
+    assert_eq!(ask(client, "TABLE t"), "5");
+    let plan = run(client, b"EXPLAIN (COSTS OFF) SELECT * FROM t WHERE a = $1", 0, &[b"5"]);
+    assert_eq!(plan, "Seq Scan on t   Filter: (a = 5)");
+    ask(client, "CREATE PROCEDURE p(a int, OUT b int) LANGUAGE plpgsql AS 'BEGIN b = 2 * a; END'");
+    assert_eq!(run(client, b"CALL p($1, $2)", 0, &[b"21", b"0"]), "42");
+}
+
+#[test]
+fn an_answer_leaves_at_its_sync() {
+    let server = start("pipeline", &[]);
+    let [mut holder, mut client] = [(); 2].map(|()| RawClient::session(server.port));
+    ask(&mut holder, "SELECT pg_advisory_lock(1)");
+    let statement =
+        |sql: &str| [bind("", sql.as_bytes(), 0, &[]), execute("", 0), message(b'S', b"")].concat();
+    client.send_bytes(&["SELECT 1", "SELECT 2, pg_advisory_lock(1)"].map(statement).concat());
+    assert_eq!(gist(&client.until_ready()), "1");
+    drop(holder);
+    assert_eq!(gist(&client.until_ready()), "2");
+}
+
+#[test]
+fn text_is_converted_and_bad_bytes_fail_one_statement() {
+    let server = start("client-encodings", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "BEGIN");
+    client.send(b'Q', b"SELECT '\xb4'\0");
+    assert_eq!(gist(&client.until_ready()), "22021");
+    assert_eq!(ask(client, "SELECT 1"), "25P02");
+    ask(client, "ROLLBACK");
+    assert_eq!(run(client, b"SELECT '\xb4'", 0, &[]), "22021");
+    assert_eq!(run(client, b"SELECT $1", 0, &[b"a\0"]), "22021");
+    ask(client, "SET client_encoding = 'windows-1252'");
+    for format in [0, 1] {
+        assert_eq!(
+            run(client, b"SELECT ascii($1) || '\xe9' || chr(8364)", format, &[b"\x80"]),
+            r"8364\xe9\x80"
+        );
+        assert_eq!(run(client, b"SELECT chr(1046)", format, &[]), "22P05");
+    }
+    for sql in [
+        r#"SELECT 1 AS U&"<\20AC>""#,
+        r"SELECT U&'<\20AC>'::int",
+        r"DO $$BEGIN RAISE INFO E'<\u20AC>'; END$$",
+    ] {
+        assert!(client.query(sql)[0].body.windows(3).any(|bytes| bytes == b"<\x80>"), "{sql}");
+    }
+    // The second byte of this character is a backslash's, and comes in another message.
+    ask(client, "SET client_encoding = SJIS; CREATE TABLE t (a text)");
+    let copy = [
+        (b'Q', &b"COPY t FROM stdin; SELECT ascii(a) || a FROM t\0"[..]),
+        (b'd', b"\x95"),
+        (b'd', b"\\n\n"),
+        (b'c', b""),
+    ];
+    copy.iter().for_each(|(kind, body)| assert!(client.send(*kind, body)));
+    assert_eq!(gist(&client.until_ready()), r"34920\x95\\n");
+}
+
+#[test]
+fn errors_name_the_routines_that_drivers_know() {
+    let server = start("routines", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "CREATE TABLE t (a int); PREPARE p AS TABLE t; ALTER TABLE t ADD b int");
+    for (sql, routine) in [
+        ("EXECUTE p", "RevalidateCachedQuery"),
+        ("EXECUTE q", "FetchPreparedStatement"),
+        ("INSERT INTO t SELECT ''::text", "transformAssignedExpr"),
+    ] {
+        let error = client.query(sql).remove(0);
+        assert_eq!(error.field(b'R').as_deref(), Some(routine));
+        assert!(error.field(b'F').is_some_and(|file| file.ends_with(".rs")) && error.field(b'L').is_some());
+    }
+}
+
+/// asyncpg's `fetchval` asks for one row and never for the rest.
+#[test]
+fn a_change_is_whole_however_few_rows_are_fetched() {
+    let server = start("row-limit", &[]);
+    let client = &mut RawClient::session(server.port);
+    let first = |client: &mut RawClient, sql: &str| {
+        sync(client, &[bind("", sql.as_bytes(), 0, &[]), execute("", 1)].concat())
+    };
+    ask(client, "CREATE TABLE t (a int PRIMARY KEY); CREATE TABLE u (a int REFERENCES t)");
+    assert_eq!(first(client, "INSERT INTO t VALUES (1), (2) RETURNING a"), "1 s");
+    assert_eq!(first(client, "WITH w AS (INSERT INTO t VALUES (3)) SELECT 0"), "0 s");
+    assert_eq!(first(client, "INSERT INTO u VALUES (9) RETURNING a"), "23503");
+    ask(client, "BEGIN");
+    sync(client, &bind("p", b"UPDATE t SET a = -a RETURNING a", 0, &[]));
+    assert_eq!(sync(client, &execute("p", 1)), "-1 s");
+    assert_eq!(ask(client, "SELECT sum(a) FROM t"), "-6");
+    assert_eq!(sync(client, &execute("p", 0)), "-2 -3");
+    assert_eq!(first(client, "DO 'BEGIN END'"), "");
+    assert_eq!(sync(client, &execute("", 0)), "55000");
+}
+
+#[test]
+fn a_transaction_that_bind_begins_has_the_time_of_that() {
+    let server = start("time-of-bind", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "PREPARE p AS SELECT now() >= current_setting('a.before')::timestamptz");
+    ask(client, "SELECT set_config('a.before', clock_timestamp()::text, false)");
+    assert_eq!(sync(client, &[message(b'B', b"\0p\0\0\0\0\0\0\0"), execute("", 0)].concat()), "t");
+}
