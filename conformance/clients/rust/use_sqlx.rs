@@ -1,0 +1,25 @@
+//! sqlx: a pool, arrays, transactions, notifications, and what its macros ask of a query.
+
+use sqlx::Executor;
+use sqlx::postgres::{PgConnectOptions, PgListener, PgPool};
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> sqlx::Result<()> {
+    let db = PgPool::connect_with(PgConnectOptions::new()).await?;
+    db.execute("CREATE TABLE item (id bigserial PRIMARY KEY, name text, parent bigint)").await?;
+    let insert = sqlx::query_scalar::<_, i64>("INSERT INTO item (name) SELECT unnest($1) RETURNING id");
+    assert_eq!(insert.bind(["a", "b", "c"]).fetch_one(&db).await?, 1);
+    let mut transaction = db.begin().await?;
+    assert_eq!(transaction.execute("DELETE FROM item").await?.rows_affected(), 3);
+    transaction.rollback().await?;
+
+    // Which columns may be NULL is read from the catalogs and from EXPLAIN.
+    let join = "SELECT a.id, a.name, b.id FROM item a LEFT JOIN item b ON b.id = a.parent";
+    assert_eq!(db.describe(join).await?.nullable, [Some(false), Some(true), Some(true)]);
+
+    let mut listener = PgListener::connect_with(&db).await?;
+    listener.listen("news").await?;
+    db.execute("NOTIFY news, 'hello'").await?;
+    assert_eq!(listener.recv().await?.payload(), "hello");
+    Ok(())
+}
