@@ -2,7 +2,7 @@
 //!
 //! `cargo run --release -p redoubt-io --example flush_latency -- [directory] [bytes] [rounds]`
 //!
-//! The devices take turns, so that both meet what else the machine is doing.
+//! The devices take turns, so that all meet what else the machine is doing.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -22,10 +22,11 @@ fn main() {
     let (bytes, rounds) = (number(24 << 10), number(10));
     let best = IoMethod::Auto.choose().expect("there is always one");
     println!("best device: {best}; {bytes} bytes and a flush each");
-    let devices = [Device::Glommio, Device::Portable];
-    let devices = &devices[usize::from(best.device == Device::Portable)..];
-    let mut taken_us = [Vec::new(), Vec::new()];
-    let mut busy_us = [0; 2];
+    let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
+    let devices: Vec<Device> =
+        methods.iter().filter_map(|method| Some(method.choose().ok()?.device)).collect();
+    let mut taken_us = vec![Vec::new(); devices.len()];
+    let mut busy_us = vec![0; devices.len()];
     for _ in 0..rounds {
         for (at, device) in devices.iter().enumerate() {
             let storage = DiskStorage::open(&root, *device, PortableOptions::default()).expect("opened");

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub const IO_ALIGNMENT: usize = 4096;
 
 /// Bytes that start at a multiple of [`IO_ALIGNMENT`] in memory. Moves into an operation and out of it, because
-/// an operation outlives the future that waits for it.
+/// an operation outlives the future that waits for it. What a read returns from the page cache may start anywhere.
+#[derive(Default)]
 pub struct IoBuf {
     /// Longer than the bytes by up to the alignment. Never grown in place, or the bytes would move.
     backing: Vec<u8>,
@@ -76,6 +77,16 @@ impl IoBuf {
         let mut buffer = Self::with_capacity(len);
         buffer.len = len;
         buffer
+    }
+
+    /// `len` zeroes at any address, for a read through the page cache: aligning a short buffer costs more than the read.
+    pub(crate) fn unaligned(len: usize) -> Self {
+        Self { backing: vec![0; len], start: 0, len, home: None }
+    }
+
+    /// The bytes, without a copy where they are the whole allocation.
+    pub fn into_vec(mut self) -> Vec<u8> {
+        if self.len == self.backing.len() { std::mem::take(&mut self.backing) } else { self.to_vec() }
     }
 
     /// No bytes yet, and room for `capacity`.

@@ -6,7 +6,7 @@
 use std::io;
 
 use crate::buffer::IoBuf;
-use crate::executor::block_on;
+use crate::event_loop::drive_by_poll;
 use crate::shipping::{Stretch, check_size};
 
 /// A file of fixed length, written mostly forward and recycled from its start.
@@ -59,6 +59,9 @@ pub trait LogDevice {
         }
         Ok(all)
     }
+
+    /// Says that nothing in the file will be read again before it is overwritten: a cache may drop it.
+    fn discard(&self) {}
 
     /// The file's length, fixed when it was created.
     fn len_bytes(&self) -> u64;
@@ -173,6 +176,6 @@ pub trait Storage {
         F: Future + 'static,
         F::Output: 'static,
     {
-        Ok(block_on(future))
+        drive_by_poll(future)
     }
 }

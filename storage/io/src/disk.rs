@@ -6,10 +6,11 @@ use std::path::Path;
 
 use crate::buffer::IoBuf;
 use crate::device::{LogDevice, PageDevice, Storage};
-use crate::executor::block_on;
-use crate::portable::{LogFile, PageFile, PortableOptions, PortableStorage};
+use crate::event_loop::drive_by_poll;
+use crate::portable::{FileCore, LogFile, PageFile, PortableOptions, PortableStorage};
 use crate::ring::{self, RingFile};
 use crate::shipping::{Shipping, Stretch, check_size};
+use crate::uring::{self, Ring, UringFile};
 
 /// Which device is wanted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub enum IoMethod {
     /// io_uring where the kernel lets us have it, and blocking calls elsewhere.
     #[default]
     Auto,
+    /// io_uring, or nothing.
+    IoUring,
     /// io_uring by glommio, or nothing.
     Glommio,
     /// Blocking calls on a few threads.
@@ -24,10 +27,11 @@ pub enum IoMethod {
 }
 
 impl IoMethod {
-    /// The method of this name: `auto`, `glommio` or `portable`.
+    /// The method of this name: `auto`, `io_uring`, `glommio` or `portable`.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "auto" => Some(Self::Auto),
+            "io_uring" => Some(Self::IoUring),
             "glommio" => Some(Self::Glommio),
             "portable" => Some(Self::Portable),
             _ => None,
@@ -37,14 +41,19 @@ impl IoMethod {
     /// Chooses a device: asks the kernel for a ring where one is wanted, and touches nothing.
     ///
     /// # Errors
-    /// `Unsupported`, saying why, when glommio is wanted and cannot be had.
+    /// `Unsupported`, saying why, when a ring is demanded and cannot be had.
     pub fn choose(self) -> io::Result<Choice> {
-        let refusal = if self == Self::Portable { None } else { ring::refusal() };
-        match (self, refusal) {
-            (Self::Portable, _) => Ok(Choice { device: Device::Portable, instead_because: None }),
-            (_, None) => Ok(Choice { device: Device::Glommio, instead_because: None }),
-            (Self::Auto, refusal) => Ok(Choice { device: Device::Portable, instead_because: refusal }),
-            (Self::Glommio, Some(reason)) => Err(io::Error::new(io::ErrorKind::Unsupported, reason)),
+        let (device, refusal) = match self {
+            Self::Auto | Self::IoUring => (Device::IoUring, uring::refusal()),
+            Self::Glommio => (Device::Glommio, ring::refusal()),
+            Self::Portable => (Device::Portable, None),
+        };
+        match refusal {
+            None => Ok(Choice { device, instead_because: None }),
+            Some(_) if self == Self::Auto => {
+                Ok(Choice { device: Device::Portable, instead_because: refusal })
+            }
+            Some(reason) => Err(io::Error::new(io::ErrorKind::Unsupported, reason)),
         }
     }
 }
@@ -52,6 +61,8 @@ impl IoMethod {
 /// A device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Device {
+    /// io_uring: one ring for files, sockets and sleep.
+    IoUring,
     /// io_uring, by glommio.
     Glommio,
     /// Blocking calls on a few threads.
@@ -70,6 +81,7 @@ pub struct Choice {
 impl fmt::Display for Choice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.device {
+            Device::IoUring => "io_uring",
             Device::Glommio => "glommio",
             Device::Portable => "portable",
         })?;
@@ -97,6 +109,18 @@ pub struct DiskPages(AnyFile<PageFile>, Shipping);
 enum AnyFile<P> {
     Portable(P),
     Ring(RingFile),
+    Uring(UringFile),
+}
+
+/// The same call on a file of any device.
+macro_rules! any {
+    ($any:expr, $file:ident => $call:expr) => {
+        match &$any {
+            AnyFile::Portable($file) => $call,
+            AnyFile::Ring($file) => $call,
+            AnyFile::Uring($file) => $call,
+        }
+    };
 }
 
 impl DiskStorage {
@@ -115,18 +139,13 @@ impl DiskStorage {
     pub fn reader_for_peers(&self) -> String {
         self.shipping.to_string()
     }
+}
 
-    /// Whether files are opened on the ring of this thread.
-    fn is_on_ring(&self) -> io::Result<bool> {
-        match self.device {
-            Device::Glommio if ring::is_driven() => Ok(true),
-            Device::Glommio => {
-                let text = "a file of a ring can be opened only by what `Storage::drive` runs";
-                Err(io::Error::new(io::ErrorKind::InvalidInput, text))
-            }
-            Device::Portable => Ok(false),
-        }
-    }
+fn not_driven() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidInput,
+        "a file of a ring can be opened only by what `Storage::drive` runs",
+    )
 }
 
 impl Storage for DiskStorage {
@@ -134,22 +153,34 @@ impl Storage for DiskStorage {
     type Pages = DiskPages;
 
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<DiskLog> {
-        if !self.is_on_ring()? {
-            let file = AnyFile::Portable(self.portable.open_log(name, len_bytes).await?);
-            return Ok(DiskLog(file, self.shipping.clone()));
-        }
-        let (path, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
-        let file = AnyFile::Ring(RingFile::open_log(&path, core, threads).await?);
+        let file = match (self.device, Ring::current()) {
+            (Device::Portable, _) => AnyFile::Portable(self.portable.open_log(name, len_bytes).await?),
+            (Device::IoUring, Some(ring)) => {
+                let (_, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
+                AnyFile::Uring(UringFile::new(ring, core, threads))
+            }
+            (Device::Glommio, _) if ring::is_driven() => {
+                let (path, core, threads) = self.portable.open_log_core(name, len_bytes).await?;
+                AnyFile::Ring(RingFile::open_log(&path, core, threads).await?)
+            }
+            _ => return Err(not_driven()),
+        };
         Ok(DiskLog(file, self.shipping.clone()))
     }
 
     async fn open_pages(&self, name: &str) -> io::Result<DiskPages> {
-        if !self.is_on_ring()? {
-            let file = AnyFile::Portable(self.portable.open_pages(name).await?);
-            return Ok(DiskPages(file, self.shipping.clone()));
-        }
-        let (path, core, threads) = self.portable.open_pages_core(name).await?;
-        let file = AnyFile::Ring(RingFile::open_pages(&path, core, threads).await?);
+        let file = match (self.device, Ring::current()) {
+            (Device::Portable, _) => AnyFile::Portable(self.portable.open_pages(name).await?),
+            (Device::IoUring, Some(ring)) => {
+                let (_, core, threads) = self.portable.open_pages_core(name).await?;
+                AnyFile::Uring(UringFile::new(ring, core, threads))
+            }
+            (Device::Glommio, _) if ring::is_driven() => {
+                let (path, core, threads) = self.portable.open_pages_core(name).await?;
+                AnyFile::Ring(RingFile::open_pages(&path, core, threads).await?)
+            }
+            _ => return Err(not_driven()),
+        };
         Ok(DiskPages(file, self.shipping.clone()))
     }
 
@@ -176,102 +207,69 @@ impl Storage for DiskStorage {
     {
         match self.device {
             Device::Glommio => ring::drive(future),
-            Device::Portable => Ok(block_on(future)),
+            Device::IoUring => uring::drive(future),
+            Device::Portable => drive_by_poll(future),
         }
     }
 }
 
 impl LogDevice for DiskLog {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.write_at(offset, bytes).await,
-            AnyFile::Ring(file) => file.write_at(offset, bytes).await,
-        }
+        any!(self.0, file => file.write_at(offset, bytes).await)
     }
 
     async fn flush(&self) -> io::Result<()> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.flush().await,
-            AnyFile::Ring(file) => file.flush().await,
-        }
-    }
-
-    async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.write_at_and_flush(offset, bytes).await,
-            AnyFile::Ring(file) => {
-                file.write_at(offset, bytes).await?;
-                file.flush().await
-            }
-        }
+        any!(self.0, file => file.flush().await)
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.read_at(offset, len).await,
-            AnyFile::Ring(file) => file.read_at(offset, len).await,
-        }
+        any!(self.0, file => file.read_at(offset, len).await)
     }
 
     async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-        check_size(stretches)?;
-        let core = match &self.0 {
-            AnyFile::Portable(file) => file.core(),
-            AnyFile::Ring(file) => file.core(),
-        };
-        self.1.read(core.handle_for(stretches)?, stretches).await
+        ship(&self.1, any!(self.0, file => file.core()), stretches).await
     }
 
     fn len_bytes(&self) -> u64 {
-        match &self.0 {
-            AnyFile::Portable(file) => file.len_bytes(),
-            AnyFile::Ring(file) => file.len_bytes(),
-        }
+        any!(self.0, file => file.len_bytes())
+    }
+
+    async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        any!(self.0, file => file.write_at_and_flush(offset, bytes).await)
+    }
+
+    fn discard(&self) {
+        any!(self.0, file => file.core()).drop_cached(self.1.threads());
     }
 }
 
 impl PageDevice for DiskPages {
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.write_at(offset, bytes).await,
-            AnyFile::Ring(file) => file.write_at(offset, bytes).await,
-        }
+        any!(self.0, file => file.write_at(offset, bytes).await)
     }
 
     async fn flush(&self) -> io::Result<()> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.flush().await,
-            AnyFile::Ring(file) => file.flush().await,
-        }
+        any!(self.0, file => file.flush().await)
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.read_at(offset, len).await,
-            AnyFile::Ring(file) => file.read_at(offset, len).await,
-        }
+        any!(self.0, file => file.read_at(offset, len).await)
     }
 
     async fn read_stretches(&self, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
-        check_size(stretches)?;
-        let core = match &self.0 {
-            AnyFile::Portable(file) => file.core(),
-            AnyFile::Ring(file) => file.core(),
-        };
-        self.1.read(core.handle_for(stretches)?, stretches).await
-    }
-
-    async fn grow(&self, len_bytes: u64) -> io::Result<()> {
-        match &self.0 {
-            AnyFile::Portable(file) => file.grow(len_bytes).await,
-            AnyFile::Ring(file) => file.grow(len_bytes).await,
-        }
+        ship(&self.1, any!(self.0, file => file.core()), stretches).await
     }
 
     fn len_bytes(&self) -> u64 {
-        match &self.0 {
-            AnyFile::Portable(file) => file.len_bytes(),
-            AnyFile::Ring(file) => file.len_bytes(),
-        }
+        any!(self.0, file => file.len_bytes())
     }
+
+    async fn grow(&self, len_bytes: u64) -> io::Result<()> {
+        any!(self.0, file => file.grow(len_bytes).await)
+    }
+}
+
+async fn ship(shipping: &Shipping, file: &FileCore, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
+    check_size(stretches)?;
+    shipping.read(file.handle_for(stretches)?, stretches).await
 }

@@ -1,6 +1,6 @@
 //! Where bytes become durable: log files, page files and control files behind narrow traits.
 //!
-//! Two implementations: [`DiskStorage`] on a file system, by io_uring (through glommio) where the
+//! Two implementations: [`DiskStorage`] on a file system, by io_uring where the
 //! kernel lets us have it and by blocking calls on a few threads ([`portable`]) where not; and [`forgetting`] in
 //! memory, which loses on [`forgetting::ForgettingStorage::kill`] what a power cut could lose. Whoever uses one
 //! lets [`Storage::drive`] run its futures: those of a ring need the executor that has it, the others any.
@@ -19,6 +19,7 @@
 mod buffer;
 mod device;
 mod disk;
+mod event_loop;
 mod executor;
 pub mod forgetting;
 mod lock;
@@ -26,10 +27,16 @@ mod names;
 pub mod portable;
 mod ring;
 mod shipping;
+mod uring;
+mod watch;
+mod within;
 
 pub use buffer::{IO_ALIGNMENT, IoBuf, SpareBuffers};
 pub use device::{LogDevice, PageDevice, Storage};
 pub use disk::{Choice, Device, DiskLog, DiskPages, DiskStorage, IoMethod};
+pub use event_loop::drive_by_poll;
 pub use executor::block_on;
 pub use lock::{DirectoryLock, LockError};
 pub use shipping::{SHIPMENT_BYTES, Stretch};
+pub use watch::Watch;
+pub use within::Within;

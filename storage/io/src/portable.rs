@@ -40,6 +40,13 @@ impl Default for PortableOptions {
     }
 }
 
+impl PortableOptions {
+    /// With threads enough that none of so many shards waits for another's flush.
+    pub fn for_shards(shards: usize) -> Self {
+        Self { log_threads: shards + 1, ..Self::default() }
+    }
+}
+
 /// Storage in a directory. Clones share it; the threads end with the last clone and the last open file.
 #[derive(Clone, Debug)]
 pub struct PortableStorage {

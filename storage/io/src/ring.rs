@@ -1,4 +1,4 @@
-//! Files over io_uring, by glommio: what a shard's thread uses where the kernel lets it.
+//! Files over io_uring, by glommio: `redoubt.io_method=glommio`.
 //!
 //! A log's aligned writes and reads go past the page cache straight from the shard's thread; the flush that follows a
 //! write is a separate `fdatasync` in the same ring. Nothing else stands between a batch and the device: no queue,
@@ -11,6 +11,7 @@
 mod bell;
 mod file;
 mod probe;
+mod watch;
 
 use std::cell::Cell;
 use std::io;
@@ -20,6 +21,7 @@ use glommio::{Latency, LocalExecutor, LocalExecutorBuilder, Placement, Shares};
 
 pub(crate) use file::RingFile;
 pub(crate) use probe::{bare_ring_refusal, refusal};
+pub(crate) use watch::GlommioWatch;
 
 /// Registered memory of one executor, in bytes, which the kernel pins; glommio's default is ten times 1 MiB for each
 /// of three rings. A batch that is longer goes through memory of the process.

@@ -70,6 +70,11 @@ impl Shipping {
         Self(Arc::new(Reader { refusal, ring: OnceLock::new(), threads }))
     }
 
+    /// The threads for calls that no commit waits for.
+    pub(crate) fn threads(&self) -> &Threads {
+        &self.0.threads
+    }
+
     /// Reads every stretch of a file, in the order in which they are given. The file is a handle of the request's own.
     pub(crate) async fn read(&self, file: File, stretches: &[Stretch]) -> io::Result<Vec<Vec<u8>>> {
         let stretches = stretches.to_vec();

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +19,8 @@ use crate::shipping::Stretch;
 
 /// How much is written at a time while a log file is filled with zeroes.
 const FILL_BYTES: usize = 1024 * 1024;
+/// How much of a log is brought into the page cache when a read misses it.
+const READ_AROUND_BYTES: u64 = 256 << 10;
 
 /// A log file; clones share it.
 #[derive(Clone, Debug)]
@@ -70,6 +73,9 @@ impl LogDevice for LogFile {
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        if let Some(bytes) = self.core.read_if_cached(offset, len)? {
+            return Ok(bytes);
+        }
         let core = Arc::clone(&self.core);
         self.threads.run(move || core.read(offset, len)).await
     }
@@ -191,7 +197,7 @@ impl FileCore {
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_writable(offset, bytes.len())?;
-        self.handle(offset, bytes.len()).write_all_at(bytes, offset)
+        self.handle(offset, bytes).write_all_at(bytes, offset)
     }
 
     fn flush(&self) -> io::Result<()> {
@@ -204,15 +210,20 @@ impl FileCore {
     fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
         self.check_readable(offset, len)?;
         let mut bytes = IoBuf::zeroed(len);
-        self.handle(offset, len).read_exact_at(&mut bytes, offset)?;
+        self.cached.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
     }
 
     /// Reads on the caller's thread if that takes no I/O.
     pub(crate) fn read_if_cached(&self, offset: u64, len: usize) -> io::Result<Option<IoBuf>> {
         self.check_readable(offset, len)?;
-        let mut bytes = IoBuf::zeroed(len);
+        let mut bytes = IoBuf::unaligned(len);
         let read = preadv2(&self.cached, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT);
+        if read != Ok(len) && self.direct.is_some() {
+            // A log was written past the page cache, and records near this one will be wanted for other pages.
+            let around = offset - offset % READ_AROUND_BYTES;
+            let _ = fadvise(&self.cached, around, NonZeroU64::new(READ_AROUND_BYTES), Advice::WillNeed);
+        }
         // A part, or an error of whatever kind, is left to the call that may block.
         Ok((read == Ok(len)).then_some(bytes))
     }
@@ -233,14 +244,21 @@ impl FileCore {
         Ok(())
     }
 
-    fn handle(&self, offset: u64, len: usize) -> &File {
-        match &self.direct {
-            Some(direct)
-                if offset.is_multiple_of(IO_ALIGNMENT as u64) && len.is_multiple_of(IO_ALIGNMENT) =>
-            {
-                direct
-            }
-            _ => &self.cached,
+    /// The descriptor for a write: the one past the page cache when place, length and memory are aligned.
+    pub(crate) fn handle(&self, offset: u64, bytes: &[u8]) -> &File {
+        let is_aligned = (offset as usize | bytes.len() | bytes.as_ptr().addr()).is_multiple_of(IO_ALIGNMENT);
+        self.direct.as_ref().filter(|_| is_aligned).unwrap_or(&self.cached)
+    }
+
+    /// The descriptor for reads and flushes.
+    pub(crate) fn cached(&self) -> &File {
+        &self.cached
+    }
+
+    /// Has the file dropped from the page cache by another thread. Each direct write would otherwise do its part of that.
+    pub(crate) fn drop_cached(&self, threads: &Threads) {
+        if let Ok(file) = self.cached.try_clone() {
+            drop(threads.run(move || Ok(fadvise(&file, 0, None, Advice::DontNeed)?)));
         }
     }
 

@@ -96,6 +96,11 @@ impl RingFile {
         flushed.inspect_err(|error| self.0.core.bury(error))
     }
 
+    pub(crate) async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.write_at(offset, bytes).await?;
+        self.flush().await
+    }
+
     pub(crate) async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
         let direct = self.direct(offset, len);
         if direct.is_none()

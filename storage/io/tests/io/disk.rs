@@ -13,8 +13,8 @@ fn open(root: &std::path::Path, device: Device) -> DiskStorage {
 
 /// The devices of this machine; the portable one alone where the kernel refuses rings.
 pub fn devices() -> Vec<Device> {
-    let best = IoMethod::Auto.choose().expect("there is always one").device;
-    if best == Device::Portable { vec![best] } else { vec![best, Device::Portable] }
+    let methods = [IoMethod::IoUring, IoMethod::Glommio, IoMethod::Portable];
+    methods.into_iter().filter_map(|method| Some(method.choose().ok()?.device)).collect()
 }
 
 #[test]
@@ -80,11 +80,12 @@ fn what_one_device_wrote_the_other_reads() {
 
 #[test]
 fn a_ring_file_is_for_the_thread_that_drives_it() {
-    let Device::Glommio = devices()[0] else { return };
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let storage = open(directory.path(), Device::Glommio);
-    let refused = redoubt_io::block_on(storage.open_log("log", 4096)).expect_err("no executor here");
-    assert_eq!(refused.kind(), ErrorKind::InvalidInput);
+    for device in devices().into_iter().filter(|device| *device != Device::Portable) {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let storage = open(directory.path(), device);
+        let refused = redoubt_io::block_on(storage.open_log("log", 4096)).expect_err("no executor here");
+        assert_eq!(refused.kind(), ErrorKind::InvalidInput);
+    }
 }
 
 #[test]
@@ -92,6 +93,7 @@ fn methods_by_name() {
     let check =
         |name: &str, expect: Option<IoMethod>| assert_eq!(IoMethod::from_name(name), expect, "{name}");
     check("auto", Some(IoMethod::Auto));
+    check("io_uring", Some(IoMethod::IoUring));
     check("glommio", Some(IoMethod::Glommio));
     check("portable", Some(IoMethod::Portable));
     check("worker", None);

@@ -2,13 +2,15 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::net::UdpSocket;
 use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Poll, Waker};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::future::{FutureExt, try_join_all};
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{Device, DiskStorage, IoBuf, LogDevice, Storage};
+use redoubt_io::{Device, DiskStorage, IoBuf, LogDevice, Storage, Watch};
 
 use crate::disk::devices;
 
@@ -165,5 +167,59 @@ fn a_future_that_keeps_waking_itself_lets_its_writes_complete() {
             .await;
         });
         written.unwrap_or_else(|| panic!("{device:?} lets nothing complete"));
+    }
+}
+
+#[test]
+fn datagrams_and_deadlines_wake_a_task() {
+    const DATAGRAMS: usize = 2000;
+    for device in devices() {
+        let [own, other] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a socket"));
+        other.connect(own.local_addr().expect("bound")).expect("connected");
+        own.set_nonblocking(true).expect("a socket");
+        thread::spawn(move || {
+            // Two at a time, of which a turn takes one: what is left must wake the task again.
+            for _ in 0..DATAGRAMS / 2 {
+                (0..2).for_each(|_| _ = other.send(b"ping").expect("sent"));
+                (0..2).for_each(|_| _ = other.recv(&mut [0; 4]).expect("echoed"));
+            }
+        });
+        let woken = drive(device, |_| async move {
+            let mut watch = Watch::new(&own).expect("a descriptor");
+            let (mut echoed, mut deadline) = (0, Instant::now() + 2 * LOST);
+            poll_fn(|context| {
+                if watch.take_readable(context)
+                    && let Ok((_, from)) = own.recv_from(&mut [0; 4])
+                {
+                    own.send_to(b"pong", from).expect("sent");
+                    echoed += 1;
+                    if echoed == DATAGRAMS {
+                        deadline = Instant::now() + Duration::from_millis(5);
+                    }
+                }
+                watch.arm(context, deadline);
+                if Instant::now() >= deadline { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
+        });
+        woken.unwrap_or_else(|| panic!("{device:?} sleeps through a datagram or a deadline"));
+    }
+}
+
+#[test]
+fn a_dropped_write_keeps_its_buffer_and_a_full_queue_loses_nothing() {
+    const BLOCKS: u64 = 600;
+    for device in devices() {
+        let checked = drive(device, |storage| async move {
+            let log = storage.open_log("log", 2 * BLOCKS * 4096).await.expect("opens");
+            let write = |block: u64, byte: u8| log.write_at(block * 4096, IoBuf::from_slice(&[byte; 4096]));
+            (0..BLOCKS).for_each(|block| drop(write(block, 1).now_or_never()));
+            // These would be given the memory of the dropped ones, had it been freed.
+            try_join_all((BLOCKS..2 * BLOCKS).map(|block| write(block, 2))).await.expect("written");
+            let all = log.read_at(0, log.len_bytes() as usize).await.expect("read");
+            let (dropped, awaited) = all.split_at(all.len() / 2);
+            dropped.iter().all(|byte| *byte <= 1) && awaited.iter().all(|byte| *byte == 2)
+        });
+        assert_eq!(checked, Some(true), "{device:?}");
     }
 }

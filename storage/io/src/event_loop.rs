@@ -1,0 +1,130 @@
+//! One future on the calling thread, woken by other threads, sockets and deadlines.
+//!
+//! The loop is the same with a ring and without one; only the call that it sleeps in differs.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+use rustix::io::Errno;
+
+use crate::watch::{self, Watched};
+
+/// Polls of a future that wakes itself before the kernel is asked for events.
+const POLLS_IN_A_ROW: usize = 2;
+
+const RUNNING: u8 = 0;
+const WOKEN: u8 = 1;
+const ASLEEP: u8 = 2;
+
+/// Runs a future to its end on this thread, sleeping in `poll(2)`. Unlike under [`crate::block_on`], it may use a
+/// [`crate::Watch`].
+///
+/// # Errors
+/// When the system has no descriptor or memory left.
+pub fn drive_by_poll<F: Future>(future: F) -> io::Result<F::Output> {
+    run(future, &mut ByPoll)
+}
+
+/// How a loop waits for events.
+pub(crate) trait Sleep {
+    /// Waits for the doorbell, one of the sockets or the timeout, and marks the sockets that are readable.
+    fn sleep(
+        &mut self,
+        doorbell: BorrowedFd<'_>,
+        sockets: &[Rc<Watched>],
+        timeout: Option<Duration>,
+    ) -> io::Result<()>;
+
+    /// Wakes those whose operations have completed.
+    fn complete(&mut self) {}
+}
+
+/// Runs a future to its end.
+pub(crate) fn run<F: Future>(future: F, sleep: &mut impl Sleep) -> io::Result<F::Output> {
+    let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+    let doorbell = Arc::new(Doorbell { state: AtomicU8::new(WOKEN), event });
+    let waker = Waker::from(Arc::clone(&doorbell));
+    let mut context = Context::from_waker(&waker);
+    let mut future = pin!(future);
+    let mut sockets = Vec::new();
+    loop {
+        for _ in 0..POLLS_IN_A_ROW {
+            if doorbell.state.swap(RUNNING, Ordering::AcqRel) != WOKEN {
+                break;
+            }
+            if let Poll::Ready(output) = future.as_mut().poll(&mut context) {
+                return Ok(output);
+            }
+        }
+        let deadline = watch::armed(&mut sockets);
+        let timeout = match doorbell.change(RUNNING, ASLEEP) {
+            true => deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())),
+            false => Some(Duration::ZERO),
+        };
+        sleep.sleep(doorbell.event.as_fd(), &sockets, timeout)?;
+        // Before anybody is woken from here: that then takes no system call.
+        doorbell.change(ASLEEP, RUNNING);
+        sleep.complete();
+        sockets.drain(..).for_each(|socket| socket.wake_if_due());
+    }
+}
+
+/// The future's waker. It makes a system call only while the loop sleeps.
+struct Doorbell {
+    state: AtomicU8,
+    event: OwnedFd,
+}
+
+impl Doorbell {
+    fn change(&self, from: u8, to: u8) -> bool {
+        self.state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+}
+
+impl Wake for Doorbell {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP {
+            rustix::io::write(&self.event, &1_u64.to_ne_bytes()).expect("an eventfd counts to 2^64");
+        }
+    }
+}
+
+struct ByPoll;
+
+impl Sleep for ByPoll {
+    fn sleep(
+        &mut self,
+        doorbell: BorrowedFd<'_>,
+        sockets: &[Rc<Watched>],
+        timeout: Option<Duration>,
+    ) -> io::Result<()> {
+        if sockets.is_empty() && timeout == Some(Duration::ZERO) {
+            return Ok(());
+        }
+        let all = std::iter::once(doorbell).chain(sockets.iter().map(|watched| watched.socket.as_fd()));
+        let mut all: Vec<PollFd<'_>> = all.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        match poll(&mut all, timeout.as_ref()) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+        if !all[0].revents().is_empty() {
+            rustix::io::read(doorbell, &mut [0; 8])?;
+        }
+        for (watched, polled) in sockets.iter().zip(&all[1..]) {
+            watched.is_readable.set(!polled.revents().is_empty());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,41 @@
+//! A [`crate::Watch`] under glommio, which has no call for readiness: a datagram is peeked at instead.
+
+use std::os::fd::{FromRawFd, IntoRawFd};
+use std::rc::Rc;
+use std::task::Context;
+use std::time::Instant;
+
+use futures_util::future::{FutureExt, LocalBoxFuture};
+use glommio::net::UdpSocket;
+use glommio::timer::Timer;
+
+pub(crate) struct GlommioWatch {
+    socket: Rc<UdpSocket>,
+    peeking: Option<LocalBoxFuture<'static, ()>>,
+    timer: Option<Timer>,
+}
+
+impl GlommioWatch {
+    #[expect(unsafe_code, reason = "glommio takes a socket of the standard library only as a descriptor")]
+    pub(crate) fn new(socket: std::net::UdpSocket) -> Self {
+        // SAFETY: the descriptor is an open UDP socket, and `into_raw_fd` has given up its only owner.
+        let socket = unsafe { UdpSocket::from_raw_fd(socket.into_raw_fd()) };
+        Self { socket: Rc::new(socket), peeking: None, timer: None }
+    }
+
+    pub(crate) fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
+        self.peeking.take_if(|peeking| peeking.poll_unpin(context).is_ready());
+        self.peeking.is_none()
+    }
+
+    pub(crate) fn arm(&mut self, context: &mut Context<'_>, deadline: Instant) {
+        let socket = Rc::clone(&self.socket);
+        // An error is met again by whoever receives.
+        self.peeking
+            .get_or_insert_with(|| async move { drop(socket.peek_from(&mut [0]).await) }.boxed_local());
+        let timer = self.timer.insert(Timer::new(deadline.saturating_duration_since(Instant::now())));
+        if timer.poll_unpin(context).is_ready() | self.take_readable(context) {
+            context.waker().wake_by_ref();
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! One io_uring for a thread's files, sockets and sleep: a turn of the event loop is one system call.
+//!
+//! The ring owns an operation's buffer and file from submission to completion, so a future may be dropped at any time.
+
+mod file;
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
+use io_uring::{IoUring, cqueue, opcode, squeue};
+use rustix::event::PollFlags;
+use rustix::io::{Errno, ReadWriteFlags};
+use slab::Slab;
+
+use crate::buffer::IoBuf;
+use crate::event_loop::{self, Sleep};
+use crate::portable::FileCore;
+use crate::watch::Watched;
+
+pub(crate) use file::UringFile;
+
+/// Entries of the submission queue. More operations than that take more system calls.
+const ENTRIES: u32 = 256;
+/// Marks completions of the request that polls the doorbell.
+const DOORBELL: u64 = u64::MAX;
+const READABLE: u32 = PollFlags::IN.bits() as u32;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Ring>> = const { RefCell::new(None) };
+}
+
+/// Why a shard cannot have such a ring here, in words for the log; nothing when it can.
+pub(crate) fn refusal() -> Option<String> {
+    crate::ring::bare_ring_refusal()
+        .or_else(|| Ring::new().err().map(|error| format!("io_uring is refused: {error}")))
+}
+
+/// Runs a future to its end on a ring of this thread.
+pub(crate) fn drive<F: Future>(future: F) -> io::Result<F::Output> {
+    let mut ring = Ring::new()?;
+    assert!(CURRENT.replace(Some(ring.clone())).is_none(), "one executor runs on a thread at a time");
+    let output = event_loop::run(future, &mut ring);
+    CURRENT.take();
+    output
+}
+
+/// A thread's ring. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Ring(Rc<RefCell<Queues>>);
+
+struct Queues {
+    uring: IoUring,
+    requests: Slab<Request>,
+    polls_doorbell: bool,
+}
+
+/// What is done to a file.
+#[derive(Clone, Copy)]
+enum Operation {
+    /// Fills the buffer from `filled` on with what lies at `offset + filled`.
+    Read {
+        offset: u64,
+        filled: usize,
+    },
+    Write {
+        offset: u64,
+        flags: ReadWriteFlags,
+    },
+    Flush,
+}
+
+enum Request {
+    Socket(Rc<Watched>),
+    /// In the kernel. It has no waker once its future is dropped.
+    Running {
+        buffer: IoBuf,
+        _file: Arc<FileCore>,
+        waker: Option<Waker>,
+    },
+    Done {
+        buffer: IoBuf,
+        result: i32,
+    },
+}
+
+impl Ring {
+    fn new() -> io::Result<Self> {
+        // Since Linux 6.1 completions can wait until the thread asks for them, instead of interrupting it.
+        let deferring = IoUring::builder()
+            .setup_single_issuer()
+            .setup_defer_taskrun()
+            .setup_taskrun_flag()
+            .build(ENTRIES);
+        let uring = deferring.or_else(|_| IoUring::new(ENTRIES))?;
+        // This feature came in the release that brought multishot polls, which have no flag of their own.
+        if !uring.params().is_feature_resource_tagging() {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, "Linux 5.13 or later is needed"));
+        }
+        Ok(Self(Rc::new(RefCell::new(Queues { uring, requests: Slab::new(), polls_doorbell: false }))))
+    }
+
+    /// The ring that drives this thread.
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// Carries out an operation; returns the bytes transferred and the buffer.
+    async fn run(
+        &self,
+        file: &Arc<FileCore>,
+        operation: Operation,
+        buffer: IoBuf,
+    ) -> io::Result<(usize, IoBuf)> {
+        let key = self.0.borrow_mut().start(file, operation, buffer)?;
+        let _claim = Claim { ring: self, key };
+        poll_fn(|context| match &mut self.0.borrow_mut().requests[key] {
+            Request::Running { waker, .. } => {
+                *waker = Some(context.waker().clone());
+                Poll::Pending
+            }
+            Request::Done { buffer, result } => Poll::Ready(match usize::try_from(*result) {
+                Ok(bytes) => Ok((bytes, std::mem::take(buffer))),
+                Err(_) => Err(io::Error::from_raw_os_error(-*result)),
+            }),
+            Request::Socket(_) => unreachable!("a claimed key is not used again"),
+        })
+        .await
+    }
+}
+
+/// A future's interest in a request.
+struct Claim<'a> {
+    ring: &'a Ring,
+    key: usize,
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        let requests = &mut self.ring.0.borrow_mut().requests;
+        match &mut requests[self.key] {
+            Request::Running { waker, .. } => *waker = None,
+            _ => drop(requests.remove(self.key)),
+        }
+    }
+}
+
+#[expect(unsafe_code, reason = "the kernel is given addresses of buffers")]
+impl Queues {
+    fn start(&mut self, file: &Arc<FileCore>, operation: Operation, mut buffer: IoBuf) -> io::Result<usize> {
+        let length = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(io::Error::other);
+        let entry = match operation {
+            Operation::Read { offset, filled } => {
+                let (offset, rest) = (offset + filled as u64, &mut buffer[filled..]);
+                let (fd, len) = (Fd(file.cached().as_raw_fd()), length(rest)?);
+                opcode::Read::new(fd, rest.as_mut_ptr(), len).offset(offset).build()
+            }
+            Operation::Write { offset, flags } => {
+                let fd = Fd(file.handle(offset, &buffer).as_raw_fd());
+                let write = opcode::Write::new(fd, buffer.as_ptr(), length(&buffer)?);
+                write.offset(offset).rw_flags(flags.bits().cast_signed()).build()
+            }
+            Operation::Flush => {
+                opcode::Fsync::new(Fd(file.cached().as_raw_fd())).flags(FsyncFlags::DATASYNC).build()
+            }
+        };
+        // SAFETY: the entry names a range of the buffer's heap allocation, which moving the buffer leaves in place, and
+        // a descriptor of `file`. Both go into `requests` below, where nothing touches or frees them before `reap` has
+        // seen the completion: a dropped future only takes its waker away, and a dropped ring waits or leaks them.
+        unsafe { self.push(&entry.user_data(self.requests.vacant_key() as u64))? };
+        Ok(self.requests.insert(Request::Running { buffer, _file: Arc::clone(file), waker: None }))
+    }
+
+    fn start_poll(&mut self, poll: opcode::PollAdd, key: u64) -> io::Result<()> {
+        // SAFETY: a poll names no memory.
+        unsafe { self.push(&poll.build().user_data(key)) }
+    }
+
+    /// Queues an entry. After an error it is not queued.
+    ///
+    /// # Safety
+    /// The memory that the entry names must stay valid, and untouched, until its completion.
+    unsafe fn push(&mut self, entry: &squeue::Entry) -> io::Result<()> {
+        // SAFETY: the caller's promise.
+        while unsafe { self.uring.submission().push(entry) }.is_err() {
+            self.uring.submit()?;
+        }
+        Ok(())
+    }
+}
+
+impl Queues {
+    /// Submits what is queued and waits for a completion.
+    fn enter(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+        let entered = match timeout {
+            Some(Duration::ZERO) => {
+                let queue = self.uring.submission();
+                let (has_completions, is_empty) = (queue.taskrun() || queue.cq_overflow(), queue.is_empty());
+                drop(queue);
+                match (has_completions, is_empty) {
+                    (true, _) => self.wait_for(Duration::ZERO),
+                    (false, false) => self.uring.submit(),
+                    (false, true) => Ok(0),
+                }
+            }
+            Some(timeout) => self.wait_for(timeout),
+            None => self.uring.submit_and_wait(1),
+        };
+        entered.map(drop).or_else(|error| match Errno::from_io_error(&error) {
+            Some(Errno::TIME | Errno::INTR | Errno::BUSY | Errno::AGAIN) => Ok(()),
+            _ => Err(error),
+        })
+    }
+
+    fn wait_for(&self, timeout: Duration) -> io::Result<usize> {
+        self.uring.submitter().submit_with_args(1, &SubmitArgs::new().timespec(&Timespec::from(timeout)))
+    }
+
+    fn reap(&mut self) {
+        for completion in self.uring.completion() {
+            if completion.user_data() == DOORBELL {
+                self.polls_doorbell = cqueue::more(completion.flags());
+                continue;
+            }
+            let key = completion.user_data() as usize;
+            match &mut self.requests[key] {
+                Request::Running { buffer, waker: Some(waker), .. } => {
+                    waker.wake_by_ref();
+                    self.requests[key] =
+                        Request::Done { buffer: std::mem::take(buffer), result: completion.result() };
+                    continue;
+                }
+                Request::Running { waker: None, .. } => {}
+                Request::Socket(watched) => {
+                    watched.is_in_ring.set(false);
+                    watched.is_readable.set(true);
+                }
+                Request::Done { .. } => unreachable!("a request completes once"),
+            }
+            self.requests.remove(key);
+        }
+    }
+}
+
+impl Drop for Queues {
+    fn drop(&mut self) {
+        // Waiting also keeps a late write from landing after the next opening has looked.
+        while self.requests.iter().any(|(_, request)| matches!(request, Request::Running { .. })) {
+            if self.enter(None).is_err() {
+                return std::mem::forget(std::mem::take(&mut self.requests));
+            }
+            self.reap();
+        }
+    }
+}
+
+impl Sleep for Ring {
+    fn sleep(
+        &mut self,
+        doorbell: BorrowedFd<'_>,
+        sockets: &[Rc<Watched>],
+        timeout: Option<Duration>,
+    ) -> io::Result<()> {
+        let mut queues = self.0.borrow_mut();
+        // A multishot poll completes at every write, so the doorbell's count is never read.
+        if !std::mem::replace(&mut queues.polls_doorbell, true) {
+            queues
+                .start_poll(opcode::PollAdd::new(Fd(doorbell.as_raw_fd()), READABLE).multi(true), DOORBELL)?;
+        }
+        for watched in sockets.iter().filter(|watched| !watched.is_in_ring.replace(true)) {
+            let key = queues.requests.insert(Request::Socket(Rc::clone(watched)));
+            queues.start_poll(opcode::PollAdd::new(Fd(watched.socket.as_raw_fd()), READABLE), key as u64)?;
+        }
+        queues.enter(timeout)
+    }
+
+    fn complete(&mut self) {
+        self.0.borrow_mut().reap();
+    }
+}

@@ -1,0 +1,116 @@
+//! Log and page files on a thread's own ring.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use futures_util::lock::Mutex;
+use rustix::io::ReadWriteFlags;
+
+use super::{Operation, Ring};
+use crate::buffer::IoBuf;
+use crate::portable::{FileCore, Threads};
+
+/// An open file; clones share it.
+#[derive(Clone)]
+pub(crate) struct UringFile(Rc<Open>);
+
+struct Open {
+    ring: Ring,
+    core: Arc<FileCore>,
+    /// One flush at a time, for the reason given in the portable file.
+    flushing: Mutex<()>,
+    /// A write has completed since the last flush began.
+    has_unflushed: Cell<bool>,
+    /// For growing, which may take long.
+    threads: Arc<Threads>,
+}
+
+impl UringFile {
+    pub(crate) fn new(ring: Ring, core: FileCore, threads: Arc<Threads>) -> Self {
+        // What an earlier process wrote may not have been flushed.
+        Self(Rc::new(Open {
+            ring,
+            core: Arc::new(core),
+            flushing: Mutex::new(()),
+            has_unflushed: true.into(),
+            threads,
+        }))
+    }
+
+    pub(crate) fn core(&self) -> &FileCore {
+        &self.0.core
+    }
+
+    pub(crate) fn len_bytes(&self) -> u64 {
+        self.0.core.len_bytes()
+    }
+
+    pub(crate) async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        self.0.core.check_writable(offset, bytes.len())?;
+        let written = self.write(offset, bytes, ReadWriteFlags::empty()).await;
+        self.0.has_unflushed.set(true);
+        written
+    }
+
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        let Open { ring, core, flushing, has_unflushed, .. } = &*self.0;
+        let _one_at_a_time = flushing.lock().await;
+        core.check_alive()?;
+        has_unflushed.set(false);
+        ring.run(core, Operation::Flush, IoBuf::default())
+            .await
+            .map(drop)
+            .inspect_err(|error| core.bury(error))
+    }
+
+    /// One operation, `RWF_DSYNC`, where that says as much as a write and a flush: it covers only its own bytes.
+    pub(crate) async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
+        let one_at_a_time = self.0.flushing.lock().await;
+        if self.0.has_unflushed.get() {
+            drop(one_at_a_time);
+            self.write_at(offset, bytes).await?;
+            return self.flush().await;
+        }
+        self.0.core.check_writable(offset, bytes.len())?;
+        self.write(offset, bytes, ReadWriteFlags::DSYNC).await.inspect_err(|error| self.0.core.bury(error))
+    }
+
+    async fn write(&self, offset: u64, bytes: IoBuf, flags: ReadWriteFlags) -> io::Result<()> {
+        let (written, bytes) =
+            self.0.ring.run(&self.0.core, Operation::Write { offset, flags }, bytes).await?;
+        if written == bytes.len() {
+            return Ok(());
+        }
+        let text = format!("{}: {written} of {} bytes written at {offset}", self.0.core.name(), bytes.len());
+        Err(io::Error::new(io::ErrorKind::WriteZero, text))
+    }
+
+    pub(crate) async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
+        let Open { ring, core, .. } = &*self.0;
+        if let Some(bytes) = core.read_if_cached(offset, len)? {
+            return Ok(bytes);
+        }
+        let (mut bytes, mut filled) = (IoBuf::zeroed(len), 0);
+        while filled < len {
+            let (read, back) = ring.run(core, Operation::Read { offset, filled }, bytes).await?;
+            if read == 0 {
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, core.name().to_owned()));
+            }
+            (bytes, filled) = (back, filled + read);
+        }
+        Ok(bytes)
+    }
+
+    pub(crate) async fn grow(&self, len_bytes: u64) -> io::Result<()> {
+        let core = Arc::clone(&self.0.core);
+        self.0.threads.run(move || core.grow(len_bytes)).await
+    }
+}
+
+impl fmt::Debug for UringFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("UringFile").field(&self.0.core.name()).finish()
+    }
+}

@@ -1,0 +1,93 @@
+//! A socket and a deadline that wake a task, under any of this crate's executors.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::UdpSocket;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Waker};
+use std::time::Instant;
+
+use crate::ring::{self, GlommioWatch};
+
+thread_local! {
+    static WATCHED: RefCell<Vec<Weak<Watched>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Wakes a task when a socket has a datagram or a deadline has passed. For futures that [`crate::Storage::drive`] or
+/// [`crate::drive_by_poll`] runs.
+pub struct Watch(Executor);
+
+enum Executor {
+    EventLoop(Rc<Watched>),
+    Glommio(GlommioWatch),
+}
+
+/// A socket as the event loop knows it.
+pub(crate) struct Watched {
+    pub(crate) socket: UdpSocket,
+    pub(crate) is_readable: Cell<bool>,
+    /// A ring holds a request to poll it.
+    pub(crate) is_in_ring: Cell<bool>,
+    armed: RefCell<Option<(Waker, Instant)>>,
+}
+
+impl Watch {
+    /// Watches a socket from the calling thread.
+    ///
+    /// # Errors
+    /// When the process has no descriptor left.
+    pub fn new(socket: &UdpSocket) -> io::Result<Self> {
+        let socket = socket.try_clone()?;
+        if ring::is_driven() {
+            return Ok(Self(Executor::Glommio(GlommioWatch::new(socket))));
+        }
+        let watched = Rc::new(Watched {
+            socket,
+            is_readable: false.into(),
+            is_in_ring: false.into(),
+            armed: None.into(),
+        });
+        WATCHED.with_borrow_mut(|all| {
+            all.retain(|other| other.strong_count() > 0);
+            all.push(Rc::downgrade(&watched));
+        });
+        Ok(Self(Executor::EventLoop(watched)))
+    }
+
+    /// Whether the socket was found readable since the last call. It is found so again while a datagram is left.
+    pub fn take_readable(&mut self, context: &mut Context<'_>) -> bool {
+        match &mut self.0 {
+            Executor::EventLoop(watched) => watched.is_readable.take(),
+            Executor::Glommio(watch) => watch.take_readable(context),
+        }
+    }
+
+    /// Has the task woken once: when the socket is readable, or at the deadline.
+    pub fn arm(&mut self, context: &mut Context<'_>, deadline: Instant) {
+        match &mut self.0 {
+            Executor::EventLoop(watched) => {
+                *watched.armed.borrow_mut() = Some((context.waker().clone(), deadline))
+            }
+            Executor::Glommio(watch) => watch.arm(context, deadline),
+        }
+    }
+}
+
+impl Watched {
+    pub(crate) fn wake_if_due(&self) {
+        let is_due =
+            |(_, deadline): &mut (Waker, Instant)| self.is_readable.get() || *deadline <= Instant::now();
+        if let Some((waker, _)) = self.armed.borrow_mut().take_if(is_due) {
+            waker.wake();
+        }
+    }
+}
+
+/// Collects this thread's armed sockets, and returns the first of their deadlines.
+pub(crate) fn armed(sockets: &mut Vec<Rc<Watched>>) -> Option<Instant> {
+    WATCHED.with_borrow(|all| {
+        sockets
+            .extend(all.iter().filter_map(Weak::upgrade).filter(|watched| watched.armed.borrow().is_some()));
+    });
+    sockets.iter().filter_map(|watched| Some(watched.armed.borrow().as_ref()?.1)).min()
+}

@@ -1,0 +1,61 @@
+//! A directory of a storage as a storage of its own.
+
+use std::io;
+
+use crate::device::Storage;
+
+/// The files of a storage whose names begin alike.
+#[derive(Clone, Debug)]
+pub struct Within<S> {
+    storage: S,
+    prefix: String,
+}
+
+impl<S> Within<S> {
+    /// The files whose names begin with `prefix`: a directory with its slash, or nothing for all.
+    pub fn new(storage: S, prefix: String) -> Self {
+        Self { storage, prefix }
+    }
+
+    fn name(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+}
+
+impl<S: Storage> Storage for Within<S> {
+    type Log = S::Log;
+    type Pages = S::Pages;
+
+    async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<S::Log> {
+        self.storage.open_log(&self.name(name), len_bytes).await
+    }
+
+    async fn open_pages(&self, name: &str) -> io::Result<S::Pages> {
+        self.storage.open_pages(&self.name(name)).await
+    }
+
+    async fn write_control(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.storage.write_control(&self.name(name), bytes).await
+    }
+
+    async fn read_control(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        self.storage.read_control(&self.name(name)).await
+    }
+
+    async fn remove(&self, name: &str) -> io::Result<()> {
+        self.storage.remove(&self.name(name)).await
+    }
+
+    async fn names(&self) -> io::Result<Vec<String>> {
+        let all = self.storage.names().await?;
+        Ok(all.iter().filter_map(|name| name.strip_prefix(&self.prefix)).map(str::to_owned).collect())
+    }
+
+    fn drive<F>(&self, future: F) -> io::Result<F::Output>
+    where
+        F: Future + 'static,
+        F::Output: 'static,
+    {
+        self.storage.drive(future)
+    }
+}
