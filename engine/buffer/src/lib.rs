@@ -18,6 +18,7 @@
 mod blocking;
 mod client;
 pub mod fields;
+mod file_cache;
 pub mod kinds;
 mod latch;
 mod memory;

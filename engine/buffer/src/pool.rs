@@ -1,19 +1,20 @@
 //! The buffer pool: which pages are in memory, fetching them, and dropping them again.
 //!
-//! It never writes a page. What is dropped is what the storage tier can make again: a page whose LSN is at
+//! It never writes a page to storage. What is dropped is what the storage tier can make again: a page whose LSN is at
 //! or below the durable end (storage.md, Reading). See the README for the locking rules.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
 use crate::blocking::blocking;
+use crate::file_cache::{FileCache, Unwritten};
 use crate::latch::{Frame, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
 use crate::reader::Reader;
@@ -24,8 +25,6 @@ const MAX_USAGE: u8 = 4;
 /// Shards hold at least so many frames, so that a small pool is not split into useless parts.
 const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
-/// So long another's fetch is waited for before the wait is announced, which costs more than a page from memory takes.
-const PATIENCE: Duration = Duration::from_micros(100);
 /// This part of a full pool is what large scans have for themselves.
 const PART_FOR_SCANS: usize = 8;
 
@@ -56,6 +55,7 @@ pub(crate) struct PoolInner {
     mtrs: AtomicU64,
     checks_redo: AtomicBool,
     reader: Reader,
+    file_cache: OnceLock<FileCache>,
 }
 
 /// The read points of the fetches under way, and the floor announced to the volume.
@@ -104,6 +104,10 @@ pub struct PoolStats {
     pub hits: u64,
     /// Pages fetched from the volume.
     pub pages_fetched: u64,
+    /// Pages in the file cache now.
+    pub file_pages: usize,
+    /// Pages read from it.
+    pub file_hits: u64,
     /// Pages dropped to make room.
     pub pages_dropped: u64,
     /// Mini-transactions appended.
@@ -134,12 +138,24 @@ impl BufferPool {
                 mtrs: AtomicU64::new(0),
                 checks_redo: AtomicBool::new(true),
                 reader: Reader::default(),
+                file_cache: OnceLock::new(),
             }),
         }
     }
 
     pub(crate) fn of(inner: Arc<PoolInner>) -> Self {
         BufferPool { inner }
+    }
+
+    /// Keeps up to so many of the pages that are dropped from now on in a file, whose contents do not matter.
+    ///
+    /// # Panics
+    /// When it has a file cache already.
+    pub fn set_file_cache(&self, file: File, capacity_pages: usize) {
+        assert!(
+            self.inner.file_cache.set(FileCache::new(file, capacity_pages)).is_ok(),
+            "a pool has one file cache"
+        );
     }
 
     /// About how many pages it keeps.
@@ -218,7 +234,7 @@ impl BufferPool {
     pub fn fetch_ahead(&self, ids: &[PageId], access: Access) {
         let begin = |id: &PageId| {
             let shard = self.shard(*id);
-            if shard.table.read().places.contains_key(id) {
+            if self.is_local(*id) {
                 return None;
             }
             let mut table = shard.table.write();
@@ -235,7 +251,7 @@ impl BufferPool {
         let ids: Vec<PageId> = fetching.iter().map(|fetching| fetching.id).collect();
         let at = self.begin_read();
         let pages = blocking(|| self.inner.volume.read_pages(&ids, at));
-        self.end_read(at);
+        self.end_read(at, pages.iter().flatten().count());
         for (fetching, page) in fetching.into_iter().zip(pages) {
             if let Ok(page) = page {
                 self.take_in(fetching, page, access);
@@ -245,14 +261,22 @@ impl BufferPool {
 
     /// Has pages fetched as by [`BufferPool::fetch_ahead`] while the caller goes on. Never blocks.
     pub fn fetch_meanwhile(&self, ids: Vec<PageId>, access: Access) {
-        self.inner.reader.wish(|| Arc::downgrade(&self.inner), ids, access);
+        if !ids.iter().all(|id| self.is_local(*id)) {
+            self.inner.reader.wish(|| Arc::downgrade(&self.inner), ids, access);
+        }
+    }
+
+    /// Whether a page can be had without asking storage.
+    fn is_local(&self, id: PageId) -> bool {
+        self.shard(id).table.read().places.contains_key(&id)
+            || self.inner.file_cache.get().is_some_and(|cache| cache.contains(id))
     }
 
     /// Pins a page that no record has ever touched, without asking the volume. The space allocator knows
     /// which these are.
     pub(crate) fn pin_untouched(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
-        let mut table = shard.table.write();
+        let table = shard.table.write();
         if table.places.contains_key(&id) || table.loading.contains_key(&id) {
             // Somebody scans ahead. Installing a page that is being fetched would let it be changed, made durable
             // and dropped before the fetch installs its old version.
@@ -260,7 +284,7 @@ impl BufferPool {
             return self.pin(id);
         }
         let frame = new_frame(Page::absent(id));
-        self.install(shard, &mut table, id, frame.clone(), Access::Normal);
+        self.install(shard, table, id, frame.clone(), Access::Normal);
         Ok(PinnedPage::new(id, frame))
     }
 
@@ -280,6 +304,8 @@ impl BufferPool {
             pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
             hits: self.inner.shards.iter().map(|shard| shard.hits.load(Ordering::Relaxed)).sum(),
             pages_fetched: self.inner.pages_fetched.load(Ordering::Relaxed),
+            file_pages: self.inner.file_cache.get().map_or(0, FileCache::page_count),
+            file_hits: self.inner.file_cache.get().map_or(0, FileCache::hits),
             pages_dropped: self.inner.pages_dropped.load(Ordering::Relaxed),
             mtrs: self.inner.mtrs.load(Ordering::Relaxed),
         }
@@ -291,19 +317,25 @@ impl BufferPool {
         tables.flat_map(|table| table.slots.iter().map(|slot| slot.id).collect::<Vec<_>>()).collect()
     }
 
+    /// The pages in the file cache now.
+    pub fn file_cached_pages(&self) -> Vec<PageId> {
+        self.inner.file_cache.get().map(FileCache::pages).unwrap_or_default()
+    }
+
     /// Drops every page that may be dropped, whatever its usage.
     pub fn drop_unpinned(&self) {
         for shard in &self.inner.shards {
             let mut table = shard.table.write();
             let vdl = self.vdl();
-            let mut place = 0;
+            let (mut place, mut leaving) = (0, Vec::new());
             while place < table.slots.len() {
                 if table.slots[place].is_droppable(vdl) {
-                    table.remove(place);
+                    leaving.extend(self.see_off(table.remove(place)));
                 } else {
                     place += 1;
                 }
             }
+            self.write_to_file(table, leaving);
         }
     }
 
@@ -346,7 +378,6 @@ impl BufferPool {
                 other
             };
             match waiting_for {
-                Some(other) if other.wait_for(PATIENCE) => {}
                 Some(other) => blocking(|| other.wait()),
                 None => return self.fetch(id, access),
             }
@@ -356,24 +387,25 @@ impl BufferPool {
     /// Fetches a page whose `loading` entry is ours.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         let fetching = Fetching { shard: self.shard(id), id };
+        assert_no_latch_held("fetching a page");
+        if let Some(page) = self.inner.file_cache.get().and_then(|cache| cache.read(id)) {
+            return Ok(PinnedPage::new(id, self.take_in(fetching, page, access)));
+        }
         // The read point is taken after the entry was made: between the two, nobody else can have fetched
         // the page, changed it, and dropped it again.
         let at = self.begin_read();
-        assert_no_latch_held("fetching a page");
         let fetched = self.inner.volume.read_page(id, at);
-        self.end_read(at);
+        self.end_read(at, usize::from(fetched.is_ok()));
         Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)))
     }
 
     /// Installs a page that was fetched, and lets those go on who wait for it.
     fn take_in(&self, fetching: Fetching<'_>, page: Page, access: Access) -> Frame {
         let Fetching { shard, id } = fetching;
-        self.inner.pages_fetched.fetch_add(1, Ordering::Relaxed);
-        let mut table = shard.table.write();
+        let table = shard.table.write();
         assert!(!table.places.contains_key(&id), "only the holder of the loading entry installs a page");
         let frame = new_frame(page);
-        self.install(shard, &mut table, id, frame.clone(), access);
-        drop(table);
+        self.install(shard, table, id, frame.clone(), access);
         drop(fetching);
         frame
     }
@@ -385,22 +417,35 @@ impl BufferPool {
         at
     }
 
-    fn end_read(&self, at: Lsn) {
+    fn end_read(&self, at: Lsn, pages: usize) {
+        self.inner.pages_fetched.fetch_add(pages as u64, Ordering::Relaxed);
         let mut points = self.inner.read_points.lock();
         let count = points.in_flight.get_mut(&at).expect("a read point ends once");
         *count -= 1;
         if *count == 0 {
             points.in_flight.remove(&at);
         }
+        drop(points);
+        // Images go no further than the floor, and reads are cheapest from images.
+        self.advance_read_floor();
     }
 
-    fn install(&self, shard: &Shard, table: &mut Table, id: PageId, frame: Frame, access: Access) {
+    fn install(
+        &self,
+        shard: &Shard,
+        mut table: RwLockWriteGuard<'_, Table>,
+        id: PageId,
+        frame: Frame,
+        access: Access,
+    ) {
         let slot = Slot { id, frame, usage: AtomicU8::new(0) };
         slot.touch(access);
         let vdl = self.vdl();
-        while table.slots.len() > shard.capacity && table.find_victim(vdl).is_some_and(|at| table.remove(at))
+        let mut leaving = Vec::new();
+        while table.slots.len() > shard.capacity
+            && let Some(place) = table.find_victim(vdl)
         {
-            self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
+            leaving.extend(self.see_off(table.remove(place)));
         }
         let victim = if table.slots.len() < shard.capacity {
             None
@@ -413,15 +458,32 @@ impl BufferPool {
         };
         match victim {
             Some(place) => {
-                self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
                 let old = std::mem::replace(&mut table.slots[place], slot);
                 table.places.remove(&old.id);
                 table.places.insert(id, place);
+                leaving.extend(self.see_off(old));
             }
             None => {
-                table.places.insert(id, table.slots.len());
+                let place = table.slots.len();
+                table.places.insert(id, place);
                 table.slots.push(slot);
             }
+        }
+        self.write_to_file(table, leaving);
+    }
+
+    /// Every page that leaves passes here, under its table's lock: the file cache must learn of its newest version.
+    fn see_off(&self, slot: Slot) -> Option<Unwritten> {
+        self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
+        let cache = self.inner.file_cache.get()?;
+        cache.admit(Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner())
+    }
+
+    /// Unlocks the table, then writes.
+    fn write_to_file(&self, table: RwLockWriteGuard<'_, Table>, leaving: Vec<Unwritten>) {
+        drop(table);
+        if let Some(cache) = self.inner.file_cache.get() {
+            leaving.into_iter().for_each(|page| cache.write(page));
         }
     }
 }
@@ -456,13 +518,13 @@ impl Table {
         (slot.usage.load(Ordering::Relaxed) == 0 && slot.is_droppable(vdl)).then_some(place)
     }
 
-    fn remove(&mut self, place: usize) -> bool {
+    fn remove(&mut self, place: usize) -> Slot {
         let old = self.slots.swap_remove(place);
         self.places.remove(&old.id);
         if let Some(moved) = self.slots.get(place) {
             self.places.insert(moved.id, place);
         }
-        true
+        old
     }
 }
 
@@ -483,15 +545,6 @@ impl Slot {
 }
 
 impl Loading {
-    /// Waits for a while; says whether the fetch has ended.
-    fn wait_for(&self, time: Duration) -> bool {
-        let mut done = self.done.lock();
-        if !*done {
-            self.finished.wait_for(&mut done, time);
-        }
-        *done
-    }
-
     fn wait(&self) {
         let mut done = self.done.lock();
         while !*done {

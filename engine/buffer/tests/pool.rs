@@ -1,5 +1,7 @@
 //! The pool and mini-transactions under threads: what is in memory is what the log makes.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -223,5 +225,65 @@ fn a_budget_is_kept() {
     for pin in &pins {
         let page = mtr.latch(pin);
         mtr.change(page, &Op::Initialise { kind: kinds::HEAP, special: &[] });
+    }
+}
+
+fn add_one(pool: &BufferPool, id: PageId) {
+    let pin = pool.pin(id).expect("readable");
+    let mut mtr = pool.begin_mtr(1, 64).expect("room");
+    let page = mtr.latch(&pin);
+    let next = u64_at(mtr.page(page).item(0).expect("a counter"), 0) + 1;
+    mtr.change(page, &Op::PatchBytes { target: PatchTarget::Slot(0), offset: 0, bytes: &next.to_le_bytes() });
+    mtr.commit();
+}
+
+/// A small pool of counters over a file cache.
+fn pool_with_file(file: &File, file_pages: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
+    let pool = pool_of(&MemVolume::new(), 8);
+    pool.set_file_cache(file.try_clone().expect("a descriptor"), file_pages);
+    let ids: Vec<PageId> = (1..=counters).map(PageId::new).collect();
+    ids.iter().for_each(|id| make_counter(&pool, *id));
+    pool.drop_unpinned();
+    (pool, ids)
+}
+
+#[test]
+fn the_file_cache_spares_storage_and_is_never_believed() {
+    let file = tempfile::tempfile().expect("a file");
+    let (pool, ids) = pool_with_file(&file, 100, 50);
+    let check = |value: u64, fetched: u64, why: &str| {
+        let before = pool.stats().pages_fetched;
+        ids.iter().for_each(|id| assert_eq!(counter(&pool, *id), value, "{why}"));
+        assert_eq!(pool.stats().pages_fetched - before, fetched, "{why}");
+        pool.drop_unpinned();
+    };
+    check(0, 0, "as they were dropped");
+    let mut old = vec![0; 50 * 8192];
+    file.read_exact_at(&mut old, 0).expect("all are there");
+    ids.iter().for_each(|id| add_one(&pool, *id));
+    pool.drop_unpinned();
+    check(1, 0, "changed since");
+    file.write_all_at(&old, 0).expect("written");
+    check(1, 50, "older versions with good checksums");
+    check(1, 0, "written anew");
+    file.write_all_at(&[0x55], 8191).expect("written");
+    check(1, 1, "a byte has rotted");
+    file.set_len(0).expect("cut");
+    check(1, 50, "the file has lost everything");
+}
+
+#[test]
+fn no_change_is_lost_through_a_file_cache_that_is_small_or_cannot_be_written() {
+    for file in [tempfile::tempfile(), File::open("/dev/null")] {
+        let file = file.expect("a file");
+        let (pool, ids) = pool_with_file(&file, 24, 40);
+        thread::scope(|scope| {
+            for seed in 1..=4 {
+                let (pool, ids, mut dice) = (&pool, &ids, Dice(seed));
+                scope.spawn(move || (0..3000).for_each(|_| add_one(pool, ids[dice.roll(40) as usize])));
+            }
+        });
+        assert_eq!(ids.iter().map(|id| counter(&pool, *id)).sum::<u64>(), 12_000);
+        assert!(file.metadata().expect("a file").len() <= 24 * 8192);
     }
 }
