@@ -49,6 +49,6 @@ pub use replacement::{NewSegment, ReplacementCore, ReplacementState};
 pub use segment::{ImageProgress, Output, Positions, RecordsFor, RestorePoint, SegmentCore};
 pub use wire::{FRAME_HEADER_BYTES, MAX_BODY_BYTES, PROTOCOL_VERSION, body_length};
 pub use writer::{
-    AppendedMtr, Budget, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, SegmentView,
+    AppendedMtr, Budget, GroupStart, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, NewRecord, Pace, SegmentView,
     WriterCore, WriterEvent, WriterStart,
 };

@@ -32,6 +32,20 @@ pub const MIN_UNACKED_BYTES: u64 = 2 * MAX_MTR_BYTES as u64;
 /// Once an open batch holds this much it is closed and the next one begun.
 const BATCH_TARGET_BYTES: usize = 512 * 1024;
 
+/// An open batch of this size does not wait for the one before it: there is nothing to gain by letting it fill.
+const BULK_BYTES: usize = 64 * 1024;
+
+/// How much a driver sends at a time (rule 17). It decides when records travel, never when they count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    /// One batch at a time, to the write quorum that was fastest with the last one.
+    Leading,
+    /// Every batch that has left for some segments, to the others.
+    Trailing,
+    /// Everything, to every segment.
+    All,
+}
+
 /// Where a writer begins: what a recovery decided, or a volume just created.
 #[derive(Clone, Debug)]
 pub struct WriterStart {
@@ -342,6 +356,11 @@ impl WriterCore {
         group.release_stragglers(self.max_straggler_bytes);
         self.next_request += 1;
         message
+    }
+
+    /// Whether a driver that keeps this pace calls `poll_send` for a segment now.
+    pub fn is_due(&self, to: Address, pace: Pace) -> bool {
+        self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace))
     }
 
     /// Whether `poll_send` would return something.

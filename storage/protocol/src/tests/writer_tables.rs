@@ -12,7 +12,7 @@ use crate::history::History;
 use crate::ids::{RequestId, SegmentId};
 use crate::message::*;
 use crate::refusal::Refusal;
-use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, WriterCore, WriterEvent, WriterStart};
+use crate::writer::{GroupStart, MIN_UNACKED_BYTES, NewRecord, Pace, WriterCore, WriterEvent, WriterStart};
 
 const EPOCH: VolumeEpoch = VolumeEpoch::new(3);
 
@@ -426,4 +426,36 @@ fn positions_agree_with_their_definitions() {
             }
         }
     }
+}
+
+#[test]
+fn one_batch_at_a_time_goes_to_the_fastest_quorum_and_the_others_follow() {
+    let mut core = WriterCore::open(WriterStart { max_straggler_bytes: 1 << 20, ..start() });
+    (1..=6).for_each(|s| connect(&mut core, s, 9));
+    let check = |core: &mut WriterCore, pace: Pace, expect: [usize; 6], why: &str| {
+        let sent = [1, 2, 3, 4, 5, 6].map(|s| {
+            core::iter::from_fn(|| core.is_due(to(s), pace).then(|| core.poll_send(to(s)))?).count()
+        });
+        assert_eq!(sent, expect, "{why}");
+    };
+    append(&mut core, &[1]);
+    check(&mut core, Pace::Leading, [1; 6], "nobody is known to be faster");
+    append(&mut core, &[1]);
+    append(&mut core, &[1]);
+    check(&mut core, Pace::Leading, [0; 6], "a batch is under way");
+    check(&mut core, Pace::Trailing, [0; 6], "the next one goes on filling");
+    acks(&mut core, 3..=6, 51);
+    acks(&mut core, 1..=2, 51);
+    check(&mut core, Pace::Leading, [0, 0, 1, 1, 1, 1], "the first four to answer lead");
+    acks(&mut core, 3..=6, 53);
+    append(&mut core, &[1]);
+    check(&mut core, Pace::Leading, [0, 0, 1, 1, 1, 1], "and go on leading");
+    acks(&mut core, 3..=5, 54);
+    assert_eq!(core.vdl(), lsn(53), "three are no quorum");
+    check(&mut core, Pace::Trailing, [2, 2, 0, 0, 0, 0], "the others get what they have missed");
+    ack(&mut core, 2, 54);
+    append(&mut core, &[1]);
+    check(&mut core, Pace::Leading, [0, 1, 1, 1, 1, 0], "a slow one is overtaken");
+    core.on_disconnected(to(3));
+    check(&mut core, Pace::Leading, [1, 0, 0, 0, 0, 1], "without a leading quorum everybody is needed");
 }

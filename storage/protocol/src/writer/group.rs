@@ -115,6 +115,27 @@ impl Group {
         link.has_question() || (link.is_ready() && records)
     }
 
+    pub(super) fn is_due(&self, segment: SegmentId, pace: Pace) -> bool {
+        let Some(link) = self.links.iter().find(|l| l.segment == segment) else { return false };
+        let is_behind = link.next_seq.max(self.first_seq) < self.end_seq();
+        match pace {
+            _ if !link.is_ready() || link.announce => true,
+            Pace::All => true,
+            Pace::Trailing => is_behind,
+            Pace::Leading => {
+                let may_close = self.covered == self.kept.len() || self.open.len_bytes() >= BULK_BYTES;
+                (is_behind || may_close) && (link.leads || !self.leaders_suffice())
+            }
+        }
+    }
+
+    /// Whether the leading segments alone can make PGCL rise.
+    fn leaders_suffice(&self) -> bool {
+        let leads = |s: SegmentId| self.links.iter().any(|l| l.segment == s && l.leads && l.is_ready());
+        let mut memberships = [&self.membership].into_iter().chain(&self.pending).chain(&self.expected);
+        memberships.all(|membership| membership.write().is_met(leads))
+    }
+
     pub(super) fn poll_send(&mut self, to: Address, context: &SendContext<'_>) -> Option<Message> {
         let at = self.links.iter().position(|l| l.segment == to.segment)?;
         let newest = self.pending.as_ref().unwrap_or(&self.membership);
@@ -209,6 +230,7 @@ impl Group {
             return None;
         }
         self.pgcl = reached;
+        self.links.iter_mut().for_each(|l| l.leads = l.scl >= reached);
         let mut bytes = 0;
         while let Some(batch) = self.kept.get(self.covered) {
             if batch.summary().last() > reached {

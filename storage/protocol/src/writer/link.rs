@@ -42,6 +42,8 @@ pub(super) struct Link {
     pub(super) next_seq: u64,
     /// Positions are to be sent even without records.
     pub(super) announce: bool,
+    /// It was among those that made PGCL rise last.
+    pub(super) leads: bool,
     /// The SCL at the last tick, and whether something had been sent by then.
     pub(super) ticked: Option<Lsn>,
 }
@@ -55,6 +57,7 @@ impl Link {
             membership_epoch,
             next_seq: 0,
             announce: false,
+            leads: true,
             ticked: None,
         }
     }
