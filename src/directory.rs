@@ -5,6 +5,7 @@
 //! DIR/postgresql.conf   settings
 //! DIR/pg_hba.conf       who may connect
 //! DIR/pgsql_tmp/        what statements hold back: files without names, nothing of it durable
+//! DIR/prewarm           which pages were cached: a hint for the next start
 //! DIR/volume/           embedded: the cluster's metadata and the nodes' files (storage)
 //! ```
 //!
@@ -14,8 +15,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// The format this binary reads and writes.
-pub const FORMAT_VERSION: u32 = 2;
+/// The format this binary writes. Since 3 a node may have several shards, and nodes may share page stores.
+pub const FORMAT_VERSION: u32 = 3;
+/// The oldest format it reads.
+const OLDEST_VERSION: u32 = 2;
 const VERSION_FILE: &str = "REDOUBT_VERSION";
 
 /// How a cluster runs; fixed when its directory is made.
@@ -91,9 +94,9 @@ pub fn examine(dir: &Path, mode: Mode) -> Result<Found, String> {
 fn check_version(dir: &Path, text: &str, wanted: Mode) -> Result<(), String> {
     let mut words = text.split_whitespace();
     let (version, mode) = (words.next().unwrap_or(""), words.next().unwrap_or(Mode::Embedded.name()));
-    if version != FORMAT_VERSION.to_string() {
+    if !version.parse().is_ok_and(|version| (OLDEST_VERSION..=FORMAT_VERSION).contains(&version)) {
         return Err(format!(
-            "directory \"{}\" has format version {version}, but this server reads version {FORMAT_VERSION}",
+            "directory \"{}\" has format version {version}, but this server reads versions {OLDEST_VERSION} to {FORMAT_VERSION}",
             dir.display()
         ));
     }
@@ -125,9 +128,31 @@ pub fn begin(dir: &Path, postgresql_conf: &str, pg_hba_conf: &str) -> io::Result
 
 /// Marks the directory as a finished cluster.
 pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
-    write_durably(&dir.join(VERSION_FILE), &format!("{FORMAT_VERSION}\n{}\n", mode.name()))?;
+    write_durably(&dir.join(VERSION_FILE), &version_text(mode))?;
     fs::remove_file(dir.join(UNFINISHED_FILE))?;
     File::open(dir)?.sync_all()
+}
+
+/// Marks a cluster of an older format as one of this, before anything is written that an older server would overlook.
+/// The files of format 2 are valid in format 3 as they are.
+pub fn upgrade(dir: &Path) -> Result<(), String> {
+    let Some(mode) = Mode::of(dir) else { return Ok(()) };
+    let path = dir.join(VERSION_FILE);
+    let mark = || {
+        // The members of a cluster of processes start at the same time.
+        let lock = File::open(dir)?;
+        lock.lock()?;
+        if fs::read_to_string(&path)? == version_text(mode) {
+            Ok(())
+        } else {
+            write_durably(&path, &version_text(mode))
+        }
+    };
+    mark().map_err(|error| format!("could not write \"{}\": {error}", path.display()))
+}
+
+fn version_text(mode: Mode) -> String {
+    format!("{FORMAT_VERSION}\n{}\n", mode.name())
 }
 
 /// Where storage keeps its files.

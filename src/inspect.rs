@@ -55,13 +55,27 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, String> {
     let storage = PortableStorage::open(&files, options)
         .map_err(|error| format!("\"{}\": {error}", files.display()))?;
     let node = NodeId::new(arguments.node);
+    let storages = redoubt_embedded::shard_storages(&storage, 1);
     let read = async {
-        let mut inspector = Inspector::open(Rc::new(storage)).await?;
-        match (arguments.page, arguments.log) {
-            (Some(page), _) => inspector.page(node, PageId::new(page), arguments.lsn.map(Lsn::new)).await,
-            (None, Some((from, to))) => inspector.log(node, from, to).await,
-            (None, None) => unreachable!("one of the two is required"),
+        let mut shards = Vec::new();
+        for storage in storages? {
+            shards.push(Inspector::open(Rc::new(storage)).await?);
         }
+        let mut text = String::new();
+        let count = shards.len();
+        for (number, shard) in shards.iter_mut().enumerate() {
+            match (arguments.page.map(PageId::new), arguments.log) {
+                // The last one says why there is no such page.
+                (Some(page), _) if number + 1 < count && !shard.holds(node, page).await? => {}
+                (Some(page), _) => return shard.page(node, page, arguments.lsn.map(Lsn::new)).await,
+                (None, Some((from, to))) => {
+                    text.extend((count > 1).then(|| format!("shard {number}\n")));
+                    text += &shard.log(node, from, to).await?;
+                }
+                (None, None) => unreachable!("one of the two is required"),
+            }
+        }
+        Ok(text)
     };
     block_on(read).map_err(|error: ShardError| format!("node {}: {error}", arguments.node))
 }

@@ -1,9 +1,11 @@
 //! `redoubt`: the one binary.
 
+mod caches;
 mod config;
 mod control;
 mod ctl;
 mod directory;
+mod group_commit;
 mod inspect;
 mod members;
 mod metrics;
@@ -90,7 +92,8 @@ struct NodeArguments {
     /// Its availability zone; must be the one the cluster knows.
     #[arg(long)]
     zone: Option<char>,
-    /// Address and port to listen on; a free port of the loopback interface by default.
+    /// Address and port to listen on; a free port of the loopback interface by default. Further shards take free ports. At
+    /// any address but a loopback one the node takes the machine for its own: a shard is bound to each core.
     #[arg(long, value_name = "ADDR:PORT")]
     listen: Option<SocketAddr>,
     /// A setting, as in postgresql.conf; may be given several times.

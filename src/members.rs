@@ -13,10 +13,9 @@ use redoubt_client::MetadataStore;
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_io::{DirectoryLock, LockError};
 use redoubt_protocol::{NodeId, Zone};
-use redoubt_quic::{Addresses, Identity, MemberName, tls};
+use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, tls};
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -130,7 +129,7 @@ fn endpoint_key(node: NodeId) -> String {
 
 impl Endpoints {
     /// A node says where it listens.
-    pub fn publish(&self, node: NodeId, address: SocketAddr) -> Result<(), String> {
+    pub fn publish(&self, node: NodeId, address: &NodeAddress) -> Result<(), String> {
         let key = endpoint_key(node);
         let before = self.0.read(&key).map_err(|error| error.to_string())?;
         let revision = before.map(|revised| revised.revision);
@@ -140,9 +139,9 @@ impl Endpoints {
 }
 
 impl Addresses for Endpoints {
-    fn address(&self, node: NodeId) -> Option<SocketAddr> {
+    fn address(&self, node: NodeId) -> Option<NodeAddress> {
         let stored = self.0.read(&endpoint_key(node)).ok()??;
-        std::str::from_utf8(&stored.value).ok()?.parse().ok()
+        NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)
     }
 }
 

@@ -13,7 +13,7 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redoubt_access::Engine;
 use redoubt_client::Volume;
-use redoubt_node::ShardHandle;
+use redoubt_node::{Counters, ShardHandle};
 use redoubt_session::Instance;
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -38,7 +38,7 @@ pub(crate) struct MetricsServer {
 struct Sources {
     handle: PrometheusHandle,
     volume: Volume,
-    nodes: Option<ShardHandle>,
+    nodes: Option<Vec<ShardHandle>>,
     engine: Arc<Engine>,
     instance: Arc<Instance>,
     stopping: AtomicBool,
@@ -65,7 +65,7 @@ impl MetricsServer {
     pub(crate) fn serve(
         self,
         volume: Volume,
-        nodes: Option<ShardHandle>,
+        nodes: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
     ) -> Stop {
@@ -143,6 +143,9 @@ fn describe() {
     describe_counter!("redoubt_buffer_hits_total", "Pages asked for that were in shared_buffers.");
     describe_counter!("redoubt_page_reads_total", "Pages read from storage nodes.");
     describe_gauge!("redoubt_buffer_pages", "Pages in shared_buffers now.");
+    describe_counter!("redoubt_file_cache_hits_total", "Pages read from the file cache.");
+    describe_gauge!("redoubt_file_cache_pages", "Pages in the file cache now.");
+    describe_counter!("redoubt_log_writes_total", "Flushed writes of the log (nodes in this process).");
     describe_counter!("redoubt_hedged_reads_total", "Page reads for which a second segment was asked.");
     describe_gauge!(
         "redoubt_log_chunks",
@@ -167,7 +170,11 @@ impl Sources {
         counter!("redoubt_buffer_hits_total").absolute(pool.hits);
         counter!("redoubt_page_reads_total").absolute(pool.pages_fetched);
         gauge!("redoubt_buffer_pages").set(pool.pages as f64);
-        if let Some(nodes) = self.nodes.as_ref().map(ShardHandle::counters) {
+        counter!("redoubt_file_cache_hits_total").absolute(pool.file_hits);
+        gauge!("redoubt_file_cache_pages").set(pool.file_pages as f64);
+        if let Some(shards) = &self.nodes {
+            let nodes: Counters = shards.iter().map(ShardHandle::counters).sum();
+            counter!("redoubt_log_writes_total").absolute(nodes.log_writes);
             gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
             counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
             counter!("redoubt_images_written_total").absolute(nodes.images_written);

@@ -3,11 +3,11 @@
 use crate::control::Control;
 use crate::members::{Cluster, Endpoints, MemberLock};
 use crate::{NodeArguments, directory, settings, signals};
-use redoubt_embedded::{ShardThread, new_identity};
+use redoubt_embedded::{ShardPlan, Shards};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, block_on};
-use redoubt_node::{ShardError, ShardHandle, ShardIdentity};
-use redoubt_quic::{Addresses, MemberName, NodeServer};
+use redoubt_node::{Counters, ShardError, ShardHandle, ShardIdentity};
+use redoubt_quic::{MemberName, NodeServer};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -26,32 +26,32 @@ pub(crate) fn run(arguments: &NodeArguments) -> Result<(), String> {
     let home = cluster.member_dir(member);
     let _lock = MemberLock::exclusive(&home, member)?;
     let storage_error = |error: &dyn std::fmt::Display| format!("node {}: {error}", entry.id);
-    let storage = DiskStorage::open(&home.join("data"), device.device, PortableOptions::default())
-        .map_err(|error| storage_error(&error))?;
-    let known = block_on(ShardIdentity::read(&storage)).map_err(|error| storage_error(&error))?;
-    let identity = match known {
-        Some(_) => None,
-        // New, or its disk was lost: whatever it held before, it holds no segment now, and gets new ones.
-        None => Some(new_identity(vec![node], options.chunk_bytes).map_err(|error| storage_error(&error))?),
-    };
-    let is_new = identity.is_some();
+    directory::upgrade(&arguments.directory)?;
     let listen = arguments.listen.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-    let handle = ShardHandle::new();
-    let server = NodeServer::bind(&cluster.identity(member)?, listen, handle.clone())
-        .map_err(|error| storage_error(&error))?;
+    // Nodes that are reached over the loopback interface are all on this machine.
+    let is_alone = !listen.ip().is_loopback();
+    let executors = settings::shards(&settings, if is_alone { 1 } else { cluster.nodes.len() });
+    let storage =
+        DiskStorage::open(&home.join("data"), device.device, PortableOptions::for_shards(executors))
+            .map_err(|error| storage_error(&error))?;
+    // New, or its disk was lost: whatever it held before, it holds no segment now, and gets new ones.
+    let is_new = block_on(ShardIdentity::read(&storage)).map_err(|error| storage_error(&error))?.is_none();
+    let endpoints = Arc::new(Endpoints(cluster.metadata()?));
+    let mut server =
+        NodeServer::new(cluster.identity(member)?, listen, &cluster.node_ids(), Arc::clone(&endpoints) as _)
+            .map_err(|error| storage_error(&error))?;
+    let plan = ShardPlan { nodes: vec![node], executors, is_pinned: is_alone, options };
+    let connect = |shard| server.add_shard(shard).map_err(std::io::Error::other);
+    let shards =
+        Shards::start(&storage, &plan, connect, stop_when_failed).map_err(|error| storage_error(&error))?;
+    let address = server.into_address(shards.placement());
+    endpoints.publish(node, &address)?;
+    let (shown, zone, listen) = (shards.handles().to_vec(), entry.zone, address.shards[0]);
+    let _control = Control::serve(&home, move || describe(node.get(), zone, listen, &shown));
     let reader = storage.reader_for_peers();
-    let shard = ShardThread::start(storage, identity, options, handle, server.outbound(), stop_when_failed)
-        .map_err(|error| storage_error(&error))?;
-    let endpoints = Endpoints(cluster.metadata()?);
-    endpoints.publish(node, server.address())?;
-    let addresses: Arc<dyn Addresses> = Arc::new(endpoints);
-    server.serve(&cluster.node_ids(), &addresses);
-    let (shown, zone, address) = (shard.handle().clone(), entry.zone, server.address());
-    let _control = Control::serve(&home, move || describe(node.get(), zone, address, &shown));
-    tracing::info!(node = entry.id, zone = %entry.zone, listen = %server.address(), is_new, reader, %device, "storage node is ready");
+    tracing::info!(node = entry.id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
     signals::wait(arguments.owned);
-    drop(server);
-    shard.stop().map_err(|error| storage_error(&error))
+    shards.stop().map_err(|error| storage_error(&error))
 }
 
 /// A failed flush or write: what is durable is known only from media, by whoever opens it next.
@@ -63,13 +63,17 @@ fn stop_when_failed(result: &Result<(), ShardError>) {
 }
 
 /// What `ctl status` shows of a node.
-fn describe(id: u16, zone: char, listen: SocketAddr, shard: &ShardHandle) -> serde_json::Value {
-    let counters = shard.counters();
-    let taking = shard.taking();
-    let segments: Vec<serde_json::Value> = shard
-        .statuses()
+fn describe(id: u16, zone: char, listen: SocketAddr, shards: &[ShardHandle]) -> serde_json::Value {
+    let counters: Counters = shards.iter().map(ShardHandle::counters).sum();
+    let taking: Vec<_> = shards.iter().flat_map(ShardHandle::taking).collect();
+    let held = |(number, shard): (usize, &ShardHandle)| {
+        shard.statuses().into_iter().map(move |status| (number, status))
+    };
+    let mut statuses: Vec<_> = shards.iter().enumerate().flat_map(held).collect();
+    statuses.sort_by_key(|(_, status)| status.from.segment);
+    let segments: Vec<serde_json::Value> = statuses
         .iter()
-        .map(|status| {
+        .map(|(shard, status)| {
             let taken = taking.iter().find(|(segment, _)| *segment == status.from.segment);
             let images = taken.map(|(_, progress)| {
                 json!({
@@ -81,6 +85,7 @@ fn describe(id: u16, zone: char, listen: SocketAddr, shard: &ShardHandle) -> ser
             json!({
                 "pg": status.from.pg.get(),
                 "segment": status.from.segment.get(),
+                "shard": shard,
                 "scl": status.scl.get(),
                 "highest_received": status.highest_received.get(),
                 "persisted_vdl": status.persisted_vdl.get(),
@@ -100,6 +105,7 @@ fn describe(id: u16, zone: char, listen: SocketAddr, shard: &ShardHandle) -> ser
         "zone": zone.to_string(),
         "pid": std::process::id(),
         "listen": listen.to_string(),
+        "shards": shards.len(),
         "segments": segments,
         "log_writes": counters.log_writes,
         "pages_served": counters.pages_served,

@@ -5,23 +5,22 @@
 
 use crate::control::Control;
 use crate::directory::{self, Found, Mode};
+use crate::group_commit::GroupCommit;
 use crate::metrics::MetricsServer;
-use crate::{Start, config, ctl, settings, signals};
+use crate::{Start, caches, config, ctl, settings, signals};
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
 use redoubt_catalog::Catalog;
 use redoubt_client::Volume;
 use redoubt_embedded::EmbeddedCluster;
-use redoubt_error::PgResult;
 use redoubt_node::ShardHandle;
 use redoubt_page::Lsn;
 use redoubt_protocol::NodeId;
+use redoubt_session::Instance;
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_session::{Durability, Instance};
 use redoubt_wire::{DEFAULT_HBA_FILE, Door, Listeners};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -37,7 +36,7 @@ pub(crate) struct Storage {
     /// The nodes and their zones, to be shown.
     pub(crate) zones: Vec<(NodeId, char)>,
     /// What the nodes have done, where they run in this process.
-    pub(crate) nodes: Option<ShardHandle>,
+    pub(crate) nodes: Option<Vec<ShardHandle>>,
     /// Stops what runs in this process, once the engine has stopped.
     pub(crate) stop: Box<dyn FnOnce() -> Result<(), String>>,
 }
@@ -100,9 +99,12 @@ pub(crate) fn serve(
         })?;
     }
     engine.sweep_storage().map_err(|error| format!("storage could not be freed: {}", error.message()))?;
+    let prewarm = caches::start(engine.pool(), &start.directory, &settings)
+        .map_err(|error| format!("could not start threads: {error}"))?;
     let port = settings.int(Parameter::Port);
     let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
-    let instance = Instance::new(engine.clone(), catalog, settings, Box::new(VolumeEnd(volume.clone())));
+    let instance =
+        Instance::new(engine.clone(), catalog, settings, Box::new(GroupCommit::new(volume.clone())));
     if let Err(error) = instance.sweep_temporary() {
         tracing::warn!(error = error.message(), "temporary tables that a crash has left were not dropped");
     }
@@ -127,7 +129,7 @@ pub(crate) fn serve(
         tokio::select! {
             () = signals::told_to_stop(owned) => {}
             // The last of all numbers is never reached: this ends when the volume does.
-            _ = volume.wait_durable(Lsn::MAX) => {}
+            _ = volume.watch_durable(Lsn::MAX) => {}
         }
     };
     let reloads = runtime.spawn(reload_when_told(instance.clone()));
@@ -146,23 +148,11 @@ pub(crate) fn serve(
     drop(workers);
     runtime.shutdown_timeout(std::time::Duration::from_secs(10));
     drop(instance);
+    drop(prewarm);
     // Commits that were answered without waiting are in the log when a clean stop ends.
     volume.send();
     stop()?;
     fenced.map_or(Ok(()), |error| Err(error.to_string()))
-}
-
-/// The volume's end, as sessions' answers wait for it.
-struct VolumeEnd(Volume);
-
-impl Durability for VolumeEnd {
-    fn vdl(&self) -> Lsn {
-        self.0.vdl()
-    }
-
-    fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>> {
-        Box::pin(async move { self.0.wait_durable(lsn).await.map_err(redoubt_buffer::report_volume_error) })
-    }
 }
 
 /// Reads settings and rules again. What cannot be read leaves everything as it was.
@@ -221,6 +211,7 @@ fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<St
     let dir = &start.directory;
     let device = settings::device(settings)?;
     let options = settings::embedded_options(start, settings, &device)?;
+    directory::upgrade(dir)?;
     let volume = directory::volume_dir(dir);
     let opened = match found {
         Found::Cluster => EmbeddedCluster::open(&volume, options),
@@ -236,9 +227,9 @@ fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<St
         }
         other => format!("directory \"{}\": {other}", dir.display()),
     })?;
-    tracing::info!(%device, "storage nodes are open");
+    tracing::info!(shards = options.shards, %device, "storage nodes are open");
     let zones = EmbeddedCluster::nodes().map(|(node, zone)| (node, char::from(b'a' + zone.get()))).collect();
-    let nodes = Some(cluster.shard());
+    let nodes = Some(cluster.shards());
     let stop = Box::new(|| cluster.shutdown().map_err(|error| format!("storage nodes: {error}")));
     Ok(Storage { volume, zones, nodes, stop })
 }

@@ -3,9 +3,9 @@
 use crate::config::Assignment;
 use crate::directory::{Found, Mode};
 use crate::{Start, config, directory};
-use redoubt_embedded::EmbeddedOptions;
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::{Choice, IoMethod};
-use redoubt_node::ShardOptions;
+use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
 use redoubt_session::settings::{DEFINITIONS, Parameter, Settings, Source};
 use redoubt_session::{ConfigurationFiles, FileSetting, Unreadable};
@@ -173,6 +173,15 @@ pub(crate) fn device(settings: &Settings) -> Result<Choice, String> {
     method.choose().map_err(|reason| format!("redoubt.io_method is {name}, but {reason}"))
 }
 
+/// How many shards a storage node runs when so many nodes share this machine.
+pub(crate) fn shards(settings: &Settings, nodes_here: usize) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    match settings.int(Parameter::Shards) {
+        0 => (cores / nodes_here).clamp(1, MAX_SHARDS),
+        shards => shards as usize,
+    }
+}
+
 /// How storage nodes use their log.
 pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions, String> {
     let bytes = |parameter| settings.int(parameter) as u64 * 1024;
@@ -195,6 +204,7 @@ pub(crate) fn embedded_options(
     Ok(EmbeddedOptions {
         segment_pages: start.segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard: shard_options(settings)?,
+        shards: shards(settings, EmbeddedCluster::nodes().count()),
         device: device.device,
         ..EmbeddedOptions::default()
     })

@@ -10,6 +10,10 @@ use redoubt_protocol::{LSN_ALLOCATION_LIMIT, VolumeGeometry, VolumeId};
 use redoubt_quic::{MemberName, QuicTransport};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a writer that stops waits for a quorum to take its last records.
+const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
 /// Runs a writer until it is told to stop or a newer one fences it. The error is the one line that the user sees.
 pub(crate) fn run(arguments: &WriterArguments) -> Result<(), String> {
@@ -53,7 +57,14 @@ fn open(cluster: &Cluster, found: &Found, segment_pages: Option<u64>) -> Result<
     };
     let volume = volume.map_err(|error: OpenError| error.to_string())?;
     let zones = cluster.nodes.iter().map(|node| (node.node(), node.zone)).collect();
+    let written = volume.clone();
     let stop = Box::new(move || {
+        // Commits that were answered without waiting may still be behind a batch that is under way.
+        let begun = Instant::now();
+        while written.status().unacked_bytes > 0 && written.ended().is_none() && begun.elapsed() < DRAIN_LIMIT
+        {
+            std::thread::park_timeout(DRAIN_LIMIT / 200);
+        }
         transport.stop();
         Ok(())
     });

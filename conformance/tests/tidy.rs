@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("node", &["page", "protocol", "io"]),
     ("client", &["page", "protocol"]),
     ("embedded", &["page", "protocol", "io", "node", "client"]),
-    ("quic", &["page", "protocol", "node", "client"]),
+    ("quic", &["page", "protocol", "io", "node", "client"]),
     ("sim", &["page", "protocol", "io", "node"]),
     ("error", &[]),
     ("functions", &["error"]),

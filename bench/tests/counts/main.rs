@@ -100,6 +100,7 @@ impl Cost {
 /// The counters of both servers at one moment.
 struct State {
     calls: Option<Calls>,
+    log_writes: f64,
     parses: f64,
     plans: f64,
     allocations: f64,
@@ -154,11 +155,12 @@ impl Counted {
     }
 
     fn state(&self) -> State {
-        let names = ["redoubt_parses_total", "redoubt_plans_total"];
-        let [parses, plans] = metrics(self.metrics_port, names).expect("the server counts");
+        let names = ["redoubt_parses_total", "redoubt_plans_total", "redoubt_log_writes_total"];
+        let [parses, plans, log_writes] = metrics(self.metrics_port, names).expect("the server counts");
         let heap = ALLOCATOR.stats();
         State {
             calls: self.tracer.as_ref().map(Tracer::calls),
+            log_writes,
             parses,
             plans,
             allocations: (heap.allocations + heap.reallocations) as f64,
@@ -178,6 +180,7 @@ impl Counted {
         let after = self.state();
         State {
             calls: after.calls.zip(before.calls).map(|(after, before)| after.beyond(&before)),
+            log_writes: after.log_writes - before.log_writes,
             parses: after.parses - before.parses,
             plans: after.plans - before.plans,
             allocations: after.allocations - before.allocations,
@@ -195,7 +198,8 @@ impl Counted {
             load: load.into(),
             protocol: protocol.into(),
             syscalls: calls.total(),
-            flushes: calls.flushes(),
+            // Those that go through a ring are no system calls.
+            flushes: calls.flushes().max(each(long.log_writes, short.log_writes)),
             parses: each(long.parses, short.parses),
             plans: each(long.plans, short.plans),
             allocations: each(long.allocations, short.allocations),

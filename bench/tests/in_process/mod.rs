@@ -19,9 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Sessions' stacks, as the real server's.
-const STACK_BYTES: usize = 16 << 20;
-
 /// A server that ends when it is dropped.
 pub struct InProcess {
     /// How clients find it.
@@ -41,12 +38,8 @@ impl InProcess {
 
     /// Serves a cluster, with sockets and logs in `home`. A new one gets its catalogs first.
     pub fn serve(home: &Path, (volume, nodes): (Volume, ClusterHandle), is_new: bool) -> InProcess {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .thread_stack_size(STACK_BYTES)
-            .enable_all()
-            .build()
-            .expect("threads can be started");
-        redoubt_session::set_blocking_hook(|wait| tokio::task::block_in_place(wait));
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("threads can be started");
         let mut settings = Settings::default();
         settings.set_base("autovacuum", "off", Source::CommandLine).expect("a known setting");
         let pages = settings.int(Parameter::SharedBuffers) as usize;

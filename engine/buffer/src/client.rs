@@ -9,7 +9,7 @@ use crate::volume::{Appended, Budget, PageChange, PageVolume};
 
 impl PageVolume for Volume {
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
-        self.read_page_telling(id, at, |wait| blocking(wait)).map_err(report)
+        blocking(|| Volume::read_page(self, id, at)).map_err(report)
     }
 
     fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {

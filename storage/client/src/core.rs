@@ -15,7 +15,7 @@ use crate::error::VolumeError;
 use crate::membership::{Changes, Unreachable};
 use crate::metadata::MetadataStore;
 use crate::reads::Reads;
-use crate::transport::Transport;
+use crate::transport::{Load, Transport};
 use crate::waiters::{Due, Waiters};
 
 /// Requests of reads have this bit in their numbers; the writer's machine counts from one.
@@ -39,6 +39,8 @@ pub(crate) struct Core {
     wanted: AtomicU64,
     /// The floor the engine wants; it reaches the nodes with the next batch.
     read_floor: AtomicU64,
+    /// The highest LSN that somebody has waited for.
+    awaited: AtomicU64,
     /// The transport was rung and has not fetched yet.
     is_rung: AtomicBool,
     /// Held while the volume grows, so that one group is made at a time.
@@ -69,6 +71,8 @@ pub(crate) struct Writing {
     /// Groups with something to send, and which those are.
     dirty: VecDeque<PgId>,
     is_dirty: Vec<Dirty>,
+    /// The segments of the group that is being loaded.
+    loading: Vec<(NodeId, Address)>,
     announce: bool,
     /// Bytes of changes appended since the volume was opened, once and not per copy.
     pub(crate) redo_bytes: u64,
@@ -117,38 +121,40 @@ impl Writing {
     }
 
     /// Loads what there is for one group, one message per segment in turn, so that the copies of a batch lie
-    /// together. Returns whether nothing is left.
+    /// together. Returns whether the limit of bytes kept something back.
     fn load_group(
         &mut self,
         pg: PgId,
-        wanted: &dyn Fn(NodeId) -> bool,
-        max_bytes: usize,
+        load: Load<'_>,
         loaded_bytes: &mut usize,
-        messages: &mut Vec<Message>,
+        send: &mut dyn FnMut(NodeId, Message),
     ) -> bool {
-        let segments: Vec<SegmentId> = self.writer.segments(pg).map(|view| view.segment).collect();
+        let place = |view: SegmentView| {
+            Some((*self.nodes.get(&view.segment)?, Address { pg, segment: view.segment }))
+        };
+        self.loading.clear();
+        self.loading
+            .extend(self.writer.segments(pg).filter_map(place).filter(|(node, _)| (load.wanted)(*node, pg)));
+        let has_records = self.is_dirty[pg.get() as usize].has_records;
         loop {
-            let (mut is_done, mut is_left) = (true, false);
-            for segment in &segments {
-                let to = Address { pg, segment: *segment };
-                if !self.nodes.get(segment).is_some_and(|node| wanted(*node)) {
-                    is_left |= self.writer.has_pending(to);
-                    continue;
-                }
-                let Some(message) = self.writer.poll_send(to) else { continue };
+            self.loading.retain(|(_, to)| self.writer.has_pending(*to) && self.writer.is_due(*to, load.pace));
+            let is_full = *loaded_bytes >= load.max_bytes && (has_records || *loaded_bytes > 0);
+            if self.loading.is_empty() || is_full {
+                return !self.loading.is_empty();
+            }
+            self.loading.retain(|(node, to)| {
+                let Some(message) = self.writer.poll_send(*to) else { return false };
                 if let Message::Append(Append { batch: Some(batch), .. }) = &message {
                     *loaded_bytes += batch.bytes().len();
                 }
-                messages.push(message);
-                is_done = false;
-            }
-            if is_done {
-                return !is_left;
-            }
-            if *loaded_bytes >= max_bytes {
-                return false;
-            }
+                send(*node, message);
+                true
+            });
         }
+    }
+
+    fn has_pending(&self, pg: PgId) -> bool {
+        self.writer.segments(pg).any(|view| self.writer.has_pending(Address { pg, segment: view.segment }))
     }
 
     /// A group's segments exist: they are asked for their positions and then sent what they lack.
@@ -175,6 +181,7 @@ impl Core {
             nodes: HashMap::new(),
             dirty: VecDeque::new(),
             is_dirty: Vec::new(),
+            loading: Vec::new(),
             announce: false,
             redo_bytes: 0,
             gathered_bytes: 0,
@@ -193,6 +200,7 @@ impl Core {
             room: Condvar::new(),
             wanted: AtomicU64::new(u64::MAX),
             read_floor: AtomicU64::new(floor.get()),
+            awaited: AtomicU64::new(0),
             is_rung: AtomicBool::new(false),
             growing: Mutex::new(()),
             created: Mutex::default(),
@@ -212,8 +220,12 @@ impl Core {
 
     /// Somebody waits for `lsn` to be durable: everything appended so far is sent, unless that is so already.
     pub(crate) fn send_for(&self, lsn: Lsn) {
-        if self.waiters.vdl() < lsn {
-            self.ring();
+        if self.waiters.vdl() >= lsn {
+            return;
+        }
+        self.awaited.fetch_max(lsn.get(), Ordering::SeqCst);
+        if !self.is_rung.swap(true, Ordering::AcqRel) {
+            self.transport.ring_and_lend_thread();
         }
     }
 
@@ -237,7 +249,8 @@ impl Core {
     /// as soon as that is so, although no record may follow.
     pub(crate) fn positions_wanted(&self, lsn: Lsn) {
         let mut writing = self.writing.lock();
-        self.wanted.store(lsn.get(), Ordering::SeqCst);
+        // Of several shards the one that is content with the least is told first; the others ask again.
+        self.wanted.fetch_min(lsn.get(), Ordering::SeqCst);
         self.announce_if_wanted(&mut writing);
     }
 
@@ -280,9 +293,8 @@ impl Core {
             }
         }
         drop(writing);
-        if is_reachable {
-            self.ring();
-        }
+        // Also for one that has gone: another may have to lead in its place.
+        self.ring();
     }
 
     /// See `Receiver::tick`.
@@ -314,14 +326,8 @@ impl Core {
         self.ring();
     }
 
-    /// What there is to send to segments on nodes for which `wanted` is true, up to about `max_bytes` of
-    /// records, every copy counted; with zero, only what carries no records. Returns whether something is left.
-    pub(crate) fn load(
-        &self,
-        wanted: &dyn Fn(NodeId) -> bool,
-        max_bytes: usize,
-        messages: &mut Vec<Message>,
-    ) -> bool {
+    /// See `Receiver::load`.
+    pub(crate) fn load(&self, load: Load<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
         // Cleared first: whatever is added from here on rings again.
         self.is_rung.store(false, Ordering::Release);
         let mut writing = self.writing.lock();
@@ -335,21 +341,21 @@ impl Core {
             writing.writer.announce_positions();
             writing.mark_all();
         }
-        let mut loaded_bytes = 0;
+        let (mut loaded_bytes, mut is_left) = (0, false);
         for _ in 0..writing.dirty.len() {
-            if max_bytes > 0 && loaded_bytes >= max_bytes {
-                break;
+            if load.max_bytes > 0 && loaded_bytes >= load.max_bytes {
+                return true;
             }
             let Some(pg) = writing.dirty.pop_front() else { break };
-            let may_load = max_bytes > 0 || !writing.is_dirty[pg.get() as usize].has_records;
-            if may_load && writing.load_group(pg, wanted, max_bytes, &mut loaded_bytes, messages) {
-                writing.is_dirty[pg.get() as usize] = Dirty::default();
-            } else {
+            is_left |= writing.load_group(pg, load, &mut loaded_bytes, send);
+            if writing.has_pending(pg) {
                 // To the back: VDL moves only when every group's records are sent.
                 writing.dirty.push_back(pg);
+            } else {
+                writing.is_dirty[pg.get() as usize] = Dirty::default();
             }
         }
-        !writing.dirty.is_empty()
+        is_left
     }
 
     /// Takes in what nodes sent.
@@ -398,6 +404,8 @@ impl Core {
         due.wake();
         if after != before {
             self.room.notify_all();
+            // A batch may have waited for the one that is durable now.
+            wake |= self.awaited.load(Ordering::SeqCst) > after.0.get();
         }
         if let Some(by) = fenced {
             self.end(VolumeError::Fenced { by });

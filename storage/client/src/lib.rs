@@ -20,5 +20,5 @@ pub use error::{MetadataError, OpenError, VolumeError};
 pub use membership::{ChangeStatus, ChangeStep};
 pub use metadata::{MemoryMetadata, MetadataStore, Revised};
 pub use opening::{Receiver, VolumeShape, WriterOptions};
-pub use transport::Transport;
+pub use transport::{Load, Transport};
 pub use volume::{AppendedMtr, GroupStatus, PendingRecord, Reservation, SegmentStatus, Volume, VolumeStatus};

@@ -16,7 +16,7 @@ use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{create_messages, name_group, plan_group, read_groups, read_volume};
 use crate::membership;
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-use crate::transport::Transport;
+use crate::transport::{Load, Transport};
 use crate::volume::Volume;
 
 /// What is unanswered for this long is asked again.
@@ -87,15 +87,9 @@ impl Receiver {
         self.shared.arrived.notify_all();
     }
 
-    /// Appends what is to be sent to the nodes for which `wanted` is true, up to about `max_bytes` of records,
-    /// every copy counted; with zero, only what carries no records. Returns whether something is left.
-    pub fn load(
-        &self,
-        wanted: &dyn Fn(NodeId) -> bool,
-        max_bytes: usize,
-        messages: &mut Vec<Message>,
-    ) -> bool {
-        self.shared.core.get().is_some_and(|core| core.load(wanted, max_bytes, messages))
+    /// Hands `send` what is to be sent, under the volume's lock. Returns whether `max_bytes` kept something back.
+    pub fn load(&self, load: Load<'_>, send: &mut dyn FnMut(NodeId, Message)) -> bool {
+        self.shared.core.get().is_some_and(|core| core.load(load, send))
     }
 
     /// The lowest read point that may still be asked for.

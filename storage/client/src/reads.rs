@@ -14,11 +14,10 @@ use crate::error::VolumeError;
 
 /// A second segment is asked when the first takes this many times as long as usual,
 const HEDGE_FACTOR: u32 = 8;
-/// and at least this long.
-const HEDGE_AT_LEAST: Duration = Duration::from_millis(2);
-/// A node in this process gives a page that is in its memory in a third of that. To have the caller's thread replaced costs
-/// more than the waiting, so that it is done only behind it.
-const PATIENCE: Duration = Duration::from_micros(100);
+/// and at least this long: a timer that runs out before the kernel's next tick costs every read its programming.
+const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
+/// So many neighbouring pages are asked of the same segment first: a scan's requests and answers share datagrams.
+const STRIPE_PAGES: u64 = 64;
 /// When nobody has answered for so long, the volume is not available.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
@@ -131,26 +130,12 @@ struct Asking {
 }
 
 impl Core {
-    /// The page as of `at`. Blocks, for longer than [`PATIENCE`] only within `slowly`.
-    pub(crate) fn read_page(
-        &self,
-        page: PageId,
-        at: Lsn,
-        slowly: impl FnOnce(&mut dyn FnMut()),
-    ) -> Result<Page, VolumeError> {
+    /// The page as of `at`. Blocks.
+    pub(crate) fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
-        let asking = self.begin_read(page, at)?;
-        let page = match wait_for_one(&asking.pending, asking.requests.len(), begun + PATIENCE)? {
-            Some(page) => page,
-            None => {
-                let (mut asking, mut answer) = (Some(asking), None);
-                slowly(&mut || {
-                    let asking = asking.take().expect("who waits slowly waits once");
-                    answer = Some(self.finish_read(asking, begun + self.reads.hedge_after()));
-                });
-                answer.expect("who waits slowly waits")?
-            }
-        };
+        let mut asking = self.begin_read(page, at)?;
+        self.ask_next(&mut asking);
+        let page = self.finish_read(asking, begun + self.reads.hedge_after())?;
         self.reads.note_time(begun.elapsed());
         Ok(page)
     }
@@ -158,20 +143,24 @@ impl Core {
     /// Several pages as of `at`, in order. All are asked for before the first is waited for, so that nobody wakes
     /// another for each of them. Blocks.
     pub(crate) fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
-        let begun: Vec<_> = pages.iter().map(|page| self.begin_read(*page, at)).collect();
+        let mut begun: Vec<_> = pages.iter().map(|page| self.begin_read(*page, at)).collect();
+        self.transport
+            .send_reads(begun.iter_mut().flatten().filter_map(|asking| self.next_request(asking)).collect());
         // The last answer may come when all others are made. Whoever is silent until then is waited for once, not for
         // each page that he was asked for.
         let hedge_at = Instant::now() + self.reads.hedge_after() + self.reads.usual() * pages.len() as u32;
-        begun.into_iter().map(|asking| self.finish_read(asking?, hedge_at)).collect()
+        // The last one first: by the time it has come the others are there, and nobody is woken for them.
+        let mut read: Vec<_> =
+            begun.into_iter().rev().map(|asking| self.finish_read(asking?, hedge_at)).collect();
+        read.reverse();
+        read
     }
 
     fn begin_read(&self, page: PageId, at: Lsn) -> Result<Asking, VolumeError> {
         let question = self.question(page, at)?;
         let pending = Arc::new(Pending { page, state: Mutex::default(), answered: Condvar::new() });
         let requests = Vec::with_capacity(2);
-        let mut asking = Asking { page, at, question, pending, requests };
-        self.ask_next(&mut asking);
-        Ok(asking)
+        Ok(Asking { page, at, question, pending, requests })
     }
 
     /// Waits for a read. A second segment is asked when the first has not answered by `hedge_at`.
@@ -200,7 +189,8 @@ impl Core {
         let needed = pg_tail.min(at);
         let mut views: Vec<_> = writer.segments(pg).collect();
         // Who is known to be complete goes first; the rest may still be asked. Among equals take turns.
-        let turn = (page.get() as usize).checked_rem(views.len()).unwrap_or(0);
+        let stripe = page.get() / (self.segment_pages / STRIPE_PAGES).clamp(1, STRIPE_PAGES);
+        let turn = (stripe as usize).checked_rem(views.len()).unwrap_or(0);
         views.rotate_left(turn);
         views.sort_by_key(|view| !(view.ready && view.scl >= needed));
         let targets = views.iter().filter_map(|view| {
@@ -213,9 +203,11 @@ impl Core {
 
     /// Asks the next segment, if there is one left.
     fn ask_next(&self, asking: &mut Asking) -> bool {
-        let Some((address, node, epochs)) = asking.question.targets.get(asking.requests.len()) else {
-            return false;
-        };
+        self.next_request(asking).map(|(node, request)| self.transport.send(node, request)).is_some()
+    }
+
+    fn next_request(&self, asking: &mut Asking) -> Option<(NodeId, Message)> {
+        let (address, node, epochs) = asking.question.targets.get(asking.requests.len())?;
         let request = RequestId::new(READ_REQUEST | self.reads.next.fetch_add(1, Ordering::Relaxed));
         self.reads.waiting.lock().insert(request, Arc::clone(&asking.pending));
         asking.requests.push(request);
@@ -227,8 +219,7 @@ impl Core {
             read_point: asking.at,
             pg_tail: asking.question.pg_tail,
         };
-        self.transport.send(*node, Message::ReadPage(read));
-        true
+        Some((*node, Message::ReadPage(read)))
     }
 
     /// Waits for one segment after the other, and asks the next when the last one refuses or is slow.

@@ -1,6 +1,7 @@
 //! The way between a writer and the nodes, as the writer sees it.
 
-use redoubt_protocol::{Message, NodeId};
+use redoubt_page::PgId;
+use redoubt_protocol::{Message, NodeId, Pace};
 
 /// Carries messages to nodes. What comes back is handed to the [`crate::Receiver`] the transport was made
 /// with, from any thread.
@@ -8,7 +9,28 @@ pub trait Transport: Send + Sync {
     /// Sends a message to a node. It may be lost; it may not be changed.
     fn send(&self, node: NodeId, message: Message);
 
+    /// Sends several page reads, those for one node together.
+    fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
+        messages.into_iter().for_each(|(node, message)| self.send(node, message));
+    }
+
     /// There is something to fetch with [`crate::Receiver::load`]. The transport fetches it when it can really
     /// send: until then it gathers.
     fn ring(&self);
+
+    /// As `ring`, by a caller that holds no lock and is about to wait: the transport may fetch and send on its thread.
+    fn ring_and_lend_thread(&self) {
+        self.ring();
+    }
+}
+
+/// What a transport fetches with [`crate::Receiver::load`].
+#[derive(Clone, Copy)]
+pub struct Load<'a> {
+    /// Whether it takes what is for a node's segment of a group.
+    pub wanted: &'a dyn Fn(NodeId, PgId) -> bool,
+    /// Which batches leave.
+    pub pace: Pace,
+    /// About the most bytes of records, every copy counted; with zero, only what carries no records.
+    pub max_bytes: usize,
 }

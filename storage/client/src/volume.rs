@@ -72,24 +72,7 @@ impl Volume {
     /// # Panics
     /// When `at` is above the durable end of the log.
     pub fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
-        self.core.read_page(page, at, |wait| wait())
-    }
-
-    /// As [`Volume::read_page`], for threads that others wait for: what takes longer than a page from memory is waited for
-    /// within `slowly`, which gets the waiting to do and does it once.
-    ///
-    /// # Errors
-    /// As there.
-    ///
-    /// # Panics
-    /// As there.
-    pub fn read_page_telling(
-        &self,
-        page: PageId,
-        at: Lsn,
-        slowly: impl FnOnce(&mut dyn FnMut()),
-    ) -> Result<Page, VolumeError> {
-        self.core.read_page(page, at, slowly)
+        self.core.read_page(page, at)
     }
 
     /// Several pages, each as [`Volume::read_page`] gives it, asked for together. Blocks.
@@ -180,7 +163,20 @@ impl Volume {
     /// When this instance is fenced or its volume has failed. That never means that `lsn` was not made
     /// durable: whoever waits is left in doubt.
     pub async fn wait_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
+        self.send_up_to(lsn);
+        self.watch_durable(lsn).await
+    }
+
+    /// The first half of `wait_durable`: has everything up to `lsn` sent. May make system calls.
+    pub fn send_up_to(&self, lsn: Lsn) {
         self.core.send_for(lsn);
+    }
+
+    /// The second half: waits, and leaves the sending to others.
+    ///
+    /// # Errors
+    /// As `wait_durable`.
+    pub async fn watch_durable(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.waiters.wait(lsn).await
     }
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use redoubt_client::{MetadataStore, OpenError, Receiver, Volume, VolumeShape};
 use redoubt_io::portable::PortableOptions;
-use redoubt_io::{Device, DirectoryLock, DiskStorage, LockError, Storage, block_on};
-use redoubt_node::{Counters, ShardError, ShardHandle, ShardIdentity};
+use redoubt_io::{DirectoryLock, DiskStorage, LockError, Storage, block_on};
+use redoubt_node::{Counters, Outbound, ShardError, ShardHandle, ShardIdentity};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
 
 use crate::metadata::ControlFileMetadata;
 use crate::options::{EmbeddedOptions, OnFailure};
-use crate::shard_thread::{ShardThread, new_identity, random};
+use crate::shards::{ShardPlan, Shards, random};
 use crate::wiring::{VolumeOutbound, connect};
 
 /// Six copies of everything, two in each of three zones.
@@ -44,7 +44,7 @@ pub struct EmbeddedCluster;
 
 /// Keeps a cluster running. The nodes stop, after what was asked of them before, when it is dropped.
 pub struct ClusterHandle {
-    shard: ShardThread,
+    shards: Shards,
     /// Given up last: another process may open the directory from then on.
     _lock: Option<DirectoryLock>,
 }
@@ -66,7 +66,7 @@ impl EmbeddedCluster {
         options.check()?;
         std::fs::create_dir_all(directory)?;
         let lock = DirectoryLock::acquire(directory)?;
-        let storage = open_storage(directory, options.device)?;
+        let storage = open_storage(directory, &options)?;
         let (volume, mut handle) = Self::create_on(storage, options)?;
         handle._lock = Some(lock);
         Ok((volume, handle))
@@ -79,7 +79,7 @@ impl EmbeddedCluster {
     pub fn open(directory: &Path, options: EmbeddedOptions) -> Result<(Volume, ClusterHandle), ClusterError> {
         options.check()?;
         let lock = DirectoryLock::acquire(directory)?;
-        let storage = open_storage(directory, options.device)?;
+        let storage = open_storage(directory, &options)?;
         let (volume, mut handle) = Self::open_on(storage, options)?;
         handle._lock = Some(lock);
         Ok((volume, handle))
@@ -99,12 +99,10 @@ impl EmbeddedCluster {
             allocation_limit: options.allocation_limit,
             nodes: Self::nodes().collect(),
         };
-        // An attempt that failed halfway may have left the nodes.
-        let is_new = block_on(ShardIdentity::read(&storage))?.is_none();
         let receiver = Receiver::new();
-        let handle = ClusterHandle::start(storage.clone(), options, &receiver, is_new)?;
+        let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata: Arc<dyn MetadataStore> = Arc::new(ControlFileMetadata::new(storage));
-        let transport = connect(handle.shard.handle(), &receiver);
+        let transport = connect(&handle.shards, &receiver);
         let volume = Volume::create(&shape, options.writer, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
@@ -118,46 +116,43 @@ impl EmbeddedCluster {
         S: Storage + Clone + Send + 'static,
     {
         let receiver = Receiver::new();
-        let handle = ClusterHandle::start(storage.clone(), options, &receiver, false)?;
+        block_on(ShardIdentity::read(&storage))?.ok_or(ShardError::Absent)?;
+        let handle = ClusterHandle::start(&storage, options, &receiver)?;
         let metadata: Arc<dyn MetadataStore> = Arc::new(ControlFileMetadata::new(storage));
-        let transport = connect(handle.shard.handle(), &receiver);
+        let transport = connect(&handle.shards, &receiver);
         let volume = Volume::open(options.writer, metadata, transport, &receiver)?;
         Ok((volume, handle))
     }
 }
 
 impl ClusterHandle {
-    /// Starts the six nodes on a thread of their own.
-    fn start<S>(
-        storage: S,
-        options: EmbeddedOptions,
-        receiver: &Receiver,
-        is_new: bool,
-    ) -> Result<Self, ClusterError>
+    /// Starts the six nodes on threads of their own.
+    fn start<S>(storage: &S, options: EmbeddedOptions, receiver: &Receiver) -> Result<Self, ClusterError>
     where
         S: Storage + Clone + Send + 'static,
     {
         let nodes = (0..NODES).map(NodeId::new).collect();
-        let identity = if is_new { Some(new_identity(nodes, options.shard.chunk_bytes)?) } else { None };
-        let outbound = VolumeOutbound { receiver: receiver.clone() };
+        let plan = ShardPlan { nodes, executors: options.shards, is_pinned: false, options: options.shard };
+        let outbound = |_| {
+            let receiver = receiver.clone();
+            Ok(move || Ok(Box::new(VolumeOutbound { receiver }) as Box<dyn Outbound>))
+        };
         let ended = receiver.clone();
         let on_end = move |result: &Result<(), ShardError>| match result {
             Ok(()) => ended.fail("the storage nodes were shut down".into()),
             Err(error) => fail(error, options.on_failure, &ended),
         };
-        let shard =
-            ShardThread::start(storage, identity, options.shard, ShardHandle::new(), outbound, on_end)?;
-        Ok(Self { shard, _lock: None })
+        Ok(Self { shards: Shards::start(storage, &plan, outbound, on_end)?, _lock: None })
     }
 
     /// What the nodes have done so far.
     pub fn counters(&self) -> Counters {
-        self.shard.handle().counters()
+        self.shards.counters()
     }
 
-    /// The way into the nodes' shard.
-    pub fn shard(&self) -> ShardHandle {
-        self.shard.handle().clone()
+    /// The ways into the nodes' shards.
+    pub fn shards(&self) -> Vec<ShardHandle> {
+        self.shards.handles().to_vec()
     }
 
     /// Stops the nodes after what was asked of them before.
@@ -165,12 +160,12 @@ impl ClusterHandle {
     /// # Errors
     /// Why they had stopped already, if they had.
     pub fn shutdown(self) -> Result<(), ShardError> {
-        self.shard.stop()
+        self.shards.stop()
     }
 }
 
-fn open_storage(directory: &Path, device: Device) -> io::Result<DiskStorage> {
-    DiskStorage::open(directory, device, PortableOptions::default())
+fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskStorage> {
+    DiskStorage::open(directory, options.device, PortableOptions::for_shards(options.shards))
 }
 
 /// The shard cannot go on: what is durable is known only from media now.

@@ -2,8 +2,8 @@
 
 use redoubt_client::WriterOptions;
 use redoubt_io::{Device, IO_ALIGNMENT};
-use redoubt_node::ShardOptions;
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
+use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, VolumeGeometry};
 
 use crate::cluster::ClusterError;
@@ -26,6 +26,8 @@ pub struct EmbeddedOptions {
     pub allocation_limit: u64,
     /// The log and the caches of the six nodes.
     pub shard: ShardOptions,
+    /// How many threads the nodes have, each with a shard of its own.
+    pub shards: usize,
     /// Back-pressure.
     pub writer: WriterOptions,
     /// What carries the bytes; `redoubt_io::IoMethod` finds out what there is.
@@ -47,6 +49,7 @@ impl EmbeddedOptions {
     pub fn check(&self) -> Result<(), ClusterError> {
         let chunk_bytes = self.shard.chunk_bytes;
         let checks = [
+            ((1..=MAX_SHARDS).contains(&self.shards), "there are no shards, or too many"),
             (VolumeGeometry::new(self.segment_pages).is_some(), "segments have too few pages"),
             (self.allocation_limit >= 1_000_000, "the allocation limit is below a million"),
             (self.shard.log_bytes >= MIN_LOG_BYTES, "the log may not be limited to less than 64 MiB"),
@@ -68,6 +71,7 @@ impl Default for EmbeddedOptions {
             segment_pages: VolumeGeometry::DEFAULT_SEGMENT_PAGES,
             allocation_limit: LSN_ALLOCATION_LIMIT,
             shard: ShardOptions::default(),
+            shards: 1,
             writer: WriterOptions::default(),
             device: Device::Portable,
             on_failure: OnFailure::StopProcess,

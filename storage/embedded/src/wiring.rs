@@ -2,38 +2,54 @@
 
 use std::sync::Arc;
 
-use redoubt_client::{Receiver, Transport};
-use redoubt_node::{Cargo, Outbound, ShardHandle};
+use redoubt_client::{Load, Receiver, Transport};
+use redoubt_node::{Cargo, Outbound, Placement, ShardHandle};
 use redoubt_page::Lsn;
-use redoubt_protocol::{Message, NodeId, Origin};
+use redoubt_protocol::{Message, NodeId, Origin, Pace};
+
+use crate::shards::Shards;
 
 /// The one writer of an embedded cluster.
 pub(crate) const WRITER: Origin = Origin::new(1);
 
-/// Carries a writer's messages to the shard that hosts all nodes.
+/// Carries a writer's messages to the shards, each of which has a part of all nodes.
 pub(crate) struct ShardTransport {
-    pub(crate) handle: ShardHandle,
+    shards: Vec<ShardHandle>,
+    placement: Placement,
 }
 
 impl Transport for ShardTransport {
     fn send(&self, _node: NodeId, message: Message) {
         // The shard finds the node by the segment that the message names.
-        self.handle.send(WRITER, message);
+        self.shards[self.placement.shard_of(message.address().pg)].send(WRITER, message);
+    }
+
+    fn send_reads(&self, mut reads: Vec<(NodeId, Message)>) {
+        let shard_of = |read: &Message| self.placement.shard_of(read.address().pg);
+        while let Some(shard) = reads.first().map(|(_, read)| shard_of(read)) {
+            let own = reads.extract_if(.., |(_, read)| shard_of(read) == shard);
+            self.shards[shard].ask(WRITER, own.map(|(_, read)| read));
+        }
     }
 
     fn ring(&self) {
-        self.handle.ring(WRITER);
+        self.shards.iter().for_each(|shard| shard.ring(WRITER));
     }
 }
 
 /// What has gathered in a volume, as a shard fetches it.
-pub(crate) struct VolumeCargo {
-    pub(crate) receiver: Receiver,
+struct VolumeCargo {
+    receiver: Receiver,
+    shard: usize,
+    placement: Placement,
 }
 
 impl Cargo for VolumeCargo {
     fn load(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
-        self.receiver.load(&|_| true, max_bytes, messages)
+        let wanted = |_, pg| self.placement.shard_of(pg) == self.shard;
+        // All copies go into one write, and the shard fetches when the one before is done.
+        let load = Load { wanted: &wanted, pace: Pace::All, max_bytes };
+        self.receiver.load(load, &mut |_, message| messages.push(message))
     }
 
     fn read_floor(&self) -> Lsn {
@@ -57,8 +73,14 @@ impl Outbound for VolumeOutbound {
     }
 }
 
-/// Joins a volume's receiver to a shard's handle.
-pub(crate) fn connect(handle: &ShardHandle, receiver: &Receiver) -> Arc<ShardTransport> {
-    handle.set_cargo(WRITER, Arc::new(VolumeCargo { receiver: receiver.clone() }));
-    Arc::new(ShardTransport { handle: handle.clone() })
+/// Joins a volume's receiver to the shards.
+pub(crate) fn connect(shards: &Shards, receiver: &Receiver) -> Arc<ShardTransport> {
+    let placement = shards.placement();
+    for (shard, handle) in shards.handles().iter().enumerate() {
+        handle.set_cargo(
+            WRITER,
+            Arc::new(VolumeCargo { receiver: receiver.clone(), shard, placement: placement.clone() }),
+        );
+    }
+    Arc::new(ShardTransport { shards: shards.handles().to_vec(), placement })
 }

@@ -7,10 +7,10 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use redoubt_page::Lsn;
+use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{ImageProgress, Message, NodeId, Origin, SegmentId, Status};
 
 /// Fewer bytes of records between two nudges are quiet.
@@ -45,9 +45,15 @@ pub trait Outbound {
 
     /// The origin under which a node of another shard can be asked for what is missing here; nothing when there
     /// is no connection to it at the moment.
-    fn peer(&self, _node: NodeId) -> Option<Origin> {
+    fn peer(&self, _node: NodeId, _pg: PgId) -> Option<Origin> {
         None
     }
+
+    /// The shard is about to work: a network that runs on its thread hands in what has come.
+    fn before_turn(&self, _context: &mut Context<'_>) {}
+
+    /// The shard is about to wait: such a network sends, and sees to it that the shard is woken when more comes.
+    fn after_turn(&self, _context: &mut Context<'_>) {}
 }
 
 /// The way in. Clones share it.
@@ -74,7 +80,7 @@ pub struct Counters {
     pub pages_served: u64,
     /// Records applied to images to make pages that were asked for.
     pub records_applied: u64,
-    /// Page images written, each node's counted.
+    /// Page images written, each store's counted.
     pub images_written: u64,
     /// Chunks of the log in use, the one being written included.
     pub chunks_in_use: u64,
@@ -94,6 +100,26 @@ pub struct Counters {
     pub peer_record_bytes: u64,
     /// Page images that peers gave in the place of records.
     pub peer_images: u64,
+}
+
+impl std::iter::Sum for Counters {
+    fn sum<I: Iterator<Item = Self>>(shards: I) -> Self {
+        shards.fold(Self::default(), |a, b| Self {
+            log_writes: a.log_writes + b.log_writes,
+            pages_served: a.pages_served + b.pages_served,
+            records_applied: a.records_applied + b.records_applied,
+            images_written: a.images_written + b.images_written,
+            chunks_in_use: a.chunks_in_use + b.chunks_in_use,
+            chunks_recycled: a.chunks_recycled + b.chunks_recycled,
+            damage_found: a.damage_found + b.damage_found,
+            damage_repaired: a.damage_repaired + b.damage_repaired,
+            stores_lost: a.stores_lost + b.stores_lost,
+            damage_unrepairable: a.damage_unrepairable + b.damage_unrepairable,
+            writer_record_bytes: a.writer_record_bytes + b.writer_record_bytes,
+            peer_record_bytes: a.peer_record_bytes + b.peer_record_bytes,
+            peer_images: a.peer_images + b.peer_images,
+        })
+    }
 }
 
 #[derive(Default)]
@@ -124,12 +150,15 @@ struct Quiet {
     company_time: Duration,
     /// How many nudges in a row found hardly more of any.
     nudges: u32,
+    /// The last nudge found more than a few new records.
+    is_written: bool,
 }
 
 impl Quiet {
     fn look(&mut self, counters: &Counters, company_time: Duration) {
         let record_bytes = counters.writer_record_bytes + counters.peer_record_bytes;
-        let is_quiet = record_bytes - self.record_bytes < QUIET_BYTES
+        self.is_written = record_bytes - self.record_bytes >= QUIET_BYTES;
+        let is_quiet = !self.is_written
             && counters.pages_served - self.pages_served < BUSY_PAGES
             && company_time.saturating_sub(self.company_time) < BUSY_TIME;
         (self.record_bytes, self.pages_served) = (record_bytes, counters.pages_served);
@@ -172,17 +201,21 @@ impl ShardHandle {
 
     /// Sends a message to the shard. After `close` it goes nowhere.
     pub fn send(&self, from: Origin, message: Message) {
+        if matches!(message, Message::ReadPage(_)) {
+            return self.ask(from, std::iter::once(message));
+        }
         let mut inbox = self.inbox();
-        let waiter = match message {
-            Message::ReadPage(_) => {
-                inbox.questions.push_back((from, message));
-                inbox.question_waiter.take()
-            }
-            _ => {
-                inbox.changes.push_back((from, message));
-                inbox.change_waiter.take()
-            }
-        };
+        inbox.changes.push_back((from, message));
+        let waiter = inbox.change_waiter.take();
+        drop(inbox);
+        waiter.into_iter().for_each(Waker::wake);
+    }
+
+    /// Sends page reads to the shard, which is woken once for all of them.
+    pub fn ask(&self, from: Origin, reads: impl Iterator<Item = Message>) {
+        let mut inbox = self.inbox();
+        inbox.questions.extend(reads.map(|read| (from, read)));
+        let waiter = inbox.question_waiter.take();
         drop(inbox);
         waiter.into_iter().for_each(Waker::wake);
     }
@@ -284,6 +317,11 @@ impl ShardHandle {
     /// Whether hardly anything has been written, read or computed for a while.
     pub(crate) fn is_quiet(&self) -> bool {
         self.inbox().quiet.is_quiet()
+    }
+
+    /// Whether more than a few records came between the last two nudges.
+    pub(crate) fn is_written(&self) -> bool {
+        self.inbox().quiet.is_written
     }
 
     /// Ends the shard once it has done what was asked before.

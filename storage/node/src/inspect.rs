@@ -18,7 +18,7 @@ use crate::log::positions::decode_positions;
 use crate::log::ring::{Chunk, Log};
 use crate::log::scan::FoundBlock;
 use crate::pages::store::PageStore;
-use crate::shard::{Remembered, ShardIdentity, ShardOptions, pages_name, remember};
+use crate::shard::{Remembered, ShardIdentity, ShardOptions, remember};
 use crate::state::SegmentState;
 
 /// A shard's files, opened to be read.
@@ -46,6 +46,15 @@ impl<S: Storage> Inspector<S> {
         self.identity.nodes.iter().map(|(node, _)| *node)
     }
 
+    /// Whether this node's segment of a page's group is in this shard.
+    ///
+    /// # Errors
+    /// When there is no such node, or the storage fails.
+    pub async fn holds(&mut self, node: NodeId, page: PageId) -> Result<bool, ShardError> {
+        let slot = self.slot(node)?;
+        Ok(segment_of(&remember(&self.log, &mut self.scanned, node, slot).await?, page).is_ok())
+    }
+
     /// A page as this node has it: its durable image, every record above that up to `upto`, and what comes of them.
     /// Without `upto`, as far as the node knows that all is durable.
     ///
@@ -62,8 +71,7 @@ impl<S: Storage> Inspector<S> {
         let memory = remember(&self.log, &mut self.scanned, node, slot).await?;
         let (pg, segment) = segment_of(&memory, page)?;
         let mut text = describe_segment(node, segment);
-        let store_id = self.identity.nodes[slot].1;
-        let name = pages_name(node, store_id);
+        let (name, store_id) = self.identity.store_of(slot);
         if !self.storage.names().await?.contains(&name) {
             return Err(ShardError::Unusable(format!("its page store {name} is missing")));
         }

@@ -5,6 +5,7 @@ pub mod block;
 pub mod bytes;
 pub mod entry;
 pub mod error;
+mod fresh;
 pub mod lookup;
 pub mod open;
 pub mod packing;

@@ -36,7 +36,6 @@ use crate::pages::store::PageStore;
 use crate::signal::Signal;
 
 pub use create::ShardIdentity;
-pub(crate) use create::pages_name;
 pub(crate) use open::{Remembered, remember};
 
 /// How a shard works. What is fixed when it is made is in its identity.
@@ -54,6 +53,8 @@ pub struct ShardOptions {
     /// How many blocks of the log, of up to 16 KiB of records, are kept in memory once they were read, and four times as
     /// many of its index, of 4 KiB.
     pub cached_blocks: usize,
+    /// How many bytes of the records that were appended last are kept in memory.
+    pub fresh_bytes: usize,
     /// How many nodes of its page index each storage node keeps in memory.
     pub cached_index_nodes: usize,
 }
@@ -66,6 +67,7 @@ impl Default for ShardOptions {
             lazy_chunks: 32,
             cached_pages: 1024,
             cached_blocks: 128,
+            fresh_bytes: 24 << 20,
             cached_index_nodes: 256,
         }
     }
@@ -81,16 +83,18 @@ const PEERS: Origin = Origin::new(u64::MAX);
 /// One storage node of a shard.
 struct Node<S: Storage> {
     id: NodeId,
-    store: RefCell<Rc<PageStore<S::Pages>>>,
+    /// The place of the first node that uses the same page store, and changes it for all that do.
+    keeper: usize,
+    store: Rc<RefCell<Rc<PageStore<S::Pages>>>>,
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// The segment that holds each group here.
     by_group: RefCell<BTreeMap<PgId, SegmentId>>,
     /// Histories that are stored in the current lap.
     known_histories: RefCell<BTreeSet<redoubt_page::VolumeEpoch>>,
     /// Whether the page store was lost and everything must be fetched from peers.
-    needs_rebuild: Cell<bool>,
+    needs_rebuild: Rc<Cell<bool>>,
     /// Whether the page store knows which of its slots are free, and so can be changed.
-    knows_slots: Cell<bool>,
+    knows_slots: Rc<Cell<bool>>,
 }
 
 /// A page in memory: what it was as of a record number.
@@ -142,6 +146,8 @@ pub struct Shard<S: Storage> {
     was_filled: Cell<bool>,
     /// Looks at peers so far: they take turns.
     gossip_round: Cell<u64>,
+    /// Where each segment stood when it last had the turn to ask a peer on a guess.
+    guessed_at: RefCell<BTreeMap<SegmentId, Lsn>>,
     closed: Cell<bool>,
     #[cfg(feature = "planted-bugs")]
     planted: Cell<redoubt_protocol::Planted>,
@@ -173,8 +179,19 @@ impl<S: Storage> Shard<S> {
         let read = self.read_loop();
         let background = self.background_loop();
         futures_util::pin_mut!(write, read, background);
-        let done = futures_util::future::try_join3(write, read, background).await;
-        done.map(|_| ())
+        let mut loops = std::pin::pin!(futures_util::future::try_join3(write, read, background));
+        let turn = |context: &mut std::task::Context<'_>| {
+            self.outbound.before_turn(context);
+            let polled = loops.as_mut().poll(context);
+            self.outbound.after_turn(context);
+            polled
+        };
+        std::future::poll_fn(turn).await.map(|_| ())
+    }
+
+    /// The nodes that use the same page store as the one in this place, that one included.
+    fn sharing(&self, slot: usize) -> impl Iterator<Item = (usize, &Node<S>)> {
+        self.nodes.iter().enumerate().filter(move |(_, node)| node.keeper == self.nodes[slot].keeper)
     }
 
     fn count(&self, change: impl FnOnce(&mut Counters)) {

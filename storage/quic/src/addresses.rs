@@ -1,12 +1,78 @@
 //! Where members can be reached.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::{Arc, mpsc};
+use std::{fmt, io};
 
+use parking_lot::Mutex;
+use redoubt_node::{MAX_SHARDS, Placement};
 use redoubt_protocol::NodeId;
 
-/// Says where a node listens. Asked before every attempt to connect, because a node that was started again may
-/// listen elsewhere; never asked while a connection stands.
+/// Questions that may wait for the resolver's thread. They are asked again anyway.
+const WAITING: usize = 64;
+
+/// Where one start of a node listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddress {
+    /// Random, new at every start. A node refuses whoever names another: that one's placement may be out of date.
+    pub incarnation: u64,
+    /// Which shard holds which group.
+    pub placement: Placement,
+    /// Each shard's socket.
+    pub shards: Vec<SocketAddr>,
+}
+
+impl NodeAddress {
+    /// Reads what `Display` wrote.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut words = text.split(' ');
+        let (incarnation, placement) = (words.next()?.parse().ok()?, words.next()?);
+        let shards: Vec<SocketAddr> =
+            words.take(MAX_SHARDS).map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { incarnation, placement: Placement::parse(placement, shards.len())?, shards })
+    }
+}
+
+impl fmt::Display for NodeAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.incarnation, self.placement)?;
+        self.shards.iter().try_for_each(|shard| write!(f, " {shard}"))
+    }
+}
+
+/// Says where a node listens. Asked again and again while there is no connection to it, because a node that was
+/// started again listens elsewhere. May block.
 pub trait Addresses: Send + Sync {
     /// The node's address; nothing while it is not known.
-    fn address(&self, node: NodeId) -> Option<SocketAddr>;
+    fn address(&self, node: NodeId) -> Option<NodeAddress>;
+}
+
+/// Asks for addresses on a thread of its own, so that no commit waits for the metadata store. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Resolver {
+    known: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
+    questions: mpsc::SyncSender<NodeId>,
+}
+
+impl Resolver {
+    pub(crate) fn start(addresses: Arc<dyn Addresses>) -> io::Result<Self> {
+        let (questions, asked) = mpsc::sync_channel(WAITING);
+        let resolver = Self { known: Arc::default(), questions };
+        let known = Arc::clone(&resolver.known);
+        std::thread::Builder::new().name("redoubt-resolve".into()).spawn(move || {
+            for node in asked {
+                if let Some(address) = addresses.address(node) {
+                    known.lock().insert(node, address);
+                }
+            }
+        })?;
+        Ok(resolver)
+    }
+
+    /// The last answer, while the question is put again.
+    pub(crate) fn ask(&self, node: NodeId) -> Option<NodeAddress> {
+        let _ = self.questions.try_send(node);
+        self.known.lock().get(&node).cloned()
+    }
 }

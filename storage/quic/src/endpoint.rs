@@ -1,73 +1,178 @@
-//! Sockets, and how connections behave.
+//! The connections of one socket. It has no thread and makes no system call: its owner hands in datagrams and the
+//! time, and sends what comes out.
 
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
-use quinn::{ClientConfig, Endpoint, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TokioRuntime};
-use quinn::{TransportConfig, VarInt};
+use quinn_proto::{ClientConfig, ConnectionHandle, DatagramEvent, EcnCodepoint, ServerConfig, Transmit};
+use redoubt_protocol::{NodeId, Origin};
 
-use crate::error::QuicError;
-use crate::tls::Identity;
+use crate::config;
+use crate::error::{LinkError, QuicError};
+use crate::link::{Link, News, Stage};
+use crate::socket::{Incoming, MAX_CALL_BYTES, Outgoing, Socket};
+use crate::tls::{Identity, MemberName};
 
-/// A connection on which nothing has come for so long is given up.
-const IDLE_LIMIT: Duration = Duration::from_secs(4);
-/// Something is sent at least this often, so that silence means failure.
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// What a round trip is taken for until one has been measured. A member that is still starting hears none of the first
-/// packets: with QUIC's default of 333 ms they would be repeated after one and three seconds.
-const FIRST_ROUND_TRIP: Duration = Duration::from_millis(20);
-/// What a stream may have under way. More would only wait in the other end's memory; less would keep a fast
-/// network idle.
-const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// What is taken over from a sender before it is really sent: beyond it the sender gathers.
-const SEND_WINDOW_BYTES: u64 = 4 << 20;
-/// The largest datagram tried. Loopback and large frames take it; elsewhere the search finds less.
-const MAX_DATAGRAM_BYTES: u16 = 16 * 1024;
+/// No more connections than this are accepted.
+const MAX_LINKS: usize = 4096;
+/// Calls' worth of datagrams that one connection makes before others, and the shard, have their turn.
+const CALLS_PER_TURN: usize = 16;
 
-/// Streams of each connection.
-pub(crate) const LANES: u32 = 2;
-
-fn transport() -> Arc<TransportConfig> {
-    let mut config = TransportConfig::default();
-    let mut mtu = MtuDiscoveryConfig::default();
-    mtu.upper_bound(MAX_DATAGRAM_BYTES);
-    config
-        .max_idle_timeout(Some(IDLE_LIMIT.try_into().expect("a few seconds can be encoded")))
-        .keep_alive_interval(Some(KEEP_ALIVE))
-        .initial_rtt(FIRST_ROUND_TRIP)
-        .max_concurrent_bidi_streams(VarInt::from_u32(LANES))
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
-        .receive_window(VarInt::from_u32(LANES * STREAM_WINDOW_BYTES))
-        .send_window(SEND_WINDOW_BYTES)
-        .datagram_receive_buffer_size(None)
-        .mtu_discovery_config(Some(mtu));
-    Arc::new(config)
+pub(crate) struct Endpoint {
+    quic: quinn_proto::Endpoint,
+    dialling: ClientConfig,
+    accepting: ServerConfig,
+    own: MemberName,
+    incarnation: u64,
+    /// By a number that is not used again.
+    pub(crate) links: BTreeMap<Origin, Link>,
+    origins: HashMap<ConnectionHandle, Origin>,
+    last_origin: u64,
 }
 
-/// How this member dials.
-pub(crate) fn client_config(identity: &Identity) -> Result<ClientConfig, QuicError> {
-    let mut config = ClientConfig::new(Arc::new(identity.client_config()?));
-    config.transport_config(transport());
-    Ok(config)
-}
+impl Endpoint {
+    /// An endpoint that dials, and with an incarnation is dialled too.
+    pub(crate) fn new(
+        identity: &Identity,
+        socket: &Socket,
+        incarnation: Option<u64>,
+    ) -> Result<Self, QuicError> {
+        let accepting = ServerConfig::with_crypto(Arc::new(identity.server_config()?));
+        let server = incarnation.map(|_| Arc::new(accepting.clone()));
+        Ok(Self {
+            quic: quinn_proto::Endpoint::new(
+                Arc::new(config::endpoint()),
+                server,
+                socket.can_probe_mtu(),
+                None,
+            ),
+            dialling: ClientConfig::new(Arc::new(identity.client_config()?)),
+            accepting,
+            own: identity.name(),
+            incarnation: incarnation.unwrap_or_default(),
+            links: BTreeMap::new(),
+            origins: HashMap::new(),
+            last_origin: 0,
+        })
+    }
 
-/// A socket to dial from, and to be dialled at when `listen` is given. Must be called within a runtime.
-pub(crate) fn open(identity: &Identity, listen: Option<SocketAddr>) -> Result<Endpoint, QuicError> {
-    let server = match listen {
-        None => None,
-        Some(_) => {
-            let mut config = ServerConfig::with_crypto(Arc::new(identity.server_config()?));
-            config.transport_config(transport());
-            Some(config)
+    /// Begins to connect to a shard of a node.
+    pub(crate) fn dial(
+        &mut self,
+        node: NodeId,
+        address: SocketAddr,
+        incarnation: u64,
+        now: Instant,
+    ) -> Result<Origin, LinkError> {
+        let other = MemberName::Node(node);
+        let config = self.dialling.transport_config(config::transport(address)).clone();
+        let connection = self.quic.connect(now, config, address, &other.to_string())?;
+        Ok(self.add(Link::new(connection, Stage::Dialling { own: self.own, other, incarnation }, now)))
+    }
+
+    fn add(&mut self, link: Link) -> Origin {
+        self.last_origin += 1;
+        let origin = Origin::new(self.last_origin);
+        self.origins.insert(link.handle, origin);
+        self.links.insert(origin, link);
+        origin
+    }
+
+    /// Takes datagrams in, and lets timers run out.
+    pub(crate) fn advance(&mut self, now: Instant, incoming: &mut Incoming, outgoing: &mut Outgoing) {
+        for (meta, datagram) in incoming.datagrams.drain(..) {
+            let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
+            outgoing.add(|answer| {
+                let event = self.quic.handle(now, meta.addr, meta.dst_ip, ecn, datagram, answer)?;
+                self.take(event, now, answer)
+            });
         }
-    };
-    let mut config = EndpointConfig::default();
-    config.max_udp_payload_size(MAX_DATAGRAM_BYTES).expect("within what a datagram can be");
-    let address = listen.unwrap_or_else(|| (Ipv4Addr::UNSPECIFIED, 0).into());
-    let socket = UdpSocket::bind(address).map_err(|source| QuicError::Listen { address, source })?;
-    let mut endpoint = Endpoint::new(config, server, socket, Arc::new(TokioRuntime))?;
-    endpoint.set_default_client_config(client_config(identity)?);
-    Ok(endpoint)
+        for link in self.links.values_mut() {
+            if link.deadline.take_if(|deadline| *deadline <= now).is_some() {
+                link.connection.handle_timeout(now);
+                link.advance(now);
+            }
+        }
+    }
+
+    fn take(&mut self, event: DatagramEvent, now: Instant, answer: &mut Vec<u8>) -> Option<Transmit> {
+        match event {
+            DatagramEvent::ConnectionEvent(handle, event) => {
+                let link = self.links.get_mut(self.origins.get(&handle)?)?;
+                link.connection.handle_event(event);
+                link.advance(now);
+                None
+            }
+            DatagramEvent::NewConnection(caller) if self.links.len() >= MAX_LINKS => {
+                Some(self.quic.refuse(caller, answer))
+            }
+            DatagramEvent::NewConnection(caller) => {
+                let config =
+                    self.accepting.transport_config(config::transport(caller.remote_address())).clone();
+                match self.quic.accept(caller, now, answer, Some(Arc::new(config))) {
+                    Ok(connection) => {
+                        self.add(Link::new(
+                            connection,
+                            Stage::Accepting { incarnation: self.incarnation, heard: Vec::new() },
+                            now,
+                        ));
+                        None
+                    }
+                    Err(refusal) => refusal.response,
+                }
+            }
+            DatagramEvent::Response(transmit) => Some(transmit),
+        }
+    }
+
+    /// The next thing that became of a connection, and where its other end is.
+    pub(crate) fn next_news(&mut self) -> Option<(Origin, SocketAddr, News)> {
+        let (origin, link) = self.links.iter_mut().find(|(_, link)| !link.news.is_empty())?;
+        Some((*origin, link.connection.remote_address(), link.news.pop_front()?))
+    }
+
+    /// Makes the datagrams that are due. Returns when to come back, if that is before `latest`.
+    pub(crate) fn transmit(
+        &mut self,
+        socket: &Socket,
+        outgoing: &mut Outgoing,
+        mut latest: Instant,
+    ) -> Instant {
+        let now = Instant::now();
+        self.links.retain(|_, link| {
+            if link.is_touched {
+                link.write();
+                while let Some(event) = link.connection.poll_endpoint_events() {
+                    if event.is_drained() {
+                        self.origins.remove(&link.handle);
+                        link.close(LinkError::Closed);
+                    }
+                    if let Some(event) = self.quic.handle_event(link.handle, event) {
+                        link.connection.handle_event(event);
+                    }
+                }
+                let segments =
+                    socket.max_segments().min(MAX_CALL_BYTES / usize::from(link.connection.current_mtu()));
+                link.is_touched = (0..CALLS_PER_TURN)
+                    .all(|_| outgoing.add(|bytes| link.connection.poll_transmit(now, segments, bytes)));
+                link.deadline = link.connection.poll_timeout();
+                // It may have ended in making datagrams, which the next turn takes in.
+                link.is_touched |= link.connection.is_drained() && link.is_open();
+            }
+            let is_due = link.is_touched || !link.news.is_empty();
+            latest = latest.min(if is_due { now } else { link.deadline.unwrap_or(latest) });
+            is_due || !link.connection.is_drained()
+        });
+        latest
+    }
+
+    /// Ends every connection, and tells the other ends so.
+    pub(crate) fn close(&mut self, socket: &Socket) {
+        let mut outgoing = Outgoing::default();
+        self.links.values_mut().for_each(|link| link.close(LinkError::Closed));
+        self.transmit(socket, &mut outgoing, Instant::now());
+        socket.send(&mut outgoing);
+    }
 }

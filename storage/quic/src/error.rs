@@ -35,16 +35,12 @@ pub enum QuicError {
 /// Why a connection ended. The member that dialled tries again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    #[error("it does not say where it listens")]
-    NoAddress,
     #[error(transparent)]
-    Connect(#[from] quinn::ConnectError),
+    Connect(#[from] quinn_proto::ConnectError),
     #[error(transparent)]
-    Connection(#[from] quinn::ConnectionError),
-    #[error(transparent)]
-    Read(#[from] quinn::ReadError),
-    #[error(transparent)]
-    Write(#[from] quinn::WriteError),
+    Connection(#[from] quinn_proto::ConnectionError),
+    #[error("it means an earlier start of this node")]
+    Restarted,
     #[error("it does not speak the protocol: {0}")]
     Decode(#[from] DecodeError),
     #[error("it is not who it should be: {0}")]

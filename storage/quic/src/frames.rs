@@ -1,73 +1,77 @@
 //! Messages to bytes on a stream, and back. The frames are those of `docs/protocol.md`.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
-use quinn::RecvStream;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Message, SharedBytes, body_length};
 
 use crate::error::LinkError;
 
 /// Records and images shorter than this are copied behind their frame's head: cheaper than a chunk of their own.
 const COPY_BELOW_BYTES: usize = 4096;
-/// How much is read from a stream at once.
-const READ_BYTES: usize = 256 << 10;
+/// Chunks that may wait for a stream's window. Messages beyond them are dropped: the machines ask again.
+const MAX_CHUNKS: usize = 16 * 1024;
+/// So much of what a frame's head promises is allocated before it has come.
+const TRUSTED_BYTES: usize = 64 << 10;
 
 /// The bytes of messages, in order. Long records and images are shared, not copied.
-pub(crate) fn encode(messages: &mut Vec<Message>, chunks: &mut Vec<Bytes>) {
-    let mut head = Vec::new();
-    for message in messages.drain(..) {
-        match message.encode(&mut head) {
+#[derive(Default)]
+pub(crate) struct FrameWriter {
+    chunks: VecDeque<Bytes>,
+    /// What follows the chunks.
+    last: Vec<u8>,
+    /// The stream did not take all chunks.
+    pub(crate) is_blocked: bool,
+}
+
+impl FrameWriter {
+    pub(crate) fn push(&mut self, message: &Message) {
+        if self.is_blocked && self.chunks.len() >= MAX_CHUNKS {
+            return;
+        }
+        match message.encode(&mut self.last) {
             None => {}
-            Some(rest) if rest.len() < COPY_BELOW_BYTES => head.extend_from_slice(&rest),
-            Some(rest) => {
-                chunks.push(Bytes::from(std::mem::take(&mut head)));
-                chunks.push(Bytes::from_owner(rest));
-            }
+            Some(rest) if rest.len() < COPY_BELOW_BYTES => self.last.extend_from_slice(&rest),
+            Some(rest) => self.chunks().push_back(Bytes::from_owner(rest)),
         }
     }
-    if !head.is_empty() {
-        chunks.push(Bytes::from(head));
+
+    /// Everything that waits.
+    pub(crate) fn chunks(&mut self) -> &mut VecDeque<Bytes> {
+        if !self.last.is_empty() {
+            self.chunks.push_back(Bytes::copy_from_slice(&self.last));
+            self.last.clear();
+        }
+        &mut self.chunks
     }
 }
 
 /// Cuts a stream into messages.
+#[derive(Default)]
 pub(crate) struct FrameReader {
-    stream: RecvStream,
-    /// What was read and is not a whole frame yet.
-    buffer: Vec<u8>,
+    /// What has come of the next frame.
+    frame: Vec<u8>,
 }
 
 impl FrameReader {
-    pub(crate) fn new(stream: RecvStream) -> Self {
-        Self { stream, buffer: Vec::new() }
-    }
-
-    /// Appends the messages that have come, at least one. Memory grows with what is really received, whatever
-    /// a frame's head promises.
-    pub(crate) async fn read(&mut self, messages: &mut Vec<Message>) -> Result<(), LinkError> {
+    /// Appends the messages that these bytes complete. Memory grows with what is really received, whatever a frame's
+    /// head promises.
+    pub(crate) fn push(&mut self, mut bytes: &[u8], messages: &mut Vec<Message>) -> Result<(), LinkError> {
         loop {
-            let used = cut(&self.buffer, messages)?;
-            self.buffer.drain(..used);
-            if !messages.is_empty() {
+            let body_bytes = self.frame.first_chunk().map(body_length).transpose()?;
+            let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
+            if missing == 0 {
+                messages.push(Message::decode(&SharedBytes::from(std::mem::take(&mut self.frame)))?);
+            } else if bytes.is_empty() {
                 return Ok(());
-            }
-            match self.stream.read_chunk(READ_BYTES, true).await? {
-                Some(chunk) => self.buffer.extend_from_slice(&chunk.bytes),
-                None => return Err(LinkError::Closed),
+            } else {
+                let (part, rest) = bytes.split_at(missing.min(bytes.len()));
+                self.frame.reserve(missing.min(TRUSTED_BYTES));
+                self.frame.extend_from_slice(part);
+                bytes = rest;
             }
         }
     }
-}
-
-/// Decodes the whole frames at the beginning of some bytes. Returns how many bytes they are.
-fn cut(bytes: &[u8], messages: &mut Vec<Message>) -> Result<usize, LinkError> {
-    let mut used = 0;
-    while let Some((header, _)) = bytes[used..].split_first_chunk::<FRAME_HEADER_BYTES>() {
-        let end = used + FRAME_HEADER_BYTES + body_length(header)?;
-        let Some(frame) = bytes.get(used..end) else { break };
-        messages.push(Message::decode(&SharedBytes::from(frame.to_vec()))?);
-        used = end;
-    }
-    Ok(used)
 }
 
 #[cfg(test)]
@@ -88,8 +92,9 @@ mod tests {
     }
 
     fn bytes() -> Vec<u8> {
-        let mut chunks = Vec::new();
-        encode(&mut sent(), &mut chunks);
+        let mut writer = FrameWriter::default();
+        sent().iter().for_each(|message| writer.push(message));
+        let chunks = writer.chunks().make_contiguous();
         assert_eq!(chunks.len(), 3, "only the image is a chunk of its own");
         chunks.concat()
     }
@@ -99,9 +104,10 @@ mod tests {
         let bytes = bytes();
         for cut_at in [0, 1, 7, 8, 30, 100, 8000, bytes.len()] {
             let mut messages = Vec::new();
-            let used = cut(&bytes[..cut_at], &mut messages).expect("good so far");
-            let rest = cut(&bytes[used..], &mut messages).expect("good to the end");
-            assert_eq!((used + rest, messages), (bytes.len(), sent()), "cut at {cut_at}");
+            let mut reader = FrameReader::default();
+            reader.push(&bytes[..cut_at], &mut messages).expect("good so far");
+            reader.push(&bytes[cut_at..], &mut messages).expect("good to the end");
+            assert_eq!(messages, sent(), "cut at {cut_at}");
         }
     }
 
@@ -113,11 +119,11 @@ mod tests {
                 let mut bad = good.clone();
                 bad[at] ^= 1 << bit;
                 // Some flips make another good message; what counts is that all of them are survived.
-                let _ = cut(&bad, &mut Vec::new());
+                let _ = FrameReader::default().push(&bad, &mut Vec::new());
             }
         }
         let huge = [PROTOCOL_VERSION, 2, 0, 0, 255, 255, 255, 255];
-        assert!(cut(&huge, &mut Vec::new()).is_err(), "a length beyond the limit");
-        assert!(cut(&[9; 8], &mut Vec::new()).is_err(), "another version");
+        assert!(FrameReader::default().push(&huge, &mut Vec::new()).is_err(), "a length beyond the limit");
+        assert!(FrameReader::default().push(&[9; 8], &mut Vec::new()).is_err(), "another version");
     }
 }

@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 use redoubt_node::Cargo;
 use redoubt_page::Lsn;
 use redoubt_protocol::Message;
-use tokio::sync::Notify;
 
 /// Bytes of records and images that may wait.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
@@ -20,7 +19,6 @@ const MAX_QUEUED_MESSAGES: usize = 4096;
 #[derive(Default)]
 pub(crate) struct Inbound {
     queue: Mutex<Queue>,
-    room: Notify,
 }
 
 #[derive(Default)]
@@ -47,19 +45,16 @@ fn record_bytes(message: &Message) -> usize {
 }
 
 impl Inbound {
-    /// Takes messages in, in order, once there is room for more.
-    pub(crate) async fn put(&self, messages: &mut Vec<Message>) {
-        loop {
-            {
-                let mut queue = self.queue.lock();
-                if queue.bytes < MAX_QUEUED_BYTES && queue.messages.len() < MAX_QUEUED_MESSAGES {
-                    queue.bytes += messages.iter().map(queued_bytes).sum::<usize>();
-                    queue.messages.extend(messages.drain(..));
-                    return;
-                }
-            }
-            self.room.notified().await;
-        }
+    pub(crate) fn has_room(&self) -> bool {
+        let queue = self.queue.lock();
+        queue.bytes < MAX_QUEUED_BYTES && queue.messages.len() < MAX_QUEUED_MESSAGES
+    }
+
+    /// Takes messages in, in order.
+    pub(crate) fn put(&self, messages: &mut Vec<Message>) {
+        let mut queue = self.queue.lock();
+        queue.bytes += messages.iter().map(queued_bytes).sum::<usize>();
+        queue.messages.extend(messages.drain(..));
     }
 }
 
@@ -82,12 +77,8 @@ impl Cargo for Inbound {
                 break;
             }
         }
-        held_back.append(&mut queue.messages);
-        queue.messages = held_back;
-        let is_left = !queue.messages.is_empty();
-        drop(queue);
-        self.room.notify_one();
-        is_left
+        held_back.into_iter().rev().for_each(|message| queue.messages.push_front(message));
+        !queue.messages.is_empty()
     }
 
     fn read_floor(&self) -> Lsn {

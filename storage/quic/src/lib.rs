@@ -6,19 +6,20 @@
 //! client and node, which know nothing of each other. See this crate's README.
 
 mod addresses;
+mod config;
+mod congestion;
+mod dialler;
 mod endpoint;
 mod error;
 mod frames;
 mod inbound;
-mod lanes;
-mod outbox;
-mod peers;
+mod link;
 mod server;
-mod switchboard;
+mod socket;
 pub mod tls;
 mod transport;
 
-pub use addresses::Addresses;
+pub use addresses::{Addresses, NodeAddress};
 pub use error::QuicError;
 pub use server::NodeServer;
 pub use tls::{Identity, MemberName};

@@ -1,178 +1,288 @@
-//! A node's side: it is dialled by writers and peers, and dials its peers.
+//! A node's side: each shard has a socket, on which it is dialled by writers and peers, and dials its peers.
+//!
+//! All of it runs on the shard's thread, before and after each of the shard's turns.
 
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::task::Context;
+use std::time::{Duration, Instant};
 
-use quinn::{Endpoint, Incoming};
-use redoubt_node::{Outbound, ShardHandle};
-use redoubt_protocol::{FillSource, Message, NodeId};
-use tokio::runtime::Runtime;
+use quinn_proto::ConnectionError;
+use redoubt_io::Watch;
+use redoubt_node::{Outbound, Placement, ShardHandle};
+use redoubt_page::PgId;
+use redoubt_protocol::{FillSource, Message, NodeId, Origin, RequestId};
 
-use crate::addresses::Addresses;
-use crate::endpoint;
+use crate::addresses::{Addresses, NodeAddress, Resolver};
+use crate::dialler::Dialler;
+use crate::endpoint::Endpoint;
 use crate::error::{LinkError, QuicError};
-use crate::frames::FrameReader;
-use crate::lanes::{self, Lane, send_from};
-use crate::peers;
-use crate::switchboard::{Connected, Switchboard};
-use crate::tls::{Identity, MemberName, is_certified};
+use crate::inbound::Inbound;
+use crate::link::{Lane, Link, News};
+use crate::socket::{Incoming, Outgoing, Socket};
+use crate::tls::{Identity, MemberName};
 
 /// How often a node looks whether it lacks something that a peer has.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a member may take to say who it is.
-const GREETING_LIMIT: Duration = Duration::from_secs(5);
+/// Page reads of one member that may be under way.
+const MAX_READS: usize = 1024;
+/// How much is read of a stream before it is looked whether there is room for more.
+const READ_BYTES: usize = 16 << 10;
 
-/// See the module. Serves until it is dropped.
+/// A node's sockets, while its shards are being started.
 pub struct NodeServer {
-    switchboard: Switchboard,
-    address: SocketAddr,
-    endpoint: Endpoint,
-    own: MemberName,
-    runtime: Option<Runtime>,
+    identity: Identity,
+    listen: SocketAddr,
+    peers: Vec<NodeId>,
+    resolver: Resolver,
+    incarnation: u64,
+    shards: Vec<SocketAddr>,
 }
 
 impl NodeServer {
-    /// Opens the socket. Nobody is served before `serve`.
+    /// The first shard will listen at `listen`, the others on free ports of the same interface.
+    ///
+    /// # Errors
+    /// When the system has no thread or random number to give.
+    pub fn new(
+        identity: Identity,
+        listen: SocketAddr,
+        nodes: &[NodeId],
+        addresses: Arc<dyn Addresses>,
+    ) -> Result<Self, QuicError> {
+        let peers = nodes.iter().copied().filter(|node| MemberName::Node(*node) != identity.name()).collect();
+        let incarnation = getrandom::u64().map_err(io::Error::other)?;
+        Ok(Self {
+            identity,
+            listen,
+            peers,
+            resolver: Resolver::start(addresses)?,
+            incarnation,
+            shards: Vec::new(),
+        })
+    }
+
+    /// Opens the next shard's socket. The result is to be called on that shard's thread, and serves while the shard runs.
     ///
     /// # Errors
     /// When the address is taken, or the identity does not serve.
-    pub fn bind(identity: &Identity, listen: SocketAddr, shard: ShardHandle) -> Result<Self, QuicError> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("redoubt-quic")
-            .enable_all()
-            .build()?;
-        let endpoint = {
-            let _inside = runtime.enter();
-            endpoint::open(identity, Some(listen))?
+    pub fn add_shard(
+        &mut self,
+        shard: ShardHandle,
+    ) -> Result<impl FnOnce() -> io::Result<Box<dyn Outbound>> + Send + use<>, QuicError> {
+        let socket = Socket::bind(self.listen)?;
+        self.listen.set_port(0);
+        self.shards.push(socket.udp.local_addr()?);
+        let endpoint = Endpoint::new(&self.identity, &socket, Some(self.incarnation))?;
+        let (peers, resolver) =
+            (self.peers.iter().copied().map(Dialler::new).collect(), self.resolver.clone());
+        Ok(move || {
+            let network = Network {
+                watch: Watch::new(&socket.udp)?,
+                socket,
+                endpoint,
+                peers,
+                resolver,
+                shard,
+                members: BTreeMap::new(),
+                gossip_at: Instant::now(),
+                incoming: Incoming::default(),
+                outgoing: Outgoing::default(),
+                messages: Vec::new(),
+            };
+            Ok(Box::new(ShardServer(RefCell::new(network))) as Box<dyn Outbound>)
+        })
+    }
+
+    /// What others have to know to reach the shards.
+    pub fn into_address(self, placement: Placement) -> NodeAddress {
+        NodeAddress { incarnation: self.incarnation, placement, shards: self.shards }
+    }
+}
+
+struct ShardServer(RefCell<Network>);
+
+/// One shard's socket and connections.
+struct Network {
+    socket: Socket,
+    watch: Watch,
+    endpoint: Endpoint,
+    peers: Vec<Dialler>,
+    resolver: Resolver,
+    shard: ShardHandle,
+    members: BTreeMap<Origin, Member>,
+    gossip_at: Instant,
+    incoming: Incoming,
+    outgoing: Outgoing,
+    messages: Vec<Message>,
+}
+
+/// The other end of an open connection.
+struct Member {
+    name: MemberName,
+    /// This node dialled it, to ask for what it lacks.
+    is_asked: bool,
+    inbound: Arc<Inbound>,
+    /// Page reads that were not answered yet.
+    reading: BTreeSet<RequestId>,
+}
+
+impl Outbound for ShardServer {
+    fn deliver(&self, to: Origin, messages: &mut Vec<Message>) {
+        let network = &mut *self.0.borrow_mut();
+        let (Some(member), Some(link)) = (network.members.get_mut(&to), network.endpoint.links.get_mut(&to))
+        else {
+            // It has gone. Whoever it was asks again.
+            return messages.clear();
         };
-        let address = endpoint.local_addr()?;
-        let own = identity.name();
-        Ok(Self { switchboard: Switchboard::new(shard), address, endpoint, own, runtime: Some(runtime) })
-    }
-
-    /// Where it listens.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// The way from the shard to whoever is connected.
-    pub fn outbound(&self) -> impl Outbound + Send + 'static {
-        self.switchboard.clone()
-    }
-
-    /// Begins to serve, and to dial the peers.
-    pub fn serve(&self, peers: &[NodeId], addresses: &Arc<dyn Addresses>) {
-        let Some(runtime) = &self.runtime else { return };
-        let (endpoint, switchboard) = (self.endpoint.clone(), self.switchboard.clone());
-        runtime.spawn(async move {
-            while let Some(incoming) = endpoint.accept().await {
-                let switchboard = switchboard.clone();
-                tokio::spawn(async move { welcome(incoming, switchboard).await });
-            }
-        });
-        for peer in peers.iter().filter(|peer| MemberName::Node(**peer) != self.own) {
-            runtime.spawn(peers::keep_connected(
-                self.switchboard.clone(),
-                self.endpoint.clone(),
-                self.own,
-                *peer,
-                Arc::clone(addresses),
-            ));
+        let has_ack = messages.iter().any(|message| matches!(message, Message::AppendAck(_)));
+        messages.drain(..).for_each(|answer| link.send(member.lane_of(&answer), &answer));
+        if has_ack {
+            // A commit does not wait for the rest of the shard's turn.
+            network.transmit();
         }
-        let shard = self.switchboard.shard().clone();
-        runtime.spawn(async move {
-            let mut interval = tokio::time::interval(GOSSIP_INTERVAL);
-            interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            loop {
-                interval.tick().await;
-                shard.gossip();
-            }
-        });
     }
-}
 
-impl Drop for NodeServer {
-    fn drop(&mut self) {
-        self.endpoint.close(0u32.into(), b"");
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+    fn peer(&self, node: NodeId, pg: PgId) -> Option<Origin> {
+        self.0.borrow().peers.iter().find(|peer| peer.node == node)?.link_for(pg)
+    }
+
+    fn before_turn(&self, context: &mut Context<'_>) {
+        let network = &mut *self.0.borrow_mut();
+        if network.watch.take_readable(context) {
+            network.socket.receive(&mut network.incoming);
+        }
+        let now = Instant::now();
+        network.endpoint.advance(now, &mut network.incoming, &mut network.outgoing);
+        network.keep_connections(now);
+        network.hand_in();
+        if now >= network.gossip_at {
+            network.gossip_at = now + GOSSIP_INTERVAL;
+            network.shard.gossip();
+        }
+    }
+
+    fn after_turn(&self, context: &mut Context<'_>) {
+        let network = &mut *self.0.borrow_mut();
+        let deadline = network.transmit();
+        network.watch.arm(context, deadline);
+        // The turn may have made room for what was left on a stream.
+        let Network { members, endpoint, .. } = network;
+        let is_left = |(origin, member): (&Origin, &Member)| {
+            endpoint
+                .links
+                .get(origin)
+                .is_some_and(|link| Lane::BOTH.iter().any(|lane| member.may_read(link, *lane)))
+        };
+        if members.iter().any(is_left) {
+            context.waker().wake_by_ref();
         }
     }
 }
 
-/// Serves one member until its connection ends.
-async fn welcome(incoming: Incoming, switchboard: Switchboard) {
-    let from = incoming.remote_address();
-    let connection = match incoming.await {
-        Ok(connection) => connection,
-        Err(error) => {
-            tracing::warn!(%from, %error, "a connection was refused");
-            return;
-        }
-    };
-    let greeting = tokio::time::timeout(GREETING_LIMIT, lanes::accept(&connection)).await;
-    let ended = match greeting {
-        Err(_) => LinkError::Rules("it does not say who it is"),
-        Ok(Err(error)) => error,
-        Ok(Ok((member, _))) if !is_certified(&connection, member) => {
-            LinkError::Stranger("its certificate is another member's")
-        }
-        Ok(Ok((member, lanes))) => {
-            tracing::debug!(%member, %from, "connected");
-            let connected = switchboard.connect(member, None);
-            let ended = serve(&switchboard, &connected, lanes).await;
-            switchboard.disconnect(&connected);
-            ended
-        }
-    };
-    if matches!(ended, LinkError::Stranger(_) | LinkError::Rules(_) | LinkError::Decode(_)) {
-        tracing::warn!(%from, %ended, "a connection was closed");
+impl Network {
+    /// Sends what is due; returns when there will be more to do.
+    fn transmit(&mut self) -> Instant {
+        let latest = self.peers.iter().filter_map(Dialler::deadline).fold(self.gossip_at, Instant::min);
+        let deadline = self.endpoint.transmit(&self.socket, &mut self.outgoing, latest);
+        self.socket.send(&mut self.outgoing);
+        deadline
     }
-    connection.close(0u32.into(), b"");
-}
 
-async fn serve(switchboard: &Switchboard, connected: &Connected, lanes: lanes::Lanes) -> LinkError {
-    tokio::select! {
-        ended = send_from(lanes.changes.send, &connected.changes, |_| {}) => ended,
-        ended = send_from(lanes.reads.send, &connected.reads, |_| {}) => ended,
-        ended = receive(lanes.changes.receive, Lane::Changes, switchboard, connected) => ended,
-        ended = receive(lanes.reads.receive, Lane::Reads, switchboard, connected) => ended,
-    }
-}
-
-async fn receive(
-    mut stream: FrameReader,
-    lane: Lane,
-    switchboard: &Switchboard,
-    connected: &Connected,
-) -> LinkError {
-    let mut messages = Vec::new();
-    loop {
-        if let Err(error) = stream.read(&mut messages).await {
-            return error;
-        }
-        if !messages.iter().all(|message| may_say(connected.member, lane, message)) {
-            return LinkError::Rules("this member may not say that");
-        }
-        match lane {
-            Lane::Reads => {
-                for message in messages.drain(..) {
-                    if let Message::ReadPage(read) = &message {
-                        connected.begin_read(read.request).await;
+    fn keep_connections(&mut self, now: Instant) {
+        while let Some((origin, from, news)) = self.endpoint.next_news() {
+            let peer = self.peers.iter_mut().find(|peer| peer.owns(origin));
+            match news {
+                News::Opened(name) => {
+                    let is_asked = peer.map(|peer| peer.on_opened(&self.endpoint)).is_some();
+                    let member = Member { name, is_asked, inbound: Arc::default(), reading: BTreeSet::new() };
+                    self.shard.set_cargo(origin, Arc::clone(&member.inbound) as _);
+                    self.members.insert(origin, member);
+                }
+                News::Closed(ended) => {
+                    if let Some(peer) = peer {
+                        peer.hang_up(&mut self.endpoint, now);
                     }
-                    switchboard.shard().send(connected.origin, message);
+                    self.members.remove(&origin);
+                    self.shard.forget(origin);
+                    if is_misconduct(&ended) {
+                        tracing::warn!(%from, %ended, "a connection was closed");
+                    }
                 }
             }
-            Lane::Changes => {
-                // What a fill is answered with says nothing to a peer.
-                messages.retain(|message| !matches!(message, Message::AppendAck(_) | Message::Refused(_)));
-                connected.inbound.put(&mut messages).await;
-                switchboard.shard().ring(connected.origin);
+        }
+        self.peers.iter_mut().for_each(|peer| peer.look(&mut self.endpoint, &self.resolver, now));
+    }
+
+    /// Gives the shard the messages that it has room for.
+    fn hand_in(&mut self) {
+        for (origin, member) in &mut self.members {
+            let Some(link) = self.endpoint.links.get_mut(origin) else { continue };
+            for lane in Lane::BOTH {
+                while member.may_read(link, lane) {
+                    let is_allowed = |message: &Message| {
+                        member.is_asked && lane == Lane::Changes || may_say(member.name, lane, message)
+                    };
+                    link.receive(lane, READ_BYTES, is_allowed, &mut self.messages);
+                    member.take(lane, &mut self.messages, &self.shard, *origin);
+                }
             }
         }
     }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        self.endpoint.close(&self.socket);
+    }
+}
+
+impl Member {
+    fn may_read(&self, link: &Link, lane: Lane) -> bool {
+        link.is_readable(lane)
+            && match lane {
+                Lane::Changes => self.inbound.has_room(),
+                Lane::Reads => self.reading.len() < MAX_READS && !link.is_blocked(lane),
+            }
+    }
+
+    fn take(&mut self, lane: Lane, messages: &mut Vec<Message>, shard: &ShardHandle, origin: Origin) {
+        messages.retain(|message| match message {
+            Message::Fill(fill) if self.is_asked => fill.source == FillSource::Peer,
+            Message::Images(images) if self.is_asked => images.source == FillSource::Peer,
+            _ if self.is_asked => false,
+            Message::ReadPage(read) => self.reading.insert(read.request),
+            // What a fill is answered with says nothing to a peer.
+            message => !matches!(message, Message::AppendAck(_) | Message::Refused(_)),
+        });
+        match lane {
+            _ if messages.is_empty() => {}
+            Lane::Reads => shard.ask(origin, messages.drain(..)),
+            Lane::Changes => {
+                self.inbound.put(messages);
+                shard.ring(origin);
+            }
+        }
+    }
+
+    /// An answer goes on the stream of its question.
+    fn lane_of(&mut self, answer: &Message) -> Lane {
+        let request = match answer {
+            Message::PageReply(reply) => reply.request,
+            Message::Refused(refused) => refused.request,
+            _ => return Lane::Changes,
+        };
+        if self.reading.remove(&request) { Lane::Reads } else { Lane::Changes }
+    }
+}
+
+/// Whether the other end did something wrong, rather than go away.
+fn is_misconduct(ended: &LinkError) -> bool {
+    use LinkError::{Connection, Decode, Rules, Stranger};
+    matches!(ended, Stranger(_) | Rules(_) | Decode(_) | Connection(ConnectionError::TransportError(_)))
 }
 
 /// Only the writer's certificate may change anything; peers may only ask for what they lack. Whether a

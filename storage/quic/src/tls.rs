@@ -14,7 +14,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn_proto::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use redoubt_protocol::NodeId;
 use rustls::RootCertStore;
@@ -25,7 +25,7 @@ use rustls::server::WebPkiClientVerifier;
 use crate::error::QuicError;
 
 /// What is spoken; agreed upon while connecting. Members of different versions do not connect.
-const ALPN: &[u8] = b"redoubt-storage/2";
+const ALPN: &[u8] = b"redoubt-storage/3";
 const AUTHORITY: &str = "ca";
 
 /// A member of a cluster, as its certificate names it.
@@ -173,8 +173,8 @@ impl Identity {
 }
 
 /// Whether the certificate with which a connection was opened is that of this member.
-pub(crate) fn is_certified(connection: &quinn::Connection, name: MemberName) -> bool {
-    let identity = connection.peer_identity();
+pub(crate) fn is_certified(connection: &quinn_proto::Connection, name: MemberName) -> bool {
+    let identity = connection.crypto_session().peer_identity();
     let chain = identity.and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
     let Some(certificate) = chain.as_ref().and_then(|chain| chain.first()) else { return false };
     let text = name.to_string();

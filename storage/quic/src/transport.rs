@@ -1,51 +1,76 @@
-//! The writer's side: one connection to each node, dialled again whenever it ends.
+//! The writer's side: one socket, and a connection to each shard of each node.
+//!
+//! Whoever has something to send makes the datagrams and sends them on its own thread. One thread receives, keeps the
+//! timers and dials. The lock on the connections comes before the volume's, and is not held during a system call.
 
-use std::collections::HashMap;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::task::{Context, Poll};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
+use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
-use quinn::Endpoint;
-use redoubt_client::{Receiver, Transport};
-use redoubt_protocol::{FillSource, Message, NodeId};
-use tokio::runtime::Runtime;
+use redoubt_client::{Load, Receiver, Transport};
+use redoubt_io::{Watch, drive_by_poll};
+use redoubt_protocol::{FillSource, Message, NodeId, Pace};
 
-use crate::addresses::Addresses;
-use crate::endpoint;
-use crate::error::{LinkError, QuicError};
-use crate::lanes::{self, LaneStreams, send_from};
-use crate::outbox::Outbox;
-use crate::peers::{Backoff, dial};
-use crate::tls::{Identity, MemberName};
+use crate::addresses::{Addresses, Resolver};
+use crate::dialler::Dialler;
+use crate::endpoint::Endpoint;
+use crate::error::QuicError;
+use crate::link::{Lane, News};
+use crate::socket::{Incoming, Outgoing, Socket};
+use crate::tls::Identity;
 
-/// The most records fetched for one node at once.
-const LOAD_BYTES: usize = 1 << 20;
-/// Messages that may wait for one node.
+/// The most records fetched at once, every copy counted.
+const LOAD_BYTES: usize = 4 << 20;
+/// Messages that may wait for a connection to one node.
 const MAX_WAITING: usize = 16 * 1024;
 /// How often positions that moved are announced, and the fencing of this writer is looked for.
 const TICK: Duration = Duration::from_millis(250);
 /// Every so many ticks whatever made no progress is sent again.
 const TICKS_PER_RESEND: u32 = 4;
+/// How often segments outside the leading quorum get their records: also the most that a slow or dead leader adds to
+/// a commit.
+const TRAIL: Duration = Duration::from_millis(10);
+
+thread_local! {
+    static OUTGOING: RefCell<Outgoing> = RefCell::default();
+}
 
 /// See the module.
 pub struct QuicTransport {
-    links: HashMap<NodeId, Arc<NodeLink>>,
-    /// Given up without waiting when the transport is dropped.
-    runtime: Mutex<Option<Runtime>>,
+    shared: Arc<Shared>,
+    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The connection to one node.
-struct NodeLink {
-    node: NodeId,
-    changes: Outbox,
-    reads: Outbox,
+struct Shared {
+    socket: Socket,
     receiver: Receiver,
-    is_up: AtomicBool,
+    connections: Mutex<Connections>,
+    thread: AtomicWaker,
+    is_rung: AtomicBool,
+    is_stopped: AtomicBool,
+}
+
+struct Connections {
+    endpoint: Endpoint,
+    /// Each with the messages that wait for it to be connected.
+    nodes: Vec<(Dialler, Vec<Message>)>,
+    /// When the trailing segments are next, unless they have been sent everything.
+    trail_at: Option<Instant>,
+    /// When the thread wakes by itself; nothing while it is awake.
+    wake_at: Option<Instant>,
+    loaded: Vec<(NodeId, Message)>,
 }
 
 impl QuicTransport {
-    /// Begins to dial the nodes, on threads of its own.
+    /// Begins to dial the nodes.
     ///
     /// # Errors
     /// When the identity does not serve, or there are no sockets or threads.
@@ -55,52 +80,51 @@ impl QuicTransport {
         addresses: Arc<dyn Addresses>,
         receiver: &Receiver,
     ) -> Result<Arc<Self>, QuicError> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .thread_name("redoubt-quic")
-            .enable_all()
-            .build()?;
-        let endpoint = {
-            let _inside = runtime.enter();
-            endpoint::open(identity, None)?
-        };
-        let mut links = HashMap::new();
-        for node in nodes {
-            let link = Arc::new(NodeLink {
-                node: *node,
-                changes: Outbox::new(MAX_WAITING),
-                reads: Outbox::new(MAX_WAITING),
-                receiver: receiver.clone(),
-                is_up: AtomicBool::new(false),
-            });
-            receiver.disconnected(*node);
-            links.insert(*node, Arc::clone(&link));
-            let (endpoint, addresses) = (endpoint.clone(), Arc::clone(&addresses));
-            runtime.spawn(keep_connected(link, endpoint, identity.name(), addresses));
-        }
-        let ticking = receiver.clone();
-        runtime.spawn(async move {
-            let mut interval = tokio::time::interval(TICK);
-            interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            let mut count = 0_u32;
-            loop {
-                interval.tick().await;
-                count = count.wrapping_add(1);
-                ticking.tick(count.is_multiple_of(TICKS_PER_RESEND));
-            }
+        let socket = Socket::bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+        nodes.iter().for_each(|node| receiver.disconnected(*node));
+        let connections = Mutex::new(Connections {
+            endpoint: Endpoint::new(identity, &socket, None)?,
+            nodes: nodes.iter().map(|node| (Dialler::new(*node), Vec::new())).collect(),
+            trail_at: None,
+            wake_at: None,
+            loaded: Vec::new(),
         });
-        Ok(Arc::new(Self { links, runtime: Mutex::new(Some(runtime)) }))
+        let shared = Arc::new(Shared {
+            socket,
+            receiver: receiver.clone(),
+            connections,
+            thread: AtomicWaker::new(),
+            is_rung: false.into(),
+            is_stopped: false.into(),
+        });
+        let (own, resolver) = (Arc::clone(&shared), Resolver::start(addresses)?);
+        let thread = thread::Builder::new().name("redoubt-quic".into()).spawn(move || {
+            if let Err(error) = Listener::run(&own, resolver) {
+                own.receiver.fail(format!("the network failed: {error}"));
+            }
+            own.connections.lock().endpoint.close(&own.socket);
+        })?;
+        Ok(Arc::new(Self { shared, thread: Mutex::new(Some(thread)) }))
     }
 
     /// Whether there is a connection to a node at the moment.
     pub fn is_connected(&self, node: NodeId) -> bool {
-        self.links.get(&node).is_some_and(|link| link.is_up.load(Ordering::Acquire))
+        self.shared
+            .connections
+            .lock()
+            .nodes
+            .iter()
+            .any(|(dialler, _)| dialler.node == node && dialler.is_up())
     }
 
     /// Ends all connections. What waits to be sent is not sent.
     pub fn stop(&self) {
-        if let Some(runtime) = self.runtime.lock().take() {
-            runtime.shutdown_background();
+        self.shared.is_stopped.store(true, Ordering::Release);
+        self.shared.thread.wake();
+        let thread = self.thread.lock().take();
+        if let Some(thread) = thread.filter(|thread| thread.thread().id() != thread::current().id()) {
+            // A panic was reported when it happened.
+            let _ = thread.join();
         }
     }
 }
@@ -113,69 +137,205 @@ impl Drop for QuicTransport {
 
 impl Transport for QuicTransport {
     fn send(&self, node: NodeId, message: Message) {
-        let Some(link) = self.links.get(&node) else { return };
-        let is_read = matches!(message, Message::ReadPage(_));
-        if (is_read || matches!(message, Message::AskStatus(_))) && !link.is_up.load(Ordering::Acquire) {
-            // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.
-            return;
-        }
-        let outbox = if is_read { &link.reads } else { &link.changes };
-        // What does not fit is lost, as it would be on a network that is overloaded.
-        outbox.push(message);
+        self.shared.transmit(|connections| connections.queue(node, message));
+    }
+
+    fn send_reads(&self, messages: Vec<(NodeId, Message)>) {
+        self.shared.transmit(|connections| {
+            messages.into_iter().for_each(|(node, message)| connections.queue(node, message))
+        });
     }
 
     fn ring(&self) {
-        self.links.values().for_each(|link| link.changes.ring());
+        self.shared.ring();
+    }
+
+    fn ring_and_lend_thread(&self) {
+        self.shared.transmit(|connections| self.shared.load(connections, Pace::Leading));
     }
 }
 
-async fn keep_connected(
-    link: Arc<NodeLink>,
-    endpoint: Endpoint,
-    own: MemberName,
-    addresses: Arc<dyn Addresses>,
-) {
-    let mut backoff = Backoff::default();
-    loop {
-        let ended = match dial(&endpoint, &*addresses, link.node).await {
-            Ok(connection) => match lanes::open(&connection, own).await {
-                Ok(lanes) => {
-                    tracing::info!(node = link.node.get(), "connected to storage node");
-                    backoff.reset();
-                    // Reads that were meant for an earlier connection have been asked elsewhere.
-                    link.reads.clear();
-                    link.is_up.store(true, Ordering::Release);
-                    link.receiver.connected(link.node);
-                    let ended = serve(&link, lanes).await;
-                    connection.close(0u32.into(), b"");
-                    link.is_up.store(false, Ordering::Release);
-                    link.receiver.disconnected(link.node);
-                    tracing::warn!(node = link.node.get(), %ended, "lost storage node");
-                    ended
-                }
-                Err(error) => error,
-            },
-            Err(error) => error,
+impl Shared {
+    fn ring(&self) {
+        self.is_rung.store(true, Ordering::Release);
+        self.thread.wake();
+    }
+
+    /// Sends what `queue` adds, and wakes the thread if that has set a timer which it would sleep through.
+    fn transmit(&self, queue: impl FnOnce(&mut Connections)) {
+        OUTGOING.with_borrow_mut(|outgoing| {
+            let mut connections = self.connections.lock();
+            queue(&mut connections);
+            let latest = connections.wake_at.unwrap_or_else(Instant::now);
+            let deadline = connections.transmit(&self.socket, outgoing, latest);
+            let is_sooner = connections.wake_at.take_if(|wake_at| deadline < *wake_at).is_some();
+            drop(connections);
+            self.socket.send(outgoing);
+            if is_sooner {
+                self.thread.wake();
+            }
+        });
+    }
+
+    /// Fetches batches for the connections that have room.
+    fn load(&self, connections: &mut Connections, pace: Pace) {
+        let mut loaded = std::mem::take(&mut connections.loaded);
+        let mut is_left = true;
+        while is_left {
+            let Connections { nodes, endpoint, .. } = &*connections;
+            let wanted = |node, pg| {
+                let link = nodes
+                    .iter()
+                    .find(|(dialler, _)| dialler.node == node)
+                    .and_then(|(dialler, _)| dialler.link_for(pg));
+                link.and_then(|link| endpoint.links.get(&link))
+                    .is_some_and(|link| !link.is_blocked(Lane::Changes))
+            };
+            let load = Load { wanted: &wanted, pace, max_bytes: LOAD_BYTES };
+            is_left = self.receiver.load(load, &mut |node, message| loaded.push((node, message)));
+            if !loaded.is_empty() || connections.blocked_links() > 0 {
+                connections.trail_at.get_or_insert_with(|| Instant::now() + TRAIL);
+            }
+            loaded.drain(..).for_each(|(node, message)| connections.queue(node, message));
+            connections.write();
+        }
+        connections.loaded = loaded;
+    }
+}
+
+impl Connections {
+    fn queue(&mut self, node: NodeId, message: Message) {
+        let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.node == node) else {
+            return;
         };
-        tracing::debug!(node = link.node.get(), %ended, "storage node is not reachable");
-        link.reads.clear();
-        backoff.wait().await;
+        let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(&link));
+        match (link, &message) {
+            (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
+            (Some(link), _) => link.send(Lane::Changes, &message),
+            // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.
+            (None, Message::ReadPage(_) | Message::AskStatus(_)) => {}
+            (None, _) if waiting.len() < MAX_WAITING => waiting.push(message),
+            // Lost, as it would be on a network that is overloaded.
+            (None, _) => {}
+        }
+    }
+
+    fn write(&mut self) {
+        self.endpoint.links.values_mut().filter(|link| link.is_touched).for_each(|link| link.write());
+    }
+
+    fn blocked_links(&self) -> usize {
+        self.endpoint.links.values().filter(|link| link.is_blocked(Lane::Changes)).count()
+    }
+
+    /// Makes the datagrams that are due; returns when there will be more to do, if that is before `latest`.
+    fn transmit(&mut self, socket: &Socket, outgoing: &mut Outgoing, latest: Instant) -> Instant {
+        let timers = self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.trail_at);
+        self.endpoint.transmit(socket, outgoing, timers.fold(latest, Instant::min))
+    }
+
+    /// Dials, and tells the volume which nodes came and went.
+    fn keep_connected(&mut self, receiver: &Receiver, resolver: &Resolver, now: Instant) {
+        while let Some((link, _, news)) = self.endpoint.next_news() {
+            let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.owns(link))
+            else {
+                continue;
+            };
+            let node = dialler.node;
+            match news {
+                News::Opened(_) if dialler.on_opened(&self.endpoint) => {
+                    tracing::info!(node = node.get(), "connected to storage node");
+                    std::mem::take(waiting).into_iter().for_each(|message| self.queue(node, message));
+                    receiver.connected(node);
+                }
+                News::Closed(ended) if dialler.hang_up(&mut self.endpoint, now) => {
+                    tracing::warn!(node = node.get(), %ended, "lost storage node");
+                    receiver.disconnected(node);
+                }
+                News::Opened(_) | News::Closed(_) => {}
+            }
+        }
+        self.nodes.iter_mut().for_each(|(dialler, _)| dialler.look(&mut self.endpoint, resolver, now));
     }
 }
 
-/// Carries messages both ways until the connection ends, and says why it did.
-async fn serve(link: &NodeLink, lanes: lanes::Lanes) -> LinkError {
-    let LaneStreams { send, receive } = lanes.changes;
-    let of_node = |node: NodeId| node == link.node;
-    let load = |messages: &mut Vec<Message>| {
-        link.receiver.load(&of_node, LOAD_BYTES, messages);
-    };
-    let (send_reads, receive_reads) = (lanes.reads.send, lanes.reads.receive);
-    tokio::select! {
-        ended = send_from(send, &link.changes, load) => ended,
-        ended = send_from(send_reads, &link.reads, |_| {}) => ended,
-        ended = receive_into(receive, link) => ended,
-        ended = receive_into(receive_reads, link) => ended,
+/// The thread that receives.
+struct Listener<'a> {
+    shared: &'a Shared,
+    resolver: Resolver,
+    watch: Watch,
+    incoming: Incoming,
+    outgoing: Outgoing,
+    messages: Vec<Message>,
+    tick_at: Instant,
+    ticks: u32,
+}
+
+impl Listener<'_> {
+    fn run(shared: &Shared, resolver: Resolver) -> io::Result<()> {
+        let mut listener = Listener {
+            shared,
+            resolver,
+            watch: Watch::new(&shared.socket.udp)?,
+            incoming: Incoming::default(),
+            outgoing: Outgoing::default(),
+            messages: Vec::new(),
+            tick_at: Instant::now(),
+            ticks: 0,
+        };
+        drive_by_poll(poll_fn(|context| {
+            // What rings while answers are taken in is seen by `send`, and needs no further turn.
+            shared.thread.take();
+            listener.receive(context);
+            shared.thread.register(context.waker());
+            listener.send(context);
+            if shared.is_stopped.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        }))
+    }
+
+    fn receive(&mut self, context: &mut Context<'_>) {
+        if self.watch.take_readable(context) {
+            self.shared.socket.receive(&mut self.incoming);
+        }
+        let mut connections = self.shared.connections.lock();
+        connections.wake_at = None;
+        let (now, blocked) = (Instant::now(), connections.blocked_links());
+        connections.endpoint.advance(now, &mut self.incoming, &mut self.outgoing);
+        connections.keep_connected(&self.shared.receiver, &self.resolver, now);
+        for link in connections.endpoint.links.values_mut() {
+            Lane::BOTH
+                .into_iter()
+                .for_each(|lane| link.receive(lane, usize::MAX, may_hear, &mut self.messages));
+        }
+        connections.write();
+        if connections.blocked_links() < blocked {
+            self.shared.ring();
+        }
+        drop(connections);
+        if !self.messages.is_empty() {
+            self.shared.receiver.deliver(&mut self.messages);
+        }
+    }
+
+    fn send(&mut self, context: &mut Context<'_>) {
+        let now = Instant::now();
+        let is_tick = now >= self.tick_at;
+        if is_tick {
+            (self.tick_at, self.ticks) = (now + TICK, self.ticks.wrapping_add(1));
+            self.shared.receiver.tick(self.ticks.is_multiple_of(TICKS_PER_RESEND));
+        }
+        let mut connections = self.shared.connections.lock();
+        if connections.trail_at.take_if(|trail_at| *trail_at <= now).is_some() {
+            self.shared.load(&mut connections, Pace::Trailing);
+        }
+        if self.shared.is_rung.swap(false, Ordering::AcqRel) || is_tick {
+            self.shared.load(&mut connections, if is_tick { Pace::All } else { Pace::Leading });
+        }
+        let deadline = connections.transmit(&self.shared.socket, &mut self.outgoing, self.tick_at);
+        connections.wake_at = Some(deadline);
+        drop(connections);
+        self.shared.socket.send(&mut self.outgoing);
+        self.watch.arm(context, deadline);
     }
 }
 
@@ -185,18 +345,5 @@ fn may_hear(message: &Message) -> bool {
         Message::AskImages(ask) => ask.source == FillSource::Recovery,
         Message::Images(images) => images.source == FillSource::Recovery,
         message => !message.is_to_segment(),
-    }
-}
-
-async fn receive_into(mut stream: crate::frames::FrameReader, link: &NodeLink) -> LinkError {
-    let mut messages = Vec::new();
-    loop {
-        if let Err(error) = stream.read(&mut messages).await {
-            return error;
-        }
-        if !messages.iter().all(may_hear) {
-            return LinkError::Rules("a node does not say that to a writer");
-        }
-        link.receiver.deliver(&mut messages);
     }
 }

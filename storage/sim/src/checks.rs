@@ -130,7 +130,15 @@ impl World {
         let is_acknowledged = writer.vdl().next() >= writer.next_lsn() && writer.unacked_bytes() == 0;
         let is_at_tail = |a: &Address| self.scl_of(a.segment) == writer.pg_tail(a.pg);
         let is_whole = (0..self.places.len()).all(|host| self.is_whole(host));
-        is_acknowledged && is_whole && self.sound_members().iter().all(is_at_tail)
+        // A membership that is named may still be on its way to segments, which refuse reads under the one before.
+        let is_installed = |a: &Address| {
+            let named = self.metadata.memberships[a.pg.get() as usize].epoch();
+            writer.epochs(*a).is_some_and(|epochs| epochs.membership == named)
+        };
+        is_acknowledged
+            && is_whole
+            && self.sound_members().iter().all(is_installed)
+            && self.sound_members().iter().all(is_at_tail)
     }
 
     fn unsettled(&self) -> String {

@@ -56,6 +56,10 @@ pub struct Compute {
     pub tick_us: u64,
     opening: OpeningCore,
     has_decided: bool,
+    /// Whether it sends to a leading quorum between ticks, as over a network, or always to everybody.
+    pub is_paced: bool,
+    /// It has not sent since its last tick.
+    pub has_ticked: bool,
     /// Its connections.
     pub rooms: BTreeMap<Address, Room>,
     /// Its writer, once the volume is open.
@@ -102,6 +106,8 @@ impl Compute {
         Compute {
             epoch,
             is_alive: true,
+            is_paced: epoch.get().is_multiple_of(3),
+            has_ticked: false,
             tick_us,
             opening: OpeningCore::start(epoch, allocation_limit, memberships),
             has_decided: false,
@@ -169,6 +175,7 @@ impl Compute {
 
     /// Lets both machines look after what was lost.
     pub fn tick(&mut self) {
+        self.has_ticked = true;
         match &mut self.writer {
             Some(writer) => writer.on_tick(),
             None => self.opening.on_tick(),

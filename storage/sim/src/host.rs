@@ -37,7 +37,7 @@ impl Outbound for IntoOutbox {
         self.outbox.borrow_mut().extend(messages.drain(..).map(|message| (to, message)));
     }
 
-    fn peer(&self, node: NodeId) -> Option<Origin> {
+    fn peer(&self, node: NodeId, _: redoubt_page::PgId) -> Option<Origin> {
         // Whether anything arrives there is the network's matter.
         self.hosts.iter().position(|nodes| nodes.contains(&node)).map(|host| Party::Host(host).origin())
     }
@@ -143,7 +143,9 @@ impl Host {
         let outbound =
             Box::new(IntoOutbox { outbox: Rc::clone(&self.outbox), hosts: Rc::clone(&self.hosts) });
         let nodes = self.nodes.iter().zip(1..).map(|(node, n)| (*node, log_id ^ n)).collect();
-        let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes };
+        // Nodes that share a log mostly share page stores too, two each.
+        let stores = if log_id.is_multiple_of(4) { self.nodes.len() } else { self.nodes.len().min(3) };
+        let identity = ShardIdentity { log_id, chunk_bytes: options.chunk_bytes, nodes, stores };
         self.process = Process::Opening(Box::pin(async move {
             match ShardIdentity::read(&*disk).await? {
                 Some(_) => Shard::open(disk, options, handle, outbound).await,

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use redoubt_node::ShardOptions;
 use redoubt_page::{PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Membership, Message, NodeId, Origin, SegmentId, VolumeGeometry, VolumeId};
+use redoubt_protocol::{
+    Address, Membership, Message, NodeId, Origin, Pace, SegmentId, VolumeGeometry, VolumeId,
+};
 
 use crate::compute::{Compute, Heard};
 use crate::disk::{FlushBug, SimDisk};
@@ -199,6 +201,7 @@ impl World {
             lazy_chunks: if plan.is_tight { 1 } else { ROOMY_CHUNKS as usize },
             cached_pages: 16,
             cached_blocks: 4,
+            fresh_bytes: 4096,
             cached_index_nodes: 4,
         };
         let hosts = Rc::new(shape.hosts.clone());
@@ -547,15 +550,16 @@ impl World {
     pub(crate) fn pump(&mut self, epoch: VolumeEpoch) {
         let now_us = self.now_us;
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
-        let Compute { writer, rooms, .. } = &mut self.computes[at];
+        let Compute { writer, rooms, is_paced, has_ticked, .. } = &mut self.computes[at];
         let Some(writer) = writer else { return };
+        let pace = if *is_paced && !std::mem::take(has_ticked) { Pace::Leading } else { Pace::All };
         let mut out = Vec::new();
         for pg in (0..writer.group_count() as u32).map(PgId::new) {
             let segments: Vec<SegmentId> = writer.segments(pg).map(|s| s.segment).collect();
             for segment in segments {
                 let to = Address { pg, segment };
                 let room = rooms.entry(to).or_default();
-                while room.take(now_us) {
+                while writer.is_due(to, pace) && room.take(now_us) {
                     let Some(message) = writer.poll_send(to) else { break };
                     out.push((to, message));
                 }

@@ -1,6 +1,6 @@
 //! Machines killed at any moment: nothing acknowledged is missing, and no half of a mini-transaction is there.
 
-use redoubt_embedded::EmbeddedCluster;
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_page::{Lsn, PageId};
 
@@ -27,8 +27,13 @@ fn run(seed: u64, max_steps: u64) {
     let mut random = Seeded::new(seed);
     let storage = ForgettingStorage::new();
     let mut model = Model::default();
+    // Every other seed has another number of shards at every start.
+    let options = |start: u64| EmbeddedOptions {
+        shards: 1 + (seed % 2 * (seed + start) % 3) as usize,
+        ..small_options()
+    };
     let (mut volume, mut cluster) =
-        EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
+        EmbeddedCluster::create_on(storage.clone(), options(0)).expect("a new cluster");
     for kill in 0..4 {
         let mut acknowledged = volume.vdl();
         for step in 0..random.below(max_steps) {
@@ -54,7 +59,7 @@ fn run(seed: u64, max_steps: u64) {
         acknowledged = acknowledged.max(volume.vdl());
         storage.kill(seed * 16 + kill);
         drop(cluster);
-        (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options())
+        (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options(kill + 1))
             .unwrap_or_else(|error| panic!("seed {seed}: not opened after kill {kill}: {error}"));
         let vdl = volume.vdl();
         assert!(vdl >= acknowledged, "seed {seed}: {acknowledged} was acknowledged, {vdl} is left");

@@ -18,6 +18,7 @@ pub fn small_options() -> EmbeddedOptions {
             lazy_chunks: 1,
             cached_pages: 8,
             cached_blocks: 2,
+            fresh_bytes: 1024,
             cached_index_nodes: 4,
         },
         on_failure: OnFailure::FailVolume,

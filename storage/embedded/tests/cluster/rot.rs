@@ -40,7 +40,9 @@ fn damage_log(storage: &ForgettingStorage, nodes: &[u16]) -> usize {
 
 /// Flips a byte in every 8 KiB of a node's page file from `first` on.
 fn damage_pages(storage: &ForgettingStorage, node: u16, first: usize) {
-    for file in files(storage, &format!("pages/node-{node}-")) {
+    let stores = files(storage, &format!("pages/node-{node}-"));
+    assert!(!stores.is_empty(), "node {node} keeps no store");
+    for file in stores {
         let bytes = storage.durable(&file).expect("there");
         for at in (first * 8192..bytes.len()).step_by(8192) {
             storage.damage(&file, at as u64 + 4000, &[!bytes[at + 4000]]);
@@ -157,9 +159,9 @@ fn rot_of_page_images_is_repaired_from_the_other_nodes() {
     let (mut random, mut model) = (Seeded::new(7), Model::default());
     let (storage, volume, cluster) = start(&mut random, &mut model, 6000);
     assert!(cluster.counters().images_written > 0, "{:?}", cluster.counters());
-    // Images and index nodes alike, of two nodes; their superblocks are whole.
+    // Images and index nodes alike, of two of the three stores; their superblocks are whole.
     damage_pages(&storage, 0, 2);
-    damage_pages(&storage, 4, 2);
+    damage_pages(&storage, 1, 2);
     model.check_all(&volume, volume.vdl());
     assert!(cluster.counters().damage_found > 0);
     append(&mut random, &mut model, &volume, 6000);
@@ -188,10 +190,11 @@ fn a_page_store_that_fell_back_in_time_is_not_believed() {
     let (storage, volume, cluster) = start(&mut random, &mut model, 3000);
     model.put(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"before");
     append(&mut random, &mut model, &volume, 6000);
-    let old: Vec<(String, Vec<u8>)> = files(&storage, "pages/node-3-")
+    let old: Vec<(String, Vec<u8>)> = files(&storage, "pages/node-1-")
         .into_iter()
         .map(|name| (name.clone(), storage.durable(&name).expect("there")))
         .collect();
+    assert_eq!((old.len(), files(&storage, "pages/").len()), (1, 3));
     // Changed once, and then only in images: nothing in the log will contradict an older one.
     let quiet: Vec<PageId> = (32..48).map(PageId::new).collect();
     model.put(&volume, &quiet, b"since then");

@@ -1,6 +1,7 @@
 //! Finding and reading records of the log.
 
 use std::borrow::Cow;
+use std::cell::Ref;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
@@ -69,7 +70,8 @@ impl<S: Storage> Log<S> {
         let mut reading = stream::iter(blocks).map(read).buffered(CHUNKS_AT_ONCE);
         while let Some((entries, chunk)) = reading.next().await {
             let entries = entries?;
-            let entries = entries.iter().filter(|entry| wanted(entry));
+            let from = entries.partition_point(|entry| (entry.page, entry.lsn) <= (page, above));
+            let entries = entries[from..].iter().take_while(|entry| wanted(entry));
             found.extend(entries.map(|entry| Found { chunk: Rc::clone(&chunk), entry: *entry }));
         }
         found.sort_by_key(|found| (found.entry.lsn, std::cmp::Reverse(found.chunk.lap)));
@@ -117,6 +119,13 @@ impl<S: Storage> Log<S> {
         // The whole chunk's entries are in rising order as those of the block would be; the caller filters.
         let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap).await?;
         Ok(Rc::new(self.index_of_scan(&bytes, &scan).sorted()))
+    }
+
+    /// Bytes that begin with a record, if this node has it and it is among those that were appended last.
+    pub fn fresh_record(&self, found: &Found, slot: usize) -> Option<Ref<'_, [u8]>> {
+        let record =
+            Ref::filter_map(self.fresh.borrow(), |fresh| fresh.record(found.chunk.lap, &found.entry));
+        record.ok().filter(|_| found.entry.copies.contains(slot))
     }
 
     /// This node's copy of the block an entry leads to, if it is what was written there.

@@ -4,13 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
-use redoubt_io::{IoBuf, LogDevice, SHIPMENT_BYTES, SpareBuffers, Storage, Stretch};
+use redoubt_io::{IoBuf, LogDevice, SpareBuffers, Storage};
+use redoubt_page::Lsn;
 use redoubt_protocol::NodeId;
 
 use super::active::ActiveIndex;
 use super::block::{BlockHeader, BlockKind, SECTOR_BYTES, claimed_bytes};
 use super::entry::{CopySet, IndexEntry};
 use super::error::LogError;
+use super::fresh::Fresh;
 use super::position::Lap;
 use super::positions::{POSITIONS_BYTES, decode_positions};
 use super::recent::Recent;
@@ -107,6 +109,7 @@ impl<S: Storage> Log<S> {
             storage,
             ring: RefCell::new(ring),
             buffers: SpareBuffers::default(),
+            fresh: Fresh::new(shape.fresh_bytes).into(),
             recent_entries: Recent::new(shape.cached_blocks * INDEX_BLOCKS_FOR_EACH),
             recent_copies: Recent::new(shape.cached_blocks),
             shape,
@@ -179,20 +182,10 @@ impl<S: Storage> Log<S> {
         Ok(SealedIndex::decode_summary(&footer, &summary).map(|index| (footer, index)))
     }
 
-    /// Reads a whole chunk, and not past the page cache: whoever reads pages next wants records from here.
+    /// Reads a whole chunk.
     async fn read_chunk(&self, place: u32) -> Result<IoBuf, LogError> {
         let device = Rc::clone(&self.ring.borrow().devices[place as usize]);
-        let parts = (0..self.shape.chunk_bytes).step_by(SHIPMENT_BYTES).map(|offset| Stretch {
-            offset: offset as u64,
-            len: SHIPMENT_BYTES.min(self.shape.chunk_bytes - offset),
-        });
-        let read = async |part| device.read_stretches(&[part]).await;
-        let mut reading = stream::iter(parts).map(read).buffered(CHUNKS_AT_ONCE);
-        let mut bytes = IoBuf::with_capacity(self.shape.chunk_bytes);
-        while let Some(parts) = reading.next().await {
-            parts.map_err(LogError::Unreadable)?.iter().for_each(|part| bytes.extend_from_slice(part));
-        }
-        Ok(bytes)
+        device.read_at(0, self.shape.chunk_bytes).await.map_err(LogError::Unreadable)
     }
 
     /// Reads and scans a whole chunk.
@@ -209,6 +202,21 @@ impl<S: Storage> Log<S> {
     /// When the device fails.
     pub async fn rescan(&self, chunk: &Chunk) -> Result<Scanned, LogError> {
         let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap).await?;
+        Ok(Scanned { lap: chunk.lap, bytes, scan })
+    }
+
+    /// Scans a full chunk from the first block on that has a record above `lsn`: mostly its last few.
+    ///
+    /// # Errors
+    /// When the device fails.
+    pub async fn rescan_above(&self, chunk: &Rc<Chunk>, lsn: Lsn) -> Result<Scanned, LogError> {
+        let (entries, end) = (self.entries(chunk).await?, chunk.data_end.get());
+        let above = entries.iter().filter(|entry| entry.lsn > lsn);
+        let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
+        let bytes =
+            self.device(chunk).read_at(from as u64, end - from).await.map_err(LogError::Unreadable)?;
+        let file_offset = self.chunk_at(chunk.place) + from as u64;
+        let scan = scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap: chunk.lap, file_offset });
         Ok(Scanned { lap: chunk.lap, bytes, scan })
     }
 

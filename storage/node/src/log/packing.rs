@@ -4,9 +4,10 @@
 //! written six times. Short blocks are left alone, because somebody waits for their commit.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 
 use redoubt_protocol::SharedBytes;
-use zstd::bulk::Compressor;
+use zstd::bulk::{Compressor, Decompressor};
 
 use super::positions::POSITIONS_BYTES;
 use super::ring::MIN_CHUNK_BYTES;
@@ -15,6 +16,11 @@ use super::ring::MIN_CHUNK_BYTES;
 const WORTHWHILE_BYTES: usize = 8 * 1024;
 /// Of zstd's levels the fastest that halves rows of text.
 const LEVEL: i32 = -1;
+
+thread_local! {
+    /// Making one costs a third of what unpacking a block does.
+    static UNPACKER: RefCell<Decompressor<'static>> = RefCell::default();
+}
 
 /// Packs the records of one block after another.
 pub struct Packer {
@@ -53,7 +59,9 @@ pub fn unpack(payload: &[u8], plain_bytes: u32) -> Option<Cow<'_, [u8]>> {
     let (positions, packed) = payload.split_at_checked(POSITIONS_BYTES)?;
     let mut out = vec![0; POSITIONS_BYTES + plain_bytes];
     out[..POSITIONS_BYTES].copy_from_slice(positions);
-    let unpacked = zstd::bulk::decompress_to_buffer(packed, &mut out[POSITIONS_BYTES..]).ok()?;
+    let unpacked = UNPACKER
+        .with_borrow_mut(|unpacker| unpacker.decompress_to_buffer(packed, &mut out[POSITIONS_BYTES..]))
+        .ok()?;
     (unpacked == plain_bytes).then_some(Cow::Owned(out))
 }
 

@@ -16,6 +16,7 @@ use super::active::ActiveIndex;
 use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES, block_bytes};
 use super::entry::{CopySet, IndexEntry};
 use super::error::LogError;
+use super::fresh::Fresh;
 use super::lookup::BlockCopy;
 use super::position::{Lap, LogId, LogPosition};
 use super::positions::{POSITIONS_BYTES, encode_positions};
@@ -45,6 +46,8 @@ pub struct LogShape {
     ///
     /// [`ShardOptions::cached_blocks`]: crate::ShardOptions::cached_blocks
     pub cached_blocks: usize,
+    /// How many bytes of the records that were appended last are kept in memory.
+    pub fresh_bytes: usize,
 }
 
 /// One payload and the nodes that store it, each in a block of its own.
@@ -139,6 +142,7 @@ pub struct Log<S: Storage> {
     pub(super) ring: RefCell<Ring<S::Log>>,
     /// What is written is laid out in these.
     pub(super) buffers: SpareBuffers,
+    pub(super) fresh: RefCell<Fresh>,
     /// Entries of index blocks.
     pub(super) recent_entries: Recent<Vec<IndexEntry>>,
     /// One node's copies of blocks of records.
@@ -185,6 +189,9 @@ impl<S: Storage> Log<S> {
         let mut at = at;
         for group in &groups[..count] {
             add_to_index(index, group, at);
+            if group.kind == BlockKind::Records {
+                self.fresh.borrow_mut().add(chunk.lap, (at / SECTOR_BYTES) as u32, &group.body);
+            }
             at += group.bytes();
         }
         Ok(count)
@@ -406,6 +413,11 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().free.len()
     }
 
+    /// Whether so much of the current chunk is written that a file for the next one should be at hand.
+    pub fn is_well_begun(&self) -> bool {
+        self.ring.borrow().cursor.end >= self.shape.chunk_bytes / 8
+    }
+
     /// Makes files until so many chunks are free. Returns whether they are: the log may be at its cap, or the
     /// device full.
     ///
@@ -433,6 +445,7 @@ impl<S: Storage> Log<S> {
             return false;
         }
         let chunk = ring.chunks.remove(at).expect("it was just found");
+        ring.devices[chunk.place as usize].discard();
         ring.free.push(chunk.place);
         true
     }

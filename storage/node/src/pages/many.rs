@@ -31,7 +31,7 @@ impl<D: PageDevice> PageStore<D> {
                 stretches.push(Stretch { offset: self.offset_of(found.slot)?, len: PAGE_BYTES });
             }
             let read = self.device.read_stretches(&stretches).await?;
-            for ((place, found), bytes) in some.iter().zip(&read) {
+            for ((place, found), bytes) in some.iter().zip(read) {
                 images[*place] = Some(check_image(pages[*place], *found, bytes)?);
             }
         }

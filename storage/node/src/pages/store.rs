@@ -215,7 +215,7 @@ impl<D: PageDevice> PageStore<D> {
         let _reading = self.begin_reading();
         let Some(found) = self.locate(page).await? else { return Ok(None) };
         let bytes = self.read_slot(found.slot).await?;
-        check_image(page, found, &bytes).map(Some)
+        check_image(page, found, bytes.into_vec()).map(Some)
     }
 
     /// The checksum that the image of a page must have, or nothing when there is no image. Two stores with the same one
@@ -332,9 +332,9 @@ impl<D: PageDevice> PageStore<D> {
 }
 
 /// The image that a reference leads to, unsealed.
-pub(super) fn check_image(page: PageId, found: PageRef, bytes: &[u8]) -> Result<Page, StoreError> {
-    let mut image = Page::from_slice(bytes).map_err(|_| StoreError::Rot(page))?;
-    if crate::log::bytes::u32_at(bytes, 0) != found.checksum || image.unseal(page).is_err() {
+pub(super) fn check_image(page: PageId, found: PageRef, bytes: Vec<u8>) -> Result<Page, StoreError> {
+    let mut image = Page::from_box(bytes.try_into().map_err(|_| StoreError::Rot(page))?);
+    if crate::log::bytes::u32_at(image.bytes(), 0) != found.checksum || image.unseal(page).is_err() {
         return Err(StoreError::Rot(page));
     }
     Ok(image)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use futures_util::future::join_all;
 use redoubt_io::PageDevice;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::SegmentId;
@@ -229,7 +230,7 @@ impl<D: PageDevice> PageStore<D> {
 
     /// Writes images, neighbouring slots together.
     async fn write_slots(&self, pages: &[(Slot, &[u8])]) -> Result<(), StoreError> {
-        let mut rest = pages;
+        let (mut rest, mut runs) = (pages, Vec::new());
         while let Some((first, _)) = rest.first() {
             let neighbours = rest
                 .iter()
@@ -238,9 +239,10 @@ impl<D: PageDevice> PageStore<D> {
                 .take_while(|(at, (slot, _))| slot.get() as usize == first.get() as usize + at)
                 .count();
             let images: Vec<&[u8]> = rest[..neighbours].iter().map(|(_, bytes)| *bytes).collect();
-            self.write_run(*first, &images).await?;
+            runs.push(async move { self.write_run(*first, &images).await });
             rest = &rest[neighbours..];
         }
-        Ok(())
+        // All are waited for, whatever becomes of one: no write is under way when its slot is given back.
+        join_all(runs).await.into_iter().collect()
     }
 }

@@ -4,26 +4,35 @@
 //! pages that is a few records. For some it is every transaction's, and whoever reads them first after a start would
 //! wait until hundreds of thousands had been gathered and applied. So the records of busy pages are counted as
 //! chunks fill up, and a page with many has an image made then. The records stay where they are.
+//!
+//! While hardly anything is written, so does a page whose records had to be applied for a second read.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_page::{Lsn, Page, PageId, PgId};
 
 use super::Shard;
+use super::imaging::Wanted;
 use crate::error::ShardError;
 use crate::log::page_hash::PageHash;
 
 /// A page with so many records above its image gets a new one.
 const LONG_CHAIN: u32 = 512;
+/// Pages that were read get their images when there are so many, or at the next nudge.
+const IMAGES_TOGETHER: usize = 1024;
 
 /// Busy pages, and how many records of theirs have been counted since their last image. It knows no page that the log has
-/// fewer than `BUSY_RECORDS` records of, which bounds it.
+/// no records of, which bounds it.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
     records: HashMap<PageId, u32, PageHash>,
     /// Pages whose chain is long.
     long: Vec<PageId>,
+    /// Pages that a read has applied records to since their last image, while hardly anything was written.
+    read_once: HashSet<PageId, PageHash>,
+    /// What a second such read made: images that only have to be stored.
+    made: BTreeMap<PageId, Page>,
 }
 
 impl Chains {
@@ -37,9 +46,19 @@ impl Chains {
         }
     }
 
+    pub(super) fn has_made(&self) -> bool {
+        !self.made.is_empty()
+    }
+
+    /// What a read made of a page, if it will do as its image.
+    pub(super) fn take_made(&mut self, page: PageId, wanted: Wanted) -> Option<Page> {
+        self.made.remove(&page).filter(|made| (wanted.needed..=wanted.limit).contains(&made.lsn()))
+    }
+
     /// The page has a new image.
     pub(super) fn forget(&mut self, page: PageId) {
         self.records.remove(&page);
+        self.read_once.remove(&page);
     }
 
     /// Takes the pages whose chain is long; counting begins anew for them.
@@ -53,28 +72,46 @@ impl Chains {
 
 impl<S: Storage> Shard<S> {
     /// Somebody's read of a page took so many records. If they are many, the next one should not need them.
-    pub(super) fn note_read(&self, page: PageId, records: usize) {
+    pub(super) fn note_read(&self, made: &Page, records: usize) {
+        let page = made.page_id();
         self.count(|counters| counters.records_applied += records as u64);
         if records >= LONG_CHAIN as usize {
             self.chains.borrow_mut().add(page, records as u32);
             self.background_wanted.set();
+        } else if !self.handle.is_written() {
+            let mut chains = self.chains.borrow_mut();
+            if !chains.read_once.insert(page) && chains.made.len() < 2 * IMAGES_TOGETHER {
+                chains.made.insert(page, made.clone());
+            }
+            if chains.made.len() >= IMAGES_TOGETHER {
+                self.background_wanted.set();
+            }
         }
     }
 
     /// Makes images of the pages whose chains are long, as far as images may go.
     pub(super) async fn shorten_chains(&self) -> Result<(), ShardError> {
         let long = self.chains.borrow_mut().take_long();
-        if long.is_empty() {
+        let made: Vec<(PageId, Lsn)> =
+            self.chains.borrow().made.iter().map(|(page, made)| (*page, made.lsn())).collect();
+        if long.is_empty() && made.is_empty() {
             return Ok(());
         }
         let limits = self.present_limits();
-        let with_limit = |page: PageId| {
+        let with_limit = |(page, needed): (PageId, Lsn)| {
             let pg = self.group_of(page, &limits)?;
-            Some((page, (pg, limits[&pg])))
+            Some((page, Wanted { pg, needed: needed.min(limits[&pg]), limit: limits[&pg] }))
         };
-        let pages: BTreeMap<PageId, (PgId, Lsn)> = long.into_iter().filter_map(with_limit).collect();
+        let pages: BTreeMap<PageId, Wanted> = made
+            .iter()
+            .copied()
+            .chain(long.into_iter().map(|page| (page, Lsn::MAX)))
+            .filter_map(with_limit)
+            .collect();
         // Whatever keeps images from being made is none of the log's concern here: it keeps the records.
-        self.make_images(pages, BTreeMap::new()).await.map(drop)
+        self.make_images(pages, BTreeMap::new()).await?;
+        made.iter().for_each(|(page, _)| drop(self.chains.borrow_mut().made.remove(page)));
+        Ok(())
     }
 
     /// How far images may go now, for each group that some node can make images of.

@@ -1,7 +1,7 @@
 //! The background: indexes of full chunks, chunks made ahead, records into page images, chunks given back.
 //!
 //! Chunks go oldest first. Every page with a record in the chunk is brought up to the limit with all its
-//! records, those in later chunks included: when their turn comes, the page has nothing left to do. So a page
+//! records, those in later chunks included: when their turn comes, the image has them and is left alone. So a page
 //! that changes all the time is written about once per round of the ring, and the lazier the round, the less
 //! is written.
 
@@ -11,7 +11,7 @@ use redoubt_io::Storage;
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::{RequestId, SegmentCore};
 
-use super::imaging::Outcome;
+use super::imaging::{Outcome, Wanted};
 use super::{Node, RESERVED_CHUNKS, Shard};
 use crate::error::ShardError;
 use crate::log::ring::Chunk;
@@ -58,7 +58,8 @@ impl<S: Storage> Shard<S> {
             busy.into_iter().for_each(|(page, records)| self.chains.borrow_mut().add(page, records));
             step_back().await;
         }
-        self.log.keep_free(RESERVED_CHUNKS + 1).await?;
+        // Not at once: after a start, filling a file with zeroes would hold up the recovery's flushes.
+        self.log.keep_free(RESERVED_CHUNKS + usize::from(self.log.is_well_begun())).await?;
         Ok(())
     }
 
@@ -261,9 +262,13 @@ impl<S: Storage> Shard<S> {
         &self,
         chunk: &std::rc::Rc<Chunk>,
         limits: &Limits,
-    ) -> Result<(BTreeMap<PageId, (PgId, Lsn)>, BTreeMap<PgId, Lsn>), ShardError> {
+    ) -> Result<(BTreeMap<PageId, Wanted>, BTreeMap<PgId, Lsn>), ShardError> {
         let mut applied: BTreeMap<PgId, Lsn> = BTreeMap::new();
         let mut pages = BTreeMap::new();
+        let mut want = |page: PageId, pg: PgId, needed: Lsn| {
+            let wanted = pages.entry(page).or_insert(Wanted { pg, needed, limit: limits[&pg] });
+            wanted.needed = wanted.needed.max(needed);
+        };
         let group_of = |page: PageId| self.group_of(page, limits);
         for entry in self.log.entries(chunk).await? {
             let Some(pg) = group_of(entry.page) else { continue };
@@ -276,7 +281,7 @@ impl<S: Storage> Shard<S> {
             if self.is_voided_anywhere(pg, entry.lsn) {
                 continue;
             }
-            pages.insert(entry.page, (pg, limits[&pg]));
+            want(entry.page, pg, entry.lsn);
             let last = applied.entry(pg).or_insert(entry.lsn);
             *last = entry.lsn.max(*last);
         }
@@ -288,7 +293,7 @@ impl<S: Storage> Shard<S> {
             for entry in self.log.entries(&later).await? {
                 let Some(pg) = group_of(entry.page) else { continue };
                 if is_lower(&pg, entry.lsn) && !self.is_voided_anywhere(pg, entry.lsn) {
-                    pages.insert(entry.page, (pg, limits[&pg]));
+                    want(entry.page, pg, entry.lsn);
                 }
             }
         }

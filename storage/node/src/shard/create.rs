@@ -18,7 +18,8 @@ use crate::pages::store::PageStore;
 
 const IDENTITY_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
-const VERSION: u32 = 1;
+/// Version 1 has no count of stores behind its nodes: each has its own.
+const VERSION: u32 = 2;
 
 /// What a shard is, for good: written once when it is made.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub struct ShardIdentity {
     /// The nodes, and the random identity of each one's page store. One that was lost is replaced under a
     /// new identity, so that an old file is never taken for it.
     pub nodes: Vec<(NodeId, u64)>,
+    /// How many page stores there are. The first nodes have one each; the others use these, in turn.
+    pub stores: usize,
 }
 
 impl ShardIdentity {
@@ -43,21 +46,28 @@ impl ShardIdentity {
             out.extend_from_slice(&node.get().to_le_bytes());
             out.extend_from_slice(&store_id.to_le_bytes());
         }
+        out.push(self.stores as u8);
         out
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (head, nodes) = bytes.split_at_checked(24)?;
-        let (nodes, []) = nodes.as_chunks::<10>() else { return None };
+        let (nodes, rest) = nodes.as_chunks::<10>();
+        let stores = match (u32_at(head, 4), rest) {
+            (1, []) => nodes.len(),
+            (VERSION, [stores]) => usize::from(*stores),
+            _ => return None,
+        };
         let chunk_bytes = usize::try_from(u64_at(head, 16)).ok()?;
         let sound = u32_at(head, 0) == MAGIC
-            && u32_at(head, 4) == VERSION
+            && (1..=nodes.len()).contains(&stores)
             && (1..=MAX_NODES).contains(&nodes.len())
             && (MIN_CHUNK_BYTES..1 << 32).contains(&chunk_bytes)
             && chunk_bytes.is_multiple_of(redoubt_io::IO_ALIGNMENT);
         sound.then(|| Self {
             log_id: u64_at(head, 8),
             chunk_bytes,
+            stores,
             nodes: nodes.iter().map(|node| (NodeId::new(u16_at(node, 0)), u64_at(node, 2))).collect(),
         })
     }
@@ -84,12 +94,19 @@ impl ShardIdentity {
             max_chunks: u32::try_from(chunks).unwrap_or(u32::MAX).max(RESERVED_CHUNKS as u32 + 2),
             nodes: self.nodes.iter().map(|(node, _)| *node).collect(),
             cached_blocks: options.cached_blocks,
+            fresh_bytes: options.fresh_bytes,
         }
+    }
+
+    /// The file and the identity of the page store that the node in this place uses.
+    pub(crate) fn store_of(&self, slot: usize) -> (String, u64) {
+        let (keeper, store_id) = self.nodes[slot % self.stores];
+        (pages_name(keeper, store_id), store_id)
     }
 }
 
 /// The name of a page store's file.
-pub(crate) fn pages_name(node: NodeId, store_id: u64) -> String {
+pub(super) fn pages_name(node: NodeId, store_id: u64) -> String {
     format!("pages/node-{}-{store_id:016x}", node.get())
 }
 
@@ -114,13 +131,14 @@ impl<S: Storage> Shard<S> {
         }
         let log = Log::create(Rc::clone(&storage), identity.shape(&options)).await?;
         let mut nodes = Vec::new();
-        for (id, store_id) in &identity.nodes {
+        for (id, store_id) in &identity.nodes[..identity.stores] {
             let device = storage.open_pages(&pages_name(*id, *store_id)).await?;
             let store = PageStore::create(device, *store_id, options.cached_index_nodes).await?;
-            let node = Node::new(*id, store);
+            let node = Node::new(*id, nodes.len(), store);
             node.knows_slots.set(true);
             nodes.push(node);
         }
+        Node::add_sharing(&mut nodes, &identity);
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
         shard.begin_lap().await?;
         if !shard.log.keep_free(RESERVED_CHUNKS).await? {
@@ -168,6 +186,7 @@ impl<S: Storage> Shard<S> {
             awaits_progress: Default::default(),
             was_filled: Default::default(),
             gossip_round: Default::default(),
+            guessed_at: Default::default(),
             closed: Default::default(),
             #[cfg(feature = "planted-bugs")]
             planted: Default::default(),
@@ -176,15 +195,33 @@ impl<S: Storage> Shard<S> {
 }
 
 impl<S: Storage> Node<S> {
-    pub(super) fn new(id: NodeId, store: PageStore<S::Pages>) -> Self {
+    pub(super) fn new(id: NodeId, slot: usize, store: PageStore<S::Pages>) -> Self {
         Self {
             id,
-            store: Rc::new(store).into(),
+            keeper: slot,
+            store: Rc::new(Rc::new(store).into()),
             segments: Default::default(),
             by_group: Default::default(),
             known_histories: Default::default(),
             needs_rebuild: Default::default(),
             knows_slots: Default::default(),
+        }
+    }
+
+    /// Adds, to the nodes that have a page store, those that use one of theirs.
+    pub(super) fn add_sharing(nodes: &mut Vec<Self>, identity: &ShardIdentity) {
+        for (slot, (id, _)) in identity.nodes.iter().enumerate().skip(identity.stores) {
+            let keeper = &nodes[slot % identity.stores];
+            nodes.push(Self {
+                id: *id,
+                keeper: keeper.keeper,
+                store: Rc::clone(&keeper.store),
+                segments: Default::default(),
+                by_group: Default::default(),
+                known_histories: Default::default(),
+                needs_rebuild: Rc::clone(&keeper.needs_rebuild),
+                knows_slots: Rc::clone(&keeper.knows_slots),
+            });
         }
     }
 

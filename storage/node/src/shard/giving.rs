@@ -197,7 +197,7 @@ impl<S: Storage> Shard<S> {
             images.push(match in_log.contains(page) {
                 true => {
                     let made = self.make_page(slot, pg, *page, at).await;
-                    made.map_err(|error| (*page, error))?.page.clone()
+                    made.map_err(|error| (*page, error))?
                 }
                 false => read.next().flatten().unwrap_or_else(|| Page::absent(*page)),
             });

@@ -31,7 +31,7 @@ impl<S: Storage> Shard<S> {
                 if core.unflushed_count() > 0 {
                     continue;
                 }
-                let is_due = !only_behind && round.is_multiple_of(LOOKS_PER_GUESS);
+                let is_due = !only_behind && round.is_multiple_of(LOOKS_PER_GUESS) && self.stands_still(core);
                 if !is_behind(core) && !is_due {
                     continue;
                 }
@@ -43,13 +43,20 @@ impl<S: Storage> Shard<S> {
         }
     }
 
+    /// Whether a segment has got nothing since it was last asked this. One that a writer feeds need not guess.
+    fn stands_still(&self, core: &SegmentCore) -> bool {
+        let before = self.guessed_at.borrow_mut().insert(core.control().address.segment, core.scl());
+        before.is_none_or(|before| before == core.scl())
+    }
+
     /// Asks again for the next of the images that a segment is being given.
     fn ask_for_images(&self, core: &mut SegmentCore) {
         let membership = core.control().membership.clone();
         let Some((by_way_of, question)) = core.image_question() else { return };
         let source = membership.member(question.to.segment).map(|member| member.node);
         let is_here = source.is_some_and(|node| self.log.slot_of(node).is_some());
-        let to = by_way_of.or_else(|| if is_here { Some(PEERS) } else { self.outbound.peer(source?) });
+        let to = by_way_of
+            .or_else(|| if is_here { Some(PEERS) } else { self.outbound.peer(source?, question.to.pg) });
         match to {
             Some(to) => self.outgoing.borrow_mut().push(to, Message::AskImages(question)),
             // Its source has gone. Whoever is there can begin anew.
@@ -65,7 +72,7 @@ impl<S: Storage> Shard<S> {
         let connected: Vec<(Origin, Address)> = others
             .filter(|member| self.log.slot_of(member.node).is_none())
             .filter_map(|member| {
-                let to = self.outbound.peer(member.node)?;
+                let to = self.outbound.peer(member.node, own.pg)?;
                 Some((to, Address { pg: own.pg, segment: member.segment }))
             })
             .collect();

@@ -30,9 +30,19 @@ pub(super) enum Outcome {
     NotAll,
 }
 
+/// The image that a page is to get.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted {
+    pub pg: PgId,
+    /// An image that contains this record will do.
+    pub needed: Lsn,
+    /// A new one goes as far as this.
+    pub limit: Lsn,
+}
+
 /// Images on their way into the stores.
 struct Imaging {
-    /// Per node, what is staged; nothing when its store is lost.
+    /// Per node, what is staged; nothing when its store is lost, or kept by another.
     staged: Vec<Option<Staged>>,
     images: Vec<Page>,
     since_flush: usize,
@@ -43,30 +53,36 @@ impl<S: Storage> Shard<S> {
     /// contained in them.
     pub(super) async fn make_images(
         &self,
-        pages: BTreeMap<PageId, (PgId, Lsn)>,
+        pages: BTreeMap<PageId, Wanted>,
         applied: BTreeMap<PgId, Lsn>,
     ) -> Result<Outcome, ShardError> {
-        let has_store = |node: &Node<S>| (!node.needs_rebuild.get()).then(Staged::default);
+        let has_store = |(slot, node): (usize, &Node<S>)| {
+            (node.keeper == slot && !node.needs_rebuild.get()).then(Staged::default)
+        };
         let mut imaging = Imaging {
-            staged: self.nodes.iter().map(has_store).collect(),
+            staged: self.nodes.iter().enumerate().map(has_store).collect(),
             images: Vec::with_capacity(STAGE_PAGES),
             since_flush: 0,
         };
         let mut outcome = Outcome::All;
-        for (page, (pg, limit)) in pages {
-            match self.image_for_all(pg, page, limit).await? {
-                Image::Newer(image) => imaging.images.push(image),
+        for (count, (page, wanted)) in pages.into_iter().enumerate() {
+            match self.image_for_all(page, wanted).await? {
+                Image::Newer(image) => {
+                    self.chains.borrow_mut().forget(page);
+                    imaging.images.push(image);
+                }
                 Image::Same => {}
                 Image::Unmakable => outcome = Outcome::NotAll,
             }
-            self.chains.borrow_mut().forget(page);
             if outcome == Outcome::All && imaging.images.len() == STAGE_PAGES {
                 outcome = self.stage(&mut imaging).await?;
             }
             if outcome == Outcome::NotAll {
                 break;
             }
-            step_back().await;
+            if count % STAGE_PAGES == 0 {
+                step_back().await;
+            }
         }
         if outcome == Outcome::All {
             outcome = self.stage(&mut imaging).await?;
@@ -80,19 +96,21 @@ impl<S: Storage> Shard<S> {
         self.switch(imaging.staged, &applied).await
     }
 
-    /// The page as of the limit, sealed, unless all images have all of that already. Made of the first node's
+    /// The page as of the limit, sealed, unless all images have what is needed. Made of the first node's
     /// copies that are undamaged; nodes at the same LSN hold identical bytes. That one node has nothing newer to make
     /// says nothing of the others: a crash may have come when some stores had switched, or one may have been full.
-    async fn image_for_all(&self, pg: PgId, page: PageId, limit: Lsn) -> Result<Image, ShardError> {
+    async fn image_for_all(&self, page: PageId, wanted: Wanted) -> Result<Image, ShardError> {
+        let Wanted { pg, limit, .. } = wanted;
         let mut any_damage = false;
         for slot in 0..self.nodes.len() {
             if self.nodes[slot].needs_rebuild.get() || !self.holds(slot, pg, limit) {
                 continue;
             }
-            match self.image_from(slot, pg, page, limit).await {
-                Ok((_, false)) if !any_damage && self.is_alike(slot, pg, page).await? => {
-                    return Ok(Image::Same);
-                }
+            // Where the stores differ, one may be ahead of this node's: only an image as of the limit may replace it.
+            let is_alike = !any_damage && self.is_alike(slot, pg, page).await?;
+            let needed = if is_alike { wanted.needed } else { limit };
+            match self.image_from(slot, page, Wanted { needed, ..wanted }).await {
+                Ok((_, false)) if is_alike => return Ok(Image::Same),
                 Ok((mut image, _)) => {
                     image.seal(page);
                     return Ok(Image::Newer(image));
@@ -137,16 +155,17 @@ impl<S: Storage> Shard<S> {
     }
 
     /// The page as of the limit from one node, and whether that is newer than its image.
-    async fn image_from(
-        &self,
-        slot: usize,
-        pg: PgId,
-        page: PageId,
-        limit: Lsn,
-    ) -> Result<(Page, bool), MakeError> {
+    async fn image_from(&self, slot: usize, page: PageId, wanted: Wanted) -> Result<(Page, bool), MakeError> {
         let image = self.stored_image(slot, page).await?;
         let before = image.lsn();
-        let (made, _) = self.apply_records(slot, pg, image, before, limit).await?;
+        if before >= wanted.needed {
+            return Ok((image, false));
+        }
+        if let Some(made) = self.chains.borrow_mut().take_made(page, wanted) {
+            return Ok((made, true));
+        }
+        step_back().await;
+        let (made, _) = self.apply_records(slot, wanted.pg, image, before, wanted.limit).await?;
         let is_newer = made.lsn() > before;
         Ok((made, is_newer))
     }
@@ -171,7 +190,12 @@ impl<S: Storage> Shard<S> {
             }
         });
         let done = join_all(work).await;
-        let written = done.iter().filter(|result| result.is_ok()).count() * images.len();
+        let written = done
+            .iter()
+            .zip(&imaging.staged)
+            .filter(|(done, staged)| done.is_ok() && staged.is_some())
+            .count()
+            * images.len();
         self.count(|counters| counters.images_written += written as u64);
         let (outcome, _) = self.judge(done)?;
         imaging.images = images;
@@ -190,7 +214,10 @@ impl<S: Storage> Shard<S> {
             applied.keys().map(|pg| (*pg, self.contained_anywhere(*pg))).collect();
         let work = self.nodes.iter().zip(staged).map(|(node, staged)| {
             let store = node.store.borrow().clone();
-            let applied = node.newly_applied(applied, &contained);
+            let applied: Vec<_> = self
+                .sharing(node.keeper)
+                .flat_map(|(_, node)| node.newly_applied(applied, &contained))
+                .collect();
             async move {
                 match staged {
                     Some(staged) if !staged.is_empty() || !applied.is_empty() => {
@@ -202,17 +229,16 @@ impl<S: Storage> Shard<S> {
             }
         });
         let (outcome, done) = self.judge(join_all(work).await)?;
-        for (slot, applied) in done.into_iter().enumerate() {
-            self.note_applied(slot, applied.unwrap_or_default());
-        }
+        done.into_iter().flatten().for_each(|applied| self.note_applied(applied));
         self.deliver();
         Ok(outcome)
     }
 
-    /// Tells a node's segments what their durable images contain now, be it of their own records or of a neighbour's.
-    pub(super) fn note_applied(&self, slot: usize, applied: Vec<(SegmentId, Lsn)>) {
-        let mut segments = self.nodes[slot].segments.borrow_mut();
+    /// Tells segments what their durable images contain now, be it of their own records or of a neighbour's.
+    pub(super) fn note_applied(&self, applied: Vec<(SegmentId, Lsn)>) {
         for (segment, lsn) in applied {
+            let Some(slot) = self.slot_of_segment(segment) else { continue };
+            let mut segments = self.nodes[slot].segments.borrow_mut();
             let Some(core) = segments.get_mut(&segment) else { continue };
             core.on_coalesced(lsn);
             self.take_outputs(slot, core);
@@ -261,14 +287,20 @@ impl<S: Storage> Shard<S> {
         if node.needs_rebuild.replace(true) {
             return;
         }
-        node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));
+        // While the shard opens, `settle_lost_stores` has yet to decide.
+        for (_, node) in self.sharing(slot).filter(|_| self.is_running.get()) {
+            node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));
+        }
         self.count(|counters| counters.damage_found += 1);
         self.count_lost_stores();
         self.background_wanted.set();
     }
 
     pub(super) fn count_lost_stores(&self) {
-        let lost = self.nodes.iter().filter(|node| node.needs_rebuild.get()).count() as u64;
+        let lost = self.nodes[..self.identity.borrow().stores]
+            .iter()
+            .filter(|node| node.needs_rebuild.get())
+            .count() as u64;
         self.count(|counters| counters.stores_lost = lost);
     }
 }

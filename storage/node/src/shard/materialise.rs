@@ -55,7 +55,7 @@ impl<S: Storage> Shard<S> {
         pg: PgId,
         page: PageId,
         upto: Lsn,
-    ) -> Result<Rc<CachedPage>, MakeError> {
+    ) -> Result<Page, MakeError> {
         loop {
             let contained = self.contained(slot, pg);
             let made = self.try_make_page(slot, pg, page, upto, contained).await;
@@ -66,7 +66,13 @@ impl<S: Storage> Shard<S> {
             // Once images contain more, the records that went into them may be recycled, under a search that has
             // begun as well: what it made could lack some. Then again, from the newer image.
             if self.contained(slot, pg) == contained {
-                return Ok(self.remember(page, made?, upto));
+                let (made, records) = made?;
+                // An image that needed no record is passed on without a copy: the kernel's cache has it.
+                if records > 0 {
+                    self.note_read(&made, records);
+                    self.remember(page, &made, upto);
+                }
+                return Ok(made);
             }
         }
     }
@@ -85,19 +91,18 @@ impl<S: Storage> Shard<S> {
         page: PageId,
         upto: Lsn,
         contained: Lsn,
-    ) -> Result<Page, MakeError> {
+    ) -> Result<(Page, usize), MakeError> {
         let cached = self.cache.borrow_mut().get(page).cloned();
         // A page that is complete to less than the images cannot be brought on: what it lacks may be gone.
         let is_usable =
             |cached: &Rc<CachedPage>| cached.complete_to <= upto && cached.complete_to >= contained;
         if let Some(cached) = cached.filter(is_usable) {
             if cached.complete_to == upto {
-                return Ok(cached.page.clone());
+                return Ok((cached.page.clone(), 0));
             }
             let made = self.apply_records(slot, pg, cached.page.clone(), cached.complete_to, upto).await;
-            if let Ok((made, records)) = made {
-                self.note_read(page, records);
-                return Ok(made);
+            if made.is_ok() {
+                return made;
             }
             // Perhaps the node has records that its older image would not need. From the beginning, then.
         }
@@ -106,9 +111,7 @@ impl<S: Storage> Shard<S> {
         if above > upto {
             return Err(MakeError::DamagedImage);
         }
-        let (made, records) = self.apply_records(slot, pg, image, above, upto).await?;
-        self.note_read(page, records);
-        Ok(made)
+        self.apply_records(slot, pg, image, above, upto).await
     }
 
     /// The durable image on one node; a page that was never stored has none of its records in.
@@ -125,14 +128,12 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    fn remember(&self, page: PageId, image: Page, complete_to: Lsn) -> Rc<CachedPage> {
-        let made = Rc::new(CachedPage { page: image, complete_to });
+    fn remember(&self, page: PageId, image: &Page, complete_to: Lsn) {
         let mut cache = self.cache.borrow_mut();
         let newer = cache.get(page).is_some_and(|cached| cached.complete_to > complete_to);
         if !newer {
-            cache.insert(page, Rc::clone(&made));
+            cache.insert(page, Rc::new(CachedPage { page: image.clone(), complete_to }));
         }
-        made
     }
 
     /// Applies the node's records in `(above, upto]` that are not voided. A record that the log has for
@@ -152,8 +153,15 @@ impl<S: Storage> Shard<S> {
         let wanted: Vec<&[Found]> =
             found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn).filter(|c| is_wanted(c[0].entry.lsn)).collect();
         let count = wanted.len();
-        let mut ahead = ReadAhead::new(&wanted, slot);
+        let on_disk =
+            wanted.iter().take_while(|copies| self.log.fresh_record(&copies[0], slot).is_none()).count();
+        let mut ahead = ReadAhead::new(&wanted[..on_disk], slot);
         for copies in wanted {
+            if let Some(bytes) = self.log.fresh_record(&copies[0], slot) {
+                let (record, _) = decode_record_prefix(&bytes).map_err(|_| MakeError::BrokenChain)?;
+                apply(&mut page, &record)?;
+                continue;
+            }
             let (block, record_at) = self.read_any(slot, copies, &mut ahead).await?;
             let bytes = block.payload().get(record_at..);
             let Some((record, _)) = bytes.and_then(|bytes| decode_record_prefix(bytes).ok()) else {

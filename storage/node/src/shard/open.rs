@@ -55,15 +55,32 @@ impl<S: Storage> Shard<S> {
         };
         remind(&mut memories, &identity);
         let mut nodes = Vec::new();
-        for ((id, store_id), memory) in identity.nodes.iter().zip(&memories) {
-            let node = open_node(&*storage, *id, *store_id, memory, &options).await?;
-            restore_segments(&log, &mut scanned, &node, memory).await?;
-            nodes.push(node);
+        for slot in 0..identity.stores {
+            nodes.push(open_node(&*storage, &identity, slot, &memories, &options).await?);
+        }
+        Node::add_sharing(&mut nodes, &identity);
+        scan_tails(&log, &mut scanned, &nodes, &memories).await?;
+        for (node, memory) in nodes.iter().zip(&memories) {
+            restore_segments(&scanned, node, memory);
         }
         let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
         shard.make_first_room(oldest_needed).await?;
         shard.begin_lap().await?;
+        shard.settle_lost_stores().await?;
+        shard.publish_statuses();
         Ok(shard)
+    }
+
+    /// Nodes whose page store is lost are no clean voters. A store that several share is made anew before anybody asks:
+    /// without all of them a recovery might find no quorum.
+    async fn settle_lost_stores(&self) -> Result<(), ShardError> {
+        if self.identity.borrow().stores < self.nodes.len() {
+            self.rebuild_lost_stores().await?;
+        }
+        for node in self.nodes.iter().filter(|node| node.needs_rebuild.get()) {
+            node.segments.borrow_mut().values_mut().for_each(|core| core.set_clean(false));
+        }
+        Ok(())
     }
 
     /// Sees to it that a lap can be begun. The chunks with the nodes' memory must stay until it has.
@@ -175,22 +192,24 @@ fn remind(memories: &mut [Remembered], identity: &ShardIdentity) {
 /// Opens a node's page store, or begins an empty one in the place of one that was lost.
 async fn open_node<S: Storage>(
     storage: &S,
-    id: NodeId,
-    store_id: u64,
-    remembered: &Remembered,
+    identity: &ShardIdentity,
+    slot: usize,
+    memories: &[Remembered],
     options: &ShardOptions,
 ) -> Result<Node<S>, ShardError> {
+    let (id, store_id) = identity.nodes[slot];
     let device = storage.open_pages(&pages_name(id, store_id)).await?;
     let opened = PageStore::open(device, store_id, options.cached_index_nodes).await;
-    let (known_id, known_sequence) = remembered.state.store;
-    let is_stale = |store: &PageStore<S::Pages>| known_id == store_id && store.sequence() < known_sequence;
+    let known = memories.iter().skip(slot).step_by(identity.stores).map(|memory| memory.state.store);
+    let known_sequence =
+        known.filter(|(known_id, _)| *known_id == store_id).map(|(_, sequence)| sequence).max();
     match opened {
-        Ok(store) if !is_stale(&store) => Ok(Node::new(id, store)),
+        Ok(store) if Some(store.sequence()) >= known_sequence => Ok(Node::new(id, slot, store)),
         Ok(_) | Err(StoreError::Lost(_)) => {
             // A place-holder: the store that replaces it is made from a peer's, under a new identity.
             let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
             let store = PageStore::create(device, store_id, 0).await?;
-            let node = Node::new(id, store);
+            let node = Node::new(id, slot, store);
             node.needs_rebuild.set(true);
             Ok(node)
         }
@@ -198,24 +217,37 @@ async fn open_node<S: Storage>(
     }
 }
 
-/// Restores the machines of a node's segments from its memory and the records in the log.
-async fn restore_segments<S: Storage>(
+/// Records above a segment's restore point may lie in chunks that are full and were not scanned. Adds those parts.
+async fn scan_tails<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<Scanned>,
-    node: &Node<S>,
-    remembered: &Remembered,
+    nodes: &[Node<S>],
+    memories: &[Remembered],
 ) -> Result<(), ShardError> {
+    let mut wanted = BTreeMap::new();
+    for (node, memory) in nodes.iter().zip(memories) {
+        for (segment, state) in &memory.state.segments {
+            let linked = with_images(state.point, node.store.borrow().applied(*segment)).linked;
+            for chunk in log.chunks_with(state.control.address.pg, linked, Lsn::MAX) {
+                let (_, above) = wanted.entry(chunk.lap).or_insert((chunk, linked));
+                *above = linked.min(*above);
+            }
+        }
+    }
+    for (lap, (chunk, above)) in wanted {
+        if let Err(at) = scanned.binary_search_by_key(&lap, |other| other.lap) {
+            scanned.insert(at, log.rescan_above(&chunk, above).await?);
+        }
+    }
+    Ok(())
+}
+
+/// Restores the machines of a node's segments from its memory and the records in the log.
+fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, remembered: &Remembered) {
     let mut cores = BTreeMap::new();
     for (segment, state) in &remembered.state.segments {
         let applied = node.store.borrow().applied(*segment);
         let point = with_images(state.point, applied);
-        // Records above the restore point may lie in chunks that are full and were not scanned.
-        for chunk in log.chunks_with(state.control.address.pg, point.linked, Lsn::MAX) {
-            if scanned.iter().all(|other| other.lap != chunk.lap) {
-                let at = scanned.partition_point(|other| other.lap < chunk.lap);
-                scanned.insert(at, log.rescan(&chunk).await?);
-            }
-        }
         let core = SegmentCore::restore(state.control.clone(), point);
         cores.insert(*segment, Restoring { core, applied, is_sound: !remembered.has_rot });
     }
@@ -224,11 +256,10 @@ async fn restore_segments<S: Storage>(
     }
     for Restoring { mut core, applied, is_sound } in cores.into_values() {
         core.on_coalesced(applied.min(core.coalesce_limit()));
-        core.set_clean(is_sound && !node.needs_rebuild.get());
+        core.set_clean(is_sound);
         while core.poll_output().is_some() {}
         node.adopt(core);
     }
-    Ok(())
 }
 
 /// A segment's machine while its records are being fed to it.

@@ -151,8 +151,7 @@ impl<S: Storage> Shard<S> {
     async fn serve_page(&self, slot: usize, to: Origin, read: ReadPage) -> Result<(), ShardError> {
         let made = self.make_page(slot, read.to.pg, read.page, read.read_point).await;
         match made {
-            Ok(made) => {
-                let mut image = made.page.clone();
+            Ok(mut image) => {
                 image.seal(read.page);
                 let image = SharedBytes::from((image.into_box() as Box<[u8]>).into_vec());
                 let reply = PageReply { from: read.to, request: read.request, image };

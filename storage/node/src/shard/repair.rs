@@ -105,7 +105,7 @@ impl<S: Storage> Shard<S> {
         let others = (0..self.nodes.len()).filter(|other| *other != slot);
         for other in others.filter(|other| !self.nodes[*other].needs_rebuild.get()) {
             let peer = Rc::clone(&self.nodes[other].store.borrow());
-            if !self.is_as_new(&peer, other, &store, slot) {
+            if !self.is_as_new(other, slot) {
                 continue;
             }
             let Ok(Some(mut image)) = peer.read(page).await else { continue };
@@ -135,12 +135,13 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Makes the page stores that were lost anew, from a node whose store is whole.
-    async fn rebuild_lost_stores(&self) -> Result<(), ShardError> {
-        for slot in 0..self.nodes.len() {
+    pub(super) async fn rebuild_lost_stores(&self) -> Result<(), ShardError> {
+        let stores = self.identity.borrow().stores;
+        for slot in 0..stores {
             if !self.nodes[slot].needs_rebuild.get() {
                 continue;
             }
-            for other in 0..self.nodes.len() {
+            for other in 0..stores {
                 if self.nodes[other].needs_rebuild.get() {
                     continue;
                 }
@@ -182,12 +183,12 @@ impl<S: Storage> Shard<S> {
             }
         }
         store.stage(&mut staged, &images).await?;
-        let applied = self.applied_at(slot, from, &peer);
+        let applied: Vec<_> = self.sharing(slot).flat_map(|(slot, _)| self.applied_at(slot, from)).collect();
         store.switch(staged, &applied).await?;
         identity.write(&*self.storage).await?;
         *self.identity.borrow_mut() = identity;
         *self.nodes[slot].store.borrow_mut() = Rc::new(store);
-        self.note_applied(slot, applied);
+        self.note_applied(applied);
         self.deliver();
         self.nodes[slot].needs_rebuild.set(false);
         self.nodes[slot].knows_slots.set(true);
@@ -232,7 +233,7 @@ impl<S: Storage> Shard<S> {
                 continue;
             }
             let store = Rc::clone(&self.nodes[slot].store.borrow());
-            if !self.is_as_new(&store, slot, &self.nodes[from].store.borrow(), from) {
+            if !self.is_as_new(slot, from) {
                 continue;
             }
             match store.read(page).await {
@@ -250,22 +251,24 @@ impl<S: Storage> Shard<S> {
     /// Whether the images of the node in `slot` contain all that those of another do. Stores switch to the same
     /// images, unless one has had no room for them, or a crash came between the switches of two: an image from one
     /// that is behind would lack records that are nowhere else any more.
-    fn is_as_new(
-        &self,
-        store: &PageStore<S::Pages>,
-        slot: usize,
-        than: &PageStore<S::Pages>,
-        other: usize,
-    ) -> bool {
-        let wanted = self.applied_at(slot, other, than);
-        wanted.iter().all(|(segment, lsn)| store.applied(*segment) >= *lsn)
+    fn is_as_new(&self, slot: usize, other: usize) -> bool {
+        let is_as_new = |pg: &PgId| self.stored_to(slot, *pg) >= self.stored_to(other, *pg);
+        self.sharing(other).all(|(_, node)| node.by_group.borrow().keys().all(is_as_new))
     }
 
     /// How far the records of one node's segments are contained in the images of another.
-    fn applied_at(&self, slot: usize, from: usize, peer: &PageStore<S::Pages>) -> Vec<(SegmentId, Lsn)> {
-        let (ours, theirs) = (self.nodes[slot].by_group.borrow(), self.nodes[from].by_group.borrow());
-        let of_peer = |(pg, segment): (&PgId, &SegmentId)| Some((*segment, peer.applied(*theirs.get(pg)?)));
-        ours.iter().filter_map(of_peer).collect()
+    fn applied_at(&self, slot: usize, from: usize) -> Vec<(SegmentId, Lsn)> {
+        self.nodes[slot]
+            .by_group
+            .borrow()
+            .iter()
+            .map(|(pg, segment)| (*segment, self.stored_to(from, *pg)))
+            .collect()
+    }
+
+    /// Up to where the store that a node uses contains a group's records, whoever's segment they came by.
+    pub(super) fn stored_to(&self, slot: usize, pg: PgId) -> Lsn {
+        self.sharing(slot).map(|(slot, _)| self.contained(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }
 
     /// A segment whose log was found damaged counts again once it has everything its peers have, and has

@@ -132,10 +132,15 @@ impl<S: Storage> Shard<S> {
         token: ControlToken,
         linked: Lsn,
     ) -> Result<(), ShardError> {
-        let Some(staged) = self.take_taken(slot, segment) else {
+        let Some(mut staged) = self.take_taken(slot, segment) else {
             return self.abandon_images(slot, segment, None);
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
+        let pg = self.nodes[slot].segments.borrow().get(&segment).map(|core| core.control().address.pg);
+        if pg.is_some_and(|pg| self.stored_to(slot, pg) > linked) {
+            // A node that shares the store has brought it further, and the log may have given up the difference.
+            store.abandon(std::mem::take(&mut staged));
+        }
         match store.switch(staged, &[(segment, linked)]).await {
             Ok(()) => {}
             Err(StoreError::Full) => return self.abandon_images(slot, segment, None),

@@ -37,6 +37,7 @@ impl<S: Storage> Shard<S> {
                 Either::Right(_) => Work::Messages(Vec::new()),
             };
             let Work::Messages(messages) = work else { break };
+            let is_tick = messages.is_empty();
             for (from, message) in messages {
                 self.take_message(from, message);
             }
@@ -51,7 +52,8 @@ impl<S: Storage> Shard<S> {
             }
             self.forget_givings();
             self.deliver();
-            let is_idle = self.handle.is_quiet() && self.log.full_chunks().len() > 1;
+            let is_idle = self.handle.is_quiet() && self.log.full_chunks().len() > 1
+                || is_tick && self.chains.borrow().has_made();
             if self.awaits_progress.take() | self.was_filled.take() | self.starved.get() | is_idle {
                 self.background_wanted.set();
             }
@@ -223,7 +225,11 @@ impl<S: Storage> Shard<S> {
             // A chunk that was begun from the reserve is none for records: what frees space must be written.
             let for_records = self.log.free_chunks() >= RESERVED_CHUNKS;
             let wanted = if for_records { load.groups.len() } else { load.urgent_count() };
+            let was_well_begun = self.log.is_well_begun();
             let count = self.log.append(&load.groups[..wanted]).await?;
+            if self.log.is_well_begun() && !was_well_begun {
+                self.background_wanted.set();
+            }
             self.count(|counters| counters.log_writes += u64::from(count > 0));
             load.complete(count, &mut completed);
             let (is_done, is_urgent) = (load.groups.is_empty(), load.urgent_count() > 0);

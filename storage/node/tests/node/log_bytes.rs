@@ -26,6 +26,7 @@ fn shape() -> LogShape {
         max_chunks: 12,
         nodes: (0..NODES as u16).map(NodeId::new).collect(),
         cached_blocks: 0,
+        fresh_bytes: 0,
     }
 }
 

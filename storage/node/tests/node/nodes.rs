@@ -80,6 +80,7 @@ impl Nodes {
             // Every node is asked for its own.
             cached_pages: 0,
             cached_blocks: 0,
+            fresh_bytes: 0,
             cached_index_nodes: 4,
         };
         let members = (0..NODES).map(|node| Member {
@@ -129,6 +130,7 @@ impl Nodes {
         let outbound = Box::new(self.said.clone());
         let identity = ShardIdentity {
             log_id: 5,
+            stores: 3,
             chunk_bytes: options.chunk_bytes,
             nodes: (0..NODES).map(|node| (NodeId::new(node), 100 * u64::from(node + 1))).collect(),
         };

@@ -47,9 +47,9 @@ fn a_store_that_missed_a_switch_gets_the_images() {
     while nodes.counters().chunks_in_use < 3 {
         nodes.put(nodes.last.get() % 3, LONG, &all(), false);
     }
-    // Node 3 fails where the others make their images current.
+    // Node 1 fails where the others make their images current.
     let names = now(nodes.storage.names()).expect("names are known");
-    let store = names.iter().find(|name| name.starts_with("pages/node-3-")).expect("it has a store");
+    let store = names.iter().find(|name| name.starts_with("pages/node-1-")).expect("it has a store");
     nodes.storage.inject(store, Fault::Flush);
     nodes.announce(&all());
     nodes.announce(&all());

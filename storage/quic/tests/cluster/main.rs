@@ -6,5 +6,6 @@ mod gossip;
 #[path = "../../../embedded/tests/cluster/model.rs"]
 mod model;
 mod nodes;
+mod shards;
 mod strangers;
 mod wiped;

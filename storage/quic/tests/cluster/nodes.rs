@@ -8,26 +8,26 @@ use std::time::{Duration, Instant};
 use redoubt_client::{
     MemoryMetadata, MetadataStore, Receiver, Transport, Volume, VolumeShape, WriterOptions,
 };
-use redoubt_embedded::{ShardThread, new_identity};
+use redoubt_embedded::{ShardPlan, Shards};
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
-use redoubt_quic::{Addresses, Identity, MemberName, NodeServer, QuicTransport, tls};
+use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
 
 /// Where nodes listen: what a cluster keeps in its metadata.
 #[derive(Clone, Default)]
-pub struct Listening(Arc<Mutex<HashMap<NodeId, SocketAddr>>>);
+pub struct Listening(Arc<Mutex<HashMap<NodeId, NodeAddress>>>);
 
-impl Addresses for Listening {
-    fn address(&self, node: NodeId) -> Option<SocketAddr> {
-        self.0.lock().expect("no panic").get(&node).copied()
+impl Listening {
+    pub fn set(&self, node: NodeId, address: NodeAddress) {
+        self.0.lock().expect("no panic").insert(node, address);
     }
 }
 
-/// A node that runs.
-struct Running {
-    server: NodeServer,
-    shard: ShardThread,
+impl Addresses for Listening {
+    fn address(&self, node: NodeId) -> Option<NodeAddress> {
+        self.0.lock().expect("no panic").get(&node).cloned()
+    }
 }
 
 /// The nodes, running or not.
@@ -35,9 +35,11 @@ pub struct Nodes {
     tls: tempfile::TempDir,
     pub listening: Listening,
     storages: HashMap<NodeId, ForgettingStorage>,
-    running: HashMap<NodeId, Running>,
+    running: HashMap<NodeId, Shards>,
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,
+    /// How many shards the next node to start has.
+    pub shards: usize,
 }
 
 pub fn all() -> Vec<NodeId> {
@@ -70,6 +72,7 @@ impl Nodes {
             running: HashMap::new(),
             metadata: Arc::new(MemoryMetadata::default()),
             options,
+            shards: 1,
         };
         all().into_iter().for_each(|node| nodes.make(node));
         nodes
@@ -82,40 +85,36 @@ impl Nodes {
     /// Starts a node on an empty disk.
     pub fn make(&mut self, node: NodeId) {
         self.storages.insert(node, ForgettingStorage::new());
-        self.run(node, true);
+        self.restart(node);
     }
 
     /// Starts a node again on its disk.
     pub fn restart(&mut self, node: NodeId) {
-        self.run(node, false);
-    }
-
-    fn run(&mut self, node: NodeId, is_new: bool) {
-        let handle = ShardHandle::new();
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let identity = self.identity(MemberName::Node(node));
-        let server = NodeServer::bind(&identity, listen, handle.clone()).expect("a socket");
-        let new = is_new.then(|| new_identity(vec![node], self.options.chunk_bytes).expect("random numbers"));
-        let storage = self.storages[&node].clone();
-        let shard = ShardThread::start(storage, new, self.options, handle, server.outbound(), |_| {});
-        let shard = shard.expect("the node starts");
-        self.listening.0.lock().expect("no panic").insert(node, server.address());
-        let addresses: Arc<dyn Addresses> = Arc::new(self.listening.clone());
-        server.serve(&all(), &addresses);
-        self.running.insert(node, Running { server, shard });
+        let (identity, addresses) = (self.identity(MemberName::Node(node)), Arc::new(self.listening.clone()));
+        let mut server = NodeServer::new(identity, listen, &all(), addresses).expect("a thread");
+        let plan =
+            ShardPlan { nodes: vec![node], executors: self.shards, is_pinned: false, options: self.options };
+        let connect = |shard| Ok(server.add_shard(shard).expect("a socket"));
+        let shards = Shards::start(&self.storages[&node], &plan, connect, |_| {}).expect("the node starts");
+        self.listening.set(node, server.into_address(shards.placement()));
+        self.running.insert(node, shards);
     }
 
     /// Stops a node; what it had not flushed is lost.
     pub fn kill(&mut self, node: NodeId) {
         let running = self.running.remove(&node).expect("it runs");
         self.storages[&node].kill(u64::from(node.get()));
-        drop(running.server);
         // It cannot flush any more: the end of its shard is an error, or not, if it was idle.
-        let _ = running.shard.stop();
+        let _ = running.stop();
     }
 
     pub fn shard(&self, node: NodeId) -> &ShardHandle {
-        self.running[&node].shard.handle()
+        &self.shards_of(node)[0]
+    }
+
+    pub fn shards_of(&self, node: NodeId) -> &[ShardHandle] {
+        self.running[&node].handles()
     }
 
     fn connect(&self) -> (Receiver, Arc<dyn Transport>) {

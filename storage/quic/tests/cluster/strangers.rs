@@ -25,7 +25,7 @@ fn another_authority_and_nonsense_are_refused() {
     let stranger = QuicTransport::start(&identity, &all(), addresses, &receiver).expect("sockets");
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     for node in all() {
-        let address = nodes.listening.address(node).expect("it listens");
+        let address = nodes.listening.address(node).expect("it listens").shards[0];
         for length in [0, 1, 20, 1200, 1500] {
             let bytes: Vec<u8> = (0..length).map(|at| (at * 37 + length) as u8 | 0xc0).collect();
             socket.send_to(&bytes, address).expect("sent");

@@ -1,0 +1,56 @@
+//! Data directories that earlier releases made (`upgrade/make`) open whole, and go on working.
+
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade").join(name)
+}
+
+fn unpack(name: &str) -> PathBuf {
+    let home = scratch_dir(name);
+    let mut tar = Command::new("tar").arg("-xC").arg(&home).stdin(Stdio::piped()).spawn().expect("tar runs");
+    let packed = File::open(fixture(&format!("{name}.tar.zst"))).expect("it is committed");
+    zstd::stream::copy_decode(packed, tar.stdin.take().expect("a pipe")).expect("it unpacks");
+    assert!(tar.wait().expect("tar ends").success());
+    home.join("data")
+}
+
+/// What pg_dump prints, without what depends on its version.
+fn dump(server: &Server) -> String {
+    let address = ["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres", "postgres"];
+    let output = Command::new("pg_dump").args(address).output().expect("pg_dump comes with psql");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let counts =
+        |line: &&str| !["--", "\\restrict", "\\unrestrict", "\n"].iter().any(|start| line.starts_with(start));
+    String::from_utf8_lossy(&output.stdout).split_inclusive('\n').filter(counts).collect()
+}
+
+fn check(name: &str, arguments: &[&str]) {
+    let dir = unpack(name);
+    let server = Server::start_with(&dir, unused_port(), arguments);
+    assert_eq!(dump(&server), fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed"));
+    assert_eq!(server.psql("INSERT INTO shop.customers (name) VALUES (' new ') RETURNING name"), "new");
+    for (sql, error) in [
+        ("INSERT INTO shop.customers (name) VALUES ('customer 7')", "violates unique constraint"),
+        ("INSERT INTO shop.orders VALUES (0, 999, '2026-05-05', 1)", "violates foreign key constraint"),
+        ("DELETE FROM shop.customers WHERE id = 3", "violates foreign key constraint"),
+    ] {
+        assert!(server.try_psql(sql).expect_err(sql).contains(error), "{sql}");
+    }
+    assert_eq!(server.stop(), Some(0));
+    let version = fs::read_to_string(dir.join("REDOUBT_VERSION")).expect("a cluster");
+    assert!(version.starts_with("3\n"), "an older server must refuse it now: {version}");
+    let more = ["-c", "redoubt.shards=2", "-c", "redoubt.log_lazy_size=16MB"];
+    let server = Server::start_with(&dir, unused_port(), &[arguments, &more].concat());
+    assert_eq!(server.psql("SELECT count(*) FROM shop.customers"), "41");
+    assert_eq!(server.stop(), Some(0));
+}
+
+#[test]
+fn format_2() {
+    check("format-2-embedded", &[]);
+    check("format-2-processes", &["--processes"]);
+}

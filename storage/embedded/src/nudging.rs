@@ -1,0 +1,74 @@
+//! The clock of shards: once a second they learn how busy the rest of the process is.
+
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use redoubt_node::ShardHandle;
+use rustix::time::{ClockId, clock_gettime};
+
+/// How often the nodes look whether a full device has space again, and whether the process has time to spare.
+const NUDGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Lets the nodes look every now and then whether a full device has space again, and whether anybody is busy.
+pub(crate) fn start_nudging(
+    shards: Vec<ShardHandle>,
+    statistics: Vec<PathBuf>,
+) -> io::Result<mpsc::Sender<()>> {
+    let (keep, ended) = mpsc::channel::<()>();
+    thread::Builder::new().name("redoubt-nudge".into()).spawn(move || {
+        while ended.recv_timeout(NUDGE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+            let time = company_time(&statistics);
+            shards.iter().for_each(|shard| shard.nudge(time));
+        }
+    })?;
+    Ok(keep)
+}
+
+/// Where the kernel tells how long the calling thread has run.
+pub(crate) fn own_statistics() -> PathBuf {
+    // Elsewhere than under Linux there is no such file, and nothing is found in it.
+    fs::read_link("/proc/thread-self")
+        .map(|own| Path::new("/proc").join(own).join("schedstat"))
+        .unwrap_or_default()
+}
+
+/// The processor time that all threads of this process have taken, but for those that these statistics are of.
+///
+/// Where the kernel does not account for threads those count as well: a shard that makes images then takes itself
+/// for company, and pauses now and then.
+fn company_time(statistics: &[PathBuf]) -> Duration {
+    let taken_ns = |thread: &PathBuf| fs::read_to_string(thread).ok()?.split(' ').next()?.parse::<u64>().ok();
+    let own_ns = statistics.iter().filter_map(taken_ns).sum();
+    processor_time(ClockId::ProcessCPUTime).saturating_sub(Duration::from_nanos(own_ns))
+}
+
+/// What a clock of processor time shows.
+fn processor_time(clock: ClockId) -> Duration {
+    // Such clocks begin at zero, so that there is always an answer.
+    clock_gettime(clock).try_into().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Computes until this thread has taken so much more processor time.
+    fn work(time: Duration) {
+        let until = processor_time(ClockId::ThreadCPUTime) + time;
+        while processor_time(ClockId::ThreadCPUTime) < until {}
+    }
+
+    #[test]
+    fn a_shard_is_not_its_own_company() {
+        let (much, most) = (Duration::from_millis(300), Duration::from_millis(250));
+        let before = company_time(&[own_statistics()]);
+        thread::spawn(move || work(much)).join().expect("it only computes");
+        assert!(company_time(&[own_statistics()]) - before >= most, "another thread's time counts");
+        work(much);
+        // Whatever else this process does counts on both sides.
+        let counted = company_time(&[own_statistics()]);
+        assert!(processor_time(ClockId::ProcessCPUTime) - counted >= most, "its own does not");
+    }
+}

@@ -1,0 +1,215 @@
+//! The shards of a storage, each with its own log and page stores, on executor threads that share nothing.
+//!
+//! The first shard's files lie in the storage itself, the others' in `shard-1/` and so on. A start with more executors
+//! than there are shards adds shards. After one with fewer, an executor runs several, and new groups go to the first.
+
+use std::io;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::mpsc;
+use std::thread::{self, JoinHandle};
+
+use futures_util::future::try_join_all;
+use redoubt_io::{Storage, Within, block_on};
+use redoubt_node::{
+    Counters, MAX_SHARDS, Outbound, Placement, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions,
+};
+use redoubt_protocol::NodeId;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+use crate::nudging::{own_statistics, start_nudging};
+
+/// Nodes of one shard keep no more copies of a page image than this: one for each zone.
+const MAX_STORES: usize = 3;
+
+/// What is to run.
+#[derive(Clone, Debug)]
+pub struct ShardPlan {
+    /// The nodes that every shard has a part of.
+    pub nodes: Vec<NodeId>,
+    /// Threads, from one to [`MAX_SHARDS`].
+    pub executors: usize,
+    /// Whether each is bound to a core.
+    pub is_pinned: bool,
+    /// Each shard's log and caches.
+    pub options: ShardOptions,
+}
+
+/// Keeps shards running. They stop, after what was asked of them before, when this is dropped.
+pub struct Shards {
+    handles: Vec<ShardHandle>,
+    threads: Vec<JoinHandle<Result<(), ShardError>>>,
+    /// Dropping it ends the thread that nudges the nodes.
+    nudging: Option<mpsc::Sender<()>>,
+}
+
+/// The storages of the shards that there are, and of more if these are fewer than `at_least`.
+///
+/// # Errors
+/// When the storage cannot be listed.
+pub fn shard_storages<S: Storage + Clone>(storage: &S, at_least: usize) -> io::Result<Vec<Within<S>>> {
+    let number = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse::<usize>().ok();
+    let last =
+        block_on(storage.names())?.iter().filter_map(number).filter(|number| *number < MAX_SHARDS).max();
+    let prefix = |number| if number == 0 { String::new() } else { format!("shard-{number}/") };
+    let count = at_least.max(last.unwrap_or(0) + 1);
+    Ok((0..count).map(|number| Within::new(storage.clone(), prefix(number))).collect())
+}
+
+impl Shards {
+    /// Opens the shards that are there, makes those that are missing, and runs them. `connect` is called for each in
+    /// turn; what it gives is called on the shard's thread. When an executor has ended, `on_end` is told how.
+    ///
+    /// # Errors
+    /// When one cannot be made, opened or connected.
+    pub fn start<S, C>(
+        storage: &S,
+        plan: &ShardPlan,
+        mut connect: impl FnMut(ShardHandle) -> io::Result<C>,
+        on_end: impl FnOnce(&Result<(), ShardError>) + Clone + Send + 'static,
+    ) -> Result<Self, ShardError>
+    where
+        S: Storage + Clone + Send + 'static,
+        C: FnOnce() -> io::Result<Box<dyn Outbound>> + Send + 'static,
+    {
+        let mut shards = Self { handles: Vec::new(), threads: Vec::new(), nudging: None };
+        let mut executors: Vec<Vec<_>> = (0..plan.executors).map(|_| Vec::new()).collect();
+        for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
+            let handle = ShardHandle::new();
+            shards.handles.push(handle.clone());
+            executors[number % plan.executors].push(Unopened {
+                storage,
+                connect: connect(handle.clone())?,
+                handle,
+            });
+        }
+        let mut starting = Vec::new();
+        for (number, own) in executors.into_iter().enumerate() {
+            let (storage, plan, on_end) = (storage.clone(), plan.clone(), on_end.clone());
+            let (started, wait_started) = mpsc::channel();
+            shards.threads.push(thread::Builder::new().name("redoubt-shard".into()).spawn(move || {
+                let pinned = if plan.is_pinned { pin(number) } else { Ok(()) };
+                let driven = pinned.and_then(|()| storage.drive(run(own, plan, started)));
+                let result = driven.unwrap_or_else(|error| Err(error.into()));
+                on_end(&result);
+                result
+            })?);
+            starting.push(wait_started);
+        }
+        let ended = |_| io::Error::other("a shard's thread ended while it was starting");
+        let statistics =
+            starting.iter().map(|started| started.recv().map_err(ended)?).collect::<Result<_, _>>()?;
+        shards.nudging = Some(start_nudging(shards.handles.clone(), statistics)?);
+        Ok(shards)
+    }
+
+    /// The ways into the shards.
+    pub fn handles(&self) -> &[ShardHandle] {
+        &self.handles
+    }
+
+    /// What they have done together.
+    pub fn counters(&self) -> Counters {
+        self.handles.iter().map(ShardHandle::counters).sum()
+    }
+
+    /// Which shard holds which group, or will.
+    pub fn placement(&self) -> Placement {
+        let held = |(number, shard): (usize, &ShardHandle)| {
+            shard.statuses().into_iter().map(move |status| (number, status.from))
+        };
+        Placement::new(self.threads.len(), self.handles.iter().enumerate().flat_map(held))
+    }
+
+    /// Stops the shards after what was asked of them before.
+    ///
+    /// # Errors
+    /// Why one had stopped already, if one had.
+    pub fn stop(mut self) -> Result<(), ShardError> {
+        self.end()
+    }
+
+    fn end(&mut self) -> Result<(), ShardError> {
+        self.nudging = None;
+        self.handles.iter().for_each(ShardHandle::close);
+        let ended: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
+        ended.into_iter().try_for_each(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    }
+}
+
+impl Drop for Shards {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            return self.handles.iter().for_each(ShardHandle::close);
+        }
+        // The failure was reported when it happened.
+        let _ = self.end();
+    }
+}
+
+/// A shard on its way to its thread.
+struct Unopened<S, C> {
+    storage: S,
+    handle: ShardHandle,
+    connect: C,
+}
+
+/// An executor's life. Whoever started it hears why its shards cannot be opened, or where its statistics are.
+async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
+    shards: Vec<Unopened<S, C>>,
+    plan: ShardPlan,
+    started: mpsc::Sender<Result<PathBuf, ShardError>>,
+) -> Result<(), ShardError> {
+    let open =
+        async |Unopened { storage, handle, connect }: Unopened<S, C>| match ShardIdentity::read(&storage)
+            .await?
+        {
+            Some(_) => Shard::open(Rc::new(storage), plan.options, handle, connect()?).await,
+            None => {
+                Shard::create(Rc::new(storage), new_identity(&plan)?, plan.options, handle, connect()?).await
+            }
+        };
+    match try_join_all(shards.into_iter().map(open)).await {
+        Ok(shards) => {
+            let _ = started.send(Ok(own_statistics()));
+            try_join_all(shards.iter().map(Shard::run)).await.map(drop)
+        }
+        Err(error) => {
+            let _ = started.send(Err(error));
+            Ok(())
+        }
+    }
+}
+
+/// Binds the calling thread to one of the cores that it may use.
+fn pin(number: usize) -> io::Result<()> {
+    let allowed = sched_getaffinity(None)?;
+    let mut own = CpuSet::new();
+    (0..CpuSet::MAX_CPU)
+        .filter(|core| allowed.is_set(*core))
+        .cycle()
+        .skip(number)
+        .take(1)
+        .for_each(|core| own.set(core));
+    Ok(sched_setaffinity(None, &own)?)
+}
+
+fn new_identity(plan: &ShardPlan) -> io::Result<ShardIdentity> {
+    let number = || random().map(u64::from_le_bytes);
+    Ok(ShardIdentity {
+        log_id: number()?,
+        chunk_bytes: plan.options.chunk_bytes,
+        nodes: plan.nodes.iter().map(|node| Ok((*node, number()?))).collect::<io::Result<_>>()?,
+        stores: plan.nodes.len().min(MAX_STORES),
+    })
+}
+
+/// Random bytes from the system.
+///
+/// # Errors
+/// When it has none.
+pub fn random<const N: usize>() -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
+}

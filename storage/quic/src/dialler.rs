@@ -1,0 +1,103 @@
+//! The connections to one node, one for each of its shards, dialled again whenever one of them ends.
+
+use std::time::{Duration, Instant};
+
+use redoubt_page::PgId;
+use redoubt_protocol::{NodeId, Origin};
+
+use crate::addresses::{NodeAddress, Resolver};
+use crate::endpoint::Endpoint;
+use crate::error::LinkError;
+use crate::link::Link;
+
+/// The least and the most time between two looks at the address of a node that is not connected. In between it is a
+/// sixteenth of the time for which it has not been.
+const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+/// The least and the most time between two attempts at the same address.
+const ATTEMPTS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+
+pub(crate) struct Dialler {
+    pub(crate) node: NodeId,
+    address: Option<NodeAddress>,
+    /// By shard; none between attempts.
+    links: Vec<Origin>,
+    is_up: bool,
+    down_since: Instant,
+    look_at: Instant,
+    dial_at: Instant,
+}
+
+impl Dialler {
+    pub(crate) fn new(node: NodeId) -> Self {
+        let now = Instant::now();
+        Self {
+            node,
+            address: None,
+            links: Vec::new(),
+            is_up: false,
+            down_since: now,
+            look_at: now,
+            dial_at: now,
+        }
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.is_up
+    }
+
+    pub(crate) fn owns(&self, link: Origin) -> bool {
+        self.links.contains(&link)
+    }
+
+    /// The connection to the shard that holds a group, while all stand.
+    pub(crate) fn link_for(&self, pg: PgId) -> Option<Origin> {
+        self.address.as_ref().filter(|_| self.is_up).map(|address| self.links[address.placement.shard_of(pg)])
+    }
+
+    /// When `look` has something to do.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        (!self.is_up).then_some(self.look_at)
+    }
+
+    /// Dials if it is time. An attempt at an address that the node has left is given up at once.
+    pub(crate) fn look(&mut self, endpoint: &mut Endpoint, resolver: &Resolver, now: Instant) {
+        if self.is_up || now < self.look_at {
+            return;
+        }
+        self.look_at = now + ((now - self.down_since) / 16).clamp(LOOKS.0, LOOKS.1);
+        let Some(address) = resolver.ask(self.node) else { return };
+        if self.address.as_ref() == Some(&address) && (!self.links.is_empty() || now < self.dial_at) {
+            return;
+        }
+        self.hang_up(endpoint, now);
+        for shard in &address.shards {
+            match endpoint.dial(self.node, *shard, address.incarnation, now) {
+                Ok(link) => self.links.push(link),
+                Err(error) => {
+                    tracing::debug!(node = self.node.get(), %error, "storage node is not reachable");
+                    self.hang_up(endpoint, now);
+                    break;
+                }
+            }
+        }
+        self.address = Some(address);
+    }
+
+    /// One of its connections has opened. Returns whether the node is up from now on.
+    pub(crate) fn on_opened(&mut self, endpoint: &Endpoint) -> bool {
+        let are_open = self.links.iter().all(|link| endpoint.links.get(link).is_some_and(Link::is_open));
+        are_open && !std::mem::replace(&mut self.is_up, true)
+    }
+
+    /// Ends all of its connections. Returns whether the node was up.
+    pub(crate) fn hang_up(&mut self, endpoint: &mut Endpoint, now: Instant) -> bool {
+        for link in self.links.drain(..) {
+            endpoint.links.entry(link).and_modify(|link| link.close(LinkError::Closed));
+        }
+        if self.is_up {
+            self.down_since = now;
+        }
+        self.dial_at = now + (now - self.down_since).clamp(ATTEMPTS.0, ATTEMPTS.1);
+        std::mem::take(&mut self.is_up)
+    }
+}

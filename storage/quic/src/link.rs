@@ -1,0 +1,277 @@
+//! One connection: two streams of messages, behind a greeting.
+//!
+//! The member that dials opens both streams, and begins the first with who it is and whom it means:
+//!
+//! ```text
+//!  0  magic        "RdQL"
+//!  4  incarnation  u64, little endian: of the node that is dialled
+//! 12  name         20 bytes, padded with zeroes: the member that dials, as in its certificate
+//! ```
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quinn_proto::{
+    Connection, ConnectionHandle, Dir, Event, ReadError, Side, StreamEvent, StreamId, WriteError,
+};
+use redoubt_protocol::Message;
+
+use crate::error::LinkError;
+use crate::frames::{FrameReader, FrameWriter};
+use crate::tls::{MemberName, is_certified};
+
+const MAGIC: [u8; 4] = *b"RdQL";
+const GREETING_BYTES: usize = 32;
+/// How long a member may take to connect and say who it is.
+const GREETING_LIMIT: Duration = Duration::from_secs(5);
+
+/// A stream's purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// Everything that changes something, in order, and its answers.
+    Changes,
+    /// Page reads and their answers.
+    Reads,
+}
+
+impl Lane {
+    pub(crate) const BOTH: [Self; 2] = [Self::Changes, Self::Reads];
+
+    fn stream(self) -> StreamId {
+        StreamId::new(Side::Client, Dir::Bi, self as u64)
+    }
+}
+
+/// How far a connection has come.
+pub(crate) enum Stage {
+    /// This member dials one start of another.
+    Dialling {
+        own: MemberName,
+        other: MemberName,
+        incarnation: u64,
+    },
+    /// This start of a node was dialled, and has heard so much of the greeting.
+    Accepting {
+        incarnation: u64,
+        heard: Vec<u8>,
+    },
+    Open,
+    Closed,
+}
+
+/// What became of a connection.
+pub(crate) enum News {
+    /// It carries messages to and from this member.
+    Opened(MemberName),
+    Closed(LinkError),
+}
+
+pub(crate) struct Link {
+    pub(crate) handle: ConnectionHandle,
+    pub(crate) connection: Connection,
+    /// Something has happened since it was last asked for datagrams.
+    pub(crate) is_touched: bool,
+    /// When its first timer runs out.
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) news: VecDeque<News>,
+    stage: Stage,
+    begun: Instant,
+    streams: [Stream; 2],
+}
+
+#[derive(Default)]
+struct Stream {
+    reader: FrameReader,
+    writer: FrameWriter,
+    may_have_bytes: bool,
+}
+
+impl Link {
+    pub(crate) fn new(
+        (handle, connection): (ConnectionHandle, Connection),
+        stage: Stage,
+        now: Instant,
+    ) -> Self {
+        Self {
+            handle,
+            connection,
+            is_touched: true,
+            deadline: None,
+            news: VecDeque::new(),
+            stage,
+            begun: now,
+            streams: Default::default(),
+        }
+    }
+
+    /// Takes in what datagrams and timers have changed.
+    pub(crate) fn advance(&mut self, now: Instant) {
+        self.is_touched = true;
+        if let Err(error) = self.take_events(now) {
+            self.close(error);
+        }
+    }
+
+    fn take_events(&mut self, now: Instant) -> Result<(), LinkError> {
+        while let Some(event) = self.connection.poll() {
+            match event {
+                Event::Connected => self.greet()?,
+                Event::ConnectionLost { reason } => return Err(reason.into()),
+                Event::Stream(StreamEvent::Opened { dir }) => {
+                    while self.connection.streams().accept(dir).is_some() {}
+                    self.streams.iter_mut().for_each(|stream| stream.may_have_bytes = true);
+                }
+                Event::Stream(StreamEvent::Readable { id }) => {
+                    self.streams[usize::from(id == Lane::Reads.stream())].may_have_bytes = true;
+                }
+                _ => {}
+            }
+        }
+        self.hear_greeting()?;
+        match self.stage {
+            Stage::Accepting { .. } if now > self.begun + GREETING_LIMIT => {
+                Err(LinkError::Rules("it does not say who it is"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn greet(&mut self) -> Result<(), LinkError> {
+        let Stage::Dialling { own, other, incarnation } = self.stage else { return Ok(()) };
+        if !Lane::BOTH.iter().all(|lane| self.connection.streams().open(Dir::Bi) == Some(lane.stream())) {
+            return Err(LinkError::Rules("it allows too few streams"));
+        }
+        let mut greeting = [&MAGIC[..], &incarnation.to_le_bytes(), own.to_string().as_bytes()].concat();
+        greeting.resize(GREETING_BYTES, 0);
+        self.streams[Lane::Changes as usize].writer.chunks().push_back(greeting.into());
+        // Requests for pages overtake records.
+        self.open(other, Lane::Reads)
+    }
+
+    fn hear_greeting(&mut self) -> Result<(), LinkError> {
+        let Stage::Accepting { incarnation, heard } = &mut self.stage else { return Ok(()) };
+        if !self.streams[Lane::Changes as usize].may_have_bytes {
+            return Ok(());
+        }
+        read(&mut self.connection, Lane::Changes, GREETING_BYTES - heard.len(), |bytes| {
+            heard.extend_from_slice(bytes);
+            Ok(())
+        })?;
+        if heard.len() < GREETING_BYTES {
+            return Ok(());
+        }
+        let rest =
+            heard.strip_prefix(&MAGIC).ok_or(LinkError::Rules("its stream begins with something else"))?;
+        let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::Restarted)?;
+        let name =
+            std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
+        // Acknowledgements overtake pages.
+        self.open(name.ok_or(LinkError::Stranger("its name is no member's"))?, Lane::Changes)
+    }
+
+    fn open(&mut self, other: MemberName, first: Lane) -> Result<(), LinkError> {
+        if !is_certified(&self.connection, other) {
+            return Err(LinkError::Stranger("its certificate is another member's"));
+        }
+        self.connection.send_stream(first.stream()).set_priority(1).map_err(|_| LinkError::Closed)?;
+        self.stage = Stage::Open;
+        self.news.push_back(News::Opened(other));
+        Ok(())
+    }
+
+    /// Ends the connection, unless it has ended.
+    pub(crate) fn close(&mut self, why: LinkError) {
+        if !matches!(std::mem::replace(&mut self.stage, Stage::Closed), Stage::Closed) {
+            self.connection.close(Instant::now(), 0_u32.into(), Bytes::new());
+            self.streams = Default::default();
+            self.is_touched = true;
+            self.news.push_back(News::Closed(why));
+        }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.stage, Stage::Open)
+    }
+
+    /// Whether a stream may have bytes that were not read.
+    pub(crate) fn is_readable(&self, lane: Lane) -> bool {
+        self.is_open() && self.streams[lane as usize].may_have_bytes
+    }
+
+    /// Reads up to so many bytes of a stream and appends the messages that they complete. Bytes that are no message,
+    /// or one that is not allowed, end the connection.
+    pub(crate) fn receive(
+        &mut self,
+        lane: Lane,
+        max_bytes: usize,
+        is_allowed: impl Fn(&Message) -> bool,
+        messages: &mut Vec<Message>,
+    ) {
+        if !self.is_readable(lane) {
+            return;
+        }
+        self.is_touched = true;
+        let (stream, first) = (&mut self.streams[lane as usize], messages.len());
+        match read(&mut self.connection, lane, max_bytes, |bytes| stream.reader.push(bytes, messages)) {
+            Ok(is_left) if messages[first..].iter().all(is_allowed) => stream.may_have_bytes = is_left,
+            failed => {
+                messages.truncate(first);
+                self.close(failed.err().unwrap_or(LinkError::Rules("this member may not say that")));
+            }
+        }
+    }
+
+    /// Queues a message.
+    pub(crate) fn send(&mut self, lane: Lane, message: &Message) {
+        if self.is_open() {
+            self.streams[lane as usize].writer.push(message);
+            self.is_touched = true;
+        }
+    }
+
+    /// Whether messages wait that the stream's window has had no room for.
+    pub(crate) fn is_blocked(&self, lane: Lane) -> bool {
+        self.streams[lane as usize].writer.is_blocked
+    }
+
+    /// Hands queued messages to QUIC, as far as the windows allow.
+    pub(crate) fn write(&mut self) {
+        for lane in Lane::BOTH {
+            let writer = &mut self.streams[lane as usize].writer;
+            let chunks = writer.chunks();
+            if chunks.is_empty() {
+                continue;
+            }
+            match self.connection.send_stream(lane.stream()).write_chunks(chunks.make_contiguous()) {
+                Ok(written) => drop(chunks.drain(..written.chunks)),
+                Err(WriteError::Blocked) => {}
+                Err(_) => return self.close(LinkError::Closed),
+            }
+            writer.is_blocked = !chunks.is_empty();
+        }
+    }
+}
+
+/// Hands `take` up to so many bytes of a stream. Returns whether more may be there.
+fn read(
+    connection: &mut Connection,
+    lane: Lane,
+    mut max_bytes: usize,
+    mut take: impl FnMut(&[u8]) -> Result<(), LinkError>,
+) -> Result<bool, LinkError> {
+    let mut stream = connection.recv_stream(lane.stream());
+    // Dropping them gives the other end credit for what was read.
+    let mut chunks = stream.read(true).map_err(|_| LinkError::Closed)?;
+    while max_bytes > 0 {
+        match chunks.next(max_bytes) {
+            Ok(Some(chunk)) => {
+                max_bytes -= chunk.bytes.len();
+                take(&chunk.bytes)?;
+            }
+            Err(ReadError::Blocked) => return Ok(false),
+            Ok(None) | Err(ReadError::Reset(_)) => return Err(LinkError::Closed),
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,84 @@
+//! Nodes with several shards, whose number changes between starts; nodes that have moved; more than a window at once.
+
+use std::net::UdpSocket;
+
+use redoubt_client::Volume;
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::NodeId;
+use redoubt_quic::{Addresses, NodeAddress};
+
+use crate::model::Model;
+use crate::nodes::{Nodes, SEGMENT_PAGES, all, eventually};
+
+/// Changes a page of each of so many groups, again and again.
+fn write(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
+    let pages: Vec<PageId> = (0..groups).map(|group| PageId::new(group * SEGMENT_PAGES)).collect();
+    let last = (0..20_u8).map(|round| model.put(volume, &pages, &[round; 40])).last().expect("some");
+    volume.wait_durable_blocking(last).expect("durable");
+    last
+}
+
+fn wait_until_all_have_everything(volume: &Volume) {
+    eventually("all segments are complete", || {
+        let groups = volume.status().groups;
+        groups.iter().all(|group| group.segments.iter().all(|s| s.view.ready && s.view.scl >= group.tail))
+    });
+}
+
+#[test]
+fn segments_stay_in_their_shards_whatever_the_count() {
+    let (mut nodes, mut model) = (Nodes::start(), Model::default());
+    let volume = nodes.create();
+    let mut check = |shards: usize, groups_before: u64, expect: &[&[u32]]| {
+        // One node at a time, each of which has then missed records that peers with another count give it.
+        nodes.shards = shards;
+        for node in all() {
+            nodes.kill(node);
+            write(&mut model, &volume, groups_before);
+            nodes.restart(node);
+            wait_until_all_have_everything(&volume);
+        }
+        let last = write(&mut model, &volume, expect.concat().len() as u64);
+        model.check_all(&volume, last);
+        wait_until_all_have_everything(&volume);
+        eventually("the groups are where they belong", || {
+            let held = nodes.shards_of(NodeId::new(1)).iter().map(|shard| shard.statuses());
+            held.map(|held| held.iter().map(|status| status.from.pg.get()).collect::<Vec<_>>())
+                .eq(expect.iter().copied())
+        });
+    };
+    check(2, 1, &[&[0, 2], &[1, 3]]);
+    check(3, 4, &[&[0, 2], &[1, 3, 4], &[5]]);
+    check(1, 6, &[&[0, 2, 6, 7], &[1, 3, 4], &[5]]);
+    let second = nodes.open();
+    model.check_all(&second, second.vdl());
+}
+
+#[test]
+fn an_attempt_at_an_address_that_a_node_has_left_is_given_up() {
+    let nodes = Nodes::start();
+    let node = NodeId::new(1);
+    let real = nodes.listening.address(node).expect("it listens");
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("a socket");
+    drop(nodes.create());
+    nodes
+        .listening
+        .set(node, NodeAddress { shards: vec![silent.local_addr().expect("bound")], ..real.clone() });
+    let volume = nodes.open();
+    silent.recv(&mut [0; 2048]).expect("it is dialled");
+    nodes.listening.set(node, real);
+    wait_until_all_have_everything(&volume);
+}
+
+#[test]
+fn more_records_and_reads_at_once_than_windows_and_queues_hold() {
+    let (nodes, mut model) = (Nodes::start(), Model::default());
+    let volume = nodes.create();
+    let pages: Vec<PageId> = (0..8000).map(|round| PageId::new(round % 3)).collect();
+    let last = pages.iter().map(|page| model.put(&volume, &[*page], &[7; 2000])).last().expect("some");
+    volume.wait_durable_blocking(last).expect("durable");
+    model.check_all(&volume, last);
+    for (page, read) in pages.iter().zip(volume.read_pages(&pages, last)) {
+        assert!(read.expect("readable") == model.page_at(*page, last), "page {page}");
+    }
+}
