@@ -97,6 +97,16 @@ pub fn loopback_bytes() -> u64 {
 /// How often the block device below a path has been told to flush its cache, if the kernel counts that for it. Flushes
 /// that the kernel has put together count once.
 pub fn device_flushes(path: &Path) -> Option<u64> {
+    parse_flushes(&device_stat(path)?)
+}
+
+/// Bytes that the block device below a path has been given to write, by whomever.
+pub fn device_written_bytes(path: &Path) -> Option<u64> {
+    let sectors: u64 = device_stat(path)?.split_ascii_whitespace().nth(6)?.parse().ok()?;
+    Some(sectors * 512)
+}
+
+fn device_stat(path: &Path) -> Option<String> {
     let device = fs::metadata(path).ok()?.dev();
     // As makedev(3) puts them together.
     let major = ((device >> 32) & 0xffff_f000) | ((device >> 8) & 0xfff);
@@ -106,7 +116,7 @@ pub fn device_flushes(path: &Path) -> Option<u64> {
     if place.join("partition").exists() {
         place.pop();
     }
-    parse_flushes(&fs::read_to_string(place.join("stat")).ok()?)
+    fs::read_to_string(place.join("stat")).ok()
 }
 
 /// The sixteenth number of a block device's `stat`, which older kernels do not have.

@@ -18,6 +18,7 @@ mod recovery;
 mod redoubt;
 mod report;
 mod results;
+mod sustained;
 mod sysbench;
 mod tpch;
 mod tpch_queries;
@@ -61,6 +62,9 @@ struct Arguments {
     /// Scale factors at which the 22 queries of TPC-H are run.
     #[arg(long, value_delimiter = ',')]
     tpch: Vec<f64>,
+    /// Also run each server alone: TPC-B for so many seconds after a warm-up, kill -9, reads with a tenth cached.
+    #[arg(long, value_name = "SECONDS")]
+    sustained: Option<u32>,
     /// Where results go.
     #[arg(long, default_value = "bench/results")]
     results: PathBuf,
@@ -91,7 +95,8 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     );
     let names: Vec<PeerName> = PeerName::chosen(&arguments.only);
     let mut cells: Vec<Cell> = plan.cells(&arguments.only);
-    if cells.is_empty() && plan.kill_after_seconds.is_empty() && arguments.tpch.is_empty() {
+    let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && arguments.tpch.is_empty());
+    if !has_rounds && arguments.sustained.is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
     }
     let suite = Suite::fetch()?;
@@ -99,10 +104,18 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     let sysbench = fetch_sysbench(&suite, &mut cells, &mut results)?;
     let home = Home::new()?;
     let suite = postgres::reachable(suite, &home.0)?;
+    if let Some(seconds) = arguments.sustained {
+        let course =
+            sustained::Course { suite: &suite, home: &home.0.join("alone"), scale: plan.scale, seconds };
+        measure_alone(&course, &names, &mut results)?;
+    }
+    if !has_rounds {
+        return Ok(0);
+    }
     let mut peers = Vec::new();
     for name in &names {
         eprintln!("starting {name}");
-        peers.push(Peer::start(*name, &suite, &home.0.join(name.as_str()))?);
+        peers.push(Peer::start(*name, &suite, &home.0.join(name.as_str()), &[])?);
     }
     for peer in &mut peers {
         if results.load_time(peer.name).is_none() {
@@ -134,6 +147,20 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     results.write_charts()?;
     println!("results: {}", results.path().display());
     Ok(results.failed())
+}
+
+fn measure_alone(
+    course: &sustained::Course<'_>,
+    names: &[PeerName],
+    results: &mut Results,
+) -> Result<(), String> {
+    for server in sustained::servers(names) {
+        if results.sustained(course.seconds).iter().all(|done| done.server != server.0) {
+            results.note_sustained(course.seconds, course.run(server)?)?;
+        }
+    }
+    println!("{}", sustained::table(&results.sustained(course.seconds)));
+    Ok(())
 }
 
 /// sysbench, if a cell is its own. Where it cannot be had those cells are skipped, and the results say so.

@@ -36,6 +36,11 @@ impl PeerName {
         }
     }
 
+    /// Whether it is one of ours.
+    pub fn is_redoubt(self) -> bool {
+        matches!(self, PeerName::Embedded | PeerName::Processes)
+    }
+
     /// The peer of that name.
     pub fn by_name(name: &str) -> Option<PeerName> {
         PeerName::ALL.into_iter().find(|peer| peer.as_str() == name)
@@ -70,13 +75,13 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Makes its data below `home` and starts it.
-    pub fn start(name: PeerName, suite: &Suite, home: &Path) -> Result<Peer, String> {
+    /// Makes its data below `home` and starts it, with `more` settings that overrule the usual ones.
+    pub fn start(name: PeerName, suite: &Suite, home: &Path, more: &[String]) -> Result<Peer, String> {
         let server = match name {
-            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, 0)?),
-            PeerName::PgQuorum => Server::Postgres(Postgres::start(suite, home, 5)?),
-            PeerName::Embedded => Server::Redoubt(Redoubt::start(home, false)?),
-            PeerName::Processes => Server::Redoubt(Redoubt::start(home, true)?),
+            PeerName::PgSingle => Server::Postgres(Postgres::start(suite, home, 0, more)?),
+            PeerName::PgQuorum => Server::Postgres(Postgres::start(suite, home, 5, more)?),
+            PeerName::Embedded => Server::Redoubt(Redoubt::start(home, false, more)?),
+            PeerName::Processes => Server::Redoubt(Redoubt::start(home, true, more)?),
         };
         let peer = Peer { name, home: home.to_path_buf(), server };
         peer.wait_until_ready(suite)?;
@@ -104,6 +109,14 @@ impl Peer {
         match &self.server {
             Server::Postgres(server) => server.settings(),
             Server::Redoubt(server) => server.settings(),
+        }
+    }
+
+    /// Adds a setting for its next starts.
+    pub fn set(&mut self, setting: String) {
+        match &mut self.server {
+            Server::Postgres(server) => server.set(setting),
+            Server::Redoubt(server) => server.set(setting),
         }
     }
 

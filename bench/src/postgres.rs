@@ -23,7 +23,7 @@ pub struct Postgres {
 
 impl Postgres {
     /// Initialises and starts a cluster with so many standbys below `home`.
-    pub fn start(suite: &Suite, home: &Path, standbys: u32) -> Result<Postgres, String> {
+    pub fn start(suite: &Suite, home: &Path, standbys: u32, more: &[String]) -> Result<Postgres, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         if is_root() {
             output_of(Command::new("chown").args([UNPRIVILEGED, &shown(home)]))?;
@@ -32,6 +32,7 @@ impl Postgres {
             ["listen_addresses=127.0.0.1", "max_connections=2200"].map(str::to_string).to_vec();
         settings.push(format!("shared_buffers={}", crate::redoubt::shared_buffers(home)?));
         settings.push(format!("unix_socket_directories={}", shown(home)));
+        settings.extend_from_slice(more);
         let mut server = Postgres {
             suite: suite.clone(),
             home: home.to_path_buf(),
@@ -41,7 +42,7 @@ impl Postgres {
             settings,
         };
         let data = shown(&home.join("primary"));
-        let initialise = ["-D", &data, "-U", "postgres", "-A", "trust", "--no-locale", "-E", "UTF8"];
+        let initialise = ["-D", &data, "-U", "postgres", "-A", "trust", "--locale=C.UTF-8", "-E", "UTF8"];
         output_of(server.program("initdb").args(initialise))?;
         server.start_primary()?;
         for number in 1..=standbys {
@@ -71,6 +72,11 @@ impl Postgres {
     /// Settings that are not the defaults.
     pub fn settings(&self) -> Vec<String> {
         self.settings.clone()
+    }
+
+    /// Adds a setting for its next starts.
+    pub fn set(&mut self, setting: String) {
+        self.settings.push(setting);
     }
 
     /// `kill -9` of the primary, and its start.

@@ -18,15 +18,23 @@ pub struct Redoubt {
     port: u16,
     metrics_port: u16,
     processes: bool,
+    more: Vec<String>,
     server: Option<Owned>,
 }
 
 impl Redoubt {
     /// Initialises and starts a cluster below `home`.
-    pub fn start(home: &Path, processes: bool) -> Result<Redoubt, String> {
+    pub fn start(home: &Path, processes: bool, more: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
         let (port, metrics_port) = (unused_port(), unused_port());
-        let mut server = Redoubt { home: home.to_path_buf(), port, metrics_port, processes, server: None };
+        let mut server = Redoubt {
+            home: home.to_path_buf(),
+            port,
+            metrics_port,
+            processes,
+            more: more.to_vec(),
+            server: None,
+        };
         server.start_again()?;
         Ok(server)
     }
@@ -48,10 +56,16 @@ impl Redoubt {
             format!("redoubt.metrics_address=127.0.0.1:{}", self.metrics_port),
             format!("unix_socket_directories={}", self.home.display()),
         ];
+        settings.extend_from_slice(&self.more);
         if self.processes {
             settings.push("--processes".into());
         }
         settings
+    }
+
+    /// Adds a setting for its next starts.
+    pub fn set(&mut self, setting: String) {
+        self.more.push(setting);
     }
 
     /// `kill -9` of everything, and its start.

@@ -5,6 +5,7 @@ use crate::chart;
 use crate::figures::Spread;
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName};
+use crate::sustained::Sustained;
 use crate::tpch::Answered;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -28,6 +29,9 @@ struct Content {
     /// By scale factor: TPC-H's queries.
     #[serde(default)]
     tpch: Vec<(f64, Vec<Answered>)>,
+    /// By seconds of a cell: what each server did alone.
+    #[serde(default)]
+    sustained: Vec<(u32, Sustained)>,
     /// What could not be run here, and why.
     #[serde(default)]
     skipped: Vec<String>,
@@ -122,6 +126,17 @@ impl Results {
     /// Seconds of load before kill -9, and how long it took to be ready then.
     pub fn recoveries(&self) -> &[(String, u32, f64)] {
         &self.content.recoveries
+    }
+
+    /// Keeps what a server did alone.
+    pub fn note_sustained(&mut self, seconds: u32, sustained: Sustained) -> Result<(), String> {
+        self.content.sustained.push((seconds, sustained));
+        self.save()
+    }
+
+    /// What servers did alone in cells of so many seconds.
+    pub fn sustained(&self, seconds: u32) -> Vec<Sustained> {
+        self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
     }
 
     /// Keeps that something could not be run, and why.

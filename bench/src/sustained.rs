@@ -1,0 +1,206 @@
+//! Long runs, each server alone: writes until the log goes round, kill -9, then reads with a tenth of the data cached.
+
+use crate::accounting::device_written_bytes;
+use crate::cell::{Cell, Load, Protocol};
+use crate::measurement::Measurement;
+use crate::peer::{Peer, PeerName, output_of};
+use crate::{pgbench, recovery};
+use redoubt_conformance::Suite;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+const CLIENTS: u32 = 8;
+/// `shared_buffers` for each unit of pgbench's scale: for all of the data, and for a tenth of it.
+const AMPLE_KB: u32 = 512 * 1024 / 20;
+const SCARCE_KB: u32 = 32 * 1024 / 20;
+const SCANS: usize = 5;
+const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
+const PORTABLE: &str = "redoubt.io_method=portable";
+
+/// What one server did.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Sustained {
+    /// The peer, and how it differs from its defaults.
+    pub server: String,
+    figures: Vec<(String, f64)>,
+}
+
+/// The servers to run for these peers: their names, and whether they are kept from io_uring.
+pub fn servers(peers: &[PeerName]) -> Vec<(String, PeerName, bool)> {
+    let mut servers = Vec::new();
+    for peer in peers {
+        servers.push((peer.to_string(), *peer, false));
+        servers.extend(peer.is_redoubt().then(|| (format!("{peer}, portable"), *peer, true)));
+    }
+    servers
+}
+
+/// How long, over how much, and where.
+pub struct Course<'a> {
+    /// PostgreSQL's programs.
+    pub suite: &'a Suite,
+    /// A directory that does not exist, before and after each server.
+    pub home: &'a Path,
+    /// pgbench's scale.
+    pub scale: u32,
+    /// Of each TPC-B cell with eight clients. The warm-up takes half of it, every other cell a sixth.
+    pub seconds: u32,
+}
+
+impl Course<'_> {
+    /// Starts a server, measures it and removes it. Of a portable one only the first cell is taken.
+    pub fn run(&self, (server, name, is_portable): (String, PeerName, bool)) -> Result<Sustained, String> {
+        let mut settings = vec![format!("shared_buffers={}kB", AMPLE_KB * self.scale)];
+        settings.extend(is_portable.then(|| PORTABLE.to_string()));
+        let mut peer = Peer::start(name, self.suite, self.home, &settings)?;
+        let mut sustained = Sustained { server, figures: Vec::new() };
+        pgbench::load(self.suite, &peer, self.scale)?;
+        self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
+        let before = device_written_bytes(self.home);
+        let prepared = self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds)?;
+        sustained.note("TPC-B prepared, tps", prepared.tps);
+        sustained.note("its p99, ms", prepared.latency_ms[2]);
+        if let Some((after, before)) = device_written_bytes(self.home).zip(before) {
+            sustained.note(
+                "written a transaction, kB",
+                (after - before) as f64 / 1e3 / prepared.transactions as f64,
+            );
+        }
+        sustained.note("memory, MiB", prepared.peak_memory_kb as f64 / 1024.0);
+        if !is_portable {
+            self.go_on(&mut peer, &mut sustained)?;
+        }
+        drop(peer);
+        std::fs::remove_dir_all(self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
+        // The next server does not pay for this one's writes.
+        output_of(&mut Command::new("sync"))?;
+        Ok(sustained)
+    }
+
+    fn go_on(&self, peer: &mut Peer, sustained: &mut Sustained) -> Result<(), String> {
+        sustained.note(
+            "TPC-B simple, tps",
+            self.take(peer, Load::Tpcb, Protocol::Simple, CLIENTS, self.seconds)?.tps,
+        );
+        sustained.note(
+            "TPC-B prepared, one client, tps",
+            self.take(peer, Load::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
+        );
+        peer.set(format!("shared_buffers={}kB", SCARCE_KB * self.scale));
+        sustained.note("ready after kill -9, s", recovery::measure(self.suite, peer, 1, CLIENTS)?);
+        let used = output_of(Command::new("du").arg("-sk").arg(self.home))?;
+        let used_kb = used.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
+        sustained.note("on disk, GB", used_kb.ok_or(format!("du says {used}"))? * 1024.0 / 1e9);
+        let mut reads = self.read(peer)?;
+        for cache in ["a tenth cached", "file cache off"] {
+            if cache == "file cache off" && peer.name.is_redoubt() {
+                peer.set("redoubt.file_cache_size=0".into());
+                peer.kill_and_start()?;
+                peer.wait_until_ready(self.suite)?;
+                reads = self.read(peer)?;
+            }
+            sustained.note(&format!("{cache}: -S, tps"), reads.0.tps);
+            sustained.note(&format!("{cache}: scan, s"), reads.1);
+            sustained.note(&format!("{cache}: memory, MiB"), reads.0.peak_memory_kb as f64 / 1024.0);
+        }
+        Ok(())
+    }
+
+    /// `-S` after a warm-up twice as long, and the median time of a scan, whose answer is checked.
+    fn read(&self, peer: &Peer) -> Result<(Measurement, f64), String> {
+        self.take(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
+        let select = self.take(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
+        let expected = peer.sql(self.suite, "SELECT sum(delta) FROM pgbench_history")?;
+        let mut seconds = Vec::new();
+        for _ in 0..SCANS {
+            let started = Instant::now();
+            let sum = peer.sql(self.suite, SCAN)?;
+            seconds.push(started.elapsed().as_secs_f64());
+            if sum != expected {
+                return Err(format!("{}: the balances sum to {sum}, their history to {expected}", peer.name));
+            }
+        }
+        seconds.sort_by(f64::total_cmp);
+        Ok((select, seconds[SCANS / 2]))
+    }
+
+    fn take(
+        &self,
+        peer: &Peer,
+        load: Load,
+        protocol: Protocol,
+        clients: u32,
+        seconds: u32,
+    ) -> Result<Measurement, String> {
+        let cell = Cell { load, protocol, clients, idle: 0 };
+        let measured = Measurement::take(self.suite, None, peer, &cell, seconds.max(1))?;
+        match measured.failed {
+            0 => Ok(measured),
+            failed => Err(format!(
+                "{cell} on {}: {failed} failed. {}",
+                peer.name,
+                measured.trouble.unwrap_or_default()
+            )),
+        }
+    }
+}
+
+impl Sustained {
+    fn note(&mut self, name: &str, value: f64) {
+        eprintln!("{}: {name}: {}", self.server, shown(value));
+        self.figures.push((name.to_string(), value));
+    }
+
+    fn figure(&self, name: &str) -> Option<f64> {
+        self.figures.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
+    }
+
+    /// Whom a server is compared with: PostgreSQL with as many processes that flush, or itself on io_uring.
+    fn rival(&self) -> Option<&str> {
+        match PeerName::by_name(&self.server) {
+            Some(PeerName::Embedded) => Some(PeerName::PgSingle.as_str()),
+            Some(PeerName::Processes) => Some(PeerName::PgQuorum.as_str()),
+            Some(_) => None,
+            None => self.server.split(',').next(),
+        }
+    }
+}
+
+fn shown(value: f64) -> String {
+    if value >= 100.0 { format!("{value:.0}") } else { format!("{value:.2}") }
+}
+
+/// A Markdown table with a column for each server; in parentheses the ratio to its rival.
+pub fn table(all: &[Sustained]) -> String {
+    let Some(first) = all.first() else { return String::new() };
+    let row = |head: &str, cell: &dyn Fn(&Sustained) -> String| {
+        format!("| {head} | {} |\n", all.iter().map(cell).collect::<Vec<_>>().join(" | "))
+    };
+    let mut text = row("", &|one| one.server.clone()) + &row("---", &|_| "---".into());
+    for (name, _) in &first.figures {
+        text += &row(name, &|one| {
+            let rival = all.iter().find(|other| Some(other.server.as_str()) == one.rival());
+            match (one.figure(name), rival.and_then(|rival| rival.figure(name))) {
+                (Some(own), Some(rival)) => format!("{} ({:.2})", shown(own), own / rival),
+                (own, _) => own.map(shown).unwrap_or_default(),
+            }
+        });
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_server_is_compared_with_its_rival() {
+        let all = servers(&PeerName::ALL).into_iter().zip([400.0, 100.0, 800.0, 200.0, 300.0, 150.0]);
+        let all: Vec<_> =
+            all.map(|((server, ..), tps)| Sustained { server, figures: vec![("tps".into(), tps)] }).collect();
+        let expect = "| tps | 400 | 100 | 800 (2.00) | 200 (0.25) | 300 (3.00) | 150 (0.50) |";
+        assert_eq!(table(&all).lines().last(), Some(expect));
+    }
+}
