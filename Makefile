@@ -10,7 +10,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential sim bench opening soak
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=)"
@@ -19,6 +19,8 @@ help:
 	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (FILE=int4 shows one file or spec, ACCEPT=1; EXECUTOR=datafusion compares executors)"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random queries whose answers have to be PostgreSQL's  (SEEDS=a..b, QUERIES=n of each)"
+	@echo "make clients        real drivers and mappers of five languages against a new server"
+	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
@@ -57,6 +59,14 @@ differential: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin differential -- \
 	    $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(QUERIES),--queries $(QUERIES))
+
+clients: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) conformance/clients/run
+
+growth: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin growth -- $(GROWTH)
 
 sqlsmith: build
 	@tools/install-client

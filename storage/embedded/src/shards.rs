@@ -213,3 +213,29 @@ pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wiring::VolumeOutbound;
+    use redoubt_client::Receiver;
+    use redoubt_io::forgetting::ForgettingStorage;
+
+    #[test]
+    fn pinned_shards_have_a_core_each() {
+        let options = ShardOptions { chunk_bytes: 1 << 20, ..ShardOptions::default() };
+        let plan = ShardPlan { nodes: vec![NodeId::new(1)], executors: 2, is_pinned: true, options };
+        let (tell, told) = mpsc::channel();
+        let connect = |_| {
+            let tell = tell.clone();
+            Ok(move || {
+                tell.send(sched_getaffinity(None)?).expect("the test listens");
+                Ok(Box::new(VolumeOutbound { receiver: Receiver::new() }) as Box<dyn Outbound>)
+            })
+        };
+        drop(Shards::start(&ForgettingStorage::new(), &plan, connect, |_| {}).expect("started"));
+        let cores: Vec<CpuSet> = told.try_iter().collect();
+        assert_eq!(cores.iter().map(CpuSet::count).collect::<Vec<_>>(), [1, 1]);
+        assert_eq!(cores[0] == cores[1], sched_getaffinity(None).expect("Linux tells").count() == 1);
+    }
+}

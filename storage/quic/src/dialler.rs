@@ -101,3 +101,47 @@ impl Dialler {
         std::mem::take(&mut self.is_up)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU16, Ordering};
+
+    use super::*;
+    use crate::socket::Socket;
+    use crate::{Addresses, Identity, MemberName, tls};
+
+    struct Moving(AtomicU16);
+
+    impl Addresses for Moving {
+        fn address(&self, _: NodeId) -> Option<NodeAddress> {
+            NodeAddress::parse(&format!("7 1 127.0.0.1:{}", self.0.load(Ordering::Relaxed)))
+        }
+    }
+
+    /// Nothing is sent here and no timer runs out, so only the new address can end the first attempt.
+    #[test]
+    fn an_attempt_at_an_address_that_a_node_has_left_is_given_up() {
+        let home = tempfile::tempdir().expect("a temporary directory");
+        tls::issue(home.path(), &[MemberName::Writer]).expect("certificates");
+        let identity = Identity::load(home.path(), MemberName::Writer).expect("issued");
+        let socket = Socket::bind(([127, 0, 0, 1], 0).into()).expect("a socket");
+        let mut endpoint = Endpoint::new(&identity, &socket, None).expect("an endpoint");
+        let moving = Arc::new(Moving(AtomicU16::new(0)));
+        let (resolver, mut dialler) =
+            (Resolver::start(moving.clone()).expect("a thread"), Dialler::new(NodeId::new(1)));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        for port in [4001, 4002] {
+            moving.0.store(port, Ordering::Relaxed);
+            while !dialler
+                .links
+                .iter()
+                .any(|link| endpoint.links[link].connection.remote_address().port() == port)
+            {
+                assert!(Instant::now() < deadline, "port {port} is not dialled");
+                dialler.look(&mut endpoint, &resolver, Instant::now());
+            }
+            assert_eq!(dialler.links.len(), 1);
+        }
+    }
+}

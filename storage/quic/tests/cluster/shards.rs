@@ -1,6 +1,4 @@
-//! Nodes with several shards, whose number changes between starts; nodes that have moved; more than a window at once.
-
-use std::net::UdpSocket;
+//! Nodes with several shards, whose number changes between starts; addresses out of date; more than a window at once.
 
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
@@ -55,17 +53,15 @@ fn segments_stay_in_their_shards_whatever_the_count() {
 }
 
 #[test]
-fn an_attempt_at_an_address_that_a_node_has_left_is_given_up() {
-    let nodes = Nodes::start();
+fn a_node_takes_nothing_from_who_means_an_earlier_start() {
+    let (nodes, mut model) = (Nodes::start(), Model::default());
     let node = NodeId::new(1);
     let real = nodes.listening.address(node).expect("it listens");
-    let silent = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     drop(nodes.create());
-    nodes
-        .listening
-        .set(node, NodeAddress { shards: vec![silent.local_addr().expect("bound")], ..real.clone() });
+    nodes.listening.set(node, NodeAddress { incarnation: !real.incarnation, ..real.clone() });
     let volume = nodes.open();
-    silent.recv(&mut [0; 2048]).expect("it is dialled");
+    (0..200).for_each(|_| _ = write(&mut model, &volume, 1));
+    assert_eq!(nodes.shard(node).counters().writer_record_bytes, 0);
     nodes.listening.set(node, real);
     wait_until_all_have_everything(&volume);
 }
