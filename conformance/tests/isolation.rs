@@ -561,3 +561,19 @@ fn an_imported_snapshot_outlives_its_exporter() {
     assert!(ask(&mut exporter, &import).starts_with("22023"));
     assert!(ask(&mut importer, &import).starts_with("25001"));
 }
+
+#[test]
+fn two_renamings_both_reach_a_view() {
+    check(
+        "two tables of one view",
+        &server("renamings"),
+        "CREATE TABLE a (x int); CREATE TABLE b (y int); CREATE VIEW v AS SELECT x, y FROM a, b",
+        &[
+            (0, "BEGIN; ALTER TABLE a RENAME TO c", Ends(""), None),
+            // PostgreSQL does not wait: it keeps no names in views.
+            (1, "ALTER TABLE b RENAME TO d", Blocks, None),
+            (0, "COMMIT", Ends(""), Some((1, ""))),
+            (0, "SELECT count(*) FROM v", Ends("0"), None),
+        ],
+    );
+}

@@ -16,7 +16,7 @@ use redoubt_access::{
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
-use redoubt_txn::{CommandId, LockMode, LockTag, LockWait, Snapshot, Txn};
+use redoubt_txn::{CommandId, LockMode, LockOutcome, LockTag, LockWait, Snapshot, Txn};
 use std::sync::Arc;
 
 /// The catalogs of a session's database on pages, as one snapshot and its transaction see them.
@@ -246,6 +246,16 @@ impl WriteStore for PageStore<'_> {
 
     fn drop_storage(&self, node: RelNode) -> PgResult<()> {
         self.engine.drop_storage(node, self.txn.xid()?)
+    }
+
+    fn lock_against_drop(&self, object: ObjectAddress) -> PgResult<bool> {
+        let tag = LockTag::Object {
+            database: self.session.database(),
+            class: object.class,
+            object: object.object,
+            sub: 0,
+        };
+        Ok(self.txn.lock(tag, LockMode::AccessShare, LockWait::Block)? == LockOutcome::Acquired)
     }
 
     fn newer(&self) -> PgResult<Option<Box<dyn WriteStore + '_>>> {

@@ -108,6 +108,14 @@ pub trait WriteStore: Store {
     /// Those of waiting for locks.
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()>;
 
+    /// Keeps an object that is no relation from being dropped until the transaction ends; says whether the lock is new.
+    ///
+    /// # Errors
+    /// Deadlock, `lock_timeout` or an interrupt while waiting.
+    fn lock_against_drop(&self, _object: ObjectAddress) -> PgResult<bool> {
+        Ok(false)
+    }
+
     /// The catalogs as they are now, if others have committed anything since this store's snapshot.
     ///
     /// # Errors

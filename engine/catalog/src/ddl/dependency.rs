@@ -1,9 +1,10 @@
 //! Recording who depends on whom: `pg_depend` within a database, `pg_shdepend` on roles and tablespaces.
 
+use super::describe::object_row;
 use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::rows::{PgDepend, PgShdepend};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
 /// `pg_shdepend.deptype` for the owner.
@@ -25,6 +26,9 @@ impl Ddl<'_> {
         if referenced.is_pinned() || referenced.object == 0 {
             return Ok(());
         }
+        if kind == DependencyKind::Normal && referenced.class != class::RELATION {
+            self.hold(referenced)?;
+        }
         self.insert(&PgDepend {
             classid: dependent.class,
             objid: dependent.object,
@@ -34,6 +38,21 @@ impl Ddl<'_> {
             refobjsubid: referenced.sub,
             deptype: kind.letter(),
         })?;
+        Ok(())
+    }
+
+    /// Whoever drops an object does not see what open transactions have built on it: one of the two has to wait.
+    fn hold(&self, object: ObjectAddress) -> PgResult<()> {
+        if self.store.lock_against_drop(object)?
+            && let Some(newer) = self.store.newer()?
+            && object_row(&*newer, object)?.is_none()
+            && object_row(self.store, object)?.is_some()
+        {
+            return Err(PgError::new(
+                code::UNDEFINED_OBJECT,
+                format!("{} was concurrently dropped", self.describe(object)?),
+            ));
+        }
         Ok(())
     }
 

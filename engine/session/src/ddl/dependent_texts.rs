@@ -14,6 +14,7 @@ use redoubt_catalog::rows::{
 use redoubt_catalog::{Relation, index_oids, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -29,6 +30,21 @@ enum Dependent {
     ParameterDefaults { function: Oid, exprs: Vec<Expr> },
     Trigger { oid: Oid, expr: Expr },
     Index { oid: Oid, table: Oid, expressions: Vec<Expr>, predicate: Option<Expr> },
+}
+
+impl Dependent {
+    /// The catalog and the OID of what has the text.
+    fn holder(&self) -> (Oid, Oid) {
+        match *self {
+            Dependent::View { rule, .. } => (class::REWRITE, rule),
+            Dependent::Default { oid, .. } => (class::ATTRDEF, oid),
+            Dependent::Check { oid, .. } | Dependent::DomainCheck { oid, .. } => (class::CONSTRAINT, oid),
+            Dependent::DomainDefault { domain, .. } => (class::TYPE, domain),
+            Dependent::ParameterDefaults { function, .. } => (class::PROC, function),
+            Dependent::Trigger { oid, .. } => (class::TRIGGER, oid),
+            Dependent::Index { oid, .. } => (class::RELATION, oid),
+        }
+    }
 }
 
 /// Finding them, by the dependencies of the catalogs.
@@ -49,6 +65,25 @@ impl DependentTexts {
     /// # Errors
     /// `0A000` for texts of a kind that cannot be written again; those of reading them.
     pub(crate) fn naming(access: &Access<'_>, objects: &[ObjectAddress]) -> PgResult<DependentTexts> {
+        let session = access.session;
+        // Another transaction may be rewriting or dropping one of them: they are read again until all were locked before.
+        loop {
+            let texts = DependentTexts::read(&Access::current(session)?, objects)?;
+            let mut holders: Vec<(Oid, Oid)> = texts.0.iter().map(Dependent::holder).collect();
+            holders.sort_unstable();
+            let mut any_new = false;
+            for (class, object) in holders {
+                let tag = LockTag::Object { database: session.facts.database, class, object, sub: 0 };
+                any_new |=
+                    session.txn().lock(tag, LockMode::Exclusive, LockWait::Block)? == LockOutcome::Acquired;
+            }
+            if !any_new {
+                return Ok(texts);
+            }
+        }
+    }
+
+    fn read(access: &Access<'_>, objects: &[ObjectAddress]) -> PgResult<DependentTexts> {
         let ddl = Ddl::new(access.store(), &access.path);
         let mut search = Search {
             access,
@@ -84,6 +119,8 @@ impl DependentTexts {
     /// # Errors
     /// Those of writing pages.
     pub(crate) fn write(self, access: &Access<'_>, before: Option<&Relation>) -> PgResult<()> {
+        // The caller's snapshot is older than the locks on the texts.
+        let access = &Access::current(access.session)?;
         let ddl = Ddl::new(access.store(), &access.path);
         let after = before.map(|before| access.relation(before.oid)).transpose()?;
         for dependent in self.0 {
