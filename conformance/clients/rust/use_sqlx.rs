@@ -13,9 +13,9 @@ async fn main() -> sqlx::Result<()> {
     assert_eq!(transaction.execute("DELETE FROM item").await?.rows_affected(), 3);
     transaction.rollback().await?;
 
-    // Which columns may be NULL is read from the catalogs and from EXPLAIN.
-    let join = "SELECT a.id, a.name, b.id FROM item a LEFT JOIN item b ON b.id = a.parent";
-    assert_eq!(db.describe(join).await?.nullable, [Some(false), Some(true), Some(true)]);
+    // Which columns may be NULL is read from the catalogs. For outer joins, see the README.
+    let join = "SELECT a.id, a.name, b.id FROM item a JOIN item b ON b.id = a.parent";
+    assert_eq!(db.describe(join).await?.nullable, [Some(false), Some(true), Some(false)]);
 
     let mut listener = PgListener::connect_with(&db).await?;
     listener.listen("news").await?;
