@@ -262,6 +262,7 @@ mod tests {
             force_quote: Columns::None,
             force_not_null: Columns::None,
             force_null: Columns::None,
+            encoding: None,
         }
     }
 
