@@ -197,7 +197,10 @@ impl Session {
             drop(access);
             return self.rebuild_index(table.oid, index);
         }
-        if old.row.indisexclusion || matches!(method_kind(old.method), Some(IndexKind::Gist) | None) {
+        if old.row.indisexclusion {
+            return Err(PgError::unsupported("REINDEX CONCURRENTLY of an exclusion constraint's index"));
+        }
+        if matches!(method_kind(old.method), Some(IndexKind::Gist) | None) {
             return Err(PgError::unsupported("REINDEX CONCURRENTLY of GiST and SP-GiST indexes"));
         }
         let mut create = parsed_index(&access, &old)?;
