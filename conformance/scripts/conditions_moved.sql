@@ -71,3 +71,17 @@ select plan_has(:'query', 'hashed');
 \set query 'select sum(n) from t, lateral (select count(*) n from w where w.b < t.b and a < 50) l'
 select plan_has(:'query', 'Memoize');
 :query;
+-- A join condition reaches the branches of a UNION ALL.
+insert into t select i, 0 from generate_series(2001, 6000) i;
+analyze t;
+\set query 'select * from w left join (select a, b from t union all select a, a from t) u on u.a = w.b where w.a = 17 order by 5'
+select plan_has(:'query', 'Seq Scan');
+:query;
+-- A left join that is done before the one to its left takes its condition along.
+create table few as select 1 as a union all select 2;
+create table nothing (a int);
+analyze few, nothing;
+select count(*), count(f.a), count(n.a) from t left join few f on f.a = t.b left join nothing n on n.a = f.a;
+select count(*), count(f.a), count(g.a) from t left join few f on f.a = t.b left join few g on g.a = f.a + 1;
+select attname, description from pg_class c left join pg_attribute on attrelid = c.oid and attnum > 0
+  left join pg_description on objoid = attrelid and objsubid = attnum where relname = 'w' order by attnum;

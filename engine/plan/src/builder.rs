@@ -63,6 +63,8 @@ pub(crate) struct Builder<'a> {
     pub rechecks: bool,
     /// Something changes data or locks rows.
     pub writes: bool,
+    /// A subquery is being planned once more, with join conditions in it.
+    pub replanning: bool,
     /// As [`crate::Plan::prunable_partitions`].
     pub prunable_partitions: Cell<usize>,
     /// COPY FROM ... WHERE, over the target's row as range-table entry 0.
@@ -156,6 +158,7 @@ impl<'a> Builder<'a> {
             trails: vec![Vec::new()],
             rechecks: false,
             writes: false,
+            replanning: false,
             prunable_partitions: Cell::new(0),
             copy_condition: None,
             proc_costs: RefCell::default(),

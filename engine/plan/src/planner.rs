@@ -13,6 +13,7 @@ pub(crate) mod cost;
 mod create;
 pub(crate) mod cte;
 mod deconstruct;
+mod driven_subquery;
 pub(crate) mod equivalence;
 mod exclusion;
 mod expand;

@@ -63,13 +63,13 @@ impl LevelPlanner<'_, '_> {
                         .retain(|clause| !super::pushdown::push_down(&mut query, range, &clause.expr));
                 }
                 base.unique_column = unique_column(&query);
-                // What a WITH query calls is out of sight here.
-                if !base.lateral.is_empty()
-                    && self.builder.ctes.is_empty()
-                    && !base.restrictions.iter().any(|clause| super::inspect::is_volatile(&clause.expr))
-                    && !crate::walk::any_in_query(&query, &mut |node, _| super::inspect::is_volatile(node))
-                {
-                    base.cache_keys = super::sublink::outer_columns(&query);
+                let is_barrier = entry.security_barrier;
+                if self.is_repeatable(base, &query) {
+                    if !base.lateral.is_empty() {
+                        base.cache_keys = super::sublink::outer_columns(&query);
+                    } else if !is_barrier {
+                        base.unplanned = self.keep_unplanned(&query);
+                    }
                 }
                 let used = self.builder.used_columns(range);
                 let planned = self.builder.plan_subquery(query, &used)?;
@@ -244,6 +244,7 @@ impl LevelPlanner<'_, '_> {
                     let path = self.subquery_scan(range, &planned.level, sub, clauses, order)?;
                     self.add(&mut paths, path);
                 }
+                self.add_driven_subquery(range, clauses, &mut paths)?;
             }
             BaseKind::Function => {
                 let kind = PathKind::Function { range, clauses: clauses.to_vec() };
@@ -322,7 +323,7 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    fn subquery_scan(
+    pub(super) fn subquery_scan(
         &self,
         range: usize,
         level: &Rc<super::level::Level>,

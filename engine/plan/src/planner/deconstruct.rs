@@ -345,8 +345,12 @@ impl LevelPlanner<'_, '_> {
         };
         let (delayed, maybe_equivalence) = match own {
             Some(scope) => {
+                // It is tested at its own join, also where that is done before a lower one. Only outer joins
+                // within the nullable side keep it out of that side's scans.
                 required = scope.clone();
-                (self.outer_join_delay(&mut required, false), false)
+                let mut nullable =
+                    place.preserved.map(|preserved| mentioned.difference(preserved)).unwrap_or_default();
+                (self.outer_join_delay(&mut nullable, false), false)
             }
             None => {
                 let delayed = self.outer_join_delay(&mut required, true);

@@ -172,9 +172,8 @@ impl LevelPlanner<'_, '_> {
                 Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
                     let mut own = (**aggregate).clone();
                     own.levels_up = 0;
-                    outputs.iter().position(|output| {
-                        crate::equal::same(output, &Expr::Aggregate(Box::new(own.clone())))
-                    })
+                    let own = Expr::Aggregate(Box::new(own));
+                    outputs.iter().position(|output| *output == own)
                 }
                 Expr::Grouping { keys, levels_up } if *levels_up == depth => {
                     let own = Expr::Grouping { keys: keys.clone(), levels_up: 0 };

@@ -271,7 +271,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The sets of relations that single conditions join the item with.
-    fn drivers(&mut self, range: usize) -> PgResult<Vec<RelSet>> {
+    pub(super) fn drivers(&mut self, range: usize) -> PgResult<Vec<RelSet>> {
         let own = RelSet::single(range);
         let mut found: Vec<RelSet> = Vec::new();
         let clauses = self.bases[&range].join_clauses.iter();
@@ -294,7 +294,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The conditions that can be tested in the item's scan once these relations' rows are known.
-    fn clauses_under(&mut self, range: usize, outer: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
+    pub(super) fn clauses_under(&mut self, range: usize, outer: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
         let own = RelSet::single(range);
         let allowed = outer.union(&own);
         let clauses = self.bases[&range].join_clauses.iter();

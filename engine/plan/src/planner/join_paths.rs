@@ -323,10 +323,7 @@ impl LevelPlanner<'_, '_> {
     fn memoized(&self, outer: &Path, inner: &Rc<Path>) -> PgResult<Option<Rc<Path>>> {
         let PathKind::Subquery { range, .. } = inner.kind else { return Ok(None) };
         let keys = &self.bases[&range].cache_keys;
-        let is_allowed = self.builder.ctx.settings.enable_memoize
-            && !self.builder.rechecks
-            && self.query.row_marks.is_empty();
-        if keys.is_empty() || !is_allowed {
+        if keys.is_empty() || !self.builder.ctx.settings.enable_memoize {
             return Ok(None);
         }
         let misses = self.estimate_groups(keys, outer.rows)? / outer.rows.max(1.0);
@@ -341,6 +338,26 @@ impl LevelPlanner<'_, '_> {
                 kind,
             )
         }))
+    }
+
+    /// Whether a join that needs the rows of further relations is of any use. Mostly those can as well be joined first,
+    /// and keeping every such path makes planning take many times as long.
+    fn is_worth_keeping(&self, pair: &Pair<'_>, inner: &Path, needed: &RelSet) -> bool {
+        if needed.is_empty() {
+            return true;
+        }
+        let joined = pair.outer.union(pair.inner);
+        let needed = needed.difference(&self.lateral_of(&joined));
+        let is_partly_met = inner.outer.overlaps(pair.outer);
+        if needed.is_empty() || inner.outer.overlaps(&needed) {
+            return needed.is_empty() || is_partly_met;
+        }
+        let comes_later = |join: &SpecialJoin| {
+            joined.overlaps(&join.min_right)
+                && !joined.overlaps(&join.min_left)
+                && !needed.overlaps(&join.min_right)
+        };
+        !needed.overlaps(&self.searched) || self.special.iter().any(comes_later)
     }
 
     fn is_table(&self, path: &Path) -> bool {
@@ -361,11 +378,7 @@ impl LevelPlanner<'_, '_> {
         found: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
         let needed = outer.outer.union(&inner.outer.difference(pair.outer));
-        // What an inner path needs from relations further out can only be met further up: that is
-        // worth keeping for lateral references and where part of the need is met here.
-        let partly_met = inner.outer.overlaps(pair.outer);
-        let lateral = self.lateral_of(&pair.outer.union(pair.inner));
-        if !needed.is_empty() && !partly_met && !needed.is_subset_of(&lateral) && outer.outer.is_empty() {
+        if !self.is_worth_keeping(pair, inner, &needed) {
             return Ok(());
         }
         let tested = tested_inside(inner);

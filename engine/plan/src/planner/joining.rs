@@ -10,6 +10,7 @@ use super::path::Path;
 use super::relset::RelSet;
 use crate::join::JoinType;
 use redoubt_error::{PgError, PgResult, code};
+use std::collections::HashSet;
 use std::rc::Rc;
 
 /// From this many relations on, the search is greedy instead of exhaustive (`geqo_threshold`).
@@ -45,6 +46,7 @@ impl LevelPlanner<'_, '_> {
                 JoinItem::List(list) => self.join_list(list)?,
             });
         }
+        self.searched = sets.iter().fold(RelSet::new(), |all, set| all.union(set));
         match sets.len() {
             1 => Ok(sets.remove(0)),
             count if count >= GREEDY_MIN => self.greedy_search(sets),
@@ -114,18 +116,26 @@ impl LevelPlanner<'_, '_> {
 
     /// Joins the pair with the fewest resulting rows, again and again.
     fn greedy_search(&mut self, mut sets: Vec<RelSet>) -> PgResult<RelSet> {
+        // A round changes one set: the other pairs are as they were.
+        let (mut tried, mut connected) = (HashSet::new(), HashSet::new());
         while sets.len() > 1 {
             let mut best: Option<(f64, usize, usize, RelSet)> = None;
             for connected_only in [true, false] {
                 for left in 0..sets.len() {
                     for right in left + 1..sets.len() {
-                        if connected_only && !self.are_connected(&sets[left], &sets[right])? {
-                            continue;
-                        }
-                        let mut made = Vec::new();
-                        self.try_join(&sets[left].clone(), &sets[right].clone(), &mut made)?;
                         let joined = sets[left].union(&sets[right]);
-                        let Some(rel) = self.join_rels.get(&joined) else { continue };
+                        if tried.insert((joined.clone(), connected_only))
+                            && (!connected_only || self.are_connected(&sets[left], &sets[right])?)
+                        {
+                            self.try_join(&sets[left], &sets[right], &mut Vec::new())?;
+                            if connected_only {
+                                connected.insert(joined.clone());
+                            }
+                        }
+                        let rel = self.join_rels.get(&joined).filter(|rel| {
+                            !rel.paths.is_empty() && (!connected_only || connected.contains(&joined))
+                        });
+                        let Some(rel) = rel else { continue };
                         if best.as_ref().is_none_or(|(rows, ..)| rel.rows < *rows) {
                             best = Some((rel.rows, left, right, joined));
                         }

@@ -102,6 +102,8 @@ pub(crate) struct BaseRel {
     pub unique_column: Option<i16>,
     /// Of a LATERAL subquery whose rows may be cached: the columns that they depend on.
     pub cache_keys: Vec<Expr>,
+    /// Of a subquery that join conditions may move into: what it was before it was planned.
+    pub unplanned: Option<Box<super::driven_subquery::Unplanned>>,
     /// Relations of this level that it refers to laterally.
     pub lateral: RelSet,
     pub paths: Vec<Rc<Path>>,
@@ -122,6 +124,7 @@ impl BaseRel {
             width: 0,
             indexes: Vec::new(),
             unique_column: None,
+            unplanned: None,
             cache_keys: Vec::new(),
             lateral: RelSet::new(),
             paths: Vec::new(),
@@ -185,6 +188,8 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub wanted_order: Vec<super::path::PathKey>,
     /// Clauses made so far, for numbering them.
     pub clause_count: usize,
+    /// The relations whose join order is being searched.
+    pub searched: RelSet,
     pub extreme: Option<super::extremes::Extreme>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
     pub join_rels: HashMap<RelSet, JoinRel>,

@@ -264,6 +264,11 @@ impl LevelPlanner<'_, '_> {
     /// A subquery of the tree that may be pulled up. What is `fixed` is a side of a join other than an inner one:
     /// it must not vanish, since its one row is what the other side's rows are joined to.
     fn find_simple(&self, tree: &JoinTree, nullable: bool, fixed: bool) -> Option<usize> {
+        // Beside a table, a subquery without FROM is not what keeps its side in being.
+        let is_table = |range: usize| matches!(self.builder.ranges[range].kind, RangeKind::Relation { .. });
+        let fixed = fixed
+            && !(matches!(tree, JoinTree::Join { join: JoinType::Inner, .. })
+                && tree.relids().iter().any(is_table));
         match tree {
             JoinTree::Rel(range) => {
                 let pulled = self.is_simple(*range, nullable) && !(fixed && self.has_no_from(*range));

@@ -28,6 +28,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             lateral: Vec::new(),
             wanted_order: Vec::new(),
             clause_count: 0,
+            searched: RelSet::new(),
             extreme: None,
             join_rels: HashMap::new(),
         }

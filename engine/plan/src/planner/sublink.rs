@@ -19,17 +19,25 @@ impl Builder<'_> {
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
         // The expression may be compiled more than once: as a join's key and in its filter, say. Pulling up moves
         // range-table entries, of this plan's copy of the query; the next one starts from what the query says.
-        let mut inside = RelSet::new();
-        own_ranges(&link.query, &mut inside);
-        let places: Vec<(usize, usize)> =
-            inside.iter().map(|range| (range, self.local_index[range])).collect();
+        let places = self.places_of(&link.query);
         self.trails.push(Vec::new());
         let planned = self.plan_sublink_level(link);
         self.trails.pop();
-        places.into_iter().for_each(|(range, place)| self.local_index[range] = place);
+        self.restore_places(&places);
         let id = planned?;
         self.trails.last_mut().expect("there is always a level").push(id);
         Ok(id)
+    }
+
+    /// Where each range-table entry of a query, or of one inside it, is in its own level.
+    pub(super) fn places_of(&self, query: &Query) -> Vec<(usize, usize)> {
+        let mut inside = RelSet::new();
+        own_ranges(query, &mut inside);
+        inside.iter().map(|range| (range, self.local_index[range])).collect()
+    }
+
+    pub(super) fn restore_places(&mut self, places: &[(usize, usize)]) {
+        places.iter().for_each(|&(range, place)| self.local_index[range] = place);
     }
 
     fn plan_sublink_level(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
