@@ -141,6 +141,9 @@ impl Iterator for RandomQueries {
         if let Some(statement) = self.pending.pop() {
             return Some(statement);
         }
+        if self.dice.in_hundred(10) {
+            return Some(self.join_chain());
+        }
         let kinds: Vec<Kind> = (0..=self.dice.roll(4)).map(|_| *self.dice.pick(RESULTS)).collect();
         Some(self.select(&Scope::default(), 0, &kinds))
     }

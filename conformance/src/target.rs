@@ -37,18 +37,20 @@ pub struct Target {
     home: PathBuf,
     /// Where it listens.
     pub port: u16,
+    /// Whether PostgreSQL flushes its log, as Redoubt always does.
+    pub fsync: bool,
     child: Option<Child>,
 }
 
 impl Target {
     /// Redoubt, as `binary`.
     pub fn redoubt(suite: &Suite, binary: PathBuf, home: PathBuf, port: u16) -> Target {
-        Target { kind: Kind::Redoubt(binary), suite: suite.clone(), home, port, child: None }
+        Target { kind: Kind::Redoubt(binary), suite: suite.clone(), home, port, fsync: false, child: None }
     }
 
     /// PostgreSQL from the suite. `reset` goes to pg_resetwal after initdb.
     pub fn postgres(suite: &Suite, reset: &'static [&'static str], home: PathBuf, port: u16) -> Target {
-        Target { kind: Kind::Postgres(reset), suite: suite.clone(), home, port, child: None }
+        Target { kind: Kind::Postgres(reset), suite: suite.clone(), home, port, fsync: false, child: None }
     }
 
     /// Makes a fresh data directory and starts on it.
@@ -94,8 +96,8 @@ impl Target {
                 let mut command = self.server("postgres");
                 // What pg_regress's own instance has, and no just-in-time compiler, which would
                 // need a library of its own.
-                let own =
-                    ["max_prepared_transactions=2", "listen_addresses=127.0.0.1", "fsync=off", "jit=off"];
+                let fsync = if self.fsync { "fsync=on" } else { "fsync=off" };
+                let own = ["max_prepared_transactions=2", "listen_addresses=127.0.0.1", fsync, "jit=off"];
                 command.args(own.iter().flat_map(|setting| ["-c", setting]));
                 command
             }

@@ -92,6 +92,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
+    theirs.fsync = true;
     theirs.start_fresh()?;
     ours.start_fresh()?;
     compare(options, [theirs.port, ours.port])
@@ -161,10 +162,7 @@ impl Database {
         let mut client = RawClient::connect(port);
         client.send_bytes(&startup(b"user\0postgres\0database\0redoubt_growth\0\0"));
         client.until_ready();
-        ask(
-            &mut client,
-            &format!("SET statement_timeout = '{}s'; SET synchronous_commit = off", options.limit_s),
-        )?;
+        ask(&mut client, &format!("SET statement_timeout = '{}s'", options.limit_s))?;
         let mut database = Database { client, n, limit_s: options.limit_s };
         database.time(&job.set_up).map_err(|error| format!("setting up: {error}"))?;
         Ok(database)

@@ -29,6 +29,34 @@ impl RandomQueries {
         }
     }
 
+    /// Outer joins in a row over tables of very different sizes, which invites the planner to reorder them.
+    pub(super) fn join_chain(&mut self) -> String {
+        const ITEMS: &[&str] = &[
+            "t1",
+            "t2",
+            "t3",
+            "(SELECT a FROM t1 WHERE a = 3)",
+            "(SELECT a FROM t3 WHERE k < 3)",
+            "(SELECT a FROM t1 UNION ALL SELECT k FROM t3)",
+        ];
+        let (mut results, mut from) = ("count(*)".to_owned(), "t2 j0".to_owned());
+        for at in 1..=self.dice.between(2, 4) {
+            let (join, item) =
+                (self.dice.pick(&["LEFT", "LEFT", "LEFT", "INNER", "RIGHT", "FULL"]), self.dice.pick(ITEMS));
+            from += &format!(
+                " {join} JOIN {item} j{at} ON j{at}.a = j{}.a",
+                self.dice.between((at - 2).max(0), at - 1)
+            );
+            if self.dice.in_hundred(70) {
+                results += &format!(", sum(j{at}.a)");
+            }
+        }
+        format!(
+            "SELECT {results} FROM {from}{}",
+            self.dice.pick(&["", "", " WHERE j0.a = 7", " WHERE j1.a IS NULL"])
+        )
+    }
+
     fn grouped(&mut self, rows: &str, scope: &Scope, kinds: &[Kind]) -> String {
         let groupable: Vec<_> = scope.own.iter().filter(|(_, kind)| *kind != Kind::Json).cloned().collect();
         let mut keys: Vec<(String, Kind)> = Vec::new();
