@@ -8,11 +8,16 @@ use std::ops::Deref;
 use std::sync::OnceLock;
 
 /// A `jsonb` datum; it dereferences to the decoded value.
-#[derive(Debug)]
 pub struct JsonbValue {
     /// Checked when it was read; none for a computed value.
     stored: Option<Box<[u8]>>,
     decoded: OnceLock<Jsonb>,
+}
+
+impl std::fmt::Debug for JsonbValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Debug::fmt(&**self, f)
+    }
 }
 
 impl From<Jsonb> for JsonbValue {
