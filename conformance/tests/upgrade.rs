@@ -54,3 +54,9 @@ fn format_2() {
     check("format-2-embedded", &[]);
     check("format-2-processes", &["--processes"]);
 }
+
+#[test]
+fn format_3() {
+    check("format-3-embedded", &[]);
+    check("format-3-processes", &["--processes"]);
+}
