@@ -119,7 +119,7 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
 /// Whether a subtree can be translated: it is, without tables and with the values known so far.
 fn translatable(plan: &Arc<Plan>, node: NodeId) -> Result<(), Refusal> {
     let env = PlainEnv::default();
-    let around = Arc::new(Surroundings::new(&plan, &plan.frame, env));
+    let around = Arc::new(Surroundings::new(plan, &plan.frame, env));
     let mut translator = Translator::new(&around, None, None, 1);
     match translator.translate(node) {
         Ok(_) => Ok(()),
