@@ -1,12 +1,13 @@
 //! One round of one cell on one peer.
 
-use crate::accounting::{Used, device_flushes, loopback_bytes, memory_kb, used};
+use crate::accounting::{Used, loopback_bytes, memory_kb, used};
 use crate::cell::{Cell, Load};
 use crate::idle;
 use crate::peer::Peer;
 use crate::pgbench;
 use crate::sysbench::Sysbench;
 use redoubt_conformance::Suite;
+use redoubt_conformance::disk::device_flushes;
 use serde::{Deserialize, Serialize};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;

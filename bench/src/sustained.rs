@@ -1,11 +1,11 @@
 //! Long runs, each server alone: writes until the log goes round, kill -9, then reads with a tenth of the data cached.
 
-use crate::accounting::device_written_bytes;
 use crate::cell::{Cell, Load, Protocol};
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName, output_of};
 use crate::{pgbench, recovery};
 use redoubt_conformance::Suite;
+use redoubt_conformance::disk::device_written_bytes;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::process::Command;

@@ -4,6 +4,7 @@
 
 mod chart;
 mod compare;
+pub mod disk;
 mod executors;
 pub mod members;
 mod messages;
