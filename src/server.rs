@@ -108,6 +108,8 @@ pub(crate) fn serve(
     if let Err(error) = instance.sweep_temporary() {
         tracing::warn!(error = error.message(), "temporary tables that a crash has left were not dropped");
     }
+    // Snapshots see a commit once it is durable, and the first session must see the sweep's.
+    volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
     let (again, entrance) = (start.clone(), door.clone());
     instance.on_reload(move |instance| reload(&again, instance, &entrance));
     let directory = start.directory.clone();
