@@ -43,12 +43,6 @@ pub fn tree(root: u32) -> Vec<u32> {
     tree_in(&all_stats(), root)
 }
 
-/// Whether a process still has its memory, files and locks; one that nobody has waited for yet has not.
-pub fn is_running(pid: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rfind(')').is_some_and(|end| !matches!(stat[end + 1..].trim_start().chars().next(), Some('Z' | 'X')))
-}
-
 fn tree_in(stats: &HashMap<u32, Stat>, root: u32) -> Vec<u32> {
     let mut all = vec![root];
     let mut next = 0;
@@ -124,6 +118,5 @@ mod tests {
         assert_eq!(field("nothing\n", "RssAnon:"), None);
         // This very process has used something.
         assert!(memory_kb(&[std::process::id()]) > 0);
-        assert!(is_running(std::process::id()));
     }
 }

@@ -28,6 +28,7 @@ use clap::Parser;
 use measurement::Measurement;
 use peer::{Peer, PeerName};
 use redoubt_conformance::Suite;
+use redoubt_conformance::members::is_running;
 use results::Results;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -246,7 +247,7 @@ fn remove_orphans(own: &Path) -> Result<(), String> {
         let of = name
             .to_str()
             .and_then(|name| name.strip_prefix("redoubt-bench-")?.split('-').next()?.parse().ok());
-        if of.is_some_and(|pid: u32| !accounting::is_running(pid)) {
+        if of.is_some_and(|pid: u32| !is_running(pid)) {
             std::fs::remove_dir_all(entry.path()).map_err(explain)?;
         }
     }

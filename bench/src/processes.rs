@@ -1,5 +1,6 @@
 //! Server processes that are the bench's own, and end with it.
 
+use redoubt_conformance::members::is_running;
 use std::fs::OpenOptions;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -41,7 +42,7 @@ impl Owned {
             let _gone = Command::new("kill").args(["-9", &pid.to_string()]).stderr(Stdio::null()).status();
         }
         let _reaped = self.0.wait();
-        while all.iter().any(|pid| crate::accounting::is_running(*pid)) {
+        while all.iter().any(|pid| is_running(*pid)) {
             std::thread::yield_now();
         }
     }

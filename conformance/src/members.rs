@@ -29,20 +29,21 @@ pub fn signal(dir: &Path, member: &str, signal: &str) {
 /// # Panics
 /// When it does not run.
 pub fn kill_9(dir: &Path, member: &str) {
-    let process = Path::new("/proc").join(pid(dir, member));
+    let pid = pid(dir, member).parse().expect("a process id");
     signal(dir, member, "-9");
-    // Somebody else's child may stay as a zombie ("PID (name) Z ..."), which holds nothing any more once its other
-    // threads have ended, too: the first may be the first to go, and locks go with the last.
-    let lives = || match std::fs::read_to_string(process.join("stat")) {
-        Err(_) => false,
-        Ok(stat) => {
-            !stat.contains(") Z ")
-                || std::fs::read_dir(process.join("task")).is_ok_and(|tasks| tasks.count() > 1)
-        }
-    };
-    while lives() {
+    while is_running(pid) {
         std::thread::yield_now();
     }
+}
+
+/// Whether a process still has its ports, files and locks.
+pub fn is_running(pid: u32) -> bool {
+    // Somebody else's child may stay as a zombie ("PID (name) Z ..."), which holds nothing any more once its other
+    // threads have ended, too: the first may be the first to go, and locks go with the last.
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
+        !stat.contains(") Z ")
+            || std::fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|tasks| tasks.count() > 1)
+    })
 }
 
 /// A member that a test has started again by itself. It ends with the value.
