@@ -13,8 +13,9 @@ use std::time::Instant;
 
 /// What the server may use beyond `shared_buffers`: six nodes' page caches and log indexes, plans, sessions.
 const BEYOND_SHARED_BUFFERS: u64 = 256 << 20;
-/// Every page and every record is there once for each node.
+/// Every record is there once for each node, every page once for each zone.
 const COPIES: u64 = 6;
+const PAGE_COPIES: u64 = 3;
 /// How often it is looked, within the run.
 const LOOKS: u64 = 12;
 const CLIENTS: u64 = 8;
@@ -53,6 +54,9 @@ impl Plan {
                     "redoubt.log_size=128MB",
                     "-c",
                     "redoubt.log_lazy_size=16MB",
+                    // The first vacuum takes room once. As in a long run, it comes in the first half.
+                    "-c",
+                    "autovacuum_naptime=2s",
                 ],
                 log_bytes: 128 << 20,
             },
@@ -87,7 +91,7 @@ impl Look {
 
     /// What the directory holds besides the log and the rows that were added.
     fn settled_bytes(&self) -> u64 {
-        self.directory_bytes.saturating_sub(self.log_bytes + COPIES * self.history_bytes)
+        self.directory_bytes.saturating_sub(self.log_bytes + PAGE_COPIES * self.history_bytes)
     }
 }
 
