@@ -19,8 +19,9 @@ const PAGE_COPIES: u64 = 3;
 /// How often it is looked, within the run.
 const LOOKS: u64 = 12;
 const CLIENTS: u64 = 8;
-/// Transactions between two looks when no time is given.
-const TRANSACTIONS: u64 = 10_000;
+/// Transactions between two looks when no time is given. A page store is at its size once it has replaced the images
+/// of all accounts in one switch, after some 80,000: that must lie well within the first half.
+const TRANSACTIONS: u64 = 16_000;
 
 /// How it is run: for how long, over how much.
 struct Plan {
@@ -54,7 +55,7 @@ impl Plan {
                     "redoubt.log_size=128MB",
                     "-c",
                     "redoubt.log_lazy_size=16MB",
-                    // The first vacuum takes room once. As in a long run, it comes in the first half.
+                    // As in a long run, both halves have their vacuums.
                     "-c",
                     "autovacuum_naptime=2s",
                 ],
