@@ -9,6 +9,11 @@
 //! called for a row with a NULL argument; while the state is NULL it is skipped in favour of
 //! taking the first argument as the state.
 
+pub(crate) mod collect;
+pub(crate) mod float;
+pub(crate) mod numeric;
+pub(crate) mod simple;
+
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -123,30 +128,30 @@ pub(crate) type Combines = &'static [(&'static str, CombineFn)];
 
 static TRANSITIONS: LazyLock<FxHashMap<&'static str, TransFn>> = LazyLock::new(|| {
     let families: [Transitions; 6] = [
-        crate::aggregate_simple::TRANSITIONS,
-        crate::aggregate_numeric::TRANSITIONS,
-        crate::aggregate_float::TRANSITIONS,
-        crate::aggregate_collect::TRANSITIONS,
-        crate::json_build::TRANSITIONS,
-        crate::range_ops::TRANSITIONS,
+        crate::aggregate::simple::TRANSITIONS,
+        crate::aggregate::numeric::TRANSITIONS,
+        crate::aggregate::float::TRANSITIONS,
+        crate::aggregate::collect::TRANSITIONS,
+        crate::json::build::TRANSITIONS,
+        crate::range::ops::TRANSITIONS,
     ];
     families.into_iter().flatten().copied().collect()
 });
 
 static FINALS: LazyLock<FxHashMap<&'static str, FinalFn>> = LazyLock::new(|| {
     let families: [Finals; 6] = [
-        crate::aggregate_simple::FINALS,
-        crate::aggregate_numeric::FINALS,
-        crate::aggregate_float::FINALS,
-        crate::aggregate_collect::FINALS,
-        crate::json_build::FINALS,
-        crate::range_ops::FINALS,
+        crate::aggregate::simple::FINALS,
+        crate::aggregate::numeric::FINALS,
+        crate::aggregate::float::FINALS,
+        crate::aggregate::collect::FINALS,
+        crate::json::build::FINALS,
+        crate::range::ops::FINALS,
     ];
     families.into_iter().flatten().copied().collect()
 });
 
 static COMBINES: LazyLock<FxHashMap<&'static str, CombineFn>> = LazyLock::new(|| {
-    let families: [Combines; 2] = [crate::aggregate_numeric::COMBINES, crate::aggregate_float::COMBINES];
+    let families: [Combines; 2] = [crate::aggregate::numeric::COMBINES, crate::aggregate::float::COMBINES];
     families.into_iter().flatten().copied().collect()
 });
 

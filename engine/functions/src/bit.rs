@@ -1,9 +1,9 @@
 //! `bit` and `varbit`: formats, casts, operators.
 
 use crate::args::{FromDatum, builtins};
-use crate::binary::{BinaryReader, incorrect};
-use crate::integer_ops::out_of_range;
+use crate::integer::ops::out_of_range;
 use crate::io::TypeIo;
+use crate::io::binary::{BinaryReader, incorrect};
 use crate::{BitString, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;

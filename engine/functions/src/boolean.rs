@@ -2,7 +2,7 @@
 
 use crate::Datum;
 use crate::args::{CharArg, builtins};
-use crate::binary::BinaryReader;
+use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use redoubt_error::{PgError, PgResult, code};
 

@@ -1,9 +1,11 @@
 //! `bytea`: formats, operators, `encode` and `decode`, digests.
 
+pub(crate) mod encoding;
+
 use crate::args::builtins;
-use crate::encoding::{decode, encode, hex_decode, hex_encode};
+use crate::bytea::encoding::{decode, encode, hex_decode, hex_encode};
 use crate::io::TypeIo;
-use crate::string_ops::substring_range;
+use crate::text::ops::substring_range;
 use crate::{ByteaOutput, Datum};
 use md5::Md5;
 use redoubt_error::{PgError, PgResult, code};
@@ -113,7 +115,7 @@ fn overlay(bytes: &[u8], replacement: &[u8], start: i32, length: i32) -> PgResul
     if start <= 0 {
         return Err(PgError::new(code::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
-    let resume = start.checked_add(length).ok_or_else(|| crate::integer_ops::out_of_range("integer"))?;
+    let resume = start.checked_add(length).ok_or_else(|| crate::integer::ops::out_of_range("integer"))?;
     Ok([slice(bytes, 1, Some(start - 1))?, replacement, slice(bytes, resume, None)?].concat())
 }
 

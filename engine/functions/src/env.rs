@@ -137,7 +137,7 @@ pub trait Env {
 
     /// The wall clock now, microseconds since 2000-01-01 UTC.
     fn clock_timestamp_us(&self) -> i64 {
-        crate::timestamp::now_us()
+        crate::datetime::timestamp::now_us()
     }
 
     /// Describes a type; `None` when no such type exists.

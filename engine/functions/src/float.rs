@@ -3,8 +3,12 @@
 //! With `extra_float_digits` above zero, output is the shortest decimal that reads back as the
 //! same number; otherwise it is C's `%g` with that many digits fewer.
 
+pub(crate) mod math;
+pub(crate) mod ops;
+pub(crate) mod shortest;
+
 use crate::Datum;
-use crate::float_shortest::{Decimal, shortest_f32, shortest_f64};
+use crate::float::shortest::{Decimal, shortest_f32, shortest_f64};
 use crate::io::{TypeIo, invalid_syntax};
 use crate::text::is_c_space;
 use redoubt_error::{PgError, PgResult, code};

@@ -1,7 +1,12 @@
 //! Geometric types: values and their text and binary forms (PostgreSQL's `geo_ops.c`).
 
-use crate::binary::BinaryReader;
+pub(crate) mod circles;
+pub(crate) mod inside;
+pub(crate) mod points;
+pub(crate) mod shapes;
+
 use crate::float::{parse_float8_prefix, write_float8};
+use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::text::is_c_space;
 use crate::{Datum, Env};
@@ -207,7 +212,7 @@ fn parse_lseg(text: &str) -> PgResult<Geometry> {
 
 fn parse_box(text: &str) -> PgResult<Geometry> {
     let [a, b] = Reader::new(text, "box").two_points(false)?;
-    Ok(Geometry::Box(crate::geometry_shapes::corners(a, b)))
+    Ok(Geometry::Box(crate::geometry::shapes::corners(a, b)))
 }
 
 fn bad_line(message: &str) -> PgError {
@@ -218,11 +223,11 @@ fn parse_line(text: &str) -> PgResult<Geometry> {
     let mut reader = Reader::new(text, "line");
     if !reader.take('{') {
         let [a, b] = reader.two_points(true)?;
-        if crate::geometry_points::same(a, b) {
+        if crate::geometry::points::same(a, b) {
             return Err(bad_line("must be two distinct points"));
         }
-        let slope = crate::geometry_points::slope(a, b)?;
-        return crate::geometry_points::line_through(a, slope).map(Geometry::Line);
+        let slope = crate::geometry::points::slope(a, b)?;
+        return crate::geometry::points::line_through(a, slope).map(Geometry::Line);
     }
     let a = reader.number()?;
     reader.expect(',')?;
@@ -232,7 +237,7 @@ fn parse_line(text: &str) -> PgResult<Geometry> {
     reader.expect('}')?;
     reader.skip_blanks();
     reader.finish()?;
-    if crate::geometry_points::is_zero(a) && crate::geometry_points::is_zero(b) {
+    if crate::geometry::points::is_zero(a) && crate::geometry::points::is_zero(b) {
         return Err(bad_line("A and B cannot both be zero"));
     }
     Ok(Geometry::Line([a, b, c]))
@@ -378,7 +383,7 @@ fn external(what: &str, type_name: &str) -> PgError {
 
 fn receive_line(bytes: &[u8]) -> PgResult<Datum> {
     let line = numbers(BinaryReader::new(bytes), 3)?;
-    if crate::geometry_points::is_zero(line[0]) && crate::geometry_points::is_zero(line[1]) {
+    if crate::geometry::points::is_zero(line[0]) && crate::geometry::points::is_zero(line[1]) {
         let message = "invalid line specification: A and B cannot both be zero";
         return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
     }
@@ -387,9 +392,9 @@ fn receive_line(bytes: &[u8]) -> PgResult<Datum> {
 
 fn receive_box(bytes: &[u8]) -> PgResult<Datum> {
     let [ax, ay, bx, by] = numbers(BinaryReader::new(bytes), 4)?[..] else {
-        return Err(crate::binary::insufficient());
+        return Err(crate::io::binary::insufficient());
     };
-    let corners = crate::geometry_shapes::corners(Point { x: ax, y: ay }, Point { x: bx, y: by });
+    let corners = crate::geometry::shapes::corners(Point { x: ax, y: ay }, Point { x: bx, y: by });
     Ok(Geometry::Box(corners).into_datum())
 }
 

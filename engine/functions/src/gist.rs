@@ -5,9 +5,12 @@
 //! Nothing here has to be exact: whoever reads an index tests its conditions again on the rows, so a class may say yes
 //! too often, but never no to what is there.
 
+pub(crate) mod boxes;
+pub(crate) mod ranges;
+
 use crate::Datum;
-use crate::gist_boxes::BOXES;
-use crate::gist_ranges::RANGES;
+use crate::gist::boxes::BOXES;
+use crate::gist::ranges::RANGES;
 use redoubt_error::PgResult;
 use std::fmt::Debug;
 

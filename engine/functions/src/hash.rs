@@ -4,8 +4,8 @@
 use crate::args::{arg, builtins};
 use crate::catalog_types::acl_sum;
 use crate::numeric::Numeric;
+use crate::range::io::{flag, flags};
 use crate::range::{Bound, Span};
-use crate::range_io::{flag, flags};
 use crate::text::bpchar_key;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RangeValue, RecordValue, types};
 use redoubt_error::{PgError, PgResult, code};

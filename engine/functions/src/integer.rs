@@ -2,7 +2,9 @@
 //!
 //! Their operators are in [`crate::integer_ops`].
 
-use crate::binary::BinaryReader;
+pub(crate) mod ops;
+
+use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::text::is_c_space;
 use crate::{Datum, Oid};
@@ -96,7 +98,7 @@ pub(crate) static XID8_IO: TypeIo = TypeIo {
 /// Too short and too long binary values have errors of their own.
 #[cold]
 pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
-    if found < expected { crate::binary::insufficient() } else { crate::binary::incorrect() }
+    if found < expected { crate::io::binary::insufficient() } else { crate::io::binary::incorrect() }
 }
 
 /// Appends a decimal integer.

@@ -1,11 +1,15 @@
 //! Text and binary formats of every type: PostgreSQL's input, output, receive and send functions.
 
-use crate::array_io::ElementType;
+pub(crate) mod binary;
+pub(crate) mod functions;
+pub(crate) mod record;
+
+use crate::array::io::ElementType;
 use crate::{Datum, Env, Oid, TypeRef, types};
 use crate::{
-    array_io, bit, boolean, bytea, catalog_types, date, float, geometry, inet, integer, interval, json_io,
-    jsonpath, macaddr, money, numeric_io, range_io, reg, snapshot_values, system_types, text, timestamp,
-    tsquery, tsvector,
+    array, bit, boolean, bytea, catalog_types, datetime::date, datetime::interval, datetime::timestamp,
+    float, geometry, integer, json, jsonpath, money, network::inet, network::macaddr, numeric, range, reg,
+    snapshot_values, system_types, text, text_search::tsquery, text_search::tsvector,
 };
 use redoubt_error::{PgError, PgResult, code};
 
@@ -36,8 +40,8 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
         types::TID => &system_types::TID_IO,
         types::FLOAT4 => &float::FLOAT4_IO,
         types::FLOAT8 => &float::FLOAT8_IO,
-        types::OIDVECTOR => &array_io::OIDVECTOR_IO,
-        types::INT2VECTOR => &array_io::INT2VECTOR_IO,
+        types::OIDVECTOR => &array::io::OIDVECTOR_IO,
+        types::INT2VECTOR => &array::io::INT2VECTOR_IO,
         types::DATE => &date::DATE_IO,
         types::TIME => &date::TIME_IO,
         types::TIMETZ => &date::TIMETZ_IO,
@@ -51,8 +55,8 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
         types::MACADDR8 => &macaddr::MACADDR8_IO,
         types::INET => &inet::INET_IO,
         types::CIDR => &inet::CIDR_IO,
-        types::JSON => &json_io::JSON_IO,
-        types::JSONB => &json_io::JSONB_IO,
+        types::JSON => &json::io::JSON_IO,
+        types::JSONB => &json::io::JSONB_IO,
         types::TSVECTOR => &tsvector::TSVECTOR_IO,
         types::TSQUERY => &tsquery::TSQUERY_IO,
         types::POINT => &geometry::POINT_IO,
@@ -63,7 +67,7 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
         types::POLYGON => &geometry::POLYGON_IO,
         types::CIRCLE => &geometry::CIRCLE_IO,
         types::JSONPATH => &jsonpath::JSONPATH_IO,
-        types::NUMERIC => &numeric_io::NUMERIC_IO,
+        types::NUMERIC => &numeric::io::NUMERIC_IO,
         types::OID => &integer::OID_IO,
         types::XID => &integer::XID_IO,
         types::CID => &integer::CID_IO,
@@ -280,7 +284,7 @@ fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgRes
         return Err(no_input(type_oid, env)?);
     }
     match classify(type_oid, env)? {
-        Generic::Array(elem) => crate::array_io::input(&elem, typmod, text, env),
+        Generic::Array(elem) => crate::array::io::input(&elem, typmod, text, env),
         Generic::Base(info) => input(info.alike, typmod, text, env),
         Generic::Domain(info) => {
             let value = input(info.basetype, info.typmod, text, env)?;
@@ -288,23 +292,23 @@ fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgRes
             Ok(value)
         }
         Generic::Enum => enum_value(type_oid, text, env),
-        Generic::Composite => crate::record_io::input(type_oid, text, env),
-        Generic::Range => range_io::input(type_oid, text, env),
-        Generic::Multirange => range_io::multirange_input(type_oid, text, env),
+        Generic::Composite => crate::io::record::input(type_oid, text, env),
+        Generic::Range => range::io::input(type_oid, text, env),
+        Generic::Multirange => range::io::multirange_input(type_oid, text, env),
     }
 }
 
 fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match datum {
         Datum::Void => return Ok(()),
-        Datum::Record(record) => return crate::record_io::output(record, env, out),
-        Datum::Range(value) => return range_io::output(value, env, out),
-        Datum::Multirange(value) => return range_io::multirange_output(value, env, out),
+        Datum::Record(record) => return crate::io::record::output(record, env, out),
+        Datum::Range(value) => return range::io::output(value, env, out),
+        Datum::Multirange(value) => return range::io::multirange_output(value, env, out),
         Datum::Enum(_) => return write_enum(datum, env, out),
         Datum::Array(array) => {
             let delim = env.type_info(array.elem_type)?.map_or(',', |elem| elem.delim);
             let elem = ElementType { oid: array.elem_type, delim };
-            return crate::array_io::output(array, &elem, env, out);
+            return crate::array::io::output(array, &elem, env, out);
         }
         _ => {}
     }
@@ -323,7 +327,7 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
         return Err(no_input(type_oid, env)?);
     }
     match classify(type_oid, env)? {
-        Generic::Array(elem) => crate::array_io::recv(elem.oid, typmod, bytes, env),
+        Generic::Array(elem) => crate::array::io::recv(elem.oid, typmod, bytes, env),
         Generic::Base(info) if info.receive == 0 => Err(no_binary(type_oid, "input", env)?),
         Generic::Base(info) => recv(info.alike, typmod, bytes, env),
         Generic::Domain(info) => {
@@ -332,20 +336,20 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
             Ok(value)
         }
         Generic::Enum => enum_value(type_oid, &env.settings().client_encoding.decode(bytes)?, env),
-        Generic::Composite => crate::record_io::recv(type_oid, bytes, env),
-        Generic::Range => range_io::recv(type_oid, bytes, env),
-        Generic::Multirange => range_io::multirange_recv(type_oid, bytes, env),
+        Generic::Composite => crate::io::record::recv(type_oid, bytes, env),
+        Generic::Range => range::io::recv(type_oid, bytes, env),
+        Generic::Multirange => range::io::multirange_recv(type_oid, bytes, env),
     }
 }
 
 fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
     match datum {
         Datum::Void => return Ok(()),
-        Datum::Record(record) => return crate::record_io::send(record, env, out),
-        Datum::Range(value) => return range_io::send(value, env, out),
-        Datum::Multirange(value) => return range_io::multirange_send(value, env, out),
+        Datum::Record(record) => return crate::io::record::send(record, env, out),
+        Datum::Range(value) => return range::io::send(value, env, out),
+        Datum::Multirange(value) => return range::io::multirange_send(value, env, out),
         Datum::Enum(_) => return write_enum(datum, env, out),
-        Datum::Array(array) => return crate::array_io::send(array, env, out),
+        Datum::Array(array) => return crate::array::io::send(array, env, out),
         _ => {}
     }
     match classify(type_oid, env)? {

@@ -1,11 +1,14 @@
 //! `jsonb` values: order, hash, index key and stored form.
 
+pub(crate) mod assign;
+pub(crate) mod ops;
+pub(crate) mod set;
 mod stored;
 
 pub use stored::JsonbValue;
 
 use crate::hash::{Width, hash_bytes, hash_numeric, hash_u32};
-use crate::json_parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
+use crate::json::parse::{Escapes, MAX_DEPTH, Node, NodeKind, parse, too_deep};
 use crate::numeric::Numeric;
 use crate::{Datum, PlainEnv, io, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -57,7 +60,7 @@ impl Jsonb {
         Ok(match node.kind {
             NodeKind::Null => Jsonb::Null,
             NodeKind::Bool(value) => Jsonb::Bool(value),
-            NodeKind::Number => Jsonb::Number(crate::numeric_io::parse(&text[node.span])?),
+            NodeKind::Number => Jsonb::Number(crate::numeric::io::parse(&text[node.span])?),
             NodeKind::String(value) => Jsonb::string(value)?,
             NodeKind::Array(items) => {
                 let items: PgResult<Vec<_>> =
@@ -182,7 +185,7 @@ impl Jsonb {
     /// The text form on one line.
     pub(crate) fn to_text(&self) -> String {
         let mut out = String::new();
-        crate::json_text::write_jsonb(self, &mut out);
+        crate::json::text::write_jsonb(self, &mut out);
         out
     }
 

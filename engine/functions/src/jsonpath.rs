@@ -1,9 +1,18 @@
 //! `jsonpath` values: the tree of a path and its text form.
 
-use crate::binary::{BinaryReader, client_text};
+pub(crate) mod datetime;
+pub(crate) mod exec;
+pub(crate) mod functions;
+pub(crate) mod item;
+pub(crate) mod lex;
+pub(crate) mod parse;
+pub(crate) mod predicate;
+pub(crate) mod regex;
+
 use crate::io::TypeIo;
-use crate::json_text::write_string;
-use crate::jsonpath_parse::parse;
+use crate::io::binary::{BinaryReader, client_text};
+use crate::json::text::write_string;
+use crate::jsonpath::parse::parse;
 use crate::numeric::Numeric;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult};

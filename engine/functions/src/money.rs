@@ -1,11 +1,11 @@
 //! `money`: a number of cents in 64 bits, written with a dollar sign. `lc_monetary` is C.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
-use crate::binary::BinaryReader;
 use crate::compare::generic as op;
-use crate::float_ops;
+use crate::float;
+use crate::integer::ops::{division_by_zero, out_of_range};
 use crate::integer::value_out_of_range;
-use crate::integer_ops::{division_by_zero, out_of_range};
+use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::numeric::Numeric;
 use crate::text::is_c_space;
@@ -121,7 +121,7 @@ fn rounded(value: f64) -> PgResult<i64> {
 }
 
 fn times_float(a: i64, b: f64) -> PgResult<i64> {
-    rounded(float_ops::mul(a as f64, b)?)
+    rounded(float::ops::mul(a as f64, b)?)
 }
 
 fn float_times(a: f64, b: i64) -> PgResult<i64> {
@@ -129,7 +129,7 @@ fn float_times(a: f64, b: i64) -> PgResult<i64> {
 }
 
 fn divided_by_float(a: i64, b: f64) -> PgResult<i64> {
-    rounded(float_ops::div(a as f64, b)?)
+    rounded(float::ops::div(a as f64, b)?)
 }
 
 fn times_float4(a: i64, b: f32) -> PgResult<i64> {

@@ -4,6 +4,11 @@
 //! arithmetic in `numeric_arith`, roots and logarithms in `numeric_math`, SQL functions in
 //! `numeric_ops`.
 
+pub(crate) mod arith;
+pub(crate) mod io;
+pub(crate) mod math;
+pub(crate) mod ops;
+
 use redoubt_error::{PgError, PgResult, code};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
@@ -453,7 +458,7 @@ mod tests {
         for text in
             ["0", "0.00", "1", "-1.5", "123456789.123456789", "10000", "0.0001", "-99999999.0000", "1e20"]
         {
-            let number = crate::numeric_io::parse(text).unwrap();
+            let number = crate::numeric::io::parse(text).unwrap();
             let (units, scale) = number.to_units().unwrap();
             let back = Numeric::from_units(units, scale);
             assert_eq!(back.to_string(), number.to_string());

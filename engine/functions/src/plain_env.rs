@@ -19,7 +19,7 @@ pub struct PlainEnv {
 
 impl Default for PlainEnv {
     fn default() -> Self {
-        Self::new(Settings::default(), crate::timestamp::now_us())
+        Self::new(Settings::default(), crate::datetime::timestamp::now_us())
     }
 }
 

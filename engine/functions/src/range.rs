@@ -3,6 +3,9 @@
 //! A range is one span or, when it is empty, none; a multirange is any number of them. So whatever compares positions
 //! is written once, for lists of spans, and serves both.
 
+pub(crate) mod io;
+pub(crate) mod ops;
+
 use crate::{CallContext, Datum, Env, Oid, compare, types};
 use redoubt_error::{PgError, PgResult, code};
 use smallvec::SmallVec;
@@ -259,17 +262,17 @@ pub(crate) fn span(range: &RangeType, subtype: Oid, lower: Bound, upper: Bound) 
 fn following(value: Datum) -> PgResult<(Datum, bool)> {
     Ok(match value {
         Datum::Int4(value) => {
-            let next = value.checked_add(1).ok_or_else(|| crate::integer_ops::out_of_range("integer"))?;
+            let next = value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("integer"))?;
             (Datum::Int4(next), true)
         }
         Datum::Int8(value) => {
-            let next = value.checked_add(1).ok_or_else(|| crate::integer_ops::out_of_range("bigint"))?;
+            let next = value.checked_add(1).ok_or_else(|| crate::integer::ops::out_of_range("bigint"))?;
             (Datum::Int8(next), true)
         }
-        Datum::Date(days) if crate::date::is_infinite(days) => (value, false),
+        Datum::Date(days) if crate::datetime::date::is_infinite(days) => (value, false),
         Datum::Date(days) => {
-            if !crate::date::is_valid(days + 1) {
-                return Err(crate::date::out_of_range());
+            if !crate::datetime::date::is_valid(days + 1) {
+                return Err(crate::datetime::date::out_of_range());
             }
             (Datum::Date(days + 1), true)
         }

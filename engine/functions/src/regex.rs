@@ -8,9 +8,15 @@
 //! the others leave it, earlier parts first. Lookaround and back references are no matter for
 //! automata: those treat them as always satisfied, and the division of the text checks them.
 
-use crate::regex_parse::{Flags, invalid, parse};
-use crate::regex_syntax_tree::{Node, NodeId, Preference, Tree};
-use crate::unicode::Letters;
+pub(crate) mod basic;
+pub(crate) mod bracket;
+pub(crate) mod functions;
+pub(crate) mod parse;
+pub(crate) mod syntax_tree;
+
+use crate::regex::parse::{Flags, invalid, parse};
+use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
+use crate::text::unicode::Letters;
 use redoubt_error::PgResult;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;

@@ -18,15 +18,15 @@ pub(crate) type Family = &'static [(&'static str, SrfFn)];
 
 #[rustfmt::skip]
 static FAMILIES: &[Family] = &[
-    crate::json_get::SET_RETURNING,
-    crate::json_populate::SET_RETURNING,
-    crate::jsonpath_functions::SET_RETURNING,
-    crate::range_ops::SET_RETURNING,
-    crate::regex_functions::SET_RETURNING,
+    crate::json::get::SET_RETURNING,
+    crate::json::populate::SET_RETURNING,
+    crate::jsonpath::functions::SET_RETURNING,
+    crate::range::ops::SET_RETURNING,
+    crate::regex::functions::SET_RETURNING,
     crate::series::SET_RETURNING,
     crate::snapshot_values::SET_RETURNING,
-    crate::timestamp_ops::SET_RETURNING,
-    crate::ts_ops::SET_RETURNING,
+    crate::datetime::timestamp_ops::SET_RETURNING,
+    crate::text_search::ops::SET_RETURNING,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =

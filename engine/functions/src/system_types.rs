@@ -1,8 +1,8 @@
 //! `uuid`, `pg_lsn` and `tid`.
 
 use crate::args::{FromDatum, IntoDatum, LsnArg, UuidArg, builtins};
-use crate::binary::BinaryReader;
 use crate::compare::generic as op;
+use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use crate::numeric::Numeric;
 use crate::{Datum, TidValue};
@@ -17,7 +17,7 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
             if matches!(at, 4 | 6 | 8 | 10) {
                 out.push(b'-');
             }
-            crate::encoding::hex_encode(&[*byte], out);
+            crate::bytea::encoding::hex_encode(&[*byte], out);
         }
         Ok(())
     },

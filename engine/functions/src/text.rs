@@ -1,8 +1,15 @@
 //! `text`, `varchar`, `bpchar` and `name`: formats and length coercion.
 
+pub(crate) mod conversion;
+pub(crate) mod keywords;
+pub(crate) mod like;
+pub(crate) mod ops;
+pub(crate) mod quote;
+pub(crate) mod unicode;
+
 use crate::args::builtins;
-use crate::binary::client_text;
 use crate::io::TypeIo;
+use crate::io::binary::client_text;
 use crate::{CallContext, Datum};
 use redoubt_error::{PgError, PgResult, code};
 use std::borrow::Cow;

@@ -4,7 +4,10 @@
 //! follows its POSIX rule; the rule is unrolled for one cycle of 400 years, after which the
 //! calendar repeats.
 
-use crate::timezone_rules::PosixZone;
+pub(crate) mod abbreviations;
+pub(crate) mod rules;
+
+use crate::timezone::rules::PosixZone;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, LazyLock};

@@ -1,5 +1,10 @@
 //! OIDs of the built-in types, as in PostgreSQL 15's `pg_type` (facts; one constant per type).
 
+pub(crate) mod info;
+pub(crate) mod modifiers;
+pub(crate) mod name;
+pub(crate) mod table;
+
 use crate::Oid;
 
 /// `bool`

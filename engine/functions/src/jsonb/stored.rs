@@ -2,7 +2,7 @@
 //! field of a large document costs a binary search and not a tree of allocations.
 
 use super::*;
-use crate::json_get::path_index;
+use crate::json::get::path_index;
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::OnceLock;

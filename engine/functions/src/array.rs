@@ -1,0 +1,6 @@
+//! Arrays: formats, subscripts and functions.
+
+pub(crate) mod fixed;
+pub(crate) mod io;
+pub(crate) mod ops;
+pub(crate) mod search;

@@ -1,0 +1,101 @@
+//! Text read by a picture in the way of the SQL standard: every character has to match, and the picture's fields say which
+//! type the result has (PostgreSQL's `parse_datetime`).
+
+use super::{Moment, bad_format, moment};
+use crate::format::picture::{Field, Piece, cached_datetime_pieces};
+use crate::{Datum, TimeTz, datetime::date, datetime::timestamp};
+use redoubt_error::{PgError, PgResult, code};
+
+/// Which parts of a moment a picture has.
+#[derive(Clone, Copy, Default)]
+struct Parts {
+    date: bool,
+    time: bool,
+    zone: bool,
+}
+
+impl Parts {
+    fn of(pieces: &[Piece]) -> Parts {
+        let mut parts = Parts::default();
+        for piece in pieces {
+            let Piece::Field(piece) = piece else { continue };
+            match piece.field {
+                Field::Fx => {}
+                Field::Tz | Field::Tzh | Field::Tzm | Field::Of => parts.zone = true,
+                Field::AmDots
+                | Field::Am
+                | Field::Hh24
+                | Field::Hh12
+                | Field::Mi
+                | Field::Ss
+                | Field::Ms
+                | Field::Us
+                | Field::Ff(_)
+                | Field::Ssss => parts.time = true,
+                _ => parts.date = true,
+            }
+        }
+        parts
+    }
+}
+
+/// The `date`, `time`, `timetz`, `timestamp` or `timestamptz` that a text says, and the zone that it was said in, seconds
+/// east of Greenwich.
+///
+/// # Errors
+/// `22007` and its kin when the text does not match, or the picture has no type.
+pub(crate) fn parse_datetime(text: &str, picture: &str) -> PgResult<(Datum, i32)> {
+    let pieces = cached_datetime_pieces(picture);
+    check_separators(picture)?;
+    let parts = Parts::of(&pieces);
+    let Moment { civil, east_s, precision } = moment(text, picture, true)?;
+    let precision = precision.map_or(-1, |digits| digits as i32);
+    let out_of_range =
+        |what: &str| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, format!("{what} out of range"));
+    let zone = |name: &str| {
+        east_s.ok_or_else(|| bad_format(format!("missing time zone in input string for type {name}")))
+    };
+    let time_us = || {
+        let seconds = i64::from(civil.hour * 3600 + civil.minute * 60 + civil.second);
+        date::apply_precision(seconds * 1_000_000 + i64::from(civil.usec), precision)
+    };
+    match (parts.date, parts.time, parts.zone) {
+        (true, true, true) => {
+            let east_s = zone("timestamptz")?;
+            let value = timestamp::from_local(&civil, -east_s).ok_or_else(|| out_of_range("timestamptz"))?;
+            Ok((Datum::TimestampTz(timestamp::apply_precision(value, precision)?), east_s))
+        }
+        (true, true, false) => {
+            let value = timestamp::from_civil(&civil).ok_or_else(|| out_of_range("timestamp"))?;
+            Ok((Datum::Timestamp(timestamp::apply_precision(value, precision)?), 0))
+        }
+        (true, false, false) => {
+            let value = date::from_civil(&civil);
+            let message = || format!("date out of range: \"{text}\"");
+            let value = value.ok_or_else(|| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message()))?;
+            Ok((Datum::Date(value), 0))
+        }
+        (true, false, true) => Err(bad_format("datetime format is zoned but not timed")),
+        (false, true, true) => {
+            let east_s = zone("timetz")?;
+            Ok((Datum::TimeTz(TimeTz { time_us: time_us(), zone_s: -east_s }), east_s))
+        }
+        (false, true, false) => Ok((Datum::Time(time_us()), 0)),
+        (false, false, _) => Err(bad_format("datetime format is not dated and not timed")),
+    }
+}
+
+/// Outside of quotes the standard has few characters that separate fields.
+fn check_separators(picture: &str) -> PgResult<()> {
+    for piece in cached_datetime_pieces(&without_quoted(picture)).iter() {
+        let (Piece::Space(c) | Piece::Separator(c) | Piece::Literal(c)) = piece else { continue };
+        if !"-./,':; ".contains(*c) {
+            return Err(bad_format(format!("invalid datetime format separator: \"{c}\"")));
+        }
+    }
+    Ok(())
+}
+
+fn without_quoted(picture: &str) -> String {
+    picture.split('"').step_by(2).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,135 @@
+//! `.datetime()` of `jsonpath`: strings read as dates and times, which compare as such.
+
+use crate::datetime::format::{self as format, Style};
+use crate::format::datetime_scan::parse_datetime;
+use crate::{CallContext, DateFormat, DateOrder, Datum, datetime::date, datetime::timestamp};
+use redoubt_error::{PgError, PgResult, code};
+use std::cmp::Ordering;
+
+/// What is tried without a template: ISO 8601, its `T` between date and time or a blank.
+const DATE: &str = "yyyy-mm-dd";
+const TIMES: &[&str] = &[
+    "HH24:MI:SS.USTZH:TZM",
+    "HH24:MI:SS.USTZH",
+    "HH24:MI:SSTZH:TZM",
+    "HH24:MI:SSTZH",
+    "HH24:MI:SS.US",
+    "HH24:MI:SS",
+];
+
+/// A date or time that was read.
+#[derive(Clone, Debug)]
+pub(crate) struct DateTime {
+    value: Datum,
+    /// The zone that it was said in, which it is shown in.
+    east_s: i32,
+}
+
+impl DateTime {
+    /// Reads a string by a template, or by the forms of ISO 8601.
+    pub(crate) fn read(text: &str, template: Option<&str>) -> PgResult<DateTime> {
+        let made = |(value, east_s)| DateTime { value, east_s };
+        if let Some(template) = template {
+            return parse_datetime(text, template).map(made);
+        }
+        let joined =
+            |joint: &str| TIMES.iter().map(move |time| format!("{DATE}{joint}{time}")).collect::<Vec<_>>();
+        let alone = std::iter::once(DATE.to_string()).chain(TIMES.iter().map(|time| (*time).to_string()));
+        let found = alone
+            .chain(joined(" "))
+            .chain(joined("\"T\""))
+            .find_map(|template| parse_datetime(text, &template).ok());
+        found.map(made).ok_or_else(|| {
+            let message = format!("datetime format is not recognized: \"{text}\"");
+            PgError::new(code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
+                .hint("Use a datetime template argument to specify the input data format.")
+        })
+    }
+
+    /// What `.type()` calls it.
+    pub(crate) fn type_name(&self) -> &'static str {
+        match self.value {
+            Datum::Date(_) => "date",
+            Datum::Time(_) => "time without time zone",
+            Datum::TimeTz(_) => "time with time zone",
+            Datum::Timestamp(_) => "timestamp without time zone",
+            _ => "timestamp with time zone",
+        }
+    }
+
+    /// As JSON has it: ISO 8601, in the zone that it was said in.
+    pub(crate) fn to_text(&self) -> PgResult<String> {
+        let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
+        let mut out = Vec::new();
+        let dated = |value: i64, out: &mut Vec<u8>| {
+            let from = out.len();
+            format::timestamp(&timestamp::to_civil(value), None, style, out);
+            if let Some(blank) = out[from..].iter().position(|byte| *byte == b' ') {
+                out[from + blank] = b'T';
+            }
+        };
+        match &self.value {
+            Datum::Date(days) => format::date(&date::to_civil(*days), style, &mut out),
+            Datum::Timestamp(value) => dated(*value, &mut out),
+            Datum::TimestampTz(value) => dated(value + i64::from(self.east_s) * 1_000_000, &mut out),
+            Datum::Time(value) => format::time(&date::clock(*value), None, &mut out),
+            Datum::TimeTz(value) => format::time(&date::clock(value.time_us), None, &mut out),
+            other => return Err(other.mismatch("date or time")),
+        }
+        if matches!(self.value, Datum::TimestampTz(_) | Datum::TimeTz(_)) {
+            let minutes = self.east_s.abs() / 60;
+            let sign = if self.east_s < 0 { '-' } else { '+' };
+            out.extend(format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60).into_bytes());
+        }
+        crate::io::into_string(out)
+    }
+
+    /// How two of them compare; nothing if they do not. Values with and without a zone compare by the session's, which
+    /// only the functions for that look at.
+    ///
+    /// # Errors
+    /// `0A000` where a zone would have to be used and may not.
+    pub(crate) fn compare(
+        &self,
+        other: &DateTime,
+        ctx: &CallContext<'_>,
+        use_zone: bool,
+    ) -> PgResult<Option<Ordering>> {
+        use Datum::{Date, Time, TimeTz, Timestamp, TimestampTz};
+        let (function, zoned) = match (&self.value, &other.value) {
+            (Date(_), Date(_)) => ("date_cmp", None),
+            (Date(_), Timestamp(_)) => ("date_cmp_timestamp", None),
+            (Date(_), TimestampTz(_)) => ("date_cmp_timestamptz", Some(("date", "timestamptz"))),
+            (Time(_), Time(_)) => ("time_cmp", None),
+            (Time(_), TimeTz(_)) | (TimeTz(_), Time(_)) => ("timetz_cmp", Some(("time", "timetz"))),
+            (TimeTz(_), TimeTz(_)) => ("timetz_cmp", None),
+            (Timestamp(_), Date(_)) => ("timestamp_cmp_date", None),
+            (Timestamp(_), Timestamp(_)) | (TimestampTz(_), TimestampTz(_)) => ("timestamp_cmp", None),
+            (Timestamp(_), TimestampTz(_)) => {
+                ("timestamp_cmp_timestamptz", Some(("timestamp", "timestamptz")))
+            }
+            (TimestampTz(_), Date(_)) => ("timestamptz_cmp_date", Some(("date", "timestamptz"))),
+            (TimestampTz(_), Timestamp(_)) => {
+                ("timestamptz_cmp_timestamp", Some(("timestamp", "timestamptz")))
+            }
+            _ => return Ok(None),
+        };
+        if let Some((from, to)) = zoned
+            && !use_zone
+        {
+            let message = format!("cannot convert value from {from} to {to} without time zone usage");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+                .hint("Use *_tz() function for time zone support."));
+        }
+        let call = |name: &str, args: &[Datum]| -> PgResult<Datum> {
+            let function = crate::builtin(name).ok_or_else(|| PgError::internal("a function is missing"))?;
+            function(ctx, args)
+        };
+        let side = |value: &Datum| match value {
+            Time(_) if function == "timetz_cmp" => call("time_timetz", std::slice::from_ref(value)),
+            other => Ok(other.clone()),
+        };
+        let order = call(function, &[side(&self.value)?, side(&other.value)?])?.as_int4()?;
+        Ok(Some(order.cmp(&0)))
+    }
+}

@@ -1,0 +1,218 @@
+//! `to_tsquery` and its kin: queries whose words go through a configuration's dictionaries
+//! (PostgreSQL's `to_tsany.c`, `tsquery.c` and `tsquery_cleanup.c`).
+
+use crate::args::{OidArg, builtins};
+use crate::text::is_c_space;
+use crate::text_search::text::lexemes;
+use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery};
+use crate::{CallContext, Oid};
+use redoubt_error::{PgError, PgResult, Severity, code};
+
+/// A query while some of its words may still be nothing: what a dictionary leaves out keeps its place in a phrase.
+enum Draft {
+    Stop,
+    Word(QueryWord),
+    Not(Box<Draft>),
+    Join(Join, Box<Draft>, Box<Draft>),
+}
+
+fn join(join: Join, left: Draft, right: Draft) -> Draft {
+    Draft::Join(join, left.into(), right.into())
+}
+
+/// What a piece of text means: its lexemes, joined in the order in which they stand.
+fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgResult<Draft> {
+    let mut made: Option<Draft> = None;
+    let mut last = 0;
+    for (at, text) in lexemes(ctx, config, &word.text)? {
+        let Some(text) = text else { continue };
+        if made.is_some() {
+            // Words that were left out between two others count for the distance.
+            for _ in last + 1..at {
+                made = made.map(|left| join(by, left, Draft::Stop));
+            }
+        }
+        last = at;
+        let found = Draft::Word(QueryWord { text, ..word.clone() });
+        made = Some(match made {
+            Some(left) => join(by, left, found),
+            None => found,
+        });
+    }
+    Ok(made.unwrap_or(Draft::Stop))
+}
+
+/// Replaces each word of a query by what it means.
+fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<Draft> {
+    Ok(match node {
+        Node::Word(word) => words(ctx, config, word, Join::Phrase(1))?,
+        Node::Not(operand) => Draft::Not(expand(ctx, config, operand)?.into()),
+        Node::Join(by, left, right) => join(*by, expand(ctx, config, left)?, expand(ctx, config, right)?),
+    })
+}
+
+/// What is left of a part of a query without its stops, and by how much the places before and behind it have grown.
+struct Cleaned {
+    node: Option<Node>,
+    before: u16,
+    behind: u16,
+}
+
+fn cleaned(draft: Draft) -> Cleaned {
+    let (by, left, right) = match draft {
+        Draft::Stop => return Cleaned { node: None, before: 0, behind: 0 },
+        Draft::Word(word) => return Cleaned { node: Some(Node::Word(word)), before: 0, behind: 0 },
+        Draft::Not(operand) => {
+            let inner = cleaned(*operand);
+            return Cleaned { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
+        }
+        Draft::Join(by, left, right) => (by, cleaned(*left), cleaned(*right)),
+    };
+    let distance = if let Join::Phrase(distance) = by { Some(distance) } else { None };
+    match (left.node, right.node) {
+        (None, None) => {
+            let grown = match distance {
+                Some(distance) => left.before + distance + right.before,
+                None => left.before.max(right.before),
+            };
+            Cleaned { node: None, before: grown, behind: grown }
+        }
+        (None, Some(node)) => {
+            let before = distance.map_or(right.before, |distance| left.before + distance + right.before);
+            Cleaned { node: Some(node), before, behind: right.behind }
+        }
+        (Some(node), None) => {
+            let behind = distance.map_or(left.behind, |distance| left.behind + distance + right.behind);
+            Cleaned { node: Some(node), before: left.before, behind }
+        }
+        (Some(a), Some(b)) => match distance {
+            Some(distance) => {
+                let by = Join::Phrase(distance + left.behind + right.before);
+                let node = Some(Node::Join(by, a.into(), b.into()));
+                Cleaned { node, before: left.before, behind: right.behind }
+            }
+            None => Cleaned { node: Some(Node::Join(by, a.into(), b.into())), before: 0, behind: 0 },
+        },
+    }
+}
+
+fn finished(ctx: &CallContext<'_>, draft: Draft) -> TsQuery {
+    let node = cleaned(draft).node;
+    if node.is_none() {
+        let message = "text-search query contains only stop words or doesn't contain lexemes, ignored";
+        ctx.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
+    }
+    TsQuery(node)
+}
+
+fn to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    match crate::text_search::tsquery::parse(text, ctx.env)?.0 {
+        Some(node) => Ok(finished(ctx, expand(ctx, config.0, &node)?)),
+        None => Ok(TsQuery(None)),
+    }
+}
+
+fn plain(text: &str) -> QueryWord {
+    QueryWord { text: text.into(), weights: 0, prefix: false }
+}
+
+fn plainto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    Ok(finished(ctx, words(ctx, config.0, &plain(text), Join::And)?))
+}
+
+fn phraseto_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    Ok(finished(ctx, words(ctx, config.0, &plain(text), Join::Phrase(1))?))
+}
+
+/// A query as people type it: words, `"phrases"`, `or` and `-` for what is not wanted. Nothing in it is an error.
+fn websearch_to_tsquery(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsQuery> {
+    let mut search = WebSearch { ctx, config: config.0, rest: text };
+    Ok(match search.alternatives()? {
+        Some(draft) => finished(ctx, draft),
+        None => finished(ctx, Draft::Stop),
+    })
+}
+
+struct WebSearch<'a, 'c> {
+    ctx: &'c CallContext<'c>,
+    config: Oid,
+    rest: &'a str,
+}
+
+fn is_operator(c: char) -> bool {
+    matches!(c, '!' | '&' | '|' | '(' | ')')
+}
+
+impl WebSearch<'_, '_> {
+    fn alternatives(&mut self) -> PgResult<Option<Draft>> {
+        let Some(mut left) = self.conjunction()? else { return Ok(None) };
+        while self.takes_or() {
+            // There is something behind it, if only something that means nothing.
+            let right = self.conjunction()?.unwrap_or(Draft::Stop);
+            left = join(Join::Or, left, right);
+        }
+        Ok(Some(left))
+    }
+
+    fn conjunction(&mut self) -> PgResult<Option<Draft>> {
+        let Some(mut left) = self.operand()? else { return Ok(None) };
+        while !self.is_at_or() {
+            let Some(right) = self.operand()? else { break };
+            left = join(Join::And, left, right);
+        }
+        Ok(Some(left))
+    }
+
+    /// A word or a phrase; nothing at the end.
+    fn operand(&mut self) -> PgResult<Option<Draft>> {
+        let skipped = |c: char| is_c_space(c) || is_operator(c);
+        self.rest = self.rest.trim_start_matches(skipped);
+        if let Some(rest) = self.rest.strip_prefix('-') {
+            self.rest = rest;
+            let operand = self.operand()?.unwrap_or(Draft::Stop);
+            return Ok(Some(Draft::Not(operand.into())));
+        }
+        let text;
+        if let Some(rest) = self.rest.strip_prefix('"') {
+            let end = rest.find('"');
+            text = &rest[..end.unwrap_or(rest.len())];
+            self.rest = end.map_or("", |end| &rest[end + 1..]);
+        } else {
+            let ends = |c: char| is_c_space(c) || is_operator(c) || c == '"';
+            // A colon ends a word as well, but does not make an empty one.
+            let end = self.rest.char_indices().find(|(at, c)| ends(*c) || (*c == ':' && *at > 0));
+            let end = end.map_or(self.rest.len(), |(at, _)| at);
+            if end == 0 {
+                return Ok(None);
+            }
+            (text, self.rest) = self.rest.split_at(end);
+        }
+        words(self.ctx, self.config, &plain(text), Join::Phrase(1)).map(Some)
+    }
+
+    /// Whether `or` stands here as a word of its own, with something behind it.
+    fn is_at_or(&self) -> bool {
+        let rest = self.rest.trim_start_matches(is_c_space);
+        let Some(behind) = rest.get(..2).filter(|word| word.eq_ignore_ascii_case("or")).map(|_| &rest[2..])
+        else {
+            return false;
+        };
+        let continues = |c: char| c == '-' || c == '_' || c.is_alphanumeric() || !c.is_ascii();
+        !behind.starts_with(continues) && behind.chars().skip(1).any(|c| !is_c_space(c))
+    }
+
+    fn takes_or(&mut self) -> bool {
+        let is_or = self.is_at_or();
+        if is_or {
+            self.rest = &self.rest.trim_start_matches(is_c_space)[2..];
+        }
+        is_or
+    }
+}
+
+builtins! {
+    "to_tsquery_byid" = to_tsquery: (ctx, 2);
+    "plainto_tsquery_byid" = plainto_tsquery: (ctx, 2);
+    "phraseto_tsquery_byid" = phraseto_tsquery: (ctx, 2);
+    "websearch_to_tsquery_byid" = websearch_to_tsquery: (ctx, 2);
+}
