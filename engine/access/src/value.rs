@@ -13,7 +13,8 @@
 //! 08..0c      int4 in 0 to 4 bytes     40 numeric  42 bytea  44 array    46 jsonb
 //! 10..18      int8 in 0 to 8 bytes     41 text     43 bits   45 record   47 jsonpath   48 geometry
 //! 20..24      oid in 0 to 4 bytes      49 tsvector 4a tsquery  4b range   4c multirange
-//!                                      each of 40 to 4c: length, then so many bytes
+//!                                      4d an extension's type: length of its key, its bytes
+//!                                      each of 40 to 4d: length, then so many bytes
 //! 28..2c      date in 0 to 4 bytes     3c macaddr  3d macaddr8   3e inet
 //! 50          reference to a value elsewhere, 10 bytes
 //! 80..ff      text of 0 to 127 bytes
@@ -69,6 +70,7 @@ const TSVECTOR: u8 = 0x49;
 const TSQUERY: u8 = 0x4a;
 const RANGE: u8 = 0x4b;
 const MULTIRANGE: u8 = 0x4c;
+const EXTENSION: u8 = 0x4d;
 /// A reference to a value stored elsewhere, 10 bytes; the heap resolves it before anybody reads the row.
 pub(crate) const EXTERNAL: u8 = 0x50;
 const SHORT_TEXT: u8 = 0x80;
@@ -149,6 +151,11 @@ fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
             put_varint(body, u64::from(value.len_bits));
             body.extend_from_slice(&value.bytes);
             Ok(BIT)
+        }
+        Datum::Extension { key_bytes, bytes } => {
+            put_varint(body, u64::from(*key_bytes));
+            body.extend_from_slice(bytes);
+            Ok(EXTENSION)
         }
         Datum::Jsonb(value) => {
             body.extend_from_slice(&value.stored_form()?);
@@ -354,6 +361,7 @@ impl<'a> Values<'a> {
                 Ok(value) => Datum::TsQuery(Arc::new(value)),
                 Err(_) => return Err(damaged("a tsquery")),
             },
+            EXTENSION => self.nested().and_then(|mut body| Datum::extension(body.long()?, body.rest))?,
             ARRAY => self.nested()?.array_value()?,
             RECORD => self.nested()?.record_value()?,
             RANGE => Datum::Range(Arc::new(range::decode(self.nested()?)?)),
@@ -386,7 +394,7 @@ impl<'a> Values<'a> {
             INET => INET_BYTES,
             TIMETZ => 12,
             UUID | INTERVAL => 16,
-            NUMERIC..=MULTIRANGE => self.len()?,
+            NUMERIC..=EXTENSION => self.len()?,
             EXTERNAL => 10,
             _ => return Err(damaged("unknown tag")),
         };

@@ -233,6 +233,9 @@ fn named_type(
             time(found.oid, &name.to_uppercase(), "", modifiers)?.map_or(-1, |(_, typmod)| typmod)
         }
         t::INTERVAL => interval(&[], modifiers)?.map_or(-1, |(_, typmod)| typmod),
+        _ if found.info.extension.is_some() && found.typmodin != 0 && matches!(modifiers, [1..=i32::MAX]) => {
+            modifiers[0]
+        }
         _ => return Err(no_modifier(&name)),
     };
     Ok(Some((found.oid, typmod)))

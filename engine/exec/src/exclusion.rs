@@ -85,7 +85,7 @@ impl Search {
         let mut conditions = Vec::with_capacity(keys.len());
         for (column, (operator, value)) in index.exclusion.iter().zip(keys).enumerate() {
             let mut query = Vec::new();
-            columns[column].compress(value, &mut query)?;
+            columns[column].query(value, operator.strategy, ctx.env, &mut query)?;
             let test = GistTest::Operator { strategy: operator.strategy, query };
             conditions.push(GistCondition { column, test });
         }

@@ -8,12 +8,14 @@ use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
 
 /// A Rust view of an argument.
-pub(crate) trait FromDatum<'a>: Sized {
+pub trait FromDatum<'a>: Sized {
+    /// `XX000` for a datum of another kind.
     fn from_datum(datum: &'a Datum) -> PgResult<Self>;
 }
 
 /// A Rust result that becomes a datum.
-pub(crate) trait IntoDatum {
+pub trait IntoDatum {
+    /// Fails for a result that is too large, or an error itself.
     fn into_datum(self) -> PgResult<Datum>;
 }
 
@@ -205,7 +207,7 @@ impl<T: IntoDatum> IntoDatum for PgResult<T> {
 
 /// Reads argument `index`.
 #[inline]
-pub(crate) fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
+pub fn arg<'a, T: FromDatum<'a>>(args: &'a [Datum], index: usize) -> PgResult<T> {
     match args.get(index) {
         Some(datum) => T::from_datum(datum),
         None => Err(missing(index)),

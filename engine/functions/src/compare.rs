@@ -51,6 +51,10 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Enum(a), Datum::Enum(b)) => cmp_enum(a, b),
         (Datum::Numeric(a), Datum::Numeric(b)) => a.cmp(b),
         (Datum::Bytea(a), Datum::Bytea(b)) => a.cmp(b),
+        (Datum::Extension { .. }, Datum::Extension { .. }) => {
+            let key = |value| Datum::as_extension(value).ok().map(|parts| parts.0);
+            key(a).cmp(&key(b))
+        }
         (Datum::Bit(a), Datum::Bit(b)) => a.bytes.cmp(&b.bytes).then(a.len_bits.cmp(&b.len_bits)),
         (Datum::Jsonb(a), Datum::Jsonb(b)) => a.compare(b),
         // Without an order in SQL; plans ask whether two constants are the same.
@@ -212,6 +216,7 @@ pub fn hash<H: Hasher>(type_oid: Oid, datum: &Datum, state: &mut H) {
         Datum::Text(value) if type_oid == types::BPCHAR => bpchar_key(value).hash(state),
         Datum::Text(value) => value.hash(state),
         Datum::Bytea(value) => value.hash(state),
+        Datum::Extension { key_bytes, bytes } => bytes[..*key_bytes as usize].hash(state),
         Datum::Bit(value) => value.hash(state),
         Datum::TsVector(value) => value.key().hash(state),
         Datum::TsQuery(value) => value.key().hash(state),

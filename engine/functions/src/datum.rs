@@ -88,6 +88,13 @@ pub enum Datum {
     Range(Arc<RangeValue>),
     /// Any multirange.
     Multirange(Arc<RangeValue>),
+    /// A value of an extension's base type.
+    Extension {
+        /// How many leading bytes decide order, equality and hash.
+        key_bytes: u32,
+        /// The value as its type lays it out.
+        bytes: Arc<[u8]>,
+    },
 }
 
 /// `tid`: a heap position. The slot counts from 1; (0,0) is invalid but representable.
@@ -162,7 +169,7 @@ impl Datum {
         match self {
             Datum::Numeric(_) => SHARED + size_of::<Numeric>(),
             Datum::Text(value) => SHARED + value.len(),
-            Datum::Bytea(value) => SHARED + value.len(),
+            Datum::Bytea(value) | Datum::Extension { bytes: value, .. } => SHARED + value.len(),
             Datum::Bit(value) => SHARED + size_of::<BitString>() + value.bytes.len(),
             Datum::Array(value) => SHARED + size_of::<ArrayValue>() + nested_bytes(&value.elems),
             Datum::Record(value) => SHARED + size_of::<RecordValue>() + nested_bytes(&value.fields),
@@ -217,6 +224,7 @@ impl Datum {
             Datum::Record(_) => "record",
             Datum::Range(_) => "range",
             Datum::Multirange(_) => "multirange",
+            Datum::Extension { .. } => "extension",
         }
     }
 

@@ -230,6 +230,23 @@ pub trait Env {
         Ok(())
     }
 
+    /// The value of a configuration parameter of type real.
+    ///
+    /// # Errors
+    /// `XX000` where there is no session, or no such parameter.
+    fn real_parameter(&self, name: &str) -> PgResult<f64> {
+        Err(PgError::internal(format!("parameter {name} was read outside a session")))
+    }
+
+    /// Runs one SELECT as part of the current statement, and returns its columns' types and its rows.
+    ///
+    /// # Errors
+    /// Those of the query; `XX000` where there is no session.
+    fn select(&self, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
+        let _ = text;
+        Err(PgError::internal("a query was run outside a session"))
+    }
+
     /// Runs `draw` over the session's random generator (`random`, `setseed`).
     fn with_random(&self, draw: &mut dyn FnMut(&mut crate::random::Prng));
 

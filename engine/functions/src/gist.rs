@@ -8,9 +8,10 @@
 pub(crate) mod boxes;
 pub(crate) mod ranges;
 
-use crate::Datum;
+use crate::extension::{self, Code};
 use crate::gist::boxes::BOXES;
 use crate::gist::ranges::RANGES;
+use crate::{Datum, Env};
 use redoubt_error::PgResult;
 use std::fmt::Debug;
 
@@ -25,8 +26,17 @@ pub trait GistClass: Debug + Send + Sync {
     /// `XX000` for a value of another type.
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()>;
 
+    /// Appends what [`GistClass::consistent`] needs to know of an operator's right operand: by default its key.
+    ///
+    /// # Errors
+    /// As [`GistClass::compress`].
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        let _ = (strategy, env);
+        self.compress(value, out)
+    }
+
     /// Whether an entry with this key, or one below it, may satisfy `value operator query`. The operator is told by
-    /// its strategy number in the operator family, the query by [`GistClass::compress`].
+    /// its strategy number in the operator family, the query by [`GistClass::query`].
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool;
 
     /// Widens `key` so that it stands for `other` as well.
@@ -53,6 +63,9 @@ pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
         | "spg_box_quad_config"
         | "spg_bbox_quad_config" => Some(&BOXES),
         "range_gist_consistent" | "multirange_gist_consistent" | "spg_range_quad_config" => Some(&RANGES),
-        _ => None,
+        _ => match extension::code(symbol)? {
+            Code::Gist(class) => Some(class),
+            _ => None,
+        },
     }
 }

@@ -267,6 +267,7 @@ pub(crate) fn hash_value(type_oid: Oid, datum: &Datum, env: &dyn Env, width: Wid
         Datum::Text(value) if type_oid == types::BPCHAR => hash_bytes(bpchar_key(value).as_bytes(), width),
         Datum::Text(value) => hash_bytes(value.as_bytes(), width),
         Datum::Bytea(value) => hash_bytes(value, width),
+        Datum::Extension { key_bytes, bytes } => hash_bytes(&bytes[..*key_bytes as usize], width),
         Datum::Jsonb(value) => value.hash(width),
         Datum::Array(value) if type_oid == types::OIDVECTOR => {
             let mut bytes = Vec::with_capacity(value.elems.len() * 4);

@@ -32,7 +32,7 @@ pub fn heeding<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T 
 }
 
 /// For each round of a loop whose work is not bounded by one pass over its input.
-pub(crate) fn check() -> PgResult<()> {
+pub fn check() -> PgResult<()> {
     CURRENT.with_borrow(|source| source.as_ref().map_or(Ok(()), |source| source.check()))
 }
 

@@ -14,15 +14,15 @@ use crate::{
 use redoubt_error::{PgError, PgResult, code};
 
 /// The four I/O functions of a base type. A typmod of -1 asks for no length coercion.
-pub(crate) struct TypeIo {
+pub struct TypeIo {
     /// Text to value.
-    pub(crate) input: fn(&str, i32, &dyn Env) -> PgResult<Datum>,
+    pub input: fn(&str, i32, &dyn Env) -> PgResult<Datum>,
     /// Value to text, appended.
-    pub(crate) output: fn(&Datum, &dyn Env, &mut Vec<u8>) -> PgResult<()>,
+    pub output: fn(&Datum, &dyn Env, &mut Vec<u8>) -> PgResult<()>,
     /// Binary to value.
-    pub(crate) recv: fn(&[u8], i32, &dyn Env) -> PgResult<Datum>,
+    pub recv: fn(&[u8], i32, &dyn Env) -> PgResult<Datum>,
     /// Value to binary, appended.
-    pub(crate) send: fn(&Datum, &dyn Env, &mut Vec<u8>) -> PgResult<()>,
+    pub send: fn(&Datum, &dyn Env, &mut Vec<u8>) -> PgResult<()>,
 }
 
 /// The I/O functions of a built-in base type; `None` for arrays, composites and user types,
@@ -187,6 +187,7 @@ enum Generic {
     Array(ElementType),
     /// A user's base type.
     Base(TypeRef),
+    Extension(&'static TypeIo),
     Domain(TypeRef),
     Enum,
     Composite,
@@ -201,6 +202,9 @@ fn classify(type_oid: Oid, env: &dyn Env) -> PgResult<Generic> {
     if info.is_array() {
         let delim = env.type_info(info.elem)?.map_or(',', |elem| elem.delim);
         return Ok(Generic::Array(ElementType { oid: info.elem, delim }));
+    }
+    if let Some(extension) = info.extension {
+        return Ok(Generic::Extension(&extension.io));
     }
     match info.typtype {
         'd' => Ok(Generic::Domain(info)),
@@ -285,6 +289,7 @@ fn generic_input(type_oid: Oid, typmod: i32, text: &str, env: &dyn Env) -> PgRes
     }
     match classify(type_oid, env)? {
         Generic::Array(elem) => crate::array::io::input(&elem, typmod, text, env),
+        Generic::Extension(io) => (io.input)(text, typmod, env),
         Generic::Base(info) => input(info.alike, typmod, text, env),
         Generic::Domain(info) => {
             let value = input(info.basetype, info.typmod, text, env)?;
@@ -314,6 +319,7 @@ fn generic_output(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>
     }
     match classify(type_oid, env)? {
         Generic::Domain(info) => output(datum, info.basetype, env, out),
+        Generic::Extension(io) => (io.output)(datum, env, out),
         Generic::Base(info) => output(datum, info.alike, env, out),
         _ => Err(datum.mismatch("array or composite")),
     }
@@ -329,6 +335,7 @@ fn generic_recv(type_oid: Oid, typmod: i32, bytes: &[u8], env: &dyn Env) -> PgRe
     match classify(type_oid, env)? {
         Generic::Array(elem) => crate::array::io::recv(elem.oid, typmod, bytes, env),
         Generic::Base(info) if info.receive == 0 => Err(no_binary(type_oid, "input", env)?),
+        Generic::Extension(io) => (io.recv)(bytes, typmod, env),
         Generic::Base(info) => recv(info.alike, typmod, bytes, env),
         Generic::Domain(info) => {
             let value = recv(info.basetype, info.typmod, bytes, env)?;
@@ -355,6 +362,7 @@ fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) 
     match classify(type_oid, env)? {
         Generic::Domain(info) => send(datum, info.basetype, env, out),
         Generic::Base(info) if info.send == 0 => Err(no_binary(type_oid, "output", env)?),
+        Generic::Extension(io) => (io.send)(datum, env, out),
         Generic::Base(info) => send(datum, info.alike, env, out),
         _ => Err(datum.mismatch("array or composite")),
     }

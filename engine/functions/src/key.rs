@@ -86,6 +86,7 @@ pub(crate) fn encode_value(type_oid: Oid, datum: &Datum, out: &mut Vec<u8>) -> P
         Datum::Numeric(value) => value.encode_key(out),
         Datum::Text(value) => encode_text(type_oid, value, out)?,
         Datum::Bytea(value) => encode_bytes(value, out),
+        Datum::Extension { key_bytes, bytes } => encode_bytes(&bytes[..*key_bytes as usize], out),
         Datum::Bit(value) => {
             encode_bytes(&value.bytes, out);
             out.extend_from_slice(&value.len_bits.to_be_bytes());

@@ -19,6 +19,7 @@ mod datum;
 mod descriptor;
 mod enum_ops;
 mod env;
+pub mod extension;
 mod float;
 mod format;
 mod geometry;

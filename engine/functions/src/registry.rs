@@ -1,5 +1,6 @@
 //! The table of built-in functions, by the C symbol names of `pg_proc.prosrc`.
 
+use crate::extension::{self, Code};
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -77,7 +78,10 @@ static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =
 ///
 /// `None` means that it is not built; the caller reports `0A000`.
 pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
-    BY_NAME.get(prosrc).copied()
+    BY_NAME.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
+        Code::Scalar(function) | Code::Input(function, _) => Some(function),
+        _ => None,
+    })
 }
 
 /// All built-in symbols, in no particular order, for completeness reports.

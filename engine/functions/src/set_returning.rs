@@ -1,5 +1,6 @@
 //! Set-returning functions.
 
+use crate::extension::{self, Code};
 use crate::{CallContext, Datum};
 use redoubt_error::PgResult;
 use rustc_hash::FxHashMap;
@@ -34,5 +35,8 @@ static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =
 
 /// Looks a set-returning function up by `pg_proc.prosrc`. `None` means that it is not built.
 pub fn set_returning(prosrc: &str) -> Option<SrfFn> {
-    BY_NAME.get(prosrc).copied()
+    BY_NAME.get(prosrc).copied().or_else(|| match extension::code(prosrc)? {
+        Code::Set(function) => Some(function),
+        _ => None,
+    })
 }

@@ -9,6 +9,7 @@
 use crate::slot::Slot;
 use crate::subplan::SubPlanId;
 use redoubt_analyze::query::ColumnType;
+use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::{Oid, ScalarFn, TupleDesc};
 use std::sync::Arc;
 
@@ -380,6 +381,8 @@ pub struct MakeRow {
 /// A subscripted value.
 #[derive(Debug, Clone)]
 pub struct SubscriptOp {
+    /// How an extension's type is subscripted.
+    pub extension: Option<TextSubscript>,
     /// The container.
     pub container: Slot,
     /// The container's type, and the result's.
@@ -431,7 +434,7 @@ pub enum StoredPart {
 }
 
 /// What can be subscripted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub enum Container {
     /// An array of this element type.
     Array(Oid),
@@ -439,6 +442,8 @@ pub enum Container {
     Fixed,
     /// `jsonb`.
     Jsonb,
+    /// An extension's type.
+    Extension(TextSubscript),
 }
 
 /// A cast applied to each element of an array.

@@ -6,6 +6,7 @@ use crate::index_oids as index;
 use crate::rows::{PgCollation, PgConstraint, PgEnum, PgProc, PgRange, PgTsConfig, PgTsDict, PgType};
 use crate::store::{Store, probe_list, probe_one};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{self, Code};
 use redoubt_functions::{
     Datum, EnumValue, Oid, RangeType, TupleDesc, TypeInfo, TypeRef, builtin_type, type_read_or_written_by,
     types as t,
@@ -32,8 +33,8 @@ impl Deref for Type {
 }
 
 impl Type {
-    /// `alike` is the built-in type whose values those of a user's base type are.
-    fn new(row: PgType, alike: Oid) -> Self {
+    /// `input` is the symbol of a base type's input function, which tells what its values are.
+    fn new(row: PgType, input: Option<&str>) -> Self {
         let info = Arc::new(TypeInfo {
             oid: row.oid,
             name: Cow::Owned(row.typname.to_string()),
@@ -57,20 +58,23 @@ impl Type {
             modin: row.typmodin,
             modout: row.typmodout,
             collation: row.typcollation,
-            alike,
+            alike: input.and_then(type_read_or_written_by).unwrap_or(0),
+            extension: match input.and_then(extension::code) {
+                Some(Code::Input(_, code)) => Some(code),
+                _ => None,
+            },
         });
         Type { row, info }
     }
 }
 
-/// The built-in type whose values those of a user's base type are: the one that its input function reads. 0 for
-/// other types.
-fn alike(store: &dyn Store, row: &PgType) -> PgResult<Oid> {
+/// The symbol of the input function of a base type that is not built in.
+fn input_symbol(store: &dyn Store, row: &PgType) -> PgResult<Option<Arc<str>>> {
     if row.typtype != 'b' || builtin_type(row.oid).is_some() || (row.typelem != 0 && row.typlen == -1) {
-        return Ok(0);
+        return Ok(None);
     }
     let input: Option<PgProc> = probe_one(store, index::PROC_OID, &[Datum::Oid(row.typinput)])?;
-    Ok(input.and_then(|input| type_read_or_written_by(&input.prosrc)).unwrap_or(0))
+    Ok(input.map(|input| input.prosrc))
 }
 
 impl CatalogView<'_> {
@@ -82,8 +86,8 @@ impl CatalogView<'_> {
         self.object(KeyRef::oid(Lookup::TypeByOid, oid), |store| {
             let row: Option<PgType> = probe_one(store, index::TYPE_OID, &[Datum::Oid(oid)])?;
             let Some(row) = row else { return Ok(None) };
-            let alike = alike(store, &row)?;
-            Ok(Some(Type::new(row, alike)))
+            let input = input_symbol(store, &row)?;
+            Ok(Some(Type::new(row, input.as_deref())))
         })
     }
 

@@ -53,6 +53,13 @@ pub(super) fn subscript(op: &SubscriptOp, frame: &[Datum]) -> PgResult<Datum> {
     let array = match container {
         Datum::Null => return Ok(Datum::Null),
         Datum::Array(array) => array,
+        value @ Datum::Extension { .. } => {
+            let subscript = op.extension.ok_or_else(|| value.mismatch("array"))?;
+            return match op.indexes[0].1.map(|slot| &frame[slot.index()]) {
+                Some(Datum::Text(key)) => (subscript.fetch)(value, key),
+                _ => Ok(Datum::Null),
+            };
+        }
         Datum::Jsonb(value) => return jsonb_subscript(value, op, frame),
         _ if op.slice => return Err(no_fixed_slices()),
         fixed => {

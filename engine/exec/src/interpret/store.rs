@@ -57,6 +57,10 @@ pub(super) fn store(op: &StoreOp, frame: &[Datum]) -> PgResult<Datum> {
                 };
                 assign_fixed_element(old, index, new)
             }
+            Container::Extension(subscript) => {
+                let key = indexes[0].1.map_or(&Datum::Null, |slot| &frame[slot.index()]);
+                (subscript.assign)(old, key, new)
+            }
             Container::Jsonb => in_jsonb(old, indexes, new, frame),
         },
     }

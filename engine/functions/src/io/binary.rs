@@ -3,18 +3,18 @@
 use redoubt_error::{PgError, PgResult, code};
 
 /// A cursor over one value's bytes.
-pub(crate) struct BinaryReader<'a> {
+pub struct BinaryReader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> BinaryReader<'a> {
     /// Starts at the first byte.
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub fn new(bytes: &'a [u8]) -> Self {
         BinaryReader { rest: bytes }
     }
 
     /// The next `count` bytes.
-    pub(crate) fn take(&mut self, count: usize) -> PgResult<&'a [u8]> {
+    pub fn take(&mut self, count: usize) -> PgResult<&'a [u8]> {
         if count > self.rest.len() {
             return Err(insufficient());
         }
@@ -30,22 +30,22 @@ impl<'a> BinaryReader<'a> {
     }
 
     /// One byte.
-    pub(crate) fn u8(&mut self) -> PgResult<u8> {
+    pub fn u8(&mut self) -> PgResult<u8> {
         Ok(self.array::<1>()?[0])
     }
 
     /// Two bytes, big-endian.
-    pub(crate) fn i16(&mut self) -> PgResult<i16> {
+    pub fn i16(&mut self) -> PgResult<i16> {
         self.array().map(i16::from_be_bytes)
     }
 
     /// Four bytes, big-endian.
-    pub(crate) fn i32(&mut self) -> PgResult<i32> {
+    pub fn i32(&mut self) -> PgResult<i32> {
         self.array().map(i32::from_be_bytes)
     }
 
     /// Four bytes, big-endian, unsigned.
-    pub(crate) fn u32(&mut self) -> PgResult<u32> {
+    pub fn u32(&mut self) -> PgResult<u32> {
         self.array().map(u32::from_be_bytes)
     }
 
@@ -55,7 +55,7 @@ impl<'a> BinaryReader<'a> {
     }
 
     /// What is not yet read.
-    pub(crate) fn rest(&self) -> &'a [u8] {
+    pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
@@ -68,7 +68,7 @@ impl<'a> BinaryReader<'a> {
     ///
     /// # Errors
     /// `22P03` when bytes are left over.
-    pub(crate) fn finish(self) -> PgResult<()> {
+    pub fn finish(self) -> PgResult<()> {
         if self.rest.is_empty() { Ok(()) } else { Err(incorrect()) }
     }
 }

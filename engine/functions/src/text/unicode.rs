@@ -5,7 +5,8 @@
 
 mod letters;
 
-pub(crate) use letters::{Letters, class_of};
+pub use letters::Letters;
+pub(crate) use letters::class_of;
 
 use crate::args::builtins;
 use redoubt_error::{PgError, PgResult, code};

@@ -55,6 +55,8 @@ pub struct TypeInfo {
     pub collation: Oid,
     /// The built-in type whose values those of a user's base type are; 0 for all other types.
     pub alike: Oid,
+    /// The code of an extension's base type.
+    pub extension: Option<&'static crate::extension::ExtensionType>,
 }
 
 impl TypeInfo {

@@ -44,6 +44,7 @@ const fn t(
         modout: procs[5],
         collation,
         alike: 0,
+        extension: None,
     }
 }
 

@@ -7,7 +7,8 @@ use crate::program::{
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::{Attribute, TupleDesc, types};
+use redoubt_functions::extension::TextSubscript;
+use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 
 impl Compiler<'_, '_> {
     pub(super) fn row(&mut self, fields: &[Expr], ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
@@ -56,11 +57,28 @@ impl Compiler<'_, '_> {
         target: Option<Slot>,
     ) -> PgResult<Slot> {
         let container_type = arg.ty().type_oid;
+        let extension = self.text_subscript(container_type)?;
         let container = self.value(arg, None)?;
         let indexes = self.indexes(indexes)?;
         self.unary(target, |out| {
-            Step::Subscript(Box::new(SubscriptOp { container, container_type, ty, indexes, slice, out }))
+            Step::Subscript(Box::new(SubscriptOp {
+                extension,
+                container,
+                container_type,
+                ty,
+                indexes,
+                slice,
+                out,
+            }))
         })
+    }
+
+    /// How an extension's type, or a domain over it, is subscripted.
+    fn text_subscript(&self, type_oid: Oid) -> PgResult<Option<TextSubscript>> {
+        match self.builder.ctx.env.type_info(type_oid)? {
+            Some(info) if info.basetype != 0 => self.text_subscript(info.basetype),
+            info => Ok(info.and_then(|info| info.extension?.subscript)),
+        }
     }
 
     fn indexes(&mut self, indexes: &[(Option<Expr>, Option<Expr>)]) -> PgResult<Indexes> {
@@ -86,7 +104,7 @@ impl Compiler<'_, '_> {
                 let container = match info {
                     _ if type_oid == types::JSONB => Container::Jsonb,
                     Some(info) if info.is_array() => Container::Array(info.elem),
-                    _ => Container::Fixed,
+                    _ => self.text_subscript(type_oid)?.map_or(Container::Fixed, Container::Extension),
                 };
                 StoredPart::Subscript { indexes: self.indexes(indexes)?, slice: *slice, container }
             }
@@ -98,6 +116,7 @@ impl Compiler<'_, '_> {
                 self.steps.push(match &part {
                     StoredPart::Field { field, .. } => Step::Field { arg: old, field: *field, out: was },
                     StoredPart::Subscript { indexes, slice, .. } => Step::Subscript(Box::new(SubscriptOp {
+                        extension: None,
                         container: old,
                         container_type: type_oid,
                         ty: store.new.ty(),

@@ -13,6 +13,7 @@ pub(in crate::nodes) fn search_conditions<'a>(
     columns: &GistColumns,
     conditions: &'a [IndexCondition],
 ) -> PgResult<Option<Vec<GistCondition>>> {
+    let env = x.ctx.env;
     let mut found = Vec::with_capacity(conditions.len());
     for condition in conditions {
         let column = condition.column;
@@ -25,7 +26,7 @@ pub(in crate::nodes) fn search_conditions<'a>(
                     return Ok(None);
                 }
                 let mut query = Vec::new();
-                columns[column].compress(value, &mut query)?;
+                columns[column].query(value, i16::from(*strategy), env, &mut query)?;
                 GistTest::Operator { strategy: i16::from(*strategy), query }
             }
             // Lists are not looked for in such an index.

@@ -16,7 +16,7 @@ static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Changes_Wh
 
 /// The letters of a locale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Letters {
+pub enum Letters {
     /// `C`, `POSIX`.
     Ascii,
     /// `C.UTF-8`: each character maps to one character, whatever stands beside it.
@@ -25,7 +25,7 @@ pub(crate) enum Letters {
 
 impl Letters {
     /// Those of the database.
-    pub(crate) fn of_database(env: &dyn Env) -> Letters {
+    pub fn of_database(env: &dyn Env) -> Letters {
         if env.settings().unicode_letters { Letters::Unicode } else { Letters::Ascii }
     }
 
@@ -60,7 +60,8 @@ impl Letters {
         if_known(c, single)
     }
 
-    pub(crate) fn lower_text(self, text: &str) -> String {
+    /// As SQL's `lower`.
+    pub fn lower_text(self, text: &str) -> String {
         match self {
             Letters::Ascii => text.to_ascii_lowercase(),
             Letters::Unicode => text.chars().map(|c| self.lower(c)).collect(),
@@ -74,7 +75,8 @@ impl Letters {
         }
     }
 
-    pub(crate) fn is_alphanumeric(self, c: char) -> bool {
+    /// Whether it is a letter or a digit.
+    pub fn is_alphanumeric(self, c: char) -> bool {
         c.is_ascii_alphanumeric() || self == Letters::Unicode && contains(&ALPHANUMERIC, c)
     }
 

@@ -1,0 +1,94 @@
+//! What extensions plug into, and the parts of this crate that they build on.
+//!
+//! Their code lies in a higher crate, which hands it over when the server starts. From then on it is found as
+//! built-in code is: by the symbol in `pg_proc.prosrc`.
+
+pub use crate::args::{FromDatum, IntoDatum, arg};
+pub use crate::io::TypeIo;
+pub use crate::io::binary::BinaryReader;
+pub use crate::text::unicode::Letters;
+
+use crate::{Datum, GistClass, ScalarFn, SrfFn};
+use redoubt_error::PgResult;
+use std::sync::OnceLock;
+
+/// What a symbol of an extension stands for.
+#[derive(Clone, Copy)]
+pub enum Code {
+    /// A scalar function.
+    Scalar(ScalarFn),
+    /// A set-returning function.
+    Set(SrfFn),
+    /// A type's input function, and with it the type.
+    Input(ScalarFn, &'static ExtensionType),
+    /// The first support function of a GiST operator class, and with it the class.
+    Gist(&'static dyn GistClass),
+}
+
+/// A base type whose values are [`Datum::Extension`].
+pub struct ExtensionType {
+    /// The name that it is installed under.
+    pub name: &'static str,
+    /// Its text and binary formats.
+    pub io: TypeIo,
+    /// What `value['key']` means, if anything.
+    pub subscript: Option<TextSubscript>,
+}
+
+/// One subscript of type `text`, for a part of type `text`.
+#[derive(Clone, Copy, Debug)]
+pub struct TextSubscript {
+    /// The part of a value that is not NULL.
+    pub fetch: fn(&Datum, &str) -> PgResult<Datum>,
+    /// The value with a new part, from the value, the subscript and the part. Each may be NULL.
+    pub assign: fn(&Datum, &Datum, &Datum) -> PgResult<Datum>,
+}
+
+impl std::fmt::Debug for ExtensionType {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl PartialEq for ExtensionType {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for ExtensionType {}
+
+static LOOKUP: OnceLock<fn(&str) -> Option<Code>> = OnceLock::new();
+
+/// Makes the extensions' symbols known to the process. Only the first call counts.
+pub fn register(lookup: fn(&str) -> Option<Code>) {
+    LOOKUP.get_or_init(|| lookup);
+}
+
+/// What an extension has under this symbol.
+pub fn code(symbol: &str) -> Option<Code> {
+    LOOKUP.get()?(symbol)
+}
+
+impl Datum {
+    /// A value of an extension's type, ordered by `key`. `rest` holds what equal values may differ in.
+    ///
+    /// # Errors
+    /// When it is larger than a value may be.
+    pub fn extension(key: &[u8], rest: &[u8]) -> PgResult<Datum> {
+        crate::text::check_allocation(key.len() + rest.len())?;
+        let bytes = if rest.is_empty() { key.into() } else { [key, rest].concat().into() };
+        Ok(Datum::Extension { key_bytes: key.len() as u32, bytes })
+    }
+
+    /// The two parts that [`Datum::extension`] took.
+    ///
+    /// # Errors
+    /// `XX000` when the datum is of another kind.
+    pub fn as_extension(&self) -> PgResult<(&[u8], &[u8])> {
+        match self {
+            Datum::Extension { key_bytes, bytes } => Ok(bytes.split_at(*key_bytes as usize)),
+            other => Err(other.mismatch("extension")),
+        }
+    }
+}
