@@ -50,6 +50,7 @@ fn open(cluster: &Cluster, found: &Found, segment_pages: Option<u64>) -> Result<
                 volume: VolumeId::new(random().map_err(|error| error.to_string())?),
                 segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                 allocation_limit: LSN_ALLOCATION_LIMIT,
+                base_lsn: redoubt_page::Lsn::ZERO,
                 nodes: cluster.nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
             };
             Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, &receiver)

@@ -12,9 +12,11 @@ use redoubt_protocol::{
 };
 
 use crate::error::VolumeError;
+use crate::following::Fetches;
 use crate::membership::{Changes, Unreachable};
 use crate::metadata::MetadataStore;
 use crate::reads::Reads;
+use crate::tail::Tail;
 use crate::transport::{Load, Transport};
 use crate::waiters::{Due, Waiters};
 
@@ -22,6 +24,8 @@ use crate::waiters::{Due, Waiters};
 pub(crate) const READ_REQUEST: u64 = 1 << 63;
 /// Requests to make segments.
 pub(crate) const CREATE_REQUEST: u64 = 1 << 62;
+/// Requests for records.
+pub(crate) const FETCH_REQUEST: u64 = 1 << 61;
 
 /// Records of open transactions leave with a commit, or when there are so many bytes of them.
 const GATHERED_BYTES: u64 = 64 << 10;
@@ -39,6 +43,9 @@ pub(crate) struct Core {
     wanted: AtomicU64,
     /// The floor the engine wants; it reaches the nodes with the next batch.
     read_floor: AtomicU64,
+    /// The lowest of the followers' holds on it.
+    held_floor: AtomicU64,
+    pub(crate) fetches: Fetches,
     /// The highest LSN that somebody has waited for.
     awaited: AtomicU64,
     /// The transport was rung and has not fetched yet.
@@ -86,6 +93,7 @@ pub(crate) struct Writing {
     pub(crate) failed: Vec<(Address, Refusal)>,
     /// Nodes to which there is no connection.
     pub(crate) unreachable: Unreachable,
+    pub(crate) tail: Tail,
 }
 
 impl Writing {
@@ -189,6 +197,7 @@ impl Core {
             ticked: (vdl, floor),
             failed: Vec::new(),
             unreachable: Unreachable::new(),
+            tail: Tail::default(),
         };
         (0..groups).for_each(|pg| writing.connect_group(PgId::new(pg as u32)));
         Self {
@@ -200,6 +209,8 @@ impl Core {
             room: Condvar::new(),
             wanted: AtomicU64::new(u64::MAX),
             read_floor: AtomicU64::new(floor.get()),
+            held_floor: AtomicU64::new(u64::MAX),
+            fetches: Fetches::default(),
             awaited: AtomicU64::new(0),
             is_rung: AtomicBool::new(false),
             growing: Mutex::new(()),
@@ -267,9 +278,18 @@ impl Core {
         }
     }
 
-    /// The floor the engine wants.
+    /// A follower's hold on the read floor has changed.
+    pub(crate) fn note_holds(&self, writing: &mut Writing) {
+        let lowest = writing.tail.followers.values().map(|wants| wants.floor).min();
+        self.held_floor.store(lowest.unwrap_or(Lsn::MAX).get(), Ordering::SeqCst);
+        self.announce_if_wanted(writing);
+    }
+
+    /// The floor the engine wants, unless a follower holds it lower.
     pub(crate) fn read_floor(&self) -> Lsn {
-        Lsn::new(self.read_floor.load(Ordering::SeqCst))
+        // In this order: a hold that is missed was set later, and its VDL is not below this floor.
+        let floor = self.read_floor.load(Ordering::SeqCst);
+        Lsn::new(floor.min(self.held_floor.load(Ordering::SeqCst)))
     }
 
     /// A connection to a node stands or has ended.
@@ -415,16 +435,23 @@ impl Core {
         }
     }
 
-    /// Takes an answer to a read or to a request to make a segment. Returns whether it was one.
+    /// Takes an answer to a read, or to a request for records or to make a segment. Returns whether it was one.
     fn take_answer(&self, message: &Message) -> bool {
         let request = match message {
             Message::PageReply(reply) => reply.request,
             Message::Refused(refused) => refused.request,
             Message::Status(status) => status.request,
+            Message::Records(records) => records.request,
             _ => return false,
         };
         if request.get() & READ_REQUEST != 0 {
             self.reads.answer(request, message);
+            return true;
+        }
+        if request.get() & FETCH_REQUEST != 0 {
+            if let Some(answer) = self.fetches.lock().remove(&request) {
+                let _given_up = answer.send(message.clone());
+            }
             return true;
         }
         if request.get() & CREATE_REQUEST != 0 {

@@ -7,16 +7,19 @@
 
 mod core;
 mod error;
+mod following;
 mod growth;
 mod membership;
 mod metadata;
 mod opening;
 mod reads;
+mod tail;
 mod transport;
 mod volume;
 mod waiters;
 
 pub use error::{MetadataError, OpenError, VolumeError};
+pub use following::{Follower, STRETCH_BYTES, Stretch};
 pub use membership::{ChangeStatus, ChangeStep};
 pub use metadata::{MemoryMetadata, MetadataStore, Revised};
 pub use opening::{Receiver, VolumeShape, WriterOptions};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, VolumeGeometry, VolumeId, WriterCore,
-    Zone,
+    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, VoidedRange, VolumeGeometry, VolumeId,
+    WriterCore, Zone,
 };
 
 use crate::core::Core;
@@ -33,6 +33,8 @@ pub struct VolumeShape {
     pub segment_pages: u64,
     /// How many LSNs may be above the allocation base.
     pub allocation_limit: u64,
+    /// Its records are numbered above this: zero, unless it is to be given another volume's pages.
+    pub base_lsn: Lsn,
     /// The nodes that every protection group has a segment on, and their zones.
     pub nodes: Vec<(NodeId, Zone)>,
 }
@@ -191,7 +193,7 @@ impl Volume {
             }
             Err(error) => return Err(error.into()),
         }
-        create_first_group(&*metadata, &*transport, receiver)?;
+        create_first_group(shape.base_lsn, &*metadata, &*transport, receiver)?;
         Self::open(options, metadata, transport, receiver)
     }
 
@@ -240,12 +242,19 @@ impl Volume {
 
 /// Makes the segments of group 0 and names it.
 fn create_first_group(
+    base_lsn: Lsn,
     metadata: &dyn MetadataStore,
     transport: &dyn Transport,
     receiver: &Receiver,
 ) -> Result<(), OpenError> {
     let (plan, record) = plan_group(metadata, None).map_err(into_open_error)?;
-    let history = Arc::new(History::new(VolumeEpoch::ZERO));
+    let skipped = (base_lsn > Lsn::ZERO).then_some(VoidedRange {
+        after: Lsn::ZERO,
+        upto: base_lsn,
+        epoch: VolumeEpoch::ZERO,
+    });
+    let history = History::from_ranges(VolumeEpoch::ZERO, Vec::from_iter(skipped));
+    let history = Arc::new(history.expect("one range is in order"));
     let messages = create_messages(&plan, &record, &history);
     let mut missing: Vec<_> = messages.iter().map(|create| create.request).collect();
     for (create, member) in messages.into_iter().zip(plan.membership.members()) {

@@ -8,6 +8,7 @@ use redoubt_protocol::{Address, Budget, NewRecord, NodeId, SegmentView};
 
 use crate::core::Core;
 use crate::error::VolumeError;
+use crate::following::Follower;
 use crate::membership::ChangeStatus;
 
 pub use redoubt_protocol::AppendedMtr;
@@ -145,11 +146,21 @@ impl Volume {
             ops: record.ops.as_bytes(),
         });
         let appended = writing.writer.append(budget, new, stamp);
+        if !writing.tail.followers.is_empty() {
+            let last = writing.before(appended.first);
+            writing.tail.push(last, appended.first, records, segment_pages);
+        }
         drop(writing);
         if must_leave {
             self.core.ring();
         }
         appended
+    }
+
+    /// Has up to `limit_bytes` of what is appended from now on kept in memory, until the follower forgets it. No append waits
+    /// for a follower. `bell` is rung under the volume's lock after every [`crate::STRETCH_BYTES`].
+    pub fn follow(&self, limit_bytes: usize, bell: impl Fn() + Send + 'static) -> Follower {
+        Follower::new(Arc::clone(&self.core), limit_bytes, Box::new(bell))
     }
 
     /// The durable end of the log: the highest consistency point that no crash can lose. One atomic load.

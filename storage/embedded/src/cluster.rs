@@ -97,6 +97,7 @@ impl EmbeddedCluster {
             volume: VolumeId::new(random()?),
             segment_pages: options.segment_pages,
             allocation_limit: options.allocation_limit,
+            base_lsn: options.base_lsn,
             nodes: Self::nodes().collect(),
         };
         let receiver = Receiver::new();

@@ -4,6 +4,7 @@ use redoubt_client::WriterOptions;
 use redoubt_io::{Device, IO_ALIGNMENT};
 use redoubt_node::log::ring::MIN_CHUNK_BYTES;
 use redoubt_node::{MAX_SHARDS, ShardOptions};
+use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, VolumeGeometry};
 
 use crate::cluster::ClusterError;
@@ -24,6 +25,8 @@ pub struct EmbeddedOptions {
     pub segment_pages: u64,
     /// How many LSNs may be above the allocation base; fixed when the cluster is made.
     pub allocation_limit: u64,
+    /// A new volume's records are numbered above this.
+    pub base_lsn: Lsn,
     /// The log and the caches of the six nodes.
     pub shard: ShardOptions,
     /// How many threads the nodes have, each with a shard of its own.
@@ -70,6 +73,7 @@ impl Default for EmbeddedOptions {
         Self {
             segment_pages: VolumeGeometry::DEFAULT_SEGMENT_PAGES,
             allocation_limit: LSN_ALLOCATION_LIMIT,
+            base_lsn: Lsn::ZERO,
             shard: ShardOptions::default(),
             shards: 1,
             writer: WriterOptions::default(),

@@ -67,6 +67,7 @@ fn measure(executors: usize, time: Duration) -> Result<u64, Box<dyn std::error::
         volume: VolumeId::new([1; 16]),
         segment_pages: SEGMENT_PAGES,
         allocation_limit: LSN_ALLOCATION_LIMIT,
+        base_lsn: redoubt_page::Lsn::ZERO,
         nodes: vec![(NODE, Zone::new(0))],
     };
     let volume = &Volume::create(

@@ -2,6 +2,7 @@
 
 mod basics;
 mod failures;
+mod following;
 mod images;
 mod inspecting;
 mod kills;

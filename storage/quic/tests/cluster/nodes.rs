@@ -133,6 +133,7 @@ impl Nodes {
             volume: VolumeId::new([7; 16]),
             segment_pages: SEGMENT_PAGES,
             allocation_limit: 1_000_000,
+            base_lsn: redoubt_page::Lsn::ZERO,
             nodes: all().into_iter().map(|node| (node, zone(node))).collect(),
         };
         Volume::create(&shape, WriterOptions::default(), Arc::clone(&self.metadata), transport, &receiver)

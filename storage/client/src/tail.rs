@@ -1,0 +1,123 @@
+//! The records that were appended last, of all groups in one order, kept for those who follow the log.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use redoubt_page::{Lsn, PgId, RecordFlags, RecordHeader, encode_record};
+
+use crate::following::{STRETCH_BYTES, Stretch};
+use crate::volume::PendingRecord;
+
+/// About so much is allocated, copied under the volume's lock, and freed at a time.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// What one follower wants.
+pub(crate) struct Wants {
+    /// The records above this one,
+    pub(crate) after: Lsn,
+    /// unless they are more than this.
+    pub(crate) limit_bytes: usize,
+    /// The read floor is to stay at or below this.
+    pub(crate) floor: Lsn,
+    pub(crate) bell: Box<dyn Fn() + Send>,
+}
+
+/// See the module. Empty while nobody follows.
+#[derive(Default)]
+pub(crate) struct Tail {
+    pub(crate) followers: BTreeMap<u64, Wants>,
+    chunks: VecDeque<Chunk>,
+    bytes: usize,
+    unrung_bytes: usize,
+}
+
+/// Whole mini-transactions.
+struct Chunk {
+    after: Lsn,
+    records: Vec<u8>,
+    /// Each one's last record, and where that ends.
+    ends: Vec<(Lsn, usize)>,
+}
+
+impl Chunk {
+    fn upto(&self) -> Lsn {
+        self.ends.last().map_or(self.after, |(lsn, _)| *lsn)
+    }
+
+    /// The last consistency point at or below `lsn`, and where it ends.
+    fn end_at(&self, lsn: Lsn) -> (Lsn, usize) {
+        let count = self.ends.partition_point(|(end, _)| *end <= lsn);
+        self.ends[..count].last().copied().unwrap_or((self.after, 0))
+    }
+}
+
+impl Tail {
+    /// Keeps a mini-transaction that begins with `first` and follows `last`.
+    pub(crate) fn push(&mut self, mut last: Lsn, first: Lsn, records: &[PendingRecord], segment_pages: u64) {
+        if self.chunks.back().is_none_or(|chunk| chunk.records.len() >= CHUNK_BYTES - CHUNK_BYTES / 16) {
+            self.trim();
+            let (records, ends) = (Vec::with_capacity(CHUNK_BYTES), Vec::with_capacity(CHUNK_BYTES / 128));
+            self.chunks.push_back(Chunk { after: last, records, ends });
+        }
+        let chunk = self.chunks.back_mut().expect("there is one now");
+        let (before_bytes, mut lsn) = (chunk.records.len(), first);
+        for (at, record) in records.iter().enumerate() {
+            let header = RecordHeader {
+                lsn,
+                page_id: record.page,
+                pg: PgId::new((record.page.get() / segment_pages) as u32),
+                prev_pg_lsn: last,
+                prev_page_lsn: record.prev_page_lsn,
+                prev_volume_lsn: last,
+                flags: if at + 1 == records.len() { RecordFlags::CPL } else { RecordFlags::NONE },
+            };
+            encode_record(&header, record.ops.as_bytes(), &mut chunk.records);
+            (last, lsn) = (lsn, lsn.next());
+        }
+        chunk.ends.push((last, chunk.records.len()));
+        self.bytes += chunk.records.len() - before_bytes;
+        self.unrung_bytes += chunk.records.len() - before_bytes;
+        if self.unrung_bytes >= STRETCH_BYTES {
+            self.unrung_bytes = 0;
+            self.followers.values().for_each(|wants| (wants.bell)());
+        }
+    }
+
+    /// Drops what nobody wants. The chunk that is being filled stays while anybody follows.
+    pub(crate) fn trim(&mut self) {
+        while self.chunks.len() > usize::from(!self.followers.is_empty()) {
+            let oldest = &self.chunks[0];
+            if self
+                .followers
+                .values()
+                .any(|wants| wants.after < oldest.upto() && self.bytes <= wants.limit_bytes)
+            {
+                break;
+            }
+            self.bytes -= oldest.records.len();
+            self.chunks.pop_front();
+        }
+    }
+
+    /// About how much is kept above `after`.
+    pub(crate) fn bytes_above(&self, after: Lsn) -> usize {
+        self.chunks
+            .iter()
+            .rev()
+            .take_while(|chunk| chunk.upto() > after)
+            .map(|chunk| chunk.records.len())
+            .sum()
+    }
+
+    /// Lengthens a stretch by one chunk's records up to `upto`. Returns whether there were any.
+    pub(crate) fn extend(&self, stretch: &mut Stretch, upto: Lsn) -> bool {
+        let at = self.chunks.partition_point(|chunk| chunk.upto() <= stretch.upto);
+        let Some(chunk) = self.chunks.get(at) else { return false };
+        let ((after, start), (upto, end)) = (chunk.end_at(stretch.upto), chunk.end_at(upto));
+        let goes_on = after == stretch.upto && upto > after;
+        if goes_on {
+            stretch.records.extend_from_slice(&chunk.records[start..end]);
+            stretch.upto = upto;
+        }
+        goes_on
+    }
+}

@@ -1,0 +1,73 @@
+//! Followers get the log whole and in order, from memory and from the nodes.
+
+use std::collections::BTreeMap;
+
+use redoubt_client::{Follower, Volume};
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
+use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_page::{Lsn, Page, PageId, apply, records};
+
+use crate::model::{Model, small_options};
+
+fn write(model: &mut Model, volume: &Volume, rounds: u64) {
+    for round in 0..rounds {
+        let last = model.put(volume, &[round % 7, 20 + round % 30].map(PageId::new), &[round as u8; 900]);
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+}
+
+/// The pages that the whole log makes; nothing when some of it is gone.
+fn replay(follower: &Follower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
+    let (mut pages, mut last) = (BTreeMap::new(), Lsn::ZERO);
+    while last < upto {
+        let stretch = follower.records(last, upto).expect("the nodes answer")?;
+        for record in records(&stretch.records).map(|record| record.expect("a record")) {
+            assert_eq!(record.header().prev_volume_lsn, last);
+            let page = pages.entry(record.page_id()).or_insert_with(|| Page::absent(record.page_id()));
+            apply(page, &record).expect("it applies");
+            last = record.lsn();
+        }
+        assert_eq!(last, stretch.upto);
+    }
+    Some(pages)
+}
+
+#[test]
+fn the_log_is_followed_across_groups_and_writers() {
+    let (storage, mut model) = (ForgettingStorage::new(), Model::default());
+    let options = EmbeddedOptions { base_lsn: Lsn::new(1 << 40), ..small_options() };
+    let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
+    write(&mut model, &volume, 20);
+    assert!(volume.vdl() > options.base_lsn);
+    cluster.shutdown().expect("a clean end");
+    let (volume, _cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
+    let follower = volume.follow(0, || {});
+    let held = follower.hold_read_floor(volume.vdl());
+    write(&mut model, &volume, 150);
+    model.check_all(&volume, held);
+    assert!(follower.kept_bytes() < 150 << 10);
+    let first = *model.mtrs.keys().find(|cpl| **cpl > held).expect("there were more");
+    let stretch = follower.records(held, first).expect("the nodes answer").expect("it is held");
+    assert_eq!(records(&stretch.records).next().expect("one").expect("sound").header().prev_volume_lsn, held);
+    assert_eq!(stretch.upto, first);
+}
+
+#[test]
+fn records_come_from_the_nodes_or_from_memory_or_are_gone() {
+    let mut model = Model::default();
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+    let forgetful = volume.follow(0, || {});
+    let keeping = volume.follow(64 << 20, || {});
+    write(&mut model, &volume, 1000);
+    assert!(replay(&keeping, volume.vdl()) == Some(model.newest));
+    drop(keeping);
+    assert!(replay(&forgetful, volume.vdl()).is_none());
+
+    let mut model = Model::default();
+    let (volume, _cluster) =
+        EmbeddedCluster::create_on(ForgettingStorage::new(), small_options()).expect("a new cluster");
+    write(&mut model, &volume, 40);
+    assert!(replay(&volume.follow(0, || {}), volume.vdl()) == Some(model.newest));
+}
