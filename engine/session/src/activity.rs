@@ -1,9 +1,9 @@
 //! What a session is doing, as other sessions see it (`pg_stat_activity`).
 
 use crate::session::{EncryptionFacts, Session};
-use crate::settings::Parameter;
 use parking_lot::Mutex;
 use redoubt_functions::{Oid, timestamp};
+use redoubt_statement::settings::Parameter;
 use std::net::IpAddr;
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Advisory locks: `pg_advisory_lock` and its kin (PostgreSQL's src/backend/utils/adt/lockfuncs.c).
 
-use crate::env::StatementEnv;
 use crate::functions::{Family, session_functions};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum};
+use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
 
 const ALONE: LockMode = LockMode::Exclusive;
@@ -58,10 +58,10 @@ fn acquire(
 ) -> PgResult<LockOutcome> {
     let tag = tag(env, args)?;
     if for_session {
-        let locks = env.facts.instance.engine.txns().locks();
+        let locks = env.facts.shared.engine.txns().locks();
         locks.acquire(&env.facts.backend, tag, mode, LockLife::Session, wait)
     } else {
-        env.session.txn().lock(tag, mode, wait)
+        env.tx.txn().lock(tag, mode, wait)
     }
 }
 
@@ -77,15 +77,15 @@ fn try_lock(env: &Env<'_>, args: &[Datum], mode: LockMode, for_session: bool) ->
 
 fn unlock(env: &Env<'_>, args: &[Datum], mode: LockMode) -> PgResult<Datum> {
     let tag = tag(env, args)?;
-    let had = env.facts.instance.engine.txns().locks().release_one(&env.facts.backend, tag, mode);
+    let had = env.facts.shared.engine.txns().locks().release_one(&env.facts.backend, tag, mode);
     if !had {
         let message = format!("you don't own a lock of type {}", mode.name());
-        env.session.notice(PgError::report(Severity::Warning, code::WARNING, message));
+        env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
     }
     Ok(Datum::Bool(had))
 }
 
 fn unlock_all(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    env.facts.instance.engine.txns().locks().release_session(&env.facts.backend);
+    env.facts.shared.engine.txns().locks().release_session(&env.facts.backend);
     Ok(Datum::Void)
 }

@@ -1,10 +1,11 @@
 //! What the files of the server's configuration say now: `pg_hba_file_rules` and `pg_file_settings`. Whoever runs the
 //! server knows how to read them.
 
-use crate::env::StatementEnv;
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
+use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
 /// One rule of `pg_hba.conf`.
@@ -106,7 +107,7 @@ fn rules(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             fields
         }
     };
-    let files = env.facts.instance.configuration_files();
+    let files = Session::of(env.tx).instance.configuration_files();
     Ok(all_rows(files.rules.iter().map(|rule| row(&desc, fields(rule))).collect()))
 }
 
@@ -126,7 +127,7 @@ fn settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("applied", types::BOOL),
         ("error", types::TEXT),
     ]);
-    let files = env.facts.instance.configuration_files();
+    let files = Session::of(env.tx).instance.configuration_files();
     let mut rows = Vec::with_capacity(files.settings.len());
     for (at, (path, setting)) in files.settings.iter().enumerate() {
         let (line, name, value, applied, error) = match setting {

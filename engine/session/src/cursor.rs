@@ -4,20 +4,20 @@
 //! after its transaction), or is run again from the start under its own snapshot, where PostgreSQL would
 //! run its plan backward: the rows and their order are the same then.
 
-use crate::access::Access;
-use crate::block::State;
-use crate::client::{Client, Format, OutputColumn};
-use crate::env::StatementEnv;
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
-use crate::portal::Bound;
-use crate::run::Planned;
 use crate::session::Session;
-use crate::settings::Parameter;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
 use redoubt_plan::{NodeId, NodeKind, Plan};
-use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection, Ident};
+use redoubt_routines::caller::Sink;
+use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
+use redoubt_statement::block::State;
+use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
 
@@ -61,9 +61,6 @@ pub(crate) struct Cursor {
     count: Option<u64>,
 }
 
-/// Takes the rows that a FETCH delivers.
-pub(crate) type Sink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>;
-
 impl Session {
     /// DECLARE.
     pub(crate) fn declare_cursor(
@@ -80,10 +77,10 @@ impl Session {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
         }
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let statement = DmlStatement::Select(declare.query.clone());
         let fraction = self.settings.real(Parameter::CursorTupleFraction);
-        let planned = self.plan_part(&statement, &bound.params(), fraction)?;
+        let planned = self.tx().plan_part(&statement, &bound.params(), fraction)?;
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
         if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {
@@ -107,7 +104,7 @@ impl Session {
     ) -> PgResult<Cursor> {
         Ok(Cursor {
             execution: Some(Execution::new(planned.plan.clone(), &params)),
-            snapshot: Some(self.txn().statement_snapshot()?),
+            snapshot: Some(self.tx().txn().statement_snapshot()?),
             columns: planned.columns.clone(),
             planned,
             params,
@@ -117,7 +114,7 @@ impl Session {
             scroll,
             hold: false,
             failed: false,
-            level: self.subtransactions(),
+            level: self.tx().subtransactions(),
             delivered: 0,
             rows: Vec::new(),
             dropped: 0,
@@ -165,9 +162,9 @@ impl Session {
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| no_cursor(name))?;
-        self.running.borrow_mut().push(cursor.planned.plan.clone());
+        self.state.running.borrow_mut().push(cursor.planned.plan.clone());
         let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
-        self.running.borrow_mut().pop();
+        self.state.running.borrow_mut().pop();
         cursor.failed |= result.is_err();
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         result
@@ -176,7 +173,7 @@ impl Session {
     /// FETCH and MOVE; gives the command tag.
     pub(crate) fn fetch_cursor(&self, fetch: &Fetch, client: &mut dyn Client) -> PgResult<String> {
         let name = fetch.cursor.as_str();
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let rows = self.with_cursor(name, |cursor| self.fetch_from(cursor, fetch, client))?;
         Ok(format!("{} {rows}", if fetch.is_move { "MOVE" } else { "FETCH" }))
     }
@@ -226,7 +223,7 @@ impl Session {
     /// Whether a cursor or a portal has rows of a relation still to give.
     pub(crate) fn has_portal_on(&self, relation: Oid) -> bool {
         let reads = |cursor: &Cursor| {
-            cursor.execution.is_some() && crate::extended::reads(&cursor.planned.plan, relation)
+            cursor.execution.is_some() && redoubt_statement::run::reads(&cursor.planned.plan, relation)
         };
         self.cursors.borrow().values().any(reads)
             || self.portals.values().any(|portal| portal.reads(relation))
@@ -242,12 +239,12 @@ impl Session {
     }
 
     /// CLOSE; without a name, of all.
-    pub(crate) fn close_cursor(&self, name: Option<&Ident>) -> PgResult<()> {
+    pub(crate) fn close_cursor(&self, name: Option<&str>) -> PgResult<()> {
         match name {
             None => self.cursors.borrow_mut().clear(),
             Some(name) => {
-                if self.cursors.borrow_mut().remove(name.as_str()).is_none() {
-                    return Err(no_cursor(name.as_str()));
+                if self.cursors.borrow_mut().remove(name).is_none() {
+                    return Err(no_cursor(name));
                 }
             }
         }
@@ -423,8 +420,8 @@ impl Cursor {
             rows.push(row.to_vec());
             Ok(())
         })?;
-        let access = Access::current(session)?;
-        let env = access.env();
+        let scope = StatementScope::current(session.tx())?;
+        let env = scope.env();
         rows.iter().rev().try_for_each(|row| sink(row, &env))?;
         Ok(high - low + 1)
     }
@@ -456,11 +453,11 @@ impl Cursor {
 
     /// Delivers the rows from `first` to `last`, as far as there are any, and says how many.
     fn pass(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
-        let access = match &self.snapshot {
-            Some(snapshot) => Access::new(session, snapshot.clone())?,
-            None => Access::current(session)?,
+        let scope = match &self.snapshot {
+            Some(snapshot) => StatementScope::new(session.tx(), snapshot.clone())?,
+            None => StatementScope::current(session.tx())?,
         };
-        let env = access.env();
+        let env = scope.env();
         if self.scroll == Scroll::Again && self.execution.is_some() && self.delivered >= first {
             self.execution = Some(Execution::new(self.planned.plan.clone(), &self.params));
             self.delivered = 0;
@@ -470,7 +467,7 @@ impl Cursor {
             let kept = next.checked_sub(self.dropped + 1).and_then(|index| self.rows.get(index as usize));
             if let Some(row) = kept {
                 sink(row, &env)?;
-            } else if self.count.is_some_and(|count| next > count) || !self.step_to(&access, &env, next)? {
+            } else if self.count.is_some_and(|count| next > count) || !self.step_to(&scope, &env, next)? {
                 break;
             } else {
                 let execution = self.execution.as_ref().expect("it has just delivered a row");
@@ -483,18 +480,12 @@ impl Cursor {
     }
 
     /// Runs the execution until it has delivered a row; false at the end.
-    fn step_to(&mut self, access: &Access<'_>, env: &dyn Env, row: u64) -> PgResult<bool> {
-        let session = access.session;
+    fn step_to(&mut self, scope: &StatementScope<'_>, env: &dyn Env, row: u64) -> PgResult<bool> {
+        let tx = scope.tx;
         let Some(execution) = &mut self.execution else { return Ok(false) };
-        let datafusion = session.datafusion_for(execution.plan());
-        let storage = Storage {
-            engine: &session.facts.instance.engine,
-            txn: session.txn(),
-            snapshot: access.snapshot.clone(),
-            relations: access,
-            work: session.work(),
-            offload: datafusion.as_ref().map(|datafusion| datafusion as _),
-        };
+        let datafusion = tx.datafusion_for(execution.plan());
+        let storage =
+            Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
         let context = ExecContext { env, storage: &storage };
         while self.delivered < row {
             if !execution.next(&context)? {
@@ -544,7 +535,7 @@ const COLUMNS: [(&str, Oid); 6] = [
 
 fn cursors(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&COLUMNS);
-    let cursors = env.session.cursors.borrow();
+    let cursors = Session::of(env.tx).cursors.borrow();
     let rows = cursors.iter().map(|(name, cursor)| {
         let fields = vec![
             Datum::text(name.as_str()),

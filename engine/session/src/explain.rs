@@ -1,12 +1,7 @@
 //! EXPLAIN: a statement's plan, and with ANALYZE what running it took.
 
-use crate::access::Access;
-use crate::client::{Client, Format, OutputColumn};
-use crate::options::option_boolean;
-use crate::portal::Bound;
-use crate::run::{Planned, fetch};
 use crate::session::Session;
-use crate::settings::Parameter;
+use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
 use redoubt_functions::{Datum, types};
@@ -14,6 +9,10 @@ use redoubt_plan::explain::{ExplainContext, ExplainFormat, ExplainOptions, Measu
 use redoubt_sql::tree::{
     CreateTableAs, CreateTableAsSource, DefElem, DmlStatement, Explain, StatementKind, UtilityStatement,
 };
+use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::run::{Bound, Planned, fetch};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use std::time::Instant;
 
 /// EXPLAIN's options, checked.
@@ -32,7 +31,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let options = options(&statement.options)?;
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let started = Instant::now();
         let (planned, params) = self.explained_plan(&statement.statement.kind, bound, options.analyze)?;
         let planning_ms = milliseconds(started);
@@ -40,10 +39,10 @@ impl Session {
             true => Some(self.measure(&planned, &params, options.shown.timing, client)?),
             false => None,
         };
-        let settings = if options.settings { self.changed_planner_settings() } else { Vec::new() };
-        let access = Access::current(self)?;
-        let env = access.env();
-        let context = ExplainContext { catalog: access.catalog(), env: &env, path: &access.path };
+        let settings = if options.settings { self.tx().changed_planner_settings() } else { Vec::new() };
+        let scope = StatementScope::current(self.tx())?;
+        let env = scope.env();
+        let context = ExplainContext { catalog: scope.catalog(), env: &env, path: &scope.path };
         let report =
             Report { measured: measured.as_ref(), planning_ms: Some(planning_ms), settings: &settings };
         // All formats are text already.
@@ -75,7 +74,10 @@ impl Session {
                 UtilityStatement::DeclareCursor(declare) => {
                     let fraction = self.settings.real(Parameter::CursorTupleFraction);
                     let dml = DmlStatement::Select(declare.query.clone());
-                    return Ok((self.plan_part(&dml, &bound.params(), fraction)?, bound.values.to_vec()));
+                    return Ok((
+                        self.tx().plan_part(&dml, &bound.params(), fraction)?,
+                        bound.values.to_vec(),
+                    ));
                 }
                 // What is shown is the query; nothing is made.
                 UtilityStatement::CreateTableAs(CreateTableAs {
@@ -89,7 +91,7 @@ impl Session {
                 .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?,
         };
         // This plan takes the locks and asks for the privileges.
-        let planned = self.plan(&dml, &bound.params())?;
+        let planned = self.tx().plan(&dml, &bound.params())?;
         if bound.values.is_empty() {
             return Ok((planned, Vec::new()));
         }
@@ -104,10 +106,10 @@ impl Session {
         timing: bool,
         client: &mut dyn Client,
     ) -> PgResult<Measurements> {
-        let access = Access::current(self)?;
+        let scope = StatementScope::current(self.tx())?;
         let mut execution = Execution::measured(planned.plan.clone(), params, timing);
         let started = Instant::now();
-        fetch(self, &access, &mut execution, None, u64::MAX, client)?;
+        fetch(self.tx(), &scope, &mut execution, None, u64::MAX, client)?;
         let mut measured = execution.measurements();
         measured.execution_ms = milliseconds(started);
         Ok(measured)

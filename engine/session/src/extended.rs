@@ -1,23 +1,19 @@
 //! The extended query protocol: prepared statements and portals.
 
-use crate::access::Access;
-use crate::block::State;
-use crate::client::{Client, Format, OutputColumn};
 use crate::cursor::cannot_be_run;
-use crate::executor::Origin;
-use crate::plan_cache::CachedPlan;
-use crate::portal::{
-    Bound, changes_nothing, check_counts, check_types_known, pick, read_format, with_formats,
-};
-use crate::run::{Planned, fetch, tag};
+use crate::portal::{changes_nothing, check_counts, check_types_known, pick, read_format, with_formats};
 use crate::session::Session;
 use redoubt_analyze::Params;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
 use redoubt_functions::{Datum, Oid, io};
-use redoubt_plan::Plan;
-use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
+use redoubt_statement::block::State;
+use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::executor::Origin;
+use redoubt_statement::plan_cache::CachedPlan;
+use redoubt_statement::run::{Bound, Planned, fetch, reads, tag};
+use redoubt_statement::scope::StatementScope;
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -83,12 +79,6 @@ impl Portal {
     }
 }
 
-/// Whether a plan has to do with a relation.
-pub(crate) fn reads(plan: &Plan, relation: Oid) -> bool {
-    let is_it = |kind: &RangeKind| matches!(kind, RangeKind::Relation { relid, .. } if *relid == relation);
-    plan.ranges.iter().any(|range| is_it(&range.kind))
-}
-
 impl Session {
     /// Parse: prepares a statement under a name; the unnamed one is replaced.
     ///
@@ -114,7 +104,7 @@ impl Session {
         if name.is_empty() && self.prepare_as_before(text, types)? {
             return Ok(());
         }
-        self.facts.instance.measures.parsing();
+        self.facts.shared.measures.parsing();
         let mut statements = redoubt_sql::parse(text)?;
         if statements.len() > 1 {
             let message = "cannot insert multiple commands into a prepared statement";
@@ -144,9 +134,9 @@ impl Session {
         let Some(known) = known.filter(|known| known.declared == types) else { return Ok(false) };
         if known.dml.is_some() {
             self.block.check_not_failed()?;
-            self.ensure_transaction()?;
+            self.tx().ensure_transaction()?;
             let is_good = match &*known.planned.lock() {
-                Some(cached) => self.reuse(cached)?.is_some(),
+                Some(cached) => self.tx().reuse(cached)?.is_some(),
                 None => false,
             };
             if !is_good {
@@ -188,9 +178,9 @@ impl Session {
         };
         if let Some(dml) = &prepared.dml {
             self.block.check_not_failed()?;
-            self.ensure_transaction()?;
+            self.tx().ensure_transaction()?;
             let params = Params::variable(prepared.declared.clone());
-            let (planned, cached) = self.plan_to_keep(dml, &params, Origin::Client)?;
+            let (planned, cached) = self.tx().plan_to_keep(dml, &params, Origin::Client)?;
             prepared.planned = parking_lot::Mutex::new(cached);
             prepared.param_types = planned.param_types;
             prepared.columns = planned.columns;
@@ -211,7 +201,7 @@ impl Session {
     /// `0A000` when its columns are no longer those that the client was told.
     pub(crate) fn planned_again(&self, prepared: &Prepared) -> PgResult<Planned> {
         if let Some(cached) = &*prepared.planned.lock()
-            && let Some(planned) = self.reuse(cached)?
+            && let Some(planned) = self.tx().reuse(cached)?
         {
             return Ok(planned);
         }
@@ -219,7 +209,7 @@ impl Session {
         self.unnamed.borrow_mut().forget(&prepared.text);
         let dml = prepared.dml.as_ref().expect("only planned statements have plans");
         let params = Params::fixed(prepared.param_types.to_vec());
-        let (planned, cached) = self.plan_to_keep(dml, &params, Origin::Client)?;
+        let (planned, cached) = self.tx().plan_to_keep(dml, &params, Origin::Client)?;
         if !prepared.has_columns(&planned.columns) {
             let message = "cached plan must not change result type";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"));
@@ -298,7 +288,7 @@ impl Session {
         };
         if prepared.dml.is_some() || !values.is_empty() {
             self.block.check_not_failed()?;
-            self.ensure_transaction()?;
+            self.tx().ensure_transaction()?;
             bound.params = self.read_params(&prepared.param_types, formats, values)?;
             bound.planned =
                 prepared.dml.as_ref().map(|_| self.plan_to_bind(&prepared, &bound.params)).transpose()?;
@@ -323,8 +313,8 @@ impl Session {
         formats: &[i16],
         values: &[Option<B>],
     ) -> PgResult<Vec<Datum>> {
-        let access = Access::current(self)?;
-        let env = access.env();
+        let scope = StatementScope::current(self.tx())?;
+        let env = scope.env();
         let mut params = Vec::with_capacity(values.len());
         for (index, (value, type_oid)) in values.iter().zip(types).enumerate() {
             let format = read_format(pick(formats, index))?;
@@ -421,7 +411,7 @@ impl Session {
         }
         self.block.check_not_failed()?;
         self.block.begin_implicit();
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let planned = portal.planned.clone().expect("a planned statement was planned at Bind");
         if portal.finished {
             self.complete(&tag(&planned.plan, 0, 0), client);
@@ -434,18 +424,19 @@ impl Session {
                 portal.prepared.runs.fetch_add(1, Ordering::Relaxed);
                 let execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
                     true => Execution::new(planned.plan.clone(), &portal.params),
-                    false => Execution::at_once(planned.plan.clone(), &portal.params, &self.work()),
+                    false => Execution::at_once(planned.plan.clone(), &portal.params, &self.tx().work()),
                 };
-                (execution, self.txn().statement_snapshot()?)
+                (execution, self.tx().txn().statement_snapshot()?)
             }
         };
-        let access = Access::new(self, snapshot.clone())?;
-        let (rows, more) = fetch(self, &access, &mut execution, Some(&portal.columns[..]), limit, client)?;
-        drop(access);
+        let scope = StatementScope::new(self.tx(), snapshot.clone())?;
+        let (rows, more) =
+            fetch(self.tx(), &scope, &mut execution, Some(&portal.columns[..]), limit, client)?;
+        drop(scope);
         if is_first {
-            self.count_changes(&planned.plan, execution.processed());
+            self.tx().count_changes(&planned.plan, execution.processed());
         }
-        self.txn().advance_command()?;
+        self.tx().txn().advance_command()?;
         if more {
             portal.running = Some((execution, snapshot));
             client.portal_suspended();

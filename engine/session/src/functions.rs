@@ -3,20 +3,20 @@
 //! They are registered by C symbol like all built-ins, and reach their session through
 //! [`Env::as_any`](redoubt_functions::Env::as_any).
 
-use crate::session::SessionFacts;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{CallContext, Datum, ScalarFn, builtin};
-
-use crate::env::StatementEnv;
-use redoubt_functions::{Attribute, Oid, RecordValue, Rows, SrfFn, TupleDesc, set_returning, types};
+use redoubt_functions::{
+    Attribute, CallContext, Datum, Oid, RecordValue, Rows, ScalarFn, SrfFn, TupleDesc, builtin,
+    set_returning, types,
+};
+use redoubt_statement::facts::SessionFacts;
 use rustc_hash::FxHashMap;
-use std::sync::Arc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 mod activity;
 mod clock;
 mod definitions;
 mod index_properties;
+mod languages;
 mod parameters;
 mod partitions;
 mod privileges;
@@ -28,12 +28,6 @@ mod text_search;
 mod visibility;
 
 pub(crate) use activity::check_may_signal;
-pub(crate) use parameters::encoding_by_name;
-
-/// A function that reads the session or the catalogs.
-pub(crate) type SessionFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Datum>;
-/// A set-returning function that does.
-pub(crate) type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Rows>;
 
 /// Turns functions of the session into entries of the table of built-ins.
 macro_rules! session_functions {
@@ -41,7 +35,7 @@ macro_rules! session_functions {
         &[$((
             $symbol,
             |context: &redoubt_functions::CallContext<'_>, args: &[redoubt_functions::Datum]| {
-                const FUNCTION: $crate::functions::SessionFn = $function;
+                const FUNCTION: redoubt_statement::env::SessionFn = $function;
                 context.env.call_upper(&FUNCTION, context, args)
             },
         )),*]
@@ -55,7 +49,7 @@ macro_rules! session_sets {
         &[$((
             $symbol,
             |context: &redoubt_functions::CallContext<'_>, args: &[redoubt_functions::Datum]| {
-                const FUNCTION: $crate::functions::SessionSetFn = $function;
+                const FUNCTION: redoubt_statement::env::SessionSetFn = $function;
                 context.env.call_upper_set(&FUNCTION, context, args)
             },
         )),*]
@@ -113,7 +107,7 @@ static FAMILIES: &[Family] = &[
     crate::notify::BUILTINS,
     crate::sequence_functions::BUILTINS,
     crate::waiting::WAITING,
-    crate::routine::HANDLERS,
+    languages::HANDLERS,
 ];
 
 static SET_FAMILIES: &[SetFamily] = &[
@@ -124,7 +118,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     privileges::SETS,
     server::SETS,
     statistics::SETS,
-    crate::routine::SET_HANDLERS,
+    languages::SET_HANDLERS,
     crate::configuration_files::SETS,
     crate::cursor::SETS,
     crate::notify::SETS,

@@ -1,21 +1,20 @@
 //! What the sessions of one server share.
 
 use crate::activity::{Activity, SharedActivity};
+use crate::autovacuum::Autovacuum;
 use crate::configuration_files::ConfigurationFiles;
 use crate::lifeline::Lifeline;
-use crate::measures::Measures;
 use crate::notify::Notifications;
 use crate::set::SystemChange;
-use crate::settings::{Parameter, Settings};
-use crate::temporary::TemporaryNumbers;
 use crate::timekeeper::Timekeeper;
-use crate::vacuum::{Autovacuum, TableCounters};
 use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_page::Lsn;
+use redoubt_statement::facts::Shared;
+use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
 use std::pin::Pin;
@@ -33,8 +32,7 @@ pub trait Durability: Send + Sync {
 
 /// One server: engine, catalogs, settings, sessions.
 pub struct Instance {
-    pub(crate) engine: Arc<Engine>,
-    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) shared: Arc<Shared>,
     durability: Box<dyn Durability>,
     settings: RwLock<Arc<Settings>>,
     sessions: Mutex<FxHashMap<i32, Registered>>,
@@ -43,12 +41,7 @@ pub struct Instance {
     next_process_id: AtomicI32,
     stopping: AtomicBool,
     started_us: i64,
-    /// How much tables have changed.
-    pub(crate) counters: TableCounters,
     pub(crate) autovacuum: Arc<Autovacuum>,
-    pub(crate) measures: Measures,
-    /// Who has which temporary schema.
-    pub(crate) temporary_numbers: TemporaryNumbers,
     pub(crate) notifications: Notifications,
     pub(crate) timekeeper: Timekeeper,
     /// Makes up the salts of users that there are not.
@@ -115,10 +108,9 @@ impl Instance {
         settings: Settings,
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
-        crate::work::clean(&settings);
+        redoubt_statement::work::clean(&settings);
         Arc::new(Instance {
-            engine,
-            catalog,
+            shared: Shared::new(engine, catalog),
             durability,
             settings: RwLock::new(Arc::new(settings)),
             sessions: Mutex::default(),
@@ -126,10 +118,7 @@ impl Instance {
             next_process_id: AtomicI32::new(1),
             stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),
-            counters: TableCounters::default(),
             autovacuum: Arc::default(),
-            measures: Measures::new(),
-            temporary_numbers: TemporaryNumbers::default(),
             notifications: Notifications::default(),
             timekeeper: Timekeeper::default(),
             mock_key: random_key(),
@@ -219,7 +208,7 @@ impl Instance {
         }
         let began = Instant::now();
         let result = self.durability.wait(lsn).await;
-        self.measures.waited(began.elapsed());
+        self.shared.measures.waited(began.elapsed());
         result
     }
 

@@ -4,10 +4,10 @@
 use crate::activity::SharedActivity;
 use crate::instance::Instance;
 use crate::session::Session;
-use crate::settings::{Parameter, Settings, zone_by_name};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, PlainEnv, Settings as Formats, builtin, timestamp};
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_statement::settings::{Parameter, Settings, zone_by_name};
 use redoubt_txn::Backend;
 use std::io::Write;
 use std::net::IpAddr;
@@ -213,7 +213,7 @@ impl Session {
     /// Passes `log_lock_waits` on to the transaction layer.
     pub(crate) fn apply_log_lock_waits(&self) {
         let log = self.settings.bool(Parameter::LogLockWaits).then(|| {
-            let (subject, instance) = (self.subject.clone(), Arc::downgrade(&self.facts.instance));
+            let (subject, instance) = (self.subject.clone(), Arc::downgrade(&self.instance));
             Arc::new(move |message: String| {
                 let statement = subject.activity.lock().query.clone();
                 if let Some(instance) = instance.upgrade() {

@@ -1,14 +1,14 @@
 //! Who connects, and to what: looked up before there is a session.
 
-use crate::ddl::database_lock;
 use crate::instance::{Instance, Registration};
-use crate::scram::{ITERATIONS, KEY_BYTES, Verifier};
-use crate::settings::{Settings, Source};
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::rows::{PgDatabase, PgDbRoleSetting};
 use redoubt_catalog::{CatalogView, PageStore, index_oids as index};
+use redoubt_commands::ddl::database_lock;
+use redoubt_commands::scram::{ITERATIONS, KEY_BYTES, Verifier};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::{Datum, Oid, timestamp};
+use redoubt_statement::settings::{Settings, Source};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ pub(crate) fn find(
     user: &str,
     database: &str,
 ) -> PgResult<Found> {
-    let txn = instance.engine.txns().begin(backend, Isolation::ReadCommitted);
+    let txn = instance.shared.engine.txns().begin(backend, Isolation::ReadCommitted);
     let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
         fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
     })?;
@@ -158,8 +158,8 @@ fn with_catalog<R>(
     read: impl FnOnce(CatalogView<'_>) -> PgResult<R>,
 ) -> PgResult<R> {
     let snapshot = txn.statement_snapshot()?;
-    let session = instance.catalog.session(TEMPLATE1);
-    let store = PageStore::new(&instance.engine, &instance.catalog, &session, txn, &snapshot);
+    let session = instance.shared.catalog.session(TEMPLATE1);
+    let store = PageStore::new(&instance.shared.engine, &instance.shared.catalog, &session, txn, &snapshot);
     read(session.view_of(&store, snapshot.lsn()))
 }
 
@@ -195,8 +195,9 @@ impl Instance {
     }
 
     fn mock_verifier(&self, user: &str) -> Verifier {
-        let salt =
-            crate::scram::hmac(&self.mock_key, &[user.as_bytes()])[..crate::scram::SALT_BYTES].to_vec();
+        let salt = redoubt_commands::scram::hmac(&self.mock_key, &[user.as_bytes()])
+            [..redoubt_commands::scram::SALT_BYTES]
+            .to_vec();
         let (stored_key, server_key) = ([0; KEY_BYTES], [0; KEY_BYTES]);
         Verifier { iterations: ITERATIONS, salt, stored_key, server_key }
     }
@@ -210,12 +211,12 @@ pub(crate) fn database_name(instance: &Instance, database: Oid) -> PgResult<Opti
 
 /// Reads the shared catalogs where there is no session.
 fn read_shared<T>(instance: &Instance, read: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
-    let backend = instance.engine.txns().connect(0);
+    let backend = instance.shared.engine.txns().connect(0);
     let result = {
-        let txn = instance.engine.txns().begin(&backend, Isolation::ReadCommitted);
+        let txn = instance.shared.engine.txns().begin(&backend, Isolation::ReadCommitted);
         with_catalog(instance, &txn, read)
     };
-    instance.engine.txns().disconnect(&backend);
+    instance.shared.engine.txns().disconnect(&backend);
     result
 }
 

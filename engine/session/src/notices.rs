@@ -2,8 +2,8 @@
 //! (`elog.c`), so that a long statement can tell how far it is, and one that waits for a lock what came before.
 
 use crate::session::Session;
-use crate::settings::Parameter;
 use redoubt_error::{PgError, Severity};
+use redoubt_statement::settings::Parameter;
 use std::cell::{OnceCell, RefCell};
 
 /// Takes a report and the statement in which its position counts.

@@ -4,14 +4,14 @@
 //! A notification carries the place of its commit in the log: it reaches a client only when that is
 //! durable, so that whoever asks because of it sees what was committed.
 
-use crate::client::Client;
-use crate::env::StatementEnv;
 use crate::functions::{Family, SetFamily, all_rows, session_functions, session_sets};
 use crate::session::Session;
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows};
 use redoubt_page::Lsn;
+use redoubt_statement::client::Client;
+use redoubt_statement::env::StatementEnv;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -136,28 +136,28 @@ impl Said {
 impl Session {
     /// LISTEN, from the commit on.
     pub(crate) fn listen(&self, channel: &str) -> PgResult<()> {
-        self.ensure_transaction()?;
-        self.facts.said.borrow_mut().actions.push(Action::Listen(channel.into()));
+        self.tx().ensure_transaction()?;
+        self.said.borrow_mut().actions.push(Action::Listen(channel.into()));
         Ok(())
     }
 
     /// UNLISTEN, from the commit on; without a name, all channels.
     pub(crate) fn unlisten(&self, channel: Option<&str>) -> PgResult<()> {
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let action = channel.map_or(Action::UnlistenAll, |channel| Action::Unlisten(channel.into()));
-        self.facts.said.borrow_mut().actions.push(action);
+        self.said.borrow_mut().actions.push(action);
         Ok(())
     }
 
     /// NOTIFY.
     pub(crate) fn notify(&self, channel: &str, payload: &str) -> PgResult<()> {
-        self.ensure_transaction()?;
-        self.facts.said.borrow_mut().notify(channel, payload)
+        self.tx().ensure_transaction()?;
+        self.said.borrow_mut().notify(channel, payload)
     }
 
     /// Whether the transaction has notified anybody.
     pub(crate) fn speaks(&self) -> bool {
-        !self.facts.said.borrow().notified.is_empty()
+        !self.said.borrow().notified.is_empty()
     }
 
     /// Before a commit: whether what the transaction has said can be queued.
@@ -165,7 +165,7 @@ impl Session {
     /// # Errors
     /// `54000` when listeners that do not take their notifications fill the queue.
     pub(crate) fn check_room_to_speak(&self) -> PgResult<()> {
-        if self.speaks() && self.facts.instance.notifications.waiting_bytes() >= QUEUE_MAX_BYTES {
+        if self.speaks() && self.instance.notifications.waiting_bytes() >= QUEUE_MAX_BYTES {
             let message = "too many notifications in the NOTIFY queue";
             return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
         }
@@ -174,14 +174,14 @@ impl Session {
 
     /// After a commit: what the transaction has said becomes true.
     pub(crate) fn speak(&self, commit: Lsn) {
-        let mut said = self.facts.said.borrow_mut();
+        let mut said = self.said.borrow_mut();
         if said.actions.is_empty() {
             return said.marks.clear();
         }
         let actions = std::mem::take(&mut said.actions);
         said.clear();
         drop(said);
-        let (instance, database) = (self.facts.instance.clone(), self.facts.database);
+        let (instance, database) = (self.instance.clone(), self.facts.database);
         let process_id = self.registration.process_id;
         let mut receivers = BTreeSet::new();
         let mut state = instance.notifications.state.lock();
@@ -220,7 +220,7 @@ impl Session {
             return false;
         }
         let process_id = self.registration.process_id;
-        let Some(waiting) = self.facts.instance.notifications.take(process_id) else { return false };
+        let Some(waiting) = self.instance.notifications.take(process_id) else { return false };
         for Notification { sender, channel, payload, commit } in waiting {
             client.hold_until(commit);
             client.notification(sender, &channel, &payload);
@@ -312,16 +312,16 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
         Datum::Null => Ok(Arc::from("")),
         arg => arg.as_str().map(Arc::<str>::from),
     };
-    env.facts.said.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
+    Session::of(env.tx).said.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
     Ok(Datum::Void)
 }
 
 fn queue_usage(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Float8(env.facts.instance.notifications.usage()))
+    Ok(Datum::Float8(Session::of(env.tx).instance.notifications.usage()))
 }
 
 fn listening_channels(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let channels = env.facts.instance.notifications.channels(env.facts.backend.pid());
+    let channels = Session::of(env.tx).instance.notifications.channels(env.facts.backend.pid());
     Ok(all_rows(channels.into_iter().map(Datum::Text).collect()))
 }
 

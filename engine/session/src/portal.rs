@@ -1,33 +1,22 @@
 //! What goes into a portal and comes out of it: parameters, columns and formats, those of utility statements and
 //! cursors too.
 
-use crate::access::Access;
-use crate::client::{Client, Format, OutputColumn};
 use crate::cursor::Cursor;
 use crate::extended::Prepared;
 use crate::session::Session;
-use crate::settings::Parameter;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, io, types};
 use redoubt_plan::{NodeKind, Plan};
+use redoubt_routines::routine::{self, output_columns};
 use redoubt_sql::tree::{
-    CreateTableAs, CreateTableAsSource, DmlStatement, Statement, StatementKind, UtilityStatement,
+    CreateTableAs, CreateTableAsSource, DmlStatement, FuncCall, Statement, StatementKind, UtilityStatement,
 };
+use redoubt_statement::client::{Client, Format, OutputColumn};
+use redoubt_statement::run::Bound;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use std::sync::Arc;
-
-/// The parameters of a statement, with their values.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Bound<'a> {
-    pub types: &'a [Oid],
-    pub values: &'a [Datum],
-}
-
-impl Bound<'_> {
-    pub(crate) fn params(self) -> Params {
-        Params::fixed(self.types.to_vec())
-    }
-}
 
 /// The statement with a plan that a statement is or has in it.
 fn planned_part(statement: &StatementKind) -> Option<DmlStatement> {
@@ -55,18 +44,18 @@ impl Session {
         declared: &[Oid],
     ) -> PgResult<Arc<[Oid]>> {
         let params = Params::variable(declared.to_vec());
-        let begin = || self.block.check_not_failed().and_then(|()| self.ensure_transaction());
+        let begin = || self.block.check_not_failed().and_then(|()| self.tx().ensure_transaction());
         if let StatementKind::Utility(utility) = statement
             && let UtilityStatement::Call(call) = &**utility
         {
             begin()?;
-            return Ok(self.parameters_of_call(call, params)?.into());
+            return Ok(routine::parameters_of_call(self.tx(), call, params)?.into());
         }
         if let Some(dml) = planned_part(statement) {
             begin()?;
-            let access = Access::current(self)?;
-            let env = access.env();
-            let context = AnalyzeContext { params, ..crate::prepared::analysis(&access, &env) };
+            let scope = StatementScope::current(self.tx())?;
+            let env = scope.env();
+            let context = AnalyzeContext { params, ..redoubt_statement::scope::analysis(&scope, &env) };
             return Ok(analyze_statement(&dml, context)?.1.types().into());
         }
         Ok(declared.into())
@@ -82,7 +71,7 @@ impl Session {
             UtilityStatement::Fetch(fetch) => Ok(self.columns_of_fetch(fetch)),
             UtilityStatement::Call(call) => {
                 self.block.check_not_failed()?;
-                self.columns_of_call(call, &prepared.param_types)
+                routine::columns_of_call(self.tx(), call, &prepared.param_types)
             }
             UtilityStatement::Show { name } => Ok(Some(crate::show::columns(name.as_deref()).into())),
             UtilityStatement::Explain(explain) => Ok(Some(crate::explain::columns(explain).into())),
@@ -100,9 +89,9 @@ impl Session {
     /// Execute of a cursor.
     pub(crate) fn run_cursor(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
         self.block.begin_implicit();
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let rows = self.execute_cursor(name, limit, client)?;
-        self.txn().advance_command()?;
+        self.tx().txn().advance_command()?;
         match rows == limit {
             true => client.portal_suspended(),
             false => self.complete(&format!("SELECT {rows}"), client),
@@ -117,19 +106,38 @@ impl Session {
         if bound.values.is_empty() || most_bytes == 0 {
             return Ok(None);
         }
-        let access = Access::current(self)?;
+        let scope = StatementScope::current(self.tx())?;
         let mut shown = Vec::new();
         for (number, (value, type_oid)) in (1..).zip(bound.values.iter().zip(bound.types)) {
             if value.is_null() {
                 shown.push(format!("${number} = NULL"));
                 continue;
             }
-            let text = io::output_string(value, *type_oid, &access.env())?;
+            let text = io::output_string(value, *type_oid, &scope.env())?;
             let (kept, cut) = text.split_at(text.floor_char_boundary(most_bytes));
             let more = if cut.is_empty() { "" } else { "..." };
             shown.push(format!("${number} = '{}{more}'", kept.replace('\'', "''")));
         }
         Ok(Some(format!("parameters: {}", shown.join(", "))))
+    }
+
+    /// CALL of the client's: output parameters are a row for it.
+    pub(crate) fn call_procedure(
+        &self,
+        call: &FuncCall,
+        bound: Bound<'_>,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
+        self.tx().ensure_transaction()?;
+        let found = routine::find_call(self.tx(), call, bound.params(), bound.values)?;
+        let Datum::Record(record) =
+            routine::run_call(self.caller(), &found, !self.tx().may_end_transactions())?
+        else {
+            return Ok(());
+        };
+        let scope = StatementScope::current(self.tx())?;
+        let columns = self.announce(&output_columns(&scope, &record.desc)?, client)?;
+        client.data_row(&columns, &record.fields, &scope.env())
     }
 }
 

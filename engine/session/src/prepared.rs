@@ -2,23 +2,21 @@
 //!
 //! A statement is planned without the values of its parameters, so that all its runs count as generic ones.
 
-use crate::access::Access;
-use crate::client::{Client, OutputColumn};
-use crate::env::StatementEnv;
 use crate::extended::Prepared;
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
-use crate::portal::Bound;
-use crate::run::Planned;
 use crate::session::Session;
 use redoubt_analyze::query::{Expr, TargetEntry};
 use redoubt_analyze::{
-    AnalyzeContext, Params, Place, analyze_default, analyze_expression, analyze_statement, resolve_type_name,
-    visit, without_position,
+    Place, analyze_default, analyze_expression, analyze_statement, resolve_type_name, visit, without_position,
 };
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Storage};
+use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Rows, types};
 use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, StatementKind, TypeName};
+use redoubt_statement::client::{Client, OutputColumn};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::scope::{StatementScope, analysis};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -39,13 +37,13 @@ impl Session {
             let message = format!("prepared statement \"{}\" already exists", name.as_str());
             return Err(PgError::new(code::DUPLICATE_PSTATEMENT, message));
         }
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let mut declared = Vec::with_capacity(types.len());
         {
-            let access = Access::current(self)?;
-            let env = access.env();
+            let scope = StatementScope::current(self.tx())?;
+            let env = scope.env();
             for name in types {
-                declared.push(resolve_type_name(name, analysis(&access, &env))?.0);
+                declared.push(resolve_type_name(name, analysis(&scope, &env))?.0);
             }
         }
         self.keep_prepared(name.as_str(), text, Some(statement.clone()), &declared, true)
@@ -76,7 +74,7 @@ impl Session {
         let columns =
             if prepared.returns_rows() { self.announce(&planned.columns, client)? } else { Arc::from([]) };
         prepared.runs.fetch_add(1, Ordering::Relaxed);
-        let tag = self.run_plan(&planned, &params, &columns, client)?;
+        let tag = self.tx().run_plan(&planned, &params, &columns, client)?;
         Ok(tag)
     }
 
@@ -87,7 +85,7 @@ impl Session {
         if prepared.dml.is_none() {
             return Err(PgError::unsupported("EXECUTE of a statement that is not planned"));
         }
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         let params = self.execute_params(name, &prepared, &execute.params)?;
         // Positions in another statement's text say nothing about this one.
         let planned =
@@ -100,14 +98,14 @@ impl Session {
 
     /// A plan for these values of the parameters alone: what EXPLAIN shows.
     pub(crate) fn plan_with_values(&self, dml: &ast::DmlStatement, bound: Bound<'_>) -> PgResult<Planned> {
-        let access = Access::current(self)?;
-        let env = access.env();
-        let mut context = analysis(&access, &env);
+        let scope = StatementScope::current(self.tx())?;
+        let env = scope.env();
+        let mut context = analysis(&scope, &env);
         context.params = bound.params();
         let (mut query, params) = analyze_statement(dml, context)?;
         visit::params_to_constants(&mut query, bound.values);
         let again = query.clone();
-        self.plan_query(&access, query, &params, 0.0, || Ok(again))
+        self.tx().plan_query(&scope, query, &params, 0.0, || Ok(again))
     }
 
     fn execute_params(&self, name: &str, prepared: &Prepared, raw: &[ast::Expr]) -> PgResult<Vec<Datum>> {
@@ -124,62 +122,82 @@ impl Session {
                 raw.len()
             )));
         }
-        let access = Access::current(self)?;
-        let env = access.env();
+        let scope = StatementScope::current(self.tx())?;
+        let env = scope.env();
         let mut targets = Vec::with_capacity(raw.len());
         for (index, (raw, type_oid)) in raw.iter().zip(types.iter()).enumerate() {
             targets.push(TargetEntry {
-                expr: parameter(&access, &env, raw, *type_oid, index)?,
+                expr: parameter(&scope, &env, raw, *type_oid, index)?,
                 name: "".into(),
                 junk: false,
                 target_attno: 0,
                 origin: (0, 0),
             });
         }
-        self.values_of(&access, targets)
+        self.values_of(&scope, targets)
     }
 
     /// The values of expressions that refer to nothing: the one row of a SELECT of them.
-    fn values_of(&self, access: &Access<'_>, targets: Vec<TargetEntry>) -> PgResult<Vec<Datum>> {
-        let env = access.env();
+    fn values_of(&self, scope: &StatementScope<'_>, targets: Vec<TargetEntry>) -> PgResult<Vec<Datum>> {
+        let env = scope.env();
         let select = redoubt_sql::parse("SELECT 1")?.pop().and_then(|statement| statement.kind.as_dml());
         let select = select.ok_or_else(|| PgError::internal("SELECT is a query"))?;
-        let (mut query, _) = analyze_statement(&select, analysis(access, &env))?;
+        let (mut query, _) = analyze_statement(&select, analysis(scope, &env))?;
         query.target_list = targets;
-        let settings = self.planner_settings();
+        let settings = self.tx().planner_settings();
         let plan =
-            Arc::new(self.with_planner(access, &settings, |context| redoubt_plan::plan(query, context))?);
-        let storage = Storage {
-            engine: &self.facts.instance.engine,
-            txn: self.txn(),
-            snapshot: access.snapshot.clone(),
-            relations: access,
-            work: self.work(),
-            offload: None,
-        };
+            Arc::new(self.tx().with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?);
+        let storage = scope.storage();
         let mut execution = Execution::new(plan, &[]);
         if !execution.next(&ExecContext { env: &env, storage: &storage })? {
             return Err(PgError::internal("a SELECT without FROM has one row"));
         }
         Ok(execution.row().to_vec())
     }
-}
 
-pub(crate) fn analysis<'a>(access: &'a Access<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
-    AnalyzeContext { catalog: access.catalog(), env, path: &access.path, params: Params::fixed(Vec::new()) }
+    /// The plan to run a prepared statement by with these values: its own, or one made for them.
+    pub(crate) fn plan_to_bind(&self, prepared: &Prepared, values: &[Datum]) -> PgResult<Planned> {
+        let needs_values = match &*prepared.planned.lock() {
+            Some(cached)
+                if !values.is_empty() && self.tx().plans_for_values(cached.planned.needs_values()) =>
+            {
+                cached.is_good(&StatementScope::current(self.tx())?)
+            }
+            _ => false,
+        };
+        if needs_values && let Some(dml) = &prepared.dml {
+            let planned = self.tx().plan_locked(
+                || StatementScope::current(self.tx()),
+                |_| self.plan_with_values(dml, Bound { types: &prepared.param_types, values }),
+            )?;
+            if prepared.has_columns(&planned.columns) {
+                return Ok(planned);
+            }
+        }
+        self.planned_again(prepared)
+    }
+
+    /// As [`Session::bind_execute`], where only a query will do.
+    pub(crate) fn bind_query(&self, execute: &Execute) -> PgResult<(Planned, Vec<Datum>)> {
+        let (prepared, planned, values) = self.bind_execute(execute)?;
+        match prepared.dml {
+            Some(ast::DmlStatement::Select(_)) => Ok((planned, values)),
+            _ => Err(PgError::new(code::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT")),
+        }
+    }
 }
 
 /// A parameter of EXECUTE, coerced as an assignment coerces.
 fn parameter(
-    access: &Access<'_>,
+    scope: &StatementScope<'_>,
     env: &dyn Env,
     raw: &ast::Expr,
     type_oid: Oid,
     index: usize,
 ) -> PgResult<Expr> {
-    let given = analyze_expression(raw, Place::ExecuteParameter, None, analysis(access, env))?;
+    let given = analyze_expression(raw, Place::ExecuteParameter, None, analysis(scope, env))?;
     let column = Attribute::new("", type_oid);
-    analyze_default(raw, &column, analysis(access, env)).map_err(|error| {
+    analyze_default(raw, &column, analysis(scope, env)).map_err(|error| {
         if error.code() != code::DATATYPE_MISMATCH {
             return error;
         }
@@ -232,7 +250,7 @@ const COLUMNS: [(&str, Oid); 7] = [
 fn prepared_statements(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&COLUMNS);
     // The unnamed statement belongs to the protocol.
-    let prepared = env.session.prepared.borrow();
+    let prepared = Session::of(env.tx).prepared.borrow();
     let named = prepared.iter().filter(|(name, _)| !name.is_empty());
     let rows = named.map(|(name, prepared)| {
         let params = prepared.param_types.iter().map(|oid| Datum::Oid(*oid)).collect();

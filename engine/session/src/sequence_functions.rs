@@ -1,16 +1,17 @@
 //! `nextval`, `currval`, `lastval`, `setval` and what the views of sequences ask.
 
-use crate::access::Access;
-use crate::env::StatementEnv;
 use crate::functions::session_functions;
-use crate::sequence::{LockedSequence, MAX_ROW_BYTES, ROW, SequenceRow, take};
-use crate::settings::Parameter;
+use crate::session::Session;
 use redoubt_access::{FetchBuf, Heap, TableId};
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::rows::PgSequence;
+use redoubt_commands::sequence::{LockedSequence, MAX_ROW_BYTES, ROW, SequenceRow, take};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, CallContext, Datum, Oid, RecordValue, ScalarFn, TupleDesc, types};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 use std::sync::{Arc, LazyLock};
 
@@ -34,7 +35,7 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     refuse_read_only(env, "nextval()")?;
     let sequence = lock(env, sequence)?;
     let definition = definition(&sequence)?;
-    let mut used = env.session.sequences.borrow_mut();
+    let mut used = Session::of(env.tx).sequences.borrow_mut();
     let known = used.of(sequence.oid, sequence.node);
     let value = if known.last != known.cached {
         known.last += known.increment;
@@ -60,7 +61,7 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let sequence = open(env, args[0].as_oid()?)?;
     allowed(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = env.session.sequences.borrow_mut().of(sequence.oid, sequence.node).current;
+    let current = Session::of(env.tx).sequences.borrow_mut().of(sequence.oid, sequence.node).current;
     current.map(Datum::Int8).ok_or_else(|| {
         not_ready(format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name))
     })
@@ -68,10 +69,10 @@ fn currval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
 
 fn lastval(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
     let undefined = || not_ready("lastval is not yet defined in this session".into());
-    let last = env.session.sequences.borrow().last.ok_or_else(undefined)?;
+    let last = Session::of(env.tx).sequences.borrow().last.ok_or_else(undefined)?;
     let sequence = env.catalog.relation_by_oid(last)?.ok_or_else(undefined)?;
     allowed(env, &sequence, Privileges::SELECT.union(Privileges::USAGE))?;
-    let current = env.session.sequences.borrow_mut().of(last, sequence.node).current;
+    let current = Session::of(env.tx).sequences.borrow_mut().of(last, sequence.node).current;
     current.map(Datum::Int8).ok_or_else(undefined)
 }
 
@@ -84,7 +85,7 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     refuse_read_only(env, "setval()")?;
     let sequence = lock(env, sequence)?;
     let definition = definition(&sequence)?;
-    let mut used = env.session.sequences.borrow_mut();
+    let mut used = Session::of(env.tx).sequences.borrow_mut();
     let known = used.of(sequence.oid, sequence.node);
     if !(definition.seqmin..=definition.seqmax).contains(&value) {
         let (low, high) = (definition.seqmin, definition.seqmax);
@@ -179,7 +180,7 @@ fn allowed(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) 
 }
 
 fn refuse_read_only(env: &StatementEnv<'_>, what: &str) -> PgResult<()> {
-    if env.session.settings.bool(Parameter::TransactionReadOnly) {
+    if env.tx.settings.bool(Parameter::TransactionReadOnly) {
         let message = format!("cannot execute {what} in a read-only transaction");
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }
@@ -189,27 +190,27 @@ fn refuse_read_only(env: &StatementEnv<'_>, what: &str) -> PgResult<()> {
 /// Keeps ALTER and DROP away until the transaction ends, and gives the sequence as they have left it.
 fn lock(env: &StatementEnv<'_>, sequence: Arc<Relation>) -> PgResult<Arc<Relation>> {
     let transaction = env.facts.backend.local_xid();
-    let sequences = &env.session.sequences;
+    let sequences = &Session::of(env.tx).sequences;
     if let Some(locked) = sequences.borrow().locked.get(&sequence.oid)
         && locked.transaction == transaction
     {
         // The statement may have begun before they ended.
-        let is_newer = locked.seen > env.access.catalog_seen();
+        let is_newer = locked.seen > env.scope.catalog_seen();
         return Ok(if is_newer { locked.relation.clone() } else { sequence });
     }
     let tag = LockTag::Relation { database: env.facts.database, relation: sequence.oid };
-    env.session.txn().lock(tag, LockMode::RowExclusive, LockWait::Block)?;
-    let access = Access::current(env.session)?;
+    env.tx.txn().lock(tag, LockMode::RowExclusive, LockWait::Block)?;
+    let scope = StatementScope::current(env.tx)?;
     let gone = || PgError::internal(format!("could not open relation with OID {}", sequence.oid));
-    let relation = access.catalog().relation_by_oid(sequence.oid)?.ok_or_else(gone)?;
-    let locked = LockedSequence { transaction, seen: access.catalog_seen(), relation: relation.clone() };
+    let relation = scope.catalog().relation_by_oid(sequence.oid)?.ok_or_else(gone)?;
+    let locked = LockedSequence { transaction, seen: scope.catalog_seen(), relation: relation.clone() };
     sequences.borrow_mut().locked.insert(relation.oid, locked);
     Ok(relation)
 }
 
 fn heap(env: &StatementEnv<'_>, sequence: &Relation) -> PgResult<Arc<Heap>> {
     let table = TableId { database: env.facts.database, relation: sequence.oid };
-    env.facts.instance.engine.heap(sequence.node, table)
+    env.facts.shared.engine.heap(sequence.node, table)
 }
 
 /// Changes the row at once and for all, whatever becomes of the transaction.

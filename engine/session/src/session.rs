@@ -1,22 +1,23 @@
 //! One connection's state.
 
-use crate::block::{Block, State};
-use crate::client::Client;
 use crate::extended::{Portal, Prepared};
 use crate::instance::{Instance, Registration};
-use crate::plan_cache::StatementCache;
-use crate::remembered::Remembered;
-use crate::settings::{Parameter, SessionSettings};
 use crate::startup_options::apply_startup;
 use crate::timekeeper::Timer;
 use redoubt_catalog::SessionCatalog;
+use redoubt_commands::ddl;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_functions::random::Prng;
-use redoubt_functions::{Oid, timestamp};
+use redoubt_functions::timestamp;
 use redoubt_page::Lsn;
-use redoubt_plan::Plan;
 use redoubt_sql::tree::Statement;
-use redoubt_txn::{Backend, Interrupt, Isolation, Txn};
+use redoubt_statement::block::{Block, State};
+use redoubt_statement::client::Client;
+use redoubt_statement::facts::{SessionFacts, Users};
+use redoubt_statement::host::TransactionControl as _;
+use redoubt_statement::remembered::Remembered;
+use redoubt_statement::settings::{Parameter, SessionSettings};
+use redoubt_statement::transaction::StatementState;
+use redoubt_txn::{Backend, Interrupt, Txn};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -44,75 +45,14 @@ pub struct EncryptionFacts {
     pub cipher: String,
 }
 
-/// What functions may know about the session: fixed while a statement runs.
-pub struct SessionFacts {
-    /// Shared state.
-    pub(crate) instance: Arc<Instance>,
-    /// The transaction layer's view of the connection.
-    pub(crate) backend: Arc<Backend>,
-    /// `pg_database.oid` of the database.
-    pub(crate) database: Oid,
-    /// Its name.
-    pub(crate) database_name: Arc<str>,
-    /// OID of the user that connected.
-    pub(crate) login_oid: Oid,
-    /// That one was a superuser then.
-    pub(crate) login_superuser: bool,
-    /// Whose privileges count.
-    pub(crate) users: RefCell<Users>,
-    /// Address and port the client connects from.
-    pub(crate) client_address: Option<(IpAddr, u16)>,
-    /// Address and port it was accepted on.
-    pub(crate) server_address: Option<(IpAddr, u16)>,
-    /// Start of the transaction, microseconds since 2000-01-01 UTC.
-    pub(crate) transaction_timestamp_us: Cell<i64>,
-    /// Arrival of the statement.
-    pub(crate) statement_timestamp_us: i64,
-    /// What the transaction has said to be heard when it commits.
-    pub(crate) said: RefCell<crate::notify::Said>,
-}
-
-/// Whom the session acts for. Functions that run as their owners change it while their callers run.
-#[derive(Clone)]
-pub(crate) struct Users {
-    /// Who connected, or what SET SESSION AUTHORIZATION has made of it.
-    pub(crate) session_user: Arc<str>,
-    /// Its OID.
-    pub(crate) session_user_oid: Oid,
-    /// The current user, whose privileges count: the session's, or the role that SET ROLE has chosen.
-    pub(crate) current_user: Arc<str>,
-    /// Its OID.
-    pub(crate) user_oid: Oid,
-    /// It is a superuser.
-    pub(crate) superuser: bool,
-}
-
-impl SessionFacts {
-    pub(crate) fn session_user(&self) -> Arc<str> {
-        self.users.borrow().session_user.clone()
-    }
-
-    pub(crate) fn session_user_oid(&self) -> Oid {
-        self.users.borrow().session_user_oid
-    }
-
-    pub(crate) fn current_user(&self) -> Arc<str> {
-        self.users.borrow().current_user.clone()
-    }
-
-    pub(crate) fn user_oid(&self) -> Oid {
-        self.users.borrow().user_oid
-    }
-
-    pub(crate) fn superuser(&self) -> bool {
-        self.users.borrow().superuser
-    }
-}
-
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
 /// what it writes to its [`Client`] is held there until they are durable.
 pub struct Session {
+    pub(crate) instance: Arc<Instance>,
     pub(crate) facts: SessionFacts,
+    pub(crate) state: StatementState,
+    /// What the transaction has said to be heard when it commits.
+    pub(crate) said: RefCell<crate::notify::Said>,
     pub(crate) registration: Registration,
     pub(crate) catalog: SessionCatalog,
     pub(crate) settings: SessionSettings,
@@ -124,30 +64,15 @@ pub struct Session {
     pub(crate) cursors: RefCell<HashMap<String, crate::cursor::Cursor>>,
     /// While a portal of a utility statement runs: the formats that Bind asked for.
     pub(crate) portal_formats: Option<Box<[i16]>>,
-    /// Plans of statements that came as text.
-    pub(crate) statements: RefCell<StatementCache>,
     /// Statements that were parsed without a name.
     pub(crate) unnamed: RefCell<Remembered<Arc<Prepared>>>,
-    /// The client's statements that run now: one, unless functions have cursors.
-    pub(crate) running: RefCell<Vec<Arc<Plan>>>,
     /// Messages that only begin and end transactions, parsed.
     pub(crate) frames: RefCell<Remembered<Arc<[Statement]>>>,
-    pub(crate) random: RefCell<Prng>,
     pub(crate) notices: crate::notices::Notices,
-    pub(crate) sequences: RefCell<crate::sequence::UsedSequences>,
-    /// Plans of foreign keys' actions.
-    pub(crate) internal_plans: RefCell<crate::internal_plan::InternalPlans>,
-    pub(crate) roles: RefCell<crate::current_role::ChosenRoles>,
+    pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
     /// What the client has sent, when it is longer than what others see of it.
     pub(crate) long_text: RefCell<String>,
-    pub(crate) temporary: crate::temporary::Temporary,
-    pub(crate) domain_checks: RefCell<crate::domain_check::DomainChecks>,
-    pub(crate) routines: crate::routine::Routines,
-    pub(crate) triggers: crate::triggers::TriggerState,
-    /// Where its statements keep what they hold back.
-    pub(crate) work_space: redoubt_exec::WorkSpace,
-    /// The schema that a CREATE SCHEMA with elements is making: it is searched, and filled, before all others.
-    pub(crate) schema_in_making: std::cell::Cell<Option<Oid>>,
+    pub(crate) routines: redoubt_routines::routine::Routines,
     /// How often the configuration had been read again when the session last took it over.
     pub(crate) seen_reloads: u32,
     /// `statement_timeout`, while a statement runs.
@@ -165,7 +90,7 @@ impl Session {
     pub fn start(instance: &Arc<Instance>, start: SessionStart) -> PgResult<Session> {
         let mut backend = None;
         let registration = instance.register(true, |process_id| {
-            let connected = instance.engine.txns().connect(process_id);
+            let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
             backend = Some(connected);
             interrupts
@@ -173,7 +98,7 @@ impl Session {
         let backend = backend.expect("a registered session has a backend");
         let result = Session::open(instance, start, registration, backend.clone());
         if result.is_err() {
-            instance.engine.txns().disconnect(&backend);
+            instance.shared.engine.txns().disconnect(&backend);
         }
         result
     }
@@ -198,9 +123,10 @@ impl Session {
         apply_startup(&mut settings, &start.parameters, found.superuser)?;
         settings.set_fact(Parameter::SessionAuthorization, &user);
         settings.set_fact(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
-        let work_space = crate::work::space(&settings, registration.process_id);
         let session = Session {
-            work_space,
+            instance: instance.clone(),
+            state: StatementState::new(&settings, registration.process_id),
+            said: RefCell::default(),
             subject: crate::log::Subject::new(
                 &backend,
                 registration.activity.clone(),
@@ -208,7 +134,7 @@ impl Session {
                 database_name.clone(),
             ),
             facts: SessionFacts {
-                instance: instance.clone(),
+                shared: instance.shared.clone(),
                 backend,
                 database: found.database,
                 database_name,
@@ -225,10 +151,9 @@ impl Session {
                 server_address: start.server_address,
                 transaction_timestamp_us: Cell::new(now),
                 statement_timestamp_us: now,
-                said: RefCell::default(),
             },
             registration,
-            catalog: instance.catalog.session(found.database),
+            catalog: instance.shared.catalog.session(found.database),
             settings: SessionSettings::new(settings),
             block: Block::default(),
             txn: OnceCell::new(),
@@ -236,21 +161,12 @@ impl Session {
             portals: HashMap::new(),
             cursors: RefCell::default(),
             portal_formats: None,
-            statements: RefCell::default(),
             unnamed: RefCell::default(),
-            running: RefCell::default(),
             frames: RefCell::default(),
-            random: RefCell::new(Prng::from_entropy()),
             notices: crate::notices::Notices::beginning_with(warnings),
             sequences: RefCell::default(),
-            internal_plans: RefCell::default(),
-            roles: RefCell::default(),
             long_text: RefCell::default(),
-            temporary: crate::temporary::Temporary::default(),
-            domain_checks: RefCell::default(),
-            routines: crate::routine::Routines::default(),
-            triggers: crate::triggers::TriggerState::default(),
-            schema_in_making: std::cell::Cell::new(None),
+            routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,
             statement_timer: None,
         };
@@ -285,7 +201,7 @@ impl Session {
     }
 
     /// Its settings, to be read.
-    pub fn settings(&self) -> std::cell::Ref<'_, crate::settings::Settings> {
+    pub fn settings(&self) -> std::cell::Ref<'_, redoubt_statement::settings::Settings> {
         self.settings.borrow()
     }
 
@@ -345,42 +261,9 @@ impl Session {
         interrupts.check()
     }
 
-    /// The transaction, started now if none runs.
-    pub(crate) fn ensure_transaction(&self) -> PgResult<()> {
-        if self.txn.get().is_some() {
-            return Ok(());
-        }
-        let default = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
-        self.start_transaction(&default)
-    }
-
-    /// Starts a transaction of an isolation level.
-    pub(crate) fn start_transaction(&self, isolation: &str) -> PgResult<()> {
-        let level = match isolation {
-            "read committed" | "read uncommitted" => Isolation::ReadCommitted,
-            "repeatable read" => Isolation::RepeatableRead,
-            other => return Err(PgError::unsupported(format!("isolation level {}", other.to_uppercase()))),
-        };
-        self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
-        self.settings.set_fact(Parameter::TransactionIsolation, isolation);
-        let read_only = if self.settings.bool(Parameter::DefaultTransactionReadOnly) { "on" } else { "off" };
-        self.settings.set_fact(Parameter::TransactionReadOnly, read_only);
-        let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
-        if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
-            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
-        }
-        let txn = self.facts.instance.engine.txns().begin(&self.facts.backend, level);
-        assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
-        Ok(())
-    }
-
-    pub(crate) fn txn(&self) -> &Txn {
-        self.txn.get().expect("a statement runs inside a transaction")
-    }
-
     /// A statement is done.
     pub(crate) fn complete(&self, tag: &str, client: &mut dyn Client) {
-        self.facts.instance.measures.completed(tag);
+        self.facts.shared.measures.completed(tag);
         client.command_complete(tag);
         client.set_encoding(self.client_encoding());
     }
@@ -413,7 +296,7 @@ impl Session {
 
     /// Commits the transaction, and leaves it there, ended.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
-        let ready = self.finish_deferred_work().and_then(|()| self.act_on_commit());
+        let ready = self.finish_deferred_work().and_then(|()| ddl::act_on_commit(self.tx()));
         if let Err(error) = ready.and_then(|()| self.check_room_to_speak()) {
             self.undo(0);
             return Err(error);
@@ -422,19 +305,19 @@ impl Session {
         let pending = self.catalog.begin_commit();
         let changed_catalogs = pending.is_some();
         // Notifications arrive in the order of their commits.
-        let instance = self.speaks().then(|| self.facts.instance.clone());
+        let instance = self.speaks().then(|| self.instance.clone());
         let order = instance.as_ref().map(|instance| instance.notifications.take_turn());
-        match self.txn().commit() {
+        match self.tx().txn().commit() {
             Ok(lsn) => {
                 self.speak(lsn);
                 drop(order);
-                self.facts.instance.measures.committed();
+                self.facts.shared.measures.committed();
                 if let Some(pending) = pending {
                     pending.committed(lsn);
                 }
                 self.catalog.transaction_ended();
                 self.settings.end_level(level, true);
-                self.apply_role();
+                self.tx().apply_role();
                 if changed_catalogs {
                     self.sweep_storage();
                 }
@@ -451,7 +334,7 @@ impl Session {
     /// Frees the storage that dropped tables and failed transactions have left. The commit stands
     /// whatever happens here; what could not be freed is tried again next time.
     fn sweep_storage(&self) {
-        if let Err(error) = self.facts.instance.engine.sweep_storage() {
+        if let Err(error) = self.facts.shared.engine.sweep_storage() {
             let message = format!("storage could not be freed: {}", error.message());
             self.notice(PgError::report(Severity::Warning, error.code(), message));
         }
@@ -484,10 +367,10 @@ impl Session {
 
     /// Takes over the configuration if it has been read again.
     pub(crate) fn adopt_reloaded_settings(&mut self) {
-        let reloads = self.facts.instance.reloads();
+        let reloads = self.instance.reloads();
         if reloads != self.seen_reloads {
             self.seen_reloads = reloads;
-            let settings = self.facts.instance.settings();
+            let settings = self.instance.settings();
             self.settings.adopt(&settings);
             self.apply_timeouts();
         }
@@ -500,6 +383,22 @@ impl Session {
         self.facts.backend.set_deadlock_timeout(millis(Parameter::DeadlockTimeout));
         self.registration.lifeline.check_client_after(millis(Parameter::ClientConnectionCheckInterval));
         self.apply_log_lock_waits();
+    }
+
+    /// What a transaction has to finish before it commits: deferred events, and cursors WITH HOLD, whose queries may
+    /// make more of them.
+    ///
+    /// # Errors
+    /// Violations of constraints; those of triggers and of the cursors' queries.
+    pub(crate) fn finish_deferred_work(&self) -> PgResult<()> {
+        loop {
+            self.tx().fire_deferred(true)?;
+            self.keep_held_cursors()?;
+            if self.state.triggers.deferred.borrow().is_empty() {
+                self.state.triggers.deferred.take();
+                return Ok(());
+            }
+        }
     }
 }
 
@@ -515,6 +414,6 @@ impl Drop for Session {
             self.catalog.transaction_ended();
         }
         self.end_temporary();
-        self.facts.instance.engine.txns().disconnect(&self.facts.backend);
+        self.facts.shared.engine.txns().disconnect(&self.facts.backend);
     }
 }

@@ -1,13 +1,11 @@
 //! The values that SET and its kin are given, and ALTER SYSTEM.
 
-use crate::access::Access;
 use crate::session::Session;
-use crate::settings::{Context, Flag, Parameter, Settings, Source};
-use redoubt_analyze::resolve_type_name;
+use redoubt_commands::options;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
-use redoubt_functions::{Datum, io};
-use redoubt_sql::tree::{SetAction, SetStatement, SetValue, TypeName};
+use redoubt_sql::tree::{SetAction, SetStatement};
+use redoubt_statement::settings::{Context, Flag, Parameter, Settings, Source};
 
 /// What ALTER SYSTEM does to `postgresql.auto.conf`.
 #[derive(Debug)]
@@ -21,63 +19,22 @@ pub enum SystemChange<'a> {
 }
 
 impl Session {
-    /// Several values are a list; identifiers in `search_path` are quoted where they must be.
-    pub(crate) fn setting_text(&self, name: &str, values: &[SetValue]) -> PgResult<String> {
-        if let [SetValue::Interval { type_name, text }] = values {
-            return self.zone_of_interval(type_name, text);
-        }
-        let list = Parameter::by_name(name).is_some_and(|parameter| parameter.is(Flag::List));
-        if values.len() > 1 && !list {
-            return Err(PgError::new(
-                code::INVALID_PARAMETER_VALUE,
-                format!("SET {name} takes only one argument"),
-            ));
-        }
-        let texts: Vec<String> = values
-            .iter()
-            .map(|value| match Parameter::by_name(name) {
-                Some(Parameter::SearchPath) => redoubt_catalog::names::quote_identifier(&value.text()),
-                _ => value.text(),
-            })
-            .collect();
-        Ok(texts.join(", "))
-    }
-
-    /// SET TIME ZONE INTERVAL: the offset, as a number of hours.
-    fn zone_of_interval(&self, type_name: &TypeName, text: &str) -> PgResult<String> {
-        const HOUR_US: f64 = 3600e6;
-        self.ensure_transaction()?;
-        let access = Access::current(self)?;
-        let env = access.env();
-        let (type_oid, typmod) = resolve_type_name(type_name, crate::prepared::analysis(&access, &env))?;
-        let value = io::input(type_oid, typmod, text, &env)?;
-        let too_large = match &value {
-            Datum::Interval(interval) if interval.months != 0 => "months",
-            Datum::Interval(interval) if interval.days == 0 => {
-                return Ok((interval.usecs as f64 / HOUR_US).to_string());
-            }
-            _ => "days",
-        };
-        let shown = io::output_string(&value, type_oid, &env)?;
-        let message = format!("invalid value for parameter \"TimeZone\": \"INTERVAL '{shown}'\"");
-        let detail = format!("Cannot specify {too_large} in time zone interval.");
-        Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).detail(detail))
-    }
-
     /// SET seed.
     pub(crate) fn seed_random(&self) {
-        self.random.replace(Prng::from_double(self.settings.real(Parameter::Seed)));
+        self.state.random.replace(Prng::from_double(self.settings.real(Parameter::Seed)));
     }
 
     /// ALTER SYSTEM. The change counts once the configuration is read again.
     pub(crate) fn alter_system(&self, set: &SetStatement) -> PgResult<()> {
-        self.check_outside("ALTER SYSTEM")?;
+        self.tx().check_outside("ALTER SYSTEM")?;
         let denied = |what: &str| {
             Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied to {what}")))
         };
-        let instance = &self.facts.instance;
+        let instance = &self.instance;
         let (name, value) = match &set.action {
-            SetAction::Value { name, values } => (name, Some(self.setting_text(name, values)?)),
+            SetAction::Value { name, values } => {
+                (name, Some(options::setting_text(self.tx(), name, values)?))
+            }
             SetAction::Default { name } | SetAction::Reset { name } => (name, None),
             SetAction::ResetAll if self.facts.superuser() => {
                 return instance.alter_system(&SystemChange::ResetAll);

@@ -1,16 +1,15 @@
 //! The simple query protocol: one message, any number of statements.
 
-use crate::block::State;
-use crate::client::Client;
-use crate::portal::Bound;
-use crate::run::Planned;
 use crate::session::Session;
-use crate::settings::Parameter;
 use redoubt_analyze::Params;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, timestamp};
 use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_statement::block::State;
+use redoubt_statement::client::Client;
+use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::settings::Parameter;
 use redoubt_txn::Interrupt;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -134,7 +133,7 @@ impl Session {
 
     /// Parses a message's text. BEGIN and COMMIT come with every transaction: they are remembered.
     fn parse_text(&self, text: &str) -> PgResult<Arc<[Statement]>> {
-        self.facts.instance.measures.parsing();
+        self.facts.shared.measures.parsing();
         let statements: Arc<[Statement]> = redoubt_sql::parse(text)?.into();
         let is_frame = |statement: &Statement| {
             matches!(&statement.kind, StatementKind::Utility(utility)
@@ -164,8 +163,8 @@ impl Session {
             return Ok(None);
         }
         let Some(normalised) = redoubt_sql::normalise(text) else { return Ok(None) };
-        self.ensure_transaction()?;
-        let Some((planned, params)) = self.plan_of_text(normalised)? else { return Ok(None) };
+        self.tx().ensure_transaction()?;
+        let Some((planned, params)) = self.tx().plan_of_text(normalised)? else { return Ok(None) };
         self.run_planned(&planned, &params, client).map(Some)
     }
 
@@ -180,8 +179,8 @@ impl Session {
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.row_description(&columns);
         }
-        let tag = self.run_plan(planned, params, &columns, client)?;
-        self.txn().advance_command()?;
+        let tag = self.tx().run_plan(planned, params, &columns, client)?;
+        self.tx().txn().advance_command()?;
         Ok(tag)
     }
 
@@ -210,8 +209,8 @@ impl Session {
             .kind
             .as_dml()
             .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?;
-        self.ensure_transaction()?;
-        let planned = self.plan(&dml, &Params::fixed(Vec::new()))?;
+        self.tx().ensure_transaction()?;
+        let planned = self.tx().plan(&dml, &Params::fixed(Vec::new()))?;
         self.run_planned(&planned, &[], client)
     }
 }

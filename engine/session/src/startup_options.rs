@@ -1,7 +1,7 @@
 //! Settings that a client brings along: startup options.
 
-use crate::settings::{Parameter, Settings};
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_statement::settings::{Parameter, Settings};
 
 /// A session starts as the user that connects.
 fn refuse_role(name: &str) -> PgResult<()> {

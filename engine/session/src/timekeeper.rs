@@ -3,9 +3,9 @@
 //! A statement keeps its session's thread, so that somebody else has to look at the clock.
 
 use crate::session::Session;
-use crate::settings::Parameter;
 use parking_lot::{Condvar, Mutex};
 use redoubt_error::{PgError, PgResult};
+use redoubt_statement::settings::Parameter;
 use redoubt_txn::{Interrupt, Interrupts};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ impl Session {
         let timeout_ms = self.settings.int(Parameter::StatementTimeout) as u64;
         if timeout_ms > 0 && self.statement_timer.is_none() {
             let interrupts = self.facts.backend.interrupts();
-            let timekeeper = &self.facts.instance.timekeeper;
+            let timekeeper = &self.instance.timekeeper;
             let after = Duration::from_millis(timeout_ms);
             self.statement_timer = Some(timekeeper.start(after, interrupts, Interrupt::StatementTimeout)?);
         }

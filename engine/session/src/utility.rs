@@ -1,18 +1,22 @@
 //! Statements that are carried out, not planned.
 
-use crate::access::Access;
-use crate::block::{Action, Control, State};
-use crate::client::Client;
-use crate::options::option_boolean;
-use crate::portal::Bound;
 use crate::session::Session;
-use crate::settings::Parameter;
+use redoubt_commands::options::{self, option_boolean};
+use redoubt_commands::{copy, ddl, table_locks, vacuum};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
+use redoubt_routines::routine;
 use redoubt_sql::tree::{
     DiscardTarget, IsolationLevel, ObjectType, SetAction, SetStatement, TransactionModes,
     TransactionStatement, UtilityStatement,
 };
+use redoubt_statement::block::{Action, Control, State};
+use redoubt_statement::client::Client;
+use redoubt_statement::host::TransactionControl as _;
+use redoubt_statement::run::Bound;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::not_from_inside;
 
 impl Session {
     /// Runs a utility statement of the client's own and gives its command tag.
@@ -29,25 +33,27 @@ impl Session {
         self.block.check_not_failed()?;
         self.check_utility_read_only(utility)?;
         match utility {
-            UtilityStatement::Vacuum(vacuum) if vacuum.is_vacuum || self.check_outside("ANALYZE").is_ok() => {
-                self.vacuum(vacuum, client)?;
+            UtilityStatement::Vacuum(vacuum)
+                if vacuum.is_vacuum || self.tx().check_outside("ANALYZE").is_ok() =>
+            {
+                vacuum::vacuum(&mut self.steps(Some(client)), vacuum)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::Cluster { verbose, relation: None, .. } => {
-                self.cluster_all(*verbose, client)?;
+                vacuum::cluster_all(&mut self.steps(Some(client)), *verbose)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::CreateIndex(create) if create.concurrently => {
-                self.create_index_concurrently(create, client)?;
+                ddl::create_index_concurrently(&mut self.steps(Some(client)), create)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::Reindex { kind, options, name: Some(name) } if matches!(&options[..], [only] if &*only.name.name == "concurrently" && option_boolean(only)?) =>
             {
-                self.reindex_concurrently(*kind, name, client)?;
+                ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::Drop(drop) if drop.concurrently => {
-                self.drop_index_concurrently(drop, client)?;
+                ddl::drop_index_concurrently(&mut self.steps(Some(client)), drop)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::Set(set) => {
@@ -68,7 +74,7 @@ impl Session {
         if defines_nothing(utility) {
             return Ok(());
         }
-        self.ensure_transaction()?;
+        self.tx().ensure_transaction()?;
         if !self.settings.bool(Parameter::TransactionReadOnly) {
             return Ok(());
         }
@@ -98,123 +104,152 @@ impl Session {
         self.check_utility_read_only(utility)?;
         match utility {
             UtilityStatement::Copy(copy) => {
-                let tag = self.copy(copy, client)?;
-                self.txn().advance_command()?;
+                let tag = copy::copy(self.tx(), copy, client)?;
+                self.tx().txn().advance_command()?;
                 return Ok(tag);
             }
             UtilityStatement::CreateTableAs(create) => {
-                let tag = self.create_table_as(create, bound)?;
-                self.txn().advance_command()?;
+                let tag = ddl::create_table_as(self.tx(), create, bound, |execute| self.bind_query(execute))?;
+                self.tx().txn().advance_command()?;
                 return Ok(tag);
             }
             UtilityStatement::Set(set) => self.set(set)?,
             UtilityStatement::AlterSystem(set) => self.alter_system(set)?,
             UtilityStatement::Show { name } => self.show(name.as_deref(), client)?,
             UtilityStatement::Explain(explain) => self.explain(explain, bound, client)?,
-            UtilityStatement::CreateTable(create) => self.create_table(create)?,
-            UtilityStatement::CreateIndex(create) => self.create_index(create)?,
-            UtilityStatement::CreateTrigger(create) => self.create_trigger(create)?,
-            UtilityStatement::SetConstraints { names, deferred } => self.set_constraints(names, *deferred)?,
+            UtilityStatement::CreateTable(create) => ddl::create_table(self.tx(), create)?,
+            UtilityStatement::CreateIndex(create) => ddl::create_index(self.tx(), create)?,
+            UtilityStatement::CreateTrigger(create) => ddl::create_trigger(self.tx(), create)?,
+            UtilityStatement::SetConstraints { names, deferred } => {
+                self.tx().set_constraints(names, *deferred)?
+            }
             UtilityStatement::CreateExtension { name, if_not_exists, .. } => {
-                self.create_extension(name.as_str(), *if_not_exists)?;
+                ddl::create_extension(self.tx(), name.as_str(), *if_not_exists)?;
             }
             UtilityStatement::Truncate { relations, restart_identity, behavior } => {
-                self.truncate(relations, *restart_identity, *behavior)?;
+                ddl::truncate(self.tx(), relations, *restart_identity, *behavior)?;
             }
-            UtilityStatement::AlterTable(alter) => self.alter_table(alter)?,
-            UtilityStatement::CreateSchema(create) => self.create_schema(create, client)?,
-            UtilityStatement::ReassignOwned { roles, new_role } => self.reassign_owned(roles, new_role)?,
-            UtilityStatement::DropOwned { roles, behavior } => self.drop_owned(roles, *behavior)?,
-            UtilityStatement::CreateRole { kind, name, options } => self.create_role(*kind, name, options)?,
-            UtilityStatement::AlterRole { role, options } => self.alter_role(role, options)?,
-            UtilityStatement::DropRole { roles, if_exists } => self.drop_roles(roles, *if_exists)?,
-            UtilityStatement::GrantRole(grant) => self.grant_role(grant)?,
-            UtilityStatement::AlterGroup { group, add, members } => self.alter_group(group, *add, members)?,
-            UtilityStatement::Grant(grant) => self.grant(grant)?,
-            UtilityStatement::AlterDefaultPrivileges(alter) => self.alter_default_privileges(alter)?,
-            UtilityStatement::CreateView(create) => self.create_view(create)?,
+            UtilityStatement::AlterTable(alter) => ddl::alter_table(self.tx(), alter)?,
+            UtilityStatement::CreateSchema(create) => {
+                // No element is of a kind that keeps its text.
+                ddl::create_schema(self.tx(), create, &mut |element| {
+                    self.run_utility(element, "", client).map(drop)
+                })?;
+            }
+            UtilityStatement::ReassignOwned { roles, new_role } => {
+                ddl::reassign_owned(self.tx(), roles, new_role)?
+            }
+            UtilityStatement::DropOwned { roles, behavior } => ddl::drop_owned(self.tx(), roles, *behavior)?,
+            UtilityStatement::CreateRole { kind, name, options } => {
+                ddl::create_role(self.tx(), *kind, name, options)?
+            }
+            UtilityStatement::AlterRole { role, options } => ddl::alter_role(self.tx(), role, options)?,
+            UtilityStatement::DropRole { roles, if_exists } => ddl::drop_roles(self.tx(), roles, *if_exists)?,
+            UtilityStatement::GrantRole(grant) => ddl::grant_role(self.tx(), grant)?,
+            UtilityStatement::AlterGroup { group, add, members } => {
+                ddl::alter_group(self.tx(), group, *add, members)?
+            }
+            UtilityStatement::Grant(grant) => ddl::grant(self.tx(), grant)?,
+            UtilityStatement::AlterDefaultPrivileges(alter) => {
+                ddl::alter_default_privileges(self.tx(), alter)?
+            }
+            UtilityStatement::CreateView(create) => ddl::create_view(self.tx(), create)?,
             UtilityStatement::RefreshMaterializedView { concurrently, name, with_data } => {
-                self.refresh_materialized_view(name, *concurrently, *with_data)?;
+                ddl::refresh_materialized_view(self.tx(), name, *concurrently, *with_data)?;
             }
             UtilityStatement::Reindex { kind, options, name } => {
-                self.reindex(*kind, options, name.as_ref())?;
+                ddl::reindex(self.tx(), *kind, options, name.as_ref())?;
             }
             UtilityStatement::Comment { object, target, text } => {
-                self.comment_on(*object, target, text.as_deref())?;
+                ddl::comment_on(self.tx(), *object, target, text.as_deref())?;
             }
-            UtilityStatement::CreateSequence(create) => self.create_sequence(create)?,
-            UtilityStatement::AlterSequence(alter) => self.alter_sequence(alter)?,
-            UtilityStatement::Drop(drop) => self.drop_objects(drop)?,
+            UtilityStatement::CreateSequence(create) => ddl::create_sequence(self.tx(), create)?,
+            UtilityStatement::AlterSequence(alter) => ddl::alter_sequence(self.tx(), alter)?,
+            UtilityStatement::Drop(drop) => ddl::drop_objects(self.tx(), drop)?,
             UtilityStatement::Checkpoint => self.checkpoint()?,
-            UtilityStatement::Vacuum(vacuum) => self.analyze_tables(vacuum)?,
+            UtilityStatement::Vacuum(vacuum) => vacuum::analyze_tables(self.tx(), vacuum)?,
             UtilityStatement::Cluster { verbose, relation: Some(name), index } => {
-                self.cluster_table(*verbose, name, index.as_ref())?;
+                vacuum::cluster_table(self.tx(), *verbose, name, index.as_ref())?;
             }
             UtilityStatement::Cluster { relation: None, .. } => return Err(not_from_inside("CLUSTER")),
             UtilityStatement::Rename(rename) if rename.object == ObjectType::Database => {
-                self.rename_database(rename.target.name.last(), &rename.new_name)?;
+                ddl::rename_database(self.tx(), self, rename.target.name.last(), &rename.new_name)?;
             }
-            UtilityStatement::CreateFunction(create) => self.create_function(create)?,
+            UtilityStatement::CreateFunction(create) => ddl::create_function(self.tx(), create)?,
             UtilityStatement::Call(call) => self.call_procedure(call, bound, client)?,
             UtilityStatement::Do { language, body, body_begins } => {
-                self.do_block(language.as_ref(), body, *body_begins, !self.may_end_transactions())?;
+                routine::do_block(
+                    self.caller(),
+                    language.as_ref(),
+                    body,
+                    *body_begins,
+                    !self.tx().may_end_transactions(),
+                )?;
             }
-            UtilityStatement::AlterFunction(alter) => self.alter_function(alter)?,
+            UtilityStatement::AlterFunction(alter) => ddl::alter_function(self.tx(), alter)?,
             UtilityStatement::Rename(rename) if is_function(rename.object) => {
-                self.rename_function(rename.object, &rename.target, &rename.new_name)?;
+                ddl::rename_function(self.tx(), rename.object, &rename.target, &rename.new_name)?;
             }
             UtilityStatement::AlterOwner { object, target, new_owner } if is_function(*object) => {
-                self.alter_function_owner(*object, target, new_owner)?;
+                ddl::alter_function_owner(self.tx(), *object, target, new_owner)?;
             }
             UtilityStatement::AlterObjectSchema { object, target, new_schema, .. }
                 if is_function(*object) =>
             {
-                self.move_function(*object, target, new_schema)?;
+                ddl::move_function(self.tx(), *object, target, new_schema)?;
             }
-            UtilityStatement::CreateType(create) => self.create_type(create)?,
-            UtilityStatement::CreateAggregate(create) => self.create_aggregate(create)?,
-            UtilityStatement::CreateOperator(create) => self.create_operator(create)?,
-            UtilityStatement::AlterOperator { target, options } => self.alter_operator(target, options)?,
-            UtilityStatement::CreateCast(create) => self.create_cast(create)?,
+            UtilityStatement::CreateType(create) => ddl::create_type(self.tx(), create)?,
+            UtilityStatement::CreateAggregate(create) => ddl::create_aggregate(self.tx(), create)?,
+            UtilityStatement::CreateOperator(create) => ddl::create_operator(self.tx(), create)?,
+            UtilityStatement::AlterOperator { target, options } => {
+                ddl::alter_operator(self.tx(), target, options)?
+            }
+            UtilityStatement::CreateCast(create) => ddl::create_cast(self.tx(), create)?,
             UtilityStatement::DropCast { source, target, if_exists, behavior } => {
-                self.drop_cast(source, target, *if_exists, *behavior)?;
+                ddl::drop_cast(self.tx(), source, target, *if_exists, *behavior)?;
             }
-            UtilityStatement::AlterEnum(alter) => self.alter_enum(alter)?,
-            UtilityStatement::CreateDomain(create) => self.create_domain(create)?,
-            UtilityStatement::AlterDomain { name, command } => self.alter_domain(name, command)?,
+            UtilityStatement::AlterEnum(alter) => ddl::alter_enum(self.tx(), alter)?,
+            UtilityStatement::CreateDomain(create) => ddl::create_domain(self.tx(), create)?,
+            UtilityStatement::AlterDomain { name, command } => ddl::alter_domain(self.tx(), name, command)?,
             UtilityStatement::Rename(rename) if is_type(rename.relation_kind) => {
-                self.rename_in_type(rename)?
+                ddl::rename_in_type(self.tx(), rename)?
             }
             UtilityStatement::AlterOwner { object, target, new_owner } if is_type(*object) => {
-                self.alter_type_owner(*object, &target.name, new_owner)?;
+                ddl::alter_type_owner(self.tx(), *object, &target.name, new_owner)?;
             }
             UtilityStatement::AlterObjectSchema { object, target, new_schema, .. } if is_type(*object) => {
-                self.move_type(*object, &target.name, new_schema)?;
+                ddl::move_type(self.tx(), *object, &target.name, new_schema)?;
             }
-            UtilityStatement::CreateDatabase { name, options } => self.create_database(name, options)?,
-            UtilityStatement::AlterDatabase { name, options } => self.alter_database(name, options)?,
-            UtilityStatement::AlterDatabaseSet { name, setting } => self.alter_database_set(name, setting)?,
+            UtilityStatement::CreateDatabase { name, options } => {
+                ddl::create_database(self.tx(), self, name, options)?
+            }
+            UtilityStatement::AlterDatabase { name, options } => {
+                ddl::alter_database(self.tx(), name, options)?
+            }
+            UtilityStatement::AlterDatabaseSet { name, setting } => {
+                ddl::alter_database_set(self.tx(), name, setting)?
+            }
             UtilityStatement::AlterRoleSet { role, database, setting } => {
-                self.alter_role_set(role.as_ref(), database.as_ref(), setting)?;
+                ddl::alter_role_set(self.tx(), role.as_ref(), database.as_ref(), setting)?;
             }
             UtilityStatement::DropDatabase { name, if_exists, force } => {
-                self.drop_database(name, *if_exists, *force)?;
+                ddl::drop_database(self.tx(), self, name, *if_exists, *force)?;
             }
             UtilityStatement::AlterOwner { object: ObjectType::Database, target, new_owner } => {
-                self.alter_database_owner(target.name.last(), new_owner)?;
+                ddl::alter_database_owner(self.tx(), target.name.last(), new_owner)?;
             }
-            UtilityStatement::Rename(rename) => self.rename(rename)?,
+            UtilityStatement::Rename(rename) => ddl::rename(self.tx(), rename)?,
             UtilityStatement::AlterObjectSchema { object, target, if_exists, new_schema } => {
-                self.set_schema(*object, target, *if_exists, new_schema.as_str())?;
+                ddl::set_schema(self.tx(), *object, target, *if_exists, new_schema.as_str())?;
             }
             UtilityStatement::AlterOwner { object, target, new_owner } => {
-                self.alter_owner(*object, target, new_owner)?;
+                ddl::alter_owner(self.tx(), *object, target, new_owner)?;
             }
             UtilityStatement::Discard(DiscardTarget::Sequences) => self.sequences.borrow_mut().discard(),
             UtilityStatement::Discard(DiscardTarget::Plans) => self.discard_plans(),
             UtilityStatement::Discard(DiscardTarget::Temp) => {
-                self.ensure_transaction()?;
-                self.discard_temporary()?;
+                self.tx().ensure_transaction()?;
+                ddl::discard_temporary(self.tx())?;
             }
             UtilityStatement::Discard(DiscardTarget::All) => self.discard_all()?,
             UtilityStatement::Prepare { name, types, statement } => {
@@ -222,7 +257,7 @@ impl Session {
             }
             UtilityStatement::Execute(execute) => {
                 let tag = self.execute_named(execute, client)?;
-                self.txn().advance_command()?;
+                self.tx().txn().advance_command()?;
                 return Ok(tag);
             }
             UtilityStatement::Deallocate { name } => {
@@ -232,7 +267,7 @@ impl Session {
             UtilityStatement::DeclareCursor(declare) => self.declare_cursor(declare, text, bound)?,
             UtilityStatement::Fetch(fetch) => return self.fetch_cursor(fetch, client),
             UtilityStatement::ClosePortal { name } => {
-                self.close_cursor(name.as_ref())?;
+                self.close_cursor(name.as_ref().map(|name| name.as_str()))?;
                 return Ok(if name.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" }.to_string());
             }
             UtilityStatement::Listen { channel } => self.listen(channel.as_str())?,
@@ -243,46 +278,38 @@ impl Session {
                 self.notify(channel.as_str(), payload.as_deref().unwrap_or(""))?;
             }
             UtilityStatement::Lock { relations, mode, nowait } => {
-                self.lock_named_tables(relations, *mode, *nowait)?
+                table_locks::lock_named_tables(self.tx(), relations, *mode, *nowait)?
             }
             UtilityStatement::NotYet { what } => return Err(PgError::unsupported(what)),
             other => return Err(PgError::unsupported(other.tag())),
         }
         if self.txn.get().is_some() {
-            self.txn().advance_command()?;
+            self.tx().txn().advance_command()?;
         }
         Ok(utility.tag())
     }
 
-    /// Fails for what must not run inside a block or a function (`VACUUM`, `CREATE DATABASE`).
-    pub(crate) fn check_outside(&self, statement: &str) -> PgResult<()> {
-        if self.routines.depth.get() > 0 {
-            return Err(not_from_inside(statement));
-        }
-        self.block.check_outside(statement)
-    }
-
     /// DISCARD PLANS. Those of prepared statements are tested each time anyway.
     fn discard_plans(&self) {
-        self.statements.take();
+        self.state.discard_plans();
         self.unnamed.take();
     }
 
     /// DISCARD ALL: the session is as it was when it began.
     fn discard_all(&self) -> PgResult<()> {
-        self.check_outside("DISCARD ALL")?;
+        self.tx().check_outside("DISCARD ALL")?;
         self.close_cursor(None)?;
-        self.set_session_authorization(None, false)?;
-        let level = self.setting_level();
+        self.tx().set_session_authorization(None, false)?;
+        let level = self.tx().setting_level();
         self.settings.reset_all(level, self.facts.superuser());
         self.apply_timeouts();
         self.deallocate(None)?;
         self.unlisten(None)?;
         self.discard_plans();
         self.sequences.borrow_mut().discard();
-        self.facts.instance.engine.txns().locks().release_session(&self.facts.backend);
-        self.ensure_transaction()?;
-        self.discard_temporary()
+        self.facts.shared.engine.txns().locks().release_session(&self.facts.backend);
+        self.tx().ensure_transaction()?;
+        ddl::discard_temporary(self.tx())
     }
 
     fn transaction_statement(
@@ -318,7 +345,7 @@ impl Session {
         outcome.warning.into_iter().for_each(|notice| self.notice(notice));
         match outcome.action {
             Action::Nothing => {}
-            Action::Start => self.ensure_transaction()?,
+            Action::Start => self.tx().ensure_transaction()?,
             Action::Commit { chain } => {
                 self.commit(client)?;
                 self.chain(chain, &isolation)?;
@@ -332,12 +359,12 @@ impl Session {
                 self.begin_subtransaction()?;
             }
             Action::Release(level) => {
-                while self.subtransactions() >= level {
+                while self.tx().subtransactions() >= level {
                     self.commit_subtransaction();
                 }
             }
             Action::RollbackTo(level) => {
-                while self.subtransactions() >= level {
+                while self.tx().subtransactions() >= level {
                     self.abort_subtransaction();
                 }
                 self.begin_subtransaction()?;
@@ -355,7 +382,7 @@ impl Session {
     /// No transaction can be prepared, so none is found.
     fn end_prepared(&self, statement: &str, name: &str) -> PgResult<String> {
         self.block.check_not_failed()?;
-        self.check_outside(statement)?;
+        self.tx().check_outside(statement)?;
         let message = format!("prepared transaction with identifier \"{name}\" does not exist");
         Err(PgError::new(code::UNDEFINED_OBJECT, message))
     }
@@ -364,8 +391,11 @@ impl Session {
     fn checkpoint(&self) -> PgResult<()> {
         /// `pg_authid.oid` of `pg_checkpoint`.
         const PG_CHECKPOINT: Oid = 4544;
-        self.ensure_transaction()?;
-        if Access::current(self)?.catalog().has_privileges_of(self.facts.user_oid(), PG_CHECKPOINT)? {
+        self.tx().ensure_transaction()?;
+        if StatementScope::current(self.tx())?
+            .catalog()
+            .has_privileges_of(self.facts.user_oid(), PG_CHECKPOINT)?
+        {
             return Ok(());
         }
         let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
@@ -380,7 +410,7 @@ impl Session {
     fn start_like_last(&self, isolation: &str) -> PgResult<()> {
         let read_only = Some(self.settings.bool(Parameter::TransactionReadOnly));
         let deferrable = Some(self.settings.bool(Parameter::TransactionDeferrable));
-        self.start_transaction(isolation)?;
+        self.tx().start_transaction(isolation)?;
         self.set_modes(&TransactionModes { isolation: None, read_only, deferrable })
     }
 
@@ -391,7 +421,7 @@ impl Session {
             SetAction::Value { name, values }
                 if Parameter::by_name(name) == Some(Parameter::TransactionIsolation) =>
             {
-                Some(isolation_level(&self.setting_text(name, values)?))
+                Some(isolation_level(&options::setting_text(self.tx(), name, values)?))
             }
             _ => None,
         })
@@ -407,7 +437,7 @@ impl Session {
         {
             return Err(too_late_for_isolation());
         }
-        let Some(txn) = self.txn.take() else { return self.start_transaction(level.as_str()) };
+        let Some(txn) = self.txn.take() else { return self.tx().start_transaction(level.as_str()) };
         txn.abort();
         drop(txn);
         self.start_like_last(level.as_str())
@@ -432,14 +462,14 @@ impl Session {
     fn set(&self, set: &SetStatement) -> PgResult<()> {
         match &set.action {
             SetAction::Value { name, values } => {
-                let text = self.setting_text(name, values)?;
+                let text = options::setting_text(self.tx(), name, values)?;
                 self.change_setting(name, Some(&text), set.local)
             }
             SetAction::Default { name } | SetAction::Reset { name } => {
                 self.change_setting(name, None, set.local)
             }
             SetAction::ResetAll => {
-                let level = self.setting_level();
+                let level = self.tx().setting_level();
                 self.settings.reset_all(level, self.facts.superuser());
                 self.apply_timeouts();
                 Ok(())
@@ -459,21 +489,14 @@ impl Session {
                 self.change_setting(name, Some(&self.settings.show(name)?), set.local)
             }
             SetAction::TransactionSnapshot(name) => {
-                self.ensure_transaction()?;
-                self.txn().import_snapshot(name, self.facts.database)
+                self.tx().ensure_transaction()?;
+                self.tx().txn().import_snapshot(name, self.facts.database)
             }
         }
     }
 
-    pub(crate) fn setting_level(&self) -> u32 {
-        match self.subtransactions() {
-            0 if self.block.status() == b'I' => 0,
-            open => open as u32 + 1,
-        }
-    }
-
     fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        if local && self.block.state() == State::Idle && self.routines.depth.get() == 0 {
+        if local && self.block.state() == State::Idle && self.state.call_depth.get() == 0 {
             let message = "SET LOCAL can only be used in transaction blocks";
             let warning = PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
             self.notice(warning);
@@ -488,11 +511,11 @@ impl Session {
             return self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() });
         }
         match Parameter::by_name(name) {
-            Some(Parameter::Role) => return self.set_role(text, local),
-            Some(Parameter::SessionAuthorization) => return self.set_session_authorization(text, local),
+            Some(Parameter::Role) => return self.tx().set_role(text, local),
+            Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
             _ => {}
         }
-        let level = self.setting_level();
+        let level = self.tx().setting_level();
         self.settings.set(name, text, local, level, self.facts.superuser())?;
         if text.is_some() && Parameter::by_name(name) == Some(Parameter::Seed) {
             self.seed_random();
@@ -554,10 +577,4 @@ fn is_function(object: ObjectType) -> bool {
 
 fn is_type(object: ObjectType) -> bool {
     matches!(object, ObjectType::Type | ObjectType::Domain)
-}
-
-/// The refusal of a statement that only the client itself may give, where a function or another statement does.
-pub(crate) fn not_from_inside(statement: &str) -> PgError {
-    let message = format!("{statement} cannot be executed from a function");
-    PgError::new(code::ACTIVE_SQL_TRANSACTION, message)
 }

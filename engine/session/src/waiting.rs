@@ -11,7 +11,7 @@ pub(crate) const WAITING: &[(&str, ScalarFn)] =
 
 /// Process ids of the sessions that keep a session from going on.
 fn blockers(context: &CallContext<'_>, pid: i32) -> PgResult<Vec<i32>> {
-    let txns = facts(context)?.instance.engine.txns();
+    let txns = facts(context)?.shared.engine.txns();
     let Some(waiting) = txns.backends().into_iter().find(|backend| backend.pid() == pid) else {
         return Ok(Vec::new());
     };

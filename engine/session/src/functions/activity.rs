@@ -2,9 +2,10 @@
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use crate::activity::{Activity, Doing};
-use crate::env::StatementEnv;
+use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
+use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{Backend, Interrupt, LockInfo, LockTag};
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -50,14 +51,14 @@ fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
 }
 
 fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
-    let all = env.facts.instance.activities();
+    let all = Session::of(env.tx).instance.activities();
     let Some((_, other)) = all.iter().find(|(known, _)| *known == pid) else {
         let message = format!("PID {pid} is not a PostgreSQL server process");
-        env.session.notice(PgError::report(Severity::Warning, code::WARNING, message));
+        env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
         return Ok(Datum::Bool(false));
     };
     check_may_signal(env, other.user, interrupt)?;
-    let is_told = env.facts.instance.interrupt(pid, interrupt, None);
+    let is_told = Session::of(env.tx).instance.interrupt(pid, interrupt, None);
     // Whoever has named himself is told at once.
     env.facts.backend.check_for_interrupts()?;
     Ok(Datum::Bool(is_told))
@@ -107,9 +108,9 @@ fn may_see(env: &Env<'_>, other: &Activity) -> PgResult<bool> {
 fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&ACTIVITY_COLUMNS);
     let only = if args[0].is_null() { None } else { Some(args[0].as_int4()?) };
-    let backends = env.facts.instance.engine.txns().backends();
+    let backends = env.facts.shared.engine.txns().backends();
     let mut rows = Vec::new();
-    for (pid, seen) in env.facts.instance.activities() {
+    for (pid, seen) in Session::of(env.tx).instance.activities() {
         if only.is_some_and(|only| only != pid) {
             continue;
         }
@@ -194,13 +195,13 @@ const ACTIVITY_COLUMNS: [(&str, Oid); 30] = [
 
 /// Sessions are numbered from 1, in order of process id.
 fn numbered(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<(i32, Activity)>> {
-    let mut all = env.facts.instance.activities();
+    let mut all = Session::of(env.tx).instance.activities();
     let at = usize::try_from(args[0].as_int4()?).ok().and_then(|number| number.checked_sub(1));
     Ok(at.filter(|at| *at < all.len()).map(|at| all.swap_remove(at)))
 }
 
 fn backend_ids(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let count = env.facts.instance.activities().len() as i32;
+    let count = Session::of(env.tx).instance.activities().len() as i32;
     Ok(Box::new((1..=count).map(|number| Ok(Datum::Int4(number)))))
 }
 
@@ -257,7 +258,7 @@ fn backend_client_port(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
 }
 
 fn wait_of(env: &Env<'_>, pid: i32, seen: &Activity) -> Option<(&'static str, &'static str)> {
-    let backends = env.facts.instance.engine.txns().backends();
+    let backends = env.facts.shared.engine.txns().backends();
     waits_for(backends.iter().find(|backend| backend.pid() == pid).map(|backend| &**backend), seen.doing)
 }
 
@@ -271,7 +272,7 @@ fn backend_wait(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 
 fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let database = args[0].as_oid()?;
-    let all = env.facts.instance.activities();
+    let all = Session::of(env.tx).instance.activities();
     Ok(Datum::Int4(all.iter().filter(|(_, seen)| seen.database == database).count() as i32))
 }
 
@@ -296,7 +297,7 @@ const LOCK_COLUMNS: [(&str, Oid); 16] = [
 
 fn locks(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&LOCK_COLUMNS);
-    let list = env.facts.instance.engine.txns().locks().list();
+    let list = env.facts.shared.engine.txns().locks().list();
     Ok(all_rows(list.iter().map(|lock| row(&desc, lock_fields(lock))).collect()))
 }
 

@@ -2,9 +2,10 @@
 //! `pg_current_wal_lsn`, `pg_sleep`.
 
 use super::{Family, session_functions};
-use crate::env::StatementEnv;
+use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, types};
+use redoubt_statement::env::StatementEnv;
 use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -33,23 +34,23 @@ type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
 fn export_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    env.session.txn().export_snapshot(env.access.snapshot.clone(), env.facts.database).map(Datum::text)
+    env.tx.txn().export_snapshot(env.scope.snapshot.clone(), env.facts.database).map(Datum::text)
 }
 
 /// Settings are read once, when the server starts.
 fn start_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::TimestampTz(env.facts.instance.started_us()))
+    Ok(Datum::TimestampTz(Session::of(env.tx).instance.started_us()))
 }
 
 fn xact_id(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     // A subtransaction answers with the transaction's own number, which it makes sure there is.
-    let txn = env.session.txn();
+    let txn = env.tx.txn();
     let own = txn.xid()?;
     Ok(number_of(context, txn.top_xid().unwrap_or(own)))
 }
 
 fn xact_id_if_assigned(env: &Env<'_>, context: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(env.session.txn().top_xid().map_or(Datum::Null, |xid| number_of(context, xid)))
+    Ok(env.tx.txn().top_xid().map_or(Datum::Null, |xid| number_of(context, xid)))
 }
 
 /// A transaction's number: `xid8`, or for `txid_current` and its kin, which share these functions, `bigint`.
@@ -67,7 +68,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
         Datum::Int8(number) => number as u64,
         _ => return Err(args[0].mismatch("xid8")),
     };
-    let txns = env.facts.instance.engine.txns();
+    let txns = env.facts.shared.engine.txns();
     let xid = redoubt_txn::Xid::new(number);
     if xid >= txns.next_xid() {
         let message = format!("transaction ID {number} is in the future");
@@ -85,7 +86,7 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
 }
 
 fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Lsn(env.facts.instance.durable_end().get()))
+    Ok(Datum::Lsn(Session::of(env.tx).instance.durable_end().get()))
 }
 
 fn no(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -122,5 +123,5 @@ fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn trigger_depth(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Int4(env.session.triggers.depth.get()))
+    Ok(Datum::Int4(env.tx.state.triggers.depth.get()))
 }

@@ -1,7 +1,6 @@
 //! Definitions of objects as SQL: `pg_get_expr` and the `pg_get_*def` family.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::env::StatementEnv;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
@@ -12,6 +11,7 @@ use redoubt_catalog::{IndexColumn, Relation, index_oids, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, RegKind, Rows, types};
 use redoubt_plan::CatalogFacts;
+use redoubt_statement::env::StatementEnv;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -51,11 +51,9 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-impl<'a> StatementEnv<'a> {
-    /// A printer whose names are qualified as far as the search path asks.
-    fn printer(&'a self, pretty: bool) -> DeparseContext<'a> {
-        DeparseContext { catalog: self.catalog, env: self, path: self.path, pretty }
-    }
+/// A printer whose names are qualified as far as the search path asks.
+fn printer<'a>(env: &'a StatementEnv<'_>, pretty: bool) -> DeparseContext<'a> {
+    DeparseContext { catalog: env.catalog, env: env, path: env.path, pretty }
 }
 
 /// The `pretty` argument at a place, if there is one.
@@ -77,7 +75,7 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
-    let printer = env.printer(pretty(args, 2));
+    let printer = printer(env, pretty(args, 2));
     let parts: PgResult<Vec<String>> = split_expressions(text)
         .iter()
         .map(|text| printer.stored_expression(text, table.as_deref()))
@@ -88,7 +86,7 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 fn index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(index) = env.catalog.index_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let column = args.get(1).map_or(Ok(0), Datum::as_int4)?;
-    let printer = env.printer(pretty(args, 2));
+    let printer = printer(env, pretty(args, 2));
     if column == 0 {
         return Ok(Datum::text(printer.index_definition(&index)?));
     }
@@ -101,7 +99,7 @@ fn index(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 fn constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     match env.catalog.constraint_by_oid(args[0].as_oid()?)? {
-        Some(row) => Ok(Datum::text(env.printer(pretty(args, 1)).constraint_definition(&row)?)),
+        Some(row) => Ok(Datum::text(printer(env, pretty(args, 1)).constraint_definition(&row)?)),
         None => Ok(Datum::Null),
     }
 }
@@ -121,7 +119,7 @@ fn view_by_name(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 
 fn view(env: &Env<'_>, oid: Oid, pretty: bool) -> PgResult<Datum> {
     match env.catalog.relation_by_oid(oid)?.filter(|relation| matches!(relation.kind, 'v' | 'm')) {
-        Some(relation) => Ok(Datum::text(env.printer(pretty).view_definition(&relation)?)),
+        Some(relation) => Ok(Datum::text(printer(env, pretty).view_definition(&relation)?)),
         None => Ok(Datum::Null),
     }
 }
@@ -137,7 +135,7 @@ fn rule(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     let relation = relation_must(env, row.ev_class)?;
     let name = env.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?;
-    let query = env.printer(pretty(args, 1)).view_definition(&relation)?;
+    let query = printer(env, pretty(args, 1)).view_definition(&relation)?;
     let rule = quote_identifier(&row.rulename);
     Ok(Datum::text(format!("CREATE RULE {rule} AS\n    ON SELECT TO {name} DO INSTEAD {query}")))
 }
@@ -220,7 +218,7 @@ fn trigger(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     out += if row.tgtype & TRIGGER_ROW != 0 { " FOR EACH ROW" } else { " FOR EACH STATEMENT" };
     if let Some(condition) = &row.tgqual {
-        let condition = crate::triggers::shown_condition(env, &table, condition, pretty)?;
+        let condition = redoubt_statement::triggers::shown_condition(env, &table, condition, pretty)?;
         write!(out, " WHEN ({condition})").expect("a String takes all writes");
     }
     let function = env.catalog.reg_name(RegKind::Proc, row.tgfoid, env.path)?.unwrap_or_default();
@@ -274,7 +272,7 @@ fn partition_key(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
             descending: false,
             nulls_first: false,
         };
-        keys.push(env.printer(false).partition_column(&table, &column)?);
+        keys.push(printer(env, false).partition_column(&table, &column)?);
     }
     Ok(Datum::text(format!("{strategy} ({})", keys.join(", "))))
 }
@@ -284,7 +282,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
     let Some(relation) = found.filter(|relation| relation.class.relispartition) else {
         return Ok(Datum::Null);
     };
-    let facts = CatalogFacts { view: env.catalog, env, path: env.path, host: env.access };
+    let facts = CatalogFacts { view: env.catalog, env, path: env.path, host: env.scope };
     let mut parts = Vec::new();
     for condition in facts.partition_conditions(&relation)? {
         match condition {
@@ -303,7 +301,7 @@ fn partition_constraint(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgRes
         1 => parts.swap_remove(0),
         _ => Expr::And(parts),
     };
-    Ok(Datum::text(deparse_expr(&condition, Some(&shape), env.printer(false))?))
+    Ok(Datum::text(deparse_expr(&condition, Some(&shape), printer(env, false))?))
 }
 
 fn statistics_row(env: &Env<'_>, oid: Oid) -> PgResult<Option<PgStatisticExt>> {
@@ -322,7 +320,7 @@ fn statistics_list(env: &Env<'_>, row: &PgStatisticExt) -> PgResult<String> {
     let mut parts: Vec<String> =
         row.stxkeys.iter().map(|number| column_names(&table, std::slice::from_ref(number))).collect();
     for text in row.stxexprs.as_deref().map(split_expressions).unwrap_or_default() {
-        parts.push(format!("({})", env.printer(false).stored_expression(&text, Some(&table))?));
+        parts.push(format!("({})", printer(env, false).stored_expression(&text, Some(&table))?));
     }
     Ok(parts.join(", "))
 }
@@ -350,7 +348,7 @@ fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
     let Some(row) = statistics_row(env, args[0].as_oid()?)? else { return Ok(Datum::Null) };
     let Some(expressions) = &row.stxexprs else { return Ok(Datum::Null) };
     let table = relation_must(env, row.stxrelid)?;
-    let printer = env.printer(false);
+    let printer = printer(env, false);
     let shown = split_expressions(expressions);
     let shown = shown.iter().map(|text| printer.stored_expression(text, Some(&table)).map(Datum::text));
     let shown = shown.collect::<PgResult<Vec<Datum>>>()?;

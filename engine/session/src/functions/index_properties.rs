@@ -2,10 +2,10 @@
 //! amutils.c). NULL answers questions that make no sense, of what is not there, or that are put to the wrong function.
 
 use super::{Family, session_functions};
-use crate::env::StatementEnv;
 use redoubt_catalog::{BTREE, GIST, Index, IndexMethod, SPGIST};
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid};
+use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: Family = session_functions! {
     "pg_indexam_has_property": of_method;

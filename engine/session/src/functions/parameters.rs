@@ -1,11 +1,12 @@
 //! Settings, search path, encodings: `current_setting`, `set_config`, `pg_settings`' rows.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets, text_or_null};
-use crate::env::StatementEnv;
-use crate::settings::value::{show_real, unit_name};
-use crate::settings::{DEFINITIONS, Kind, Parameter, Source};
+use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Encoding, Rows, types};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::value::{show_real, unit_name};
+use redoubt_statement::settings::{DEFINITIONS, Kind, Parameter, Source};
 use std::sync::Arc;
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -33,15 +34,15 @@ type Context<'a> = CallContext<'a>;
 
 /// Reads the configuration again; the server's log says how that went.
 fn reload_configuration(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    env.facts.instance.reload();
+    Session::of(env.tx).instance.reload();
     Ok(Datum::Bool(true))
 }
 
 fn current_setting(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let name = args[0].as_str()?;
     let missing_ok = matches!(args.get(1), Some(Datum::Bool(true)));
-    env.access.check_may_examine(name)?;
-    match env.session.settings.show(name) {
+    env.scope.check_may_examine(name)?;
+    match env.tx.settings.show(name) {
         Ok(text) => Ok(Datum::text(text)),
         Err(error) if missing_ok && error.code() == code::UNDEFINED_OBJECT => Ok(Datum::Null),
         Err(error) => Err(error),
@@ -56,22 +57,22 @@ fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
     let name = args[0].as_str()?;
     let value = if args[1].is_null() { None } else { Some(args[1].as_str()?) };
     let local = !args[2].is_null() && args[2].as_bool()?;
-    let session = env.session;
+    let session = Session::of(env.tx);
     session.assign_setting(name, value, local)?;
     Ok(Datum::text(session.settings.show(name)?))
 }
 
 /// The schema that unqualified new objects go to.
 fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let Ok(oid) = env.access.creation_namespace() else { return Ok(Datum::Null) };
-    let Some(oid) = oid.or_else(|| env.access.own_temporary_schema()) else { return Ok(Datum::Null) };
+    let Ok(oid) = env.scope.creation_namespace() else { return Ok(Datum::Null) };
+    let Some(oid) = oid.or_else(|| env.scope.own_temporary_schema()) else { return Ok(Datum::Null) };
     Ok(env.catalog.namespace_by_oid(oid)?.map_or(Datum::Null, |schema| Datum::Text(schema.nspname.clone())))
 }
 
 /// The schemas searched; those that are searched without having been named only if asked for.
 fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let implicit = args[0].as_bool()?;
-    let (named, user) = (env.session.settings.search_path(), env.facts.current_user());
+    let (named, user) = (env.tx.settings.search_path(), env.facts.current_user());
     let mut names = Vec::new();
     for oid in env.path {
         let Some(schema) = env.catalog.namespace_by_oid(*oid)? else { continue };
@@ -87,7 +88,7 @@ fn current_schemas(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<D
 
 /// What the client has sent.
 fn current_query(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(env.session.sent_text()))
+    Ok(Datum::text(Session::of(env.tx).sent_text()))
 }
 
 fn utf8(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -95,7 +96,7 @@ fn utf8(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 }
 
 fn client_encoding(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::text(env.session.client_encoding().name()))
+    Ok(Datum::text(env.tx.client_encoding().name()))
 }
 
 fn encoding(args: &[Datum]) -> PgResult<Option<Encoding>> {
@@ -116,7 +117,7 @@ fn encoding_number(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
 }
 
 /// The number of an encoding, whose name may be written in any case and with any punctuation.
-pub(crate) fn encoding_by_name(name: &str) -> Option<i32> {
+fn encoding_by_name(name: &str) -> Option<i32> {
     Encoding::named(name).map(Encoding::number)
 }
 
@@ -151,9 +152,9 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         ("sourceline", types::INT4),
         ("pending_restart", types::BOOL),
     ]);
-    let settings = env.session.settings.borrow();
-    let instance = &env.facts.instance;
-    let files = env.access.may_examine(Parameter::ConfigFile)?.then(|| instance.configuration_files());
+    let settings = env.tx.settings.borrow();
+    let instance = &Session::of(env.tx).instance;
+    let files = env.scope.may_examine(Parameter::ConfigFile)?.then(|| instance.configuration_files());
     let in_files: Vec<_> = files
         .iter()
         .flat_map(|files| &files.settings)
@@ -161,7 +162,7 @@ fn all_settings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         .collect();
     let mut rows = Vec::with_capacity(DEFINITIONS.len());
     for parameter in Parameter::listed() {
-        if !env.access.may_examine(parameter)? {
+        if !env.scope.may_examine(parameter)? {
             continue;
         }
         let definition = parameter.definition();

@@ -1,13 +1,13 @@
 //! Functions about partitioned tables and indexes: their trees, and whose rows are whose.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::env::StatementEnv;
 use redoubt_catalog::rows::PgInherits;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_plan::partition::{HASH_SEED, PartitionStrategy, combine_hashes};
 use redoubt_plan::{CatalogFacts, PlanCatalog};
+use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -93,7 +93,7 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
     let Some(table) = env.catalog.relation_by_oid(oid)? else {
         return Err(PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}")));
     };
-    let facts = CatalogFacts { view: env.catalog, env, path: env.path, host: env.access };
+    let facts = CatalogFacts { view: env.catalog, env, path: env.path, host: env.scope };
     let key = match table.partitioned {
         Some(_) => Some(facts.partition_key(&table)?),
         None => None,

@@ -2,12 +2,12 @@
 //! (PostgreSQL's src/backend/utils/adt/acl.c).
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::env::StatementEnv;
+use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
-use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer};
-use redoubt_catalog::{Relation, rows};
+use redoubt_catalog::rows::{self, PgForeignDataWrapper, PgForeignServer};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, CallContext, Datum, Oid, RegKind, Rows, types};
+use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
 macro_rules! variants {

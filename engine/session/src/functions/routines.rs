@@ -1,12 +1,12 @@
 //! Definitions of functions: `pg_get_functiondef` and its parts (PostgreSQL's ruleutils.c).
 
 use super::{Family, session_functions};
-use crate::env::StatementEnv;
 use redoubt_analyze::DeparseContext;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid, quote_literal};
+use redoubt_statement::env::StatementEnv;
 use std::fmt::Write;
 
 pub(super) const BUILTINS: Family = session_functions! {

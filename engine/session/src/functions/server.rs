@@ -4,11 +4,11 @@
 //! empty: there are none.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::env::StatementEnv;
 use redoubt_catalog::rows::{PgCollation, PgDatabase, PgReplicationOrigin};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Inet, Oid, Rows, SnapshotValue, types};
 use redoubt_sql::keywords::{self, Category};
+use redoubt_statement::env::StatementEnv;
 use std::net::IpAddr;
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -81,8 +81,8 @@ fn server_port(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 
 /// The statement's snapshot; `txid_current_snapshot` is the same function.
 fn current_snapshot(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let snapshot = &env.access.snapshot;
-    let own = env.session.txn().top_xid();
+    let snapshot = &env.scope.snapshot;
+    let own = env.tx.txn().top_xid();
     let others = snapshot.in_progress().into_iter().filter(|xid| Some(*xid) != own);
     let in_progress: Vec<u64> = others.map(|xid| xid.get()).collect();
     // What its own lower bound is depends on when old transactions are forgotten; PostgreSQL's is the first that runs.
@@ -117,7 +117,7 @@ fn log_file_of_format(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<
 
 fn rotate_log_file(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let message = "rotation not possible because log collection not active";
-    env.session.notice(PgError::report(Severity::Warning, code::WARNING, message));
+    env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
     Ok(Datum::Bool(false))
 }
 
@@ -218,7 +218,7 @@ fn databases_of_tablespace(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> Pg
     let tablespace = args[0].as_oid()?;
     if tablespace == GLOBAL {
         let message = "global tablespace never has databases";
-        env.session.notice(PgError::report(Severity::Warning, code::WARNING, message));
+        env.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
     }
     let databases = env.catalog.scan::<PgDatabase>()?;
     let inside = databases.into_iter().filter(move |row| row.dattablespace == tablespace);

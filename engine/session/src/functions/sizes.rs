@@ -1,15 +1,14 @@
 //! Sizes on storage and how they are written: `pg_relation_size` and its kin, `pg_size_pretty`.
 
 use super::{Family, session_functions};
-use crate::env::StatementEnv;
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, database_pages, has_storage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Relations;
-
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Oid, builtin, io, types};
+use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
 pub(super) const BUILTINS: Family = session_functions! {
@@ -43,11 +42,11 @@ fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     }
     if matches!(relation.kind, 'i' | 'I') {
         return match env.catalog.index_by_oid(relation.oid)? {
-            Some(index) => Ok(i64::from(index.open(env.access.engine())?.nblocks())),
+            Some(index) => Ok(i64::from(index.open(env.scope.engine())?.nblocks())),
             None => Ok(0),
         };
     }
-    Ok(i64::from(env.access.open(relation.oid)?.heap.nblocks()))
+    Ok(i64::from(env.scope.open(relation.oid)?.heap.nblocks()))
 }
 
 fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<Arc<Relation>>> {
@@ -76,7 +75,7 @@ fn table_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 fn index_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     let mut sum = 0;
     for index in env.catalog.indexes_of(relation)? {
-        sum += i64::from(index.open(env.access.engine())?.nblocks());
+        sum += i64::from(index.open(env.scope.engine())?.nblocks());
     }
     Ok(sum)
 }
@@ -131,7 +130,7 @@ fn database_size(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
             return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
         }
     }
-    Ok(Datum::Int8(database_pages(env.access.store(), oid)? * PAGE_BYTES))
+    Ok(Datum::Int8(database_pages(env.scope.store(), oid)? * PAGE_BYTES))
 }
 
 fn sum_sizes(env: &Env<'_>, wanted: impl Fn(&PgClass) -> bool) -> PgResult<i64> {

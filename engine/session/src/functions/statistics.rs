@@ -3,11 +3,11 @@
 //! parts of the server would list (archiver, replication, progress of commands) is empty.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::env::StatementEnv;
-use crate::vacuum::Counted;
 use redoubt_error::PgResult;
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Rows, types};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::statistics::counters::Counted;
 
 macro_rules! answers {
     ($($function:ident: $($symbol:literal),* $(,)?;)*) => {
@@ -86,7 +86,7 @@ type Context<'a> = CallContext<'a>;
 /// What is counted of a table.
 fn counted(env: &Env<'_>, args: &[Datum], field: impl FnOnce(Counted) -> u64) -> PgResult<Datum> {
     let table = (env.facts.database, args[0].as_oid()?);
-    Ok(Datum::Int8(field(env.facts.instance.counters.of(table)) as i64))
+    Ok(Datum::Int8(field(env.facts.shared.counters.of(table)) as i64))
 }
 
 fn inserted(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

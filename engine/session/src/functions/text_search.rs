@@ -1,10 +1,10 @@
 //! Text search functions that are given no configuration: they use `default_text_search_config`.
 
 use super::{Family, session_functions};
-use crate::env::StatementEnv;
-use crate::settings::Parameter;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Env, RegKind, builtin};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
 
 pub(super) const BUILTINS: Family = session_functions! {
     "get_current_ts_config": |env, _, _| current(env);
@@ -17,7 +17,7 @@ pub(super) const BUILTINS: Family = session_functions! {
 
 fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
     // `set_config` earlier in the same statement counts already.
-    let name = env.session.settings.text(Parameter::DefaultTextSearchConfig).to_string();
+    let name = env.tx.settings.text(Parameter::DefaultTextSearchConfig).to_string();
     let found = env.reg_lookup(RegKind::Config, &name)?;
     let found = found.ok_or_else(|| {
         let message = format!("text search configuration \"{name}\" does not exist");

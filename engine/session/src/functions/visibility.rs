@@ -1,13 +1,13 @@
 //! Names of objects: `format_type`, `pg_get_userbyid`, and the `pg_*_is_visible` family.
 
 use super::{Family, session_functions};
-use crate::env::StatementEnv;
 use redoubt_catalog::rows::{
     PgCollation, PgConversion, PgOpclass, PgOperator, PgOpfamily, PgProc, PgStatisticExt, PgTsConfig,
     PgTsDict, PgTsParser, PgTsTemplate,
 };
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid};
+use redoubt_statement::env::StatementEnv;
 use std::sync::Arc;
 
 pub(super) const BUILTINS: Family = session_functions! {

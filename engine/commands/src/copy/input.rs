@@ -1,0 +1,150 @@
+//! The bytes that COPY FROM reads: a window over the client's messages or a file.
+
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Encoding;
+use redoubt_statement::client::{Client, CopyData};
+use redoubt_statement::facts::SessionFacts;
+use std::fs::File;
+use std::io::Read;
+
+/// Bytes of a file that are read at once.
+const FILE_CHUNK_BYTES: u64 = 64 * 1024;
+/// Consumed bytes are given up when there are this many of them.
+const COMPACT_BYTES: usize = 64 * 1024;
+
+/// Where the bytes are.
+pub(super) enum Source<'a> {
+    Client {
+        client: &'a mut dyn Client,
+        facts: &'a SessionFacts,
+    },
+    File(File),
+    #[cfg(test)]
+    Pieces(Vec<Vec<u8>>),
+}
+
+/// Bytes that have been read, and the place up to which they are consumed.
+pub(super) struct Input<'a> {
+    source: Source<'a>,
+    bytes: Vec<u8>,
+    at: usize,
+    ended: bool,
+    encoding: Encoding,
+    /// What has been read and not converted: the beginning of a character, or from a bad one on.
+    unconverted: Vec<u8>,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn new(source: Source<'a>) -> Input<'a> {
+        Input {
+            source,
+            bytes: Vec::new(),
+            at: 0,
+            ended: false,
+            encoding: Encoding::UTF8,
+            unconverted: Vec::new(),
+        }
+    }
+
+    /// The source is text in this encoding; the window has it as UTF-8.
+    pub(super) fn convert_from(&mut self, encoding: Encoding) {
+        self.encoding = encoding;
+    }
+
+    /// What has been read and not consumed.
+    pub(super) fn window(&self) -> &[u8] {
+        &self.bytes[self.at..]
+    }
+
+    /// Gives up the first `count` bytes of the window.
+    pub(super) fn consume(&mut self, count: usize) {
+        self.at += count;
+    }
+
+    /// Reads on; false at the end.
+    ///
+    /// # Errors
+    /// `57014` when the client gives up or the statement is canceled; those of the file; fatal ones
+    /// of the connection.
+    pub(super) fn fill(&mut self) -> PgResult<bool> {
+        if !self.encoding.is_converted() {
+            return self.read();
+        }
+        loop {
+            let (mut rest, mut text) = (&self.unconverted[..], String::new());
+            let converted = self.encoding.decode_part(&mut rest, self.ended, &mut text);
+            self.unconverted = rest.to_vec();
+            // An error comes again when the lines before it are done, so that it names its own.
+            if !text.is_empty() {
+                self.bytes.extend_from_slice(text.as_bytes());
+                return Ok(true);
+            }
+            converted?;
+            if self.ended {
+                return Ok(false);
+            }
+            let known = self.window().len();
+            self.read()?;
+            self.unconverted.extend(self.bytes.drain(self.at + known..));
+        }
+    }
+
+    /// Appends the source's next bytes as they are.
+    fn read(&mut self) -> PgResult<bool> {
+        if self.ended {
+            return Ok(false);
+        }
+        if self.at >= COMPACT_BYTES || self.at == self.bytes.len() {
+            self.bytes.drain(..self.at);
+            self.at = 0;
+        }
+        let before = self.bytes.len();
+        self.ended = loop {
+            match &mut self.source {
+                Source::Client { client, facts } => match client.read_copy(&mut self.bytes)? {
+                    CopyData::Some if self.bytes.len() == before => {}
+                    CopyData::Some => break false,
+                    CopyData::Done => break true,
+                    CopyData::Failed(reason) => {
+                        let message = format!("COPY from stdin failed: {reason}");
+                        return Err(PgError::new(code::QUERY_CANCELED, message));
+                    }
+                    CopyData::Interrupted => facts.backend.check_for_interrupts()?,
+                },
+                Source::File(file) => {
+                    let read = file.take(FILE_CHUNK_BYTES).read_to_end(&mut self.bytes);
+                    let read = read.map_err(|error| {
+                        let message = format!("could not read from COPY file: {}", super::os_error(&error));
+                        PgError::new(code::IO_ERROR, message)
+                    })?;
+                    break read == 0;
+                }
+                #[cfg(test)]
+                Source::Pieces(pieces) => {
+                    break match pieces.pop() {
+                        Some(piece) => {
+                            self.bytes.extend(piece);
+                            false
+                        }
+                        None => true,
+                    };
+                }
+            }
+        };
+        Ok(!self.ended)
+    }
+
+    /// Makes these bytes all that is left.
+    pub(super) fn replace(&mut self, bytes: Vec<u8>) {
+        (self.bytes, self.at, self.ended) = (bytes, 0, true);
+    }
+
+    /// Reads and throws away what is left, so that the client's messages are used up.
+    pub(super) fn finish(&mut self) -> PgResult<()> {
+        self.unconverted.clear();
+        while self.read()? {
+            self.at = self.bytes.len();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! ALTER TABLE, and what ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
+
+use super::alter_actions::{check_kind, described, lock_of, pass_of};
+use super::alter_column::{drop_column, drop_constraint, set_column_default, set_column_not_null};
+use super::alter_settings::{
+    drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
+};
+use super::attach_partition::{attach_partition, detach_partition};
+use super::foreign_key::alter_constraint;
+use super::identity::{add_identity, drop_identity, set_identity};
+use super::inheritance::{add_parent, locked_tree, remove_parent};
+use super::inherited_columns::{add_column_to_tree, alter_type_in_tree};
+use super::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
+use super::move_object::change_owner;
+use super::partition_index::attach_named_index;
+use super::rename::relation_to_alter;
+use super::replica_identity::set_replica_identity;
+use super::trigger::enable_triggers;
+use super::truncate::check_not_in_use;
+use crate::vacuum::cluster::set_clustered;
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectType};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// Carries out the actions of ALTER TABLE on a relation.
+pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
+    if alter.object == ObjectType::ForeignTable {
+        return Err(PgError::unsupported(format!("ALTER {}", alter.object.tag_words())));
+    }
+    // Who detaches at leisure waits for nobody's statement, so the refusal must not either.
+    let at_leisure = |command: &AlterTableCommand| match command {
+        AlterTableCommand::DetachPartition { concurrently, finalize, .. } => *concurrently || *finalize,
+        _ => false,
+    };
+    if alter.commands.iter().any(at_leisure) {
+        return Err(PgError::unsupported("ALTER TABLE ... DETACH PARTITION ... CONCURRENTLY"));
+    }
+    tx.ensure_transaction()?;
+    let mode = alter.commands.iter().map(lock_of).max().unwrap_or(LockMode::AccessExclusive);
+    let found = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
+    let Some(relation) = found else { return Ok(()) };
+    if alter.object == ObjectType::Index && !matches!(relation.kind, 'i' | 'I') {
+        let message = format!("\"{}\" is not an index", relation.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    check_not_in_use(tx, &relation, "ALTER TABLE")?;
+    alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
+    // A stored value has the attributes that its type had when it was written.
+    if relation.kind == 'c' {
+        super::row_type::check_rows_stored_nowhere_else(&StatementScope::current(tx)?, &relation)?;
+    }
+    let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
+    commands.sort_by_key(|command| pass_of(command));
+    for command in commands {
+        alter_one(tx, &relation, command, !alter.relation.inherit)?;
+    }
+    Ok(())
+}
+
+/// `only` spares the tables that inherit from this one, where that is possible.
+fn alter_one(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    command: &AlterTableCommand,
+    only: bool,
+) -> PgResult<()> {
+    use AlterTableCommand as C;
+    let oid = relation.oid;
+    match command {
+        C::AddConstraint(constraint) => add_constraint_to_tree(tx, oid, constraint, only),
+        C::AddColumn { if_not_exists, column } => add_column_to_tree(tx, oid, column, *if_not_exists, only),
+        C::DropColumn { if_exists, name, behavior } => {
+            drop_column(tx, oid, name, *if_exists, *behavior, only)
+        }
+        C::DropConstraint { name, if_exists, behavior } => {
+            drop_constraint(tx, oid, name, *if_exists, *behavior, only)
+        }
+        C::AlterConstraint { name, attributes } => alter_constraint(tx, oid, name, attributes),
+        C::ValidateConstraint { name } => validate_in_tree(tx, oid, name, only),
+        C::AttachPartition { partition, bound: Some(bound) } => {
+            attach_partition(tx, relation, partition, bound)
+        }
+        C::AttachPartition { partition, bound: None } if relation.kind == 'I' => {
+            attach_named_index(tx, relation, partition)
+        }
+        C::DetachPartition { partition, concurrently: false, finalize: false } => {
+            detach_partition(tx, relation, partition)
+        }
+        C::Inherit(parent) => add_parent(tx, relation, parent),
+        C::NoInherit(parent) => remove_parent(tx, relation, parent),
+        C::SetDefault { name, expr } => {
+            in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, Some(expr)))
+        }
+        C::DropDefault { name } => in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, None)),
+        C::SetNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, true)),
+        C::DropNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, false)),
+        C::DropExpression { name, if_exists } => {
+            in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
+        }
+        C::SetStatistics { name, number, target } => {
+            in_tree(tx, oid, only, |oid| set_statistics_target(tx, oid, name.as_ref(), *number, *target))
+        }
+        C::AddIdentity { name, always, options } => add_identity(tx, oid, name, *always, options),
+        C::SetIdentity { name, always, options } => set_identity(tx, oid, name, *always, options),
+        C::DropIdentity { name, if_exists } => drop_identity(tx, oid, name, *if_exists),
+        C::AlterType { name, type_name, collation, using } => {
+            alter_type_in_tree(tx, oid, name, type_name, collation.as_ref(), using.as_ref(), only)
+        }
+        C::OwnerTo(role) => change_owner(tx, oid, role),
+        C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),
+        C::ResetColumnOptions { name, options } => set_column_options(tx, oid, name, options, true),
+        C::SetOptions(options) => set_relation_options(tx, oid, options, false),
+        C::ResetOptions(options) => set_relation_options(tx, oid, options, true),
+        // There are no OIDs in rows to be without.
+        C::SetWithoutOids => Ok(()),
+        C::SetTablespace(name) => super::check_tablespace(Some(name)),
+        C::SetAccessMethod(name) if name.as_str() == "heap" => Ok(()),
+        C::Trigger { name, state } => enable_triggers(tx, &*current(tx, oid)?, name, *state, only),
+        C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
+        C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),
+        C::SetWithoutCluster => set_clustered(tx, oid, None),
+        C::SetLogged => set_persistence(tx, oid, 'p'),
+        C::SetUnlogged => set_persistence(tx, oid, 'u'),
+        other => Err(PgError::unsupported(format!("ALTER TABLE ... {}", described(other).0))),
+    }
+}
+
+/// Does something to a table and, unless it is for `only` this one, to all that inherit from it.
+fn in_tree(
+    tx: Transaction<'_>,
+    table: Oid,
+    only: bool,
+    change: impl Fn(Oid) -> PgResult<()>,
+) -> PgResult<()> {
+    locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| change(*oid))
+}
+
+/// A relation as it is now.
+pub(super) fn current(tx: Transaction<'_>, relation: Oid) -> PgResult<std::sync::Arc<Relation>> {
+    StatementScope::current(tx)?.relation(relation)
+}

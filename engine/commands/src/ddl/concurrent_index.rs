@@ -1,0 +1,289 @@
+//! CREATE INDEX, DROP INDEX and REINDEX with CONCURRENTLY: nobody who reads or writes the table waits.
+//!
+//! A new index is in the catalogs, empty, before it is filled. Once all have ended who may not know of it, every writer
+//! maintains it, and a snapshot's rows are all that can be missing. Transactions with older snapshots never read through it
+//! (`indcheckxmin`), so that they need not be waited for. A dropped one goes the other way: first nobody reads
+//! through it, then nobody maintains it, then it is gone. PostgreSQL's `DefineIndex` and `index_drop` take one step more
+//! for a new index, because there a sorted scan fills it before writers see it.
+//!
+//! What fails in between leaves an index that is not valid, as in PostgreSQL: it is to be dropped.
+
+use super::create_index::{make_index, method_of};
+use super::drop::{check_may_drop, drop_objects};
+use super::find_object::find_object;
+use super::index_build::fill_gaps_of_index;
+use super::lookup::lock_existing;
+use super::owner::check_object_owner;
+use super::recreate::{name_of, parsed_index};
+use super::reindex::tables_to_reindex;
+use super::rewrite::rebuild_index;
+use super::row_check::schema_of;
+use crate::steps::Steps;
+use redoubt_access::{Engine, IndexKind};
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgIndex;
+use redoubt_catalog::{IndexMethod, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateIndex, Drop as DropStatement, DropBehavior, Ident, ObjectName, ReindexKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{Backend, LockLife, LockMode, LockTag, LockWait};
+use std::sync::Arc;
+
+/// CREATE INDEX CONCURRENTLY.
+pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) -> PgResult<()> {
+    steps.tx().check_outside("CREATE INDEX CONCURRENTLY")?;
+    steps.tx().ensure_transaction()?;
+    let table = lock_existing(steps.tx(), &create.relation.name, LockMode::ShareUpdateExclusive)?;
+    if table.kind == 'p' {
+        let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if table.class.relpersistence == 't' {
+        // Nobody else can see it.
+        return make_index(steps.tx(), &CreateIndex { concurrently: false, ..create.clone() }).map(drop);
+    }
+    if method_of(&StatementScope::current(steps.tx())?, create)?.kind() == Some(IndexKind::Gist) {
+        return Err(PgError::unsupported("CREATE INDEX CONCURRENTLY of GiST and SP-GiST indexes"));
+    }
+    let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
+    let held = TableHeld::by(steps.tx(), &table)?;
+    steps.commit()?;
+    steps.tx().ensure_transaction()?;
+    fill_beside_writers(steps, &held, (table.oid, index))?;
+    mark_index(steps.tx(), index, |row| (row.indisvalid, row.indcheckxmin) = (true, true))
+}
+
+/// Fills an index that is there for writers, once all of them know of it. If that fails, they need not maintain it any
+/// more, nor be refused for its sake.
+fn fill_beside_writers(steps: &mut dyn Steps, held: &TableHeld, (table, index): (Oid, Oid)) -> PgResult<()> {
+    let filled = held.wait_for_users(LockMode::Share);
+    let Err(error) = filled.and_then(|()| fill_gaps_of_index(steps.tx(), table, index)) else {
+        return Ok(());
+    };
+    steps.abort();
+    steps.tx().ensure_transaction()?;
+    mark_index(steps.tx(), index, |row| row.indisready = false)?;
+    steps.commit()?;
+    Err(error)
+}
+
+/// DROP INDEX CONCURRENTLY.
+pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement) -> PgResult<()> {
+    steps.tx().check_outside("DROP INDEX CONCURRENTLY")?;
+    let refuse = |what: &str| {
+        let message = format!("DROP INDEX CONCURRENTLY does not support {what}");
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    };
+    let [target] = &statement.targets[..] else { return refuse("dropping multiple objects") };
+    if statement.behavior == DropBehavior::Cascade {
+        return refuse("CASCADE");
+    }
+    steps.tx().ensure_transaction()?;
+    let scope = StatementScope::current(steps.tx())?;
+    let found = match find_object(&scope, statement.object, target) {
+        Ok(address) => scope.catalog().index_by_oid(address.object)?,
+        Err(_) => None,
+    };
+    let Some(index) = found else {
+        // What is not there is told in the same words, and may be no error.
+        return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
+    };
+    let (address, table) = (ObjectAddress::relation(index.oid), scope.relation(index.table)?);
+    if table.kind == 'p' {
+        let message = format!("cannot drop partitioned index \"{}\" concurrently", index.name);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if table.class.relpersistence == 't' {
+        drop(scope);
+        return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
+    }
+    check_may_drop(&scope, address)?;
+    drop(scope);
+    let held = TableHeld::by(steps.tx(), &table)?;
+    if StatementScope::current(steps.tx())?.catalog().index_by_oid(index.oid)?.is_none() {
+        // Somebody was faster.
+        return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
+    }
+    try_to_drop(steps.tx(), address)?;
+    mark_index(steps.tx(), index.oid, |row| row.indisvalid = false)?;
+    next_step(steps, &held)?;
+    mark_index(steps.tx(), index.oid, |row| (row.indisready, row.indislive) = (false, false))?;
+    next_step(steps, &held)?;
+    drop_address(steps.tx(), address)
+}
+
+/// REINDEX INDEX CONCURRENTLY and REINDEX TABLE CONCURRENTLY.
+pub fn reindex_concurrently(steps: &mut dyn Steps, kind: ReindexKind, name: &ObjectName) -> PgResult<()> {
+    steps.tx().check_outside("REINDEX CONCURRENTLY")?;
+    steps.tx().ensure_transaction()?;
+    if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
+        return reindex_all_concurrently(steps, kind, name);
+    }
+    let scope = StatementScope::current(steps.tx())?;
+    let found = scope.relation_named(name)?;
+    let indexes = match kind {
+        ReindexKind::Index if found.kind == 'i' => vec![found.oid],
+        ReindexKind::Table if matches!(found.kind, 'r' | 'm') => found.indexes.to_vec(),
+        ReindexKind::Index | ReindexKind::Table if matches!(found.kind, 'I' | 'p') => {
+            return Err(PgError::unsupported("REINDEX CONCURRENTLY of partitioned tables and indexes"));
+        }
+        ReindexKind::Index | ReindexKind::Table => {
+            let what = if kind == ReindexKind::Index { "an index" } else { "a table or materialized view" };
+            let message = format!("\"{}\" is not {what}", found.name);
+            return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+        }
+        _ => return Err(PgError::unsupported("REINDEX SYSTEM")),
+    };
+    check_object_owner(&scope, ObjectAddress::relation(found.oid), false)?;
+    if found.oid < FIRST_NORMAL_OID {
+        let message = "cannot reindex system catalogs concurrently";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    drop(scope);
+    for (at, index) in indexes.into_iter().enumerate() {
+        if at > 0 {
+            steps.commit()?;
+            steps.tx().ensure_transaction()?;
+        }
+        replace_index(steps, index)?;
+    }
+    Ok(())
+}
+
+/// A schema or a database: table by table; who has gone when it is his turn is passed over.
+fn reindex_all_concurrently(steps: &mut dyn Steps, kind: ReindexKind, name: &ObjectName) -> PgResult<()> {
+    let tables = tables_to_reindex(steps.tx(), kind, name)?;
+    if tables.iter().any(|oid| *oid < FIRST_NORMAL_OID) {
+        let message = "cannot reindex system catalogs concurrently, skipping all";
+        steps.tx().warn(code::FEATURE_NOT_SUPPORTED, message.to_string());
+    }
+    for oid in tables.into_iter().filter(|oid| *oid >= FIRST_NORMAL_OID) {
+        let table = StatementScope::current(steps.tx())?.catalog().relation_by_oid(oid)?;
+        let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
+        for index in indexes {
+            replace_index(steps, index)?;
+            steps.commit()?;
+            steps.tx().ensure_transaction()?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes an index anew beside the old one. When both are complete, they change trees, and the old tree goes.
+fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(steps.tx())?;
+    let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
+    let held = TableHeld::by(steps.tx(), &*scope.relation(old.table)?)?;
+    drop(scope);
+    let scope = StatementScope::current(steps.tx())?;
+    // It may have gone while the lock was waited for.
+    let Some(old) = scope.catalog().index_by_oid(index)? else { return Ok(()) };
+    let table = scope.relation(old.table)?;
+    if table.class.relpersistence == 't' {
+        drop(scope);
+        return rebuild_index(steps.tx(), table.oid, index);
+    }
+    if old.row.indisexclusion {
+        return Err(PgError::unsupported("REINDEX CONCURRENTLY of an exclusion constraint's index"));
+    }
+    if matches!(method_kind(old.method), Some(IndexKind::Gist) | None) {
+        return Err(PgError::unsupported("REINDEX CONCURRENTLY of GiST and SP-GiST indexes"));
+    }
+    let mut create = parsed_index(&scope, &old)?;
+    (create.concurrently, create.if_not_exists) = (true, false);
+    create.name = Some(Ident { name: format!("{}_ccnew", old.name).into(), pos: 0 });
+    create.relation.name = name_of(&schema_of(steps.tx(), &table)?, &table.name);
+    drop(scope);
+    let made = make_index(steps.tx(), &create)?;
+    let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
+    // Who defers a check does so in both.
+    mark_index(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
+    steps.commit()?;
+    steps.tx().ensure_transaction()?;
+    fill_beside_writers(steps, &held, (table.oid, new))?;
+    exchange_trees(steps.tx(), index, new)?;
+    next_step(steps, &held)?;
+    mark_index(steps.tx(), new, |row| (row.indisready, row.indislive) = (false, false))?;
+    next_step(steps, &held)?;
+    drop_address(steps.tx(), ObjectAddress::relation(new))
+}
+
+/// Writers maintain both trees, whichever index they take them for.
+fn exchange_trees(tx: Transaction<'_>, old: Oid, new: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let node = |oid: Oid| {
+        let index = scope.catalog().index_by_oid(oid)?;
+        index.map(|index| index.node.0).ok_or_else(|| PgError::internal("an index has gone"))
+    };
+    let (old_node, new_node) = (node(old)?, node(new)?);
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_relation(old, |row| row.relfilenode = new_node)?;
+    ddl.change_relation(new, |row| row.relfilenode = old_node)?;
+    ddl.change_index(old, |row| (row.indisvalid, row.indcheckxmin) = (true, true))
+}
+
+/// Makes a change visible to all, and waits until nobody goes by what was before.
+fn next_step(steps: &mut dyn Steps, held: &TableHeld) -> PgResult<()> {
+    steps.commit()?;
+    steps.tx().ensure_transaction()?;
+    held.wait_for_users(LockMode::AccessExclusive)
+}
+
+/// Fails if something needs the object, before anything is done to it.
+fn try_to_drop(tx: Transaction<'_>, address: ObjectAddress) -> PgResult<()> {
+    tx.host.begin_subtransaction()?;
+    let outcome = drop_address(tx, address);
+    tx.host.abort_subtransaction();
+    outcome
+}
+
+fn drop_address(tx: Transaction<'_>, address: ObjectAddress) -> PgResult<()> {
+    assert_eq!(address.class, class::RELATION, "an index is a relation");
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.drop_objects(&[address], Behavior::Restrict).map(drop)
+}
+
+fn mark_index(tx: Transaction<'_>, index: Oid, change: impl FnOnce(&mut PgIndex)) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    Ddl::new(scope.store(), &scope.path).change_index(index, change)
+}
+
+fn method_kind(method: Oid) -> Option<IndexKind> {
+    IndexMethod::by_oid(method).and_then(|method| method.kind())
+}
+
+/// The lock that keeps other schema changes and VACUUM away over several transactions.
+struct TableHeld {
+    engine: Arc<Engine>,
+    backend: Arc<Backend>,
+    tag: LockTag,
+}
+
+impl TableHeld {
+    fn by(tx: Transaction<'_>, table: &Relation) -> PgResult<Self> {
+        let (engine, backend) = (tx.facts.shared.engine.clone(), tx.facts.backend.clone());
+        let tag = LockTag::Relation { database: tx.facts.database, relation: table.oid };
+        let locks = engine.txns().locks();
+        locks.acquire(&backend, tag, LockMode::ShareUpdateExclusive, LockLife::Session, LockWait::Block)?;
+        Ok(TableHeld { engine, backend, tag })
+    }
+
+    /// Waits until all have ended who use the table now in a way that conflicts with `mode`. Who comes later sees what was
+    /// committed: that is durable before anybody is waited for.
+    fn wait_for_users(&self, mode: LockMode) -> PgResult<()> {
+        let txns = self.engine.txns();
+        txns.space().pool().wait_durable(self.backend.dependency())?;
+        txns.locks().wait_for_holders(&self.backend, self.tag, mode)
+    }
+}
+
+impl Drop for TableHeld {
+    fn drop(&mut self) {
+        let locks = self.engine.txns().locks();
+        locks.release_one(&self.backend, self.tag, LockMode::ShareUpdateExclusive);
+    }
+}

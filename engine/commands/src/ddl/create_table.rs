@@ -1,0 +1,119 @@
+//! CREATE TABLE.
+
+use super::check_constraint::add_checks;
+use super::exclusion_constraint::add_exclusion;
+use super::foreign_key::add_foreign_key;
+use super::identity::add_identities;
+use super::key_constraint::{add_key, settle_keys};
+use super::like::{AfterLike, finish_like, take_like};
+use super::merge_parents::{lock_parents, merge_parents};
+use super::new_column::{Constraints, add_defaults, new_column};
+use super::partition::{NewPartition, columns_of_partition, join_parent, lock_partitioned};
+use super::partition_key::set_partition_key;
+use super::place_for;
+use super::serial::add_serials;
+use super::storage_options::table_options;
+use redoubt_catalog::ddl::{Ddl, NewRelation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateTable, OnCommit, TableElement};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// Makes a table with its constraints and indexes.
+pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
+    refuse_unbuilt(create)?;
+    super::check_tablespace(create.tablespace.as_ref())?;
+    super::check_access_method(create.access_method.as_ref())?;
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let position = Some(create.name.pos());
+    let place = place_for(&scope, &create.name, create.persistence).map_err(|error| error.at(position))?;
+    if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
+        tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+        return Ok(());
+    }
+    if !create.inherits.is_empty() && create.partition_by.is_some() {
+        let message = "cannot create partitioned table as inheritance child";
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let partition = match &create.partition_of {
+        Some((parent, bound)) => {
+            Some(NewPartition { parent: lock_partitioned(tx, parent, place.persistence)?, bound })
+        }
+        None => None,
+    };
+    let (mut constraints, mut after) = (Constraints::default(), AfterLike::default());
+    let mut columns = Vec::with_capacity(create.elements.len());
+    let mut said = Vec::new();
+    for element in &create.elements {
+        match element {
+            TableElement::Column(column) if partition.is_some() => said.push(column),
+            TableElement::Column(column) => {
+                let at = columns.len();
+                columns.push(new_column(&scope, column, at, &place.name, &mut constraints)?);
+            }
+            TableElement::Constraint(constraint) => constraints.take(constraint)?,
+            TableElement::Like(like) => {
+                take_like(tx, like, &mut columns, &mut constraints, &mut after)?;
+            }
+        }
+    }
+    let parents = lock_parents(tx, &create.inherits, place.persistence)?;
+    if !parents.is_empty() {
+        columns = merge_parents(tx, &parents, columns, &mut constraints)?;
+    }
+    if let Some(partition) = &partition {
+        columns = columns_of_partition(&scope, &partition.parent, &said, &mut constraints)?;
+    }
+    let kind = if create.partition_by.is_some() { 'p' } else { 'r' };
+    let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.facts.user_oid());
+    relation.columns = columns;
+    relation.options = table_options(None, &create.options)?;
+    relation.persistence = place.persistence;
+    if create.on_commit != OnCommit::None && place.persistence != 't' {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+    let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    for (at, parent) in parents.iter().enumerate() {
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.add_inheritance(table, parent.oid, at as i32 + 1, false)?;
+    }
+    tx.state.temporary.at_commit(table, create.on_commit);
+    if let Some(spec) = &create.partition_by {
+        set_partition_key(tx, table, spec)?;
+    }
+    if let Some(partition) = &partition {
+        join_parent(tx, table, &place.name, partition)?;
+    }
+    add_parts(tx, table, &place.name, constraints)?;
+    finish_like(tx, table, after)
+}
+
+/// Gives a new, empty table what its definition says beyond its columns.
+fn add_parts(tx: Transaction<'_>, table: Oid, name: &str, constraints: Constraints) -> PgResult<()> {
+    add_serials(tx, table, &constraints.serials)?;
+    add_identities(tx, table, &constraints.identities)?;
+    add_defaults(tx, table, &constraints.defaults)?;
+    add_checks(tx, table, &constraints.checks, false)?;
+    for key in settle_keys(constraints.keys, name)? {
+        add_key(tx, table, &key, false)?;
+    }
+    for exclusion in &constraints.exclusions {
+        add_exclusion(tx, table, exclusion, false)?;
+    }
+    for key in &constraints.foreign_keys {
+        add_foreign_key(tx, table, key, false)?;
+    }
+    Ok(())
+}
+
+/// What CREATE TABLE does not do yet, by name.
+fn refuse_unbuilt(create: &CreateTable) -> PgResult<()> {
+    match create.of_type.is_some() {
+        true => Err(PgError::unsupported("typed tables")),
+        false => Ok(()),
+    }
+}

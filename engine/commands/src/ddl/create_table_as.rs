@@ -1,0 +1,132 @@
+//! CREATE TABLE AS and SELECT INTO: a table with the columns of a query, and its rows
+//! (PostgreSQL's src/backend/commands/createas.c).
+//!
+//! The query is planned before there is a table, so that no name in it can mean the new one. Its rows go straight into
+//! the heap: a new table has no indexes, no constraints and nobody else who sees it.
+
+use super::materialized_view::create_materialized_view;
+use super::place_for;
+use super::storage_options::table_options;
+use redoubt_access::{InsertOptions, form_tuple};
+use redoubt_analyze::query::ColumnType;
+use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, Execution, Relations, Storage};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_sql::tree::{
+    CreateTableAs, CreateTableAsSource, DmlStatement, Execute, Ident, IntoClause, OnCommit,
+};
+use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// Makes the table and gives the command tag: `SELECT n` if rows were asked for. `bind` gives the plan and the
+/// values of a prepared query.
+pub fn create_table_as(
+    tx: Transaction<'_>,
+    create: &CreateTableAs,
+    bound: Bound<'_>,
+    bind: impl FnOnce(&Execute) -> PgResult<(Planned, Vec<Datum>)>,
+) -> PgResult<String> {
+    const TAG: &str = "CREATE TABLE AS";
+    tx.ensure_transaction()?;
+    let into = &create.into;
+    super::check_tablespace(into.tablespace.as_ref())?;
+    super::check_access_method(into.access_method.as_ref())?;
+    if create.materialized_view {
+        return create_materialized_view(tx, create);
+    }
+    if create.if_not_exists && relation_is_there(tx, into)? {
+        return Ok(TAG.into());
+    }
+    let (planned, values) = match &create.source {
+        CreateTableAsSource::Query(query) => {
+            (tx.plan(&DmlStatement::Select(query.clone()), &bound.params())?, bound.values.to_vec())
+        }
+        CreateTableAsSource::Execute(execute) => bind(execute)?,
+    };
+    let table = make_table_for(tx, into, &planned)?;
+    if !create.with_data {
+        return Ok(TAG.into());
+    }
+    Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values)?))
+}
+
+/// Whether IF NOT EXISTS leaves nothing to do; the client is told.
+pub(super) fn relation_is_there(tx: Transaction<'_>, into: &IntoClause) -> PgResult<bool> {
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &into.name, into.persistence)?;
+    if scope.catalog().relation_oid(place.namespace, &place.name)?.is_none() {
+        return Ok(false);
+    }
+    tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
+    Ok(true)
+}
+
+fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> PgResult<Oid> {
+    let found = planned.plan.columns.iter().map(|column| (column.name.clone(), column.ty));
+    let columns = new_columns(&into.columns, found)?;
+    let scope = StatementScope::current(tx)?;
+    let place = place_for(&scope, &into.name, into.persistence)?;
+    if into.on_commit != OnCommit::None && place.persistence != 't' {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    let mut relation = NewRelation::new('r', place.namespace, &*place.name, tx.facts.user_oid());
+    relation.persistence = place.persistence;
+    relation.columns = columns;
+    relation.options = table_options(None, &into.options)?;
+    scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+    let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    tx.state.temporary.at_commit(table, into.on_commit);
+    Ok(table)
+}
+
+/// Puts the rows of a plan into a table that has neither rows nor indexes, and counts them.
+pub(super) fn fill_from(
+    tx: Transaction<'_>,
+    table: Oid,
+    planned: &Planned,
+    params: &[Datum],
+) -> PgResult<u64> {
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let datafusion = tx.datafusion_for(&planned.plan);
+    let storage =
+        Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
+    let context = ExecContext { env: &env, storage: &storage };
+    let desc = scope.relation(table)?.desc.clone();
+    let target = scope.open(table)?;
+    let options = InsertOptions { fillfactor: target.fillfactor };
+    let mut execution = Execution::new(planned.plan.clone(), params);
+    let mut tuple = Vec::new();
+    let mut rows = 0;
+    redoubt_buffer::blocking(|| {
+        while execution.next(&context)? {
+            form_tuple(&desc, execution.row(), &mut tuple)?;
+            target.heap.insert(tx.txn(), &mut tuple, options)?;
+            rows += 1;
+        }
+        Ok(rows)
+    })
+}
+
+/// The columns of a relation that a query makes: named by the statement as far as it goes, then by the query.
+///
+/// # Errors
+/// `42601` when the statement names more than there are.
+pub(super) fn new_columns(
+    names: &[Ident],
+    columns: impl ExactSizeIterator<Item = (Arc<str>, ColumnType)>,
+) -> PgResult<Vec<NewColumn>> {
+    if names.len() > columns.len() {
+        return Err(PgError::new(code::SYNTAX_ERROR, "too many column names were specified"));
+    }
+    let column = |(at, (own, ty)): (usize, (Arc<str>, ColumnType))| {
+        let name = names.get(at).map_or(own, |name| name.name.clone());
+        let type_oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
+        NewColumn::new(name, type_oid, ty.typmod, ty.collation)
+    };
+    Ok(columns.enumerate().map(column).collect())
+}

@@ -1,0 +1,94 @@
+//! DROP: the names are found by kind, the objects and what hangs on them go by the dependencies of the
+//! catalogs.
+
+use super::find_object::find_object;
+use super::owner::check_object_owner;
+use super::truncate::check_not_in_use;
+use redoubt_catalog::WriteStore;
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_sql::tree::{Drop, DropBehavior, ObjectRef, ObjectType};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::{Transaction, not_from_inside};
+
+/// DROP of objects inside a database.
+pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
+    if drop.concurrently {
+        // The client's own statements do not come here (`concurrent_index.rs`).
+        return Err(not_from_inside("DROP INDEX CONCURRENTLY"));
+    }
+    tx.ensure_transaction()?;
+    let mut addresses = Vec::with_capacity(drop.targets.len());
+    for target in &drop.targets {
+        match find_and_lock(tx, drop, target) {
+            Ok(address) => addresses.push(address),
+            Err(error) if drop.if_exists && is_missing(error.code()) => {
+                let missing = match drop.object {
+                    // PostgreSQL words it in two ways.
+                    ObjectType::Trigger => error.message().replace("\" for table \"", "\" for relation \""),
+                    _ => error.message().to_string(),
+                };
+                tx.note(code::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let dropped = ddl.drop_objects(&addresses, behavior_of(drop.behavior))?;
+    dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
+    Ok(())
+}
+
+/// The object, locked. What the name means may have changed while the lock was waited for: it
+/// is looked up again.
+fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResult<ObjectAddress> {
+    let mut locked = None;
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let address = find_object(&scope, drop.object, target)?;
+        if locked == Some(address) {
+            if address.class == class::RELATION
+                && let Some(relation) = scope.catalog().relation_by_oid(address.object)?
+            {
+                check_not_in_use(tx, &relation, &format!("DROP {}", drop.object.tag_words()))?;
+            }
+            return Ok(address);
+        }
+        check_may_drop(&scope, address)?;
+        scope.store().lock_for_drop(address)?;
+        locked = Some(address);
+    }
+}
+
+/// The owner of an object, or of its schema, may drop it.
+pub(super) fn check_may_drop(scope: &StatementScope<'_>, address: ObjectAddress) -> PgResult<()> {
+    if address.class == class::RELATION && address.object < FIRST_NORMAL_OID {
+        let relation = scope.catalog().relation_by_oid(address.object)?;
+        let name = relation.map_or_else(String::new, |relation| relation.name.to_string());
+        let message = format!("permission denied: \"{name}\" is a system catalog");
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+    }
+    check_object_owner(scope, address, true)
+}
+
+/// CASCADE or RESTRICT.
+pub(super) fn behavior_of(behavior: DropBehavior) -> Behavior {
+    match behavior {
+        DropBehavior::Restrict => Behavior::Restrict,
+        DropBehavior::Cascade => Behavior::Cascade,
+    }
+}
+
+/// Errors that IF EXISTS turns into notices.
+fn is_missing(code: SqlState) -> bool {
+    [
+        code::UNDEFINED_TABLE,
+        code::UNDEFINED_OBJECT,
+        code::UNDEFINED_FUNCTION,
+        code::INVALID_SCHEMA_NAME,
+        code::UNDEFINED_SCHEMA,
+    ]
+    .contains(&code)
+}

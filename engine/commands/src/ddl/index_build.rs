@@ -1,0 +1,480 @@
+//! Filling a new index from its table's rows.
+//!
+//! The caller's lock keeps writers out. All rows that any snapshot may see get an entry: the root of
+//! their chain of versions under the newest version's key. Where an older version that somebody may see has
+//! another key, the index says so (`indcheckxmin`), and transactions with an older snapshot do not read through it.
+
+use super::index_pair::Pair;
+use redoubt_access::{
+    BTree, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, RowVersions, Tid, TupleRef,
+    Unique, deform,
+};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{
+    ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload, find_rival,
+};
+use redoubt_functions::{Datum, Oid, TupleDesc, io};
+use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerContext, PlannerSettings};
+use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// How full leaves of a GiST index are made, in percent, as in PostgreSQL.
+const GIST_FILL: u8 = 90;
+const PAGE_BYTES: usize = 8192;
+
+/// How many rows are read between two looks at whether the statement was cancelled.
+const ROWS_PER_CHECK: u64 = 1024;
+
+/// The entries that an index is to have, in its order.
+pub(crate) struct SortedKeys {
+    facts: Arc<IndexFacts>,
+    maker: KeyMaker,
+    pairs: ExternalSort<Pair>,
+    counted: Counted,
+}
+
+impl SortedKeys {
+    /// The root of the next row.
+    pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
+        Ok(self.pairs.next(&mut Pair::order)?.map(|pair| pair.tid))
+    }
+}
+
+/// Fills an index that [`Ddl::create_index`] has made. The transaction holds the table's lock.
+///
+/// # Errors
+/// `23505` when a unique index would have duplicates; those of the index's expressions.
+pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    tx.as_owner_of(table, || redoubt_buffer::blocking(|| fill_index(tx, table, index, Fill::Whole)))
+}
+
+/// Makes the entries that an index lacks which writers maintain already: those of the rows that a new snapshot sees.
+///
+/// # Errors
+/// As [`build_index`].
+pub(super) fn fill_gaps_of_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    tx.as_owner_of(table, || redoubt_buffer::blocking(|| fill_index(tx, table, index, Fill::Missing)))
+}
+
+fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let heap = scope.open(table)?.heap;
+    let rows = match fill {
+        Fill::Whole => RowVersions::new(heap.clone(), tx.txn()),
+        Fill::Missing => RowVersions::seen_by(heap.clone(), tx.txn(), scope.snapshot.clone()),
+    };
+    let catalog_index = scope.catalog().index_by_oid(index)?;
+    let catalog_index = catalog_index.ok_or_else(|| PgError::internal("the new index has gone"))?;
+    let option = |name: &str| {
+        catalog_index.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+    };
+    let fillfactor = option("fillfactor").and_then(|text| text.parse().ok());
+    with_sorted_keys(&scope, &relation, index, rows, |ctx, keys| {
+        let (pages, entries) = match &keys.facts.clone().form {
+            IndexForm::Searched(columns) => {
+                let tree = scope.engine().gist(catalog_index.node)?;
+                let entries = fill_searched(tx, (&tree, columns), fillfactor, keys)?;
+                (tree.nblocks(), entries)
+            }
+            _ => {
+                let tree = scope.engine().btree(catalog_index.node)?;
+                let entries = match fill {
+                    Fill::Whole => fill_tree(tx, &tree, fillfactor, keys),
+                    Fill::Missing => fill_gaps(tx, &heap, &tree, keys),
+                };
+                let entries = entries?.map_err(|tid| duplicate(ctx, &scope, &relation, keys, tid));
+                (tree.nblocks(), entries?)
+            }
+        };
+        if !keys.facts.exclusion.is_empty() {
+            let table = scope.open(keys.maker.table)?;
+            let rows = RowVersions::new(table.heap.clone(), tx.txn());
+            check_exclusion(ctx, &table, rows, &mut keys.maker)?;
+        }
+        note_built(&scope, (table, heap.nblocks()), (index, pages, entries), &keys.counted)
+    })
+}
+
+/// Makes the keys that an index has for rows, and hands them over in the index's order.
+///
+/// # Errors
+/// Those of the index's expressions, and of `with`.
+pub(crate) fn with_sorted_keys<R>(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    index: Oid,
+    rows: RowVersions<'_>,
+    with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
+) -> PgResult<R> {
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let wanted = facts.indexes(relation.oid)?.into_iter().find(|facts| facts.oid == index);
+    let index_facts =
+        wanted.ok_or_else(|| PgError::internal(format!("table {} has no index {index}", relation.oid)))?;
+    let settings = PlannerSettings::default();
+    let planner =
+        PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
+    let storage = scope.storage();
+    scope.check_may_compute(redoubt_statement::privileges::index_expressions(&index_facts))?;
+    let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
+    let ctx = ExecContext { env: &env, storage: &storage };
+    let limit = scope.tx.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
+    let mut pairs = ExternalSort::new(&storage.work, limit);
+    let counted = collect_keys(scope.tx, &ctx, rows, &mut maker, &mut pairs)?;
+    pairs.finish(&mut Pair::order)?;
+    with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
+}
+
+/// Fills a GiST index, and says how many entries it has.
+fn fill_searched(
+    tx: Transaction<'_>,
+    (tree, columns): (&Gist, &GistColumns),
+    fillfactor: Option<u8>,
+    keys: &mut SortedKeys,
+) -> PgResult<u64> {
+    let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILL).clamp(10, 100)) / 100;
+    let mut entries = 0_u64;
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        tree.insert(columns, pair.key(), pair.tid, spare)?;
+        count_entry(tx, &mut entries)?;
+    }
+    Ok(entries)
+}
+
+/// Fills an empty B-tree from its leaves up, and says how many entries it has, or which row is a duplicate.
+fn fill_tree(
+    tx: Transaction<'_>,
+    tree: &Arc<BTree>,
+    fillfactor: Option<u8>,
+    keys: &mut SortedKeys,
+) -> PgResult<Result<u64, Tid>> {
+    let mut builder = BulkBuilder::new(tree.clone(), fillfactor)?;
+    let mut unique = keys.facts.unique.then(|| Duplicates::new(keys.facts.nulls_not_distinct));
+    let mut entries = 0_u64;
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        if unique.as_mut().is_some_and(|unique| unique.is_duplicate(pair)) {
+            return Ok(Err(pair.tid));
+        }
+        builder.add(pair.key(), pair.tid, pair.payload())?;
+        count_entry(tx, &mut entries)?;
+    }
+    builder.finish()?;
+    Ok(Ok(entries))
+}
+
+/// Makes the entries that a B-tree lacks which others write to, and says how many there should be, or which row is a
+/// duplicate.
+fn fill_gaps(
+    tx: Transaction<'_>,
+    heap: &Heap,
+    tree: &BTree,
+    keys: &mut SortedKeys,
+) -> PgResult<Result<u64, Tid>> {
+    let mut entries = 0_u64;
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        if !add_entry(tx, heap, tree, &keys.facts, pair)? {
+            return Ok(Err(pair.tid));
+        }
+        count_entry(tx, &mut entries)?;
+    }
+    Ok(Ok(entries))
+}
+
+fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
+    *entries += 1;
+    if entries.is_multiple_of(ROWS_PER_CHECK) { tx.facts.backend.check_for_interrupts() } else { Ok(()) }
+}
+
+/// `23505` for a row that has another's key, or what came in the way of telling.
+fn duplicate(
+    ctx: &ExecContext<'_>,
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    keys: &mut SortedKeys,
+    tid: Tid,
+) -> PgError {
+    let mut tell = || {
+        let table = scope.open(relation.oid)?;
+        let mut buf = FetchBuf::default();
+        table.heap.fetch_from_index(tid, &scope.tx.txn().latest_snapshot()?, &mut buf)?;
+        let text = keys.maker.key_text(ctx, buf.tuple())?;
+        Ok(duplicated(&keys.facts.name, &text).table(&*table.schema, &*relation.name))
+    };
+    let told: PgResult<PgError> = tell();
+    told.unwrap_or_else(|error| error)
+}
+
+/// Makes a row's entry unless there is one. False when another living row has the key, and the index is unique.
+fn add_entry(
+    tx: Transaction<'_>,
+    heap: &Heap,
+    tree: &BTree,
+    index: &IndexFacts,
+    pair: &Pair,
+) -> PgResult<bool> {
+    if tree.contains(pair.key(), pair.tid)? {
+        return Ok(true);
+    }
+    if !index.unique || pair.has_null && !index.nulls_not_distinct {
+        return tree.insert(pair.key(), pair.tid, pair.payload()).map(|()| true);
+    }
+    let txn = tx.txn();
+    while let Inserted::Conflict(_) =
+        tree.insert_unique(txn, heap, pair.key(), pair.tid, pair.payload(), Unique::Immediate)?
+    {
+        match heap.liveness(txn, pair.tid)? {
+            Liveness::Live(_) => return Ok(false),
+            Liveness::Undecided(xid, _) => txn.wait_for(xid)?,
+            // It has gone since, and whoever reads through the index will not miss it.
+            Liveness::Dead => break,
+        }
+    }
+    Ok(true)
+}
+
+/// Tells the catalogs how large the table and its new index are.
+fn note_built(
+    scope: &StatementScope<'_>,
+    (table, pages): (Oid, u32),
+    (index, index_pages, entries): (Oid, u32, u64),
+    counted: &Counted,
+) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if counted.broken {
+        ddl.change_index(index, |row| row.indcheckxmin = true)?;
+    }
+    ddl.change_relation(index, |row| {
+        row.relpages = index_pages as i32;
+        row.reltuples = entries as f32;
+    })?;
+    ddl.note_in_relation(table, |row| {
+        row.relpages = pages as i32;
+        // An empty table that has never been counted may be about to be filled.
+        if counted.live > 0 || row.reltuples >= 0.0 {
+            row.reltuples = counted.live as f32;
+        }
+    })
+}
+
+fn collect_keys(
+    tx: Transaction<'_>,
+    ctx: &ExecContext<'_>,
+    mut rows: RowVersions<'_>,
+    maker: &mut KeyMaker,
+    keys: &mut ExternalSort<Pair>,
+) -> PgResult<Counted> {
+    let mut counted = Counted { live: 0, broken: false };
+    let mut seen = 0_u64;
+    let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
+    while let Some(row) = rows.next_row()? {
+        seen += 1;
+        if seen.is_multiple_of(ROWS_PER_CHECK) {
+            tx.facts.backend.check_for_interrupts()?;
+        }
+        counted.live += u64::from(row.live);
+        let (last, before) = row.versions.split_last().expect("a row has a version");
+        let made = maker.key(ctx, tuple_of(last)?, &mut newest)?;
+        maker.payload(newest.len(), &mut payload)?;
+        for version in before {
+            let other = maker.key(ctx, tuple_of(version)?, &mut older)?;
+            counted.broken |= (other, &older) != (made, &newest);
+        }
+        if let Some(has_null) = made {
+            let pair = Pair::new(&newest, &payload, row.root, (row.live, has_null));
+            keys.push(pair, &mut Pair::order)?;
+        }
+    }
+    Ok(counted)
+}
+
+/// What there is in the index before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fill {
+    /// Nothing; and nobody writes.
+    Whole,
+    /// What writers have made since the index was there for them.
+    Missing,
+}
+
+struct Counted {
+    /// Rows that are alive.
+    live: u64,
+    /// Some chain of versions has several keys.
+    broken: bool,
+}
+
+fn tuple_of(bytes: &[u8]) -> PgResult<TupleRef<'_>> {
+    TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))
+}
+
+/// Makes keys of one index from rows.
+pub(crate) struct KeyMaker {
+    table: Oid,
+    index: Arc<IndexFacts>,
+    desc: TupleDesc,
+    /// So many of the table's columns are read: those behind the last one that is needed are not.
+    read_columns: usize,
+    /// Expression columns, then the predicate.
+    evaluator: Option<RowEvaluator>,
+    row: Vec<Datum>,
+}
+
+impl KeyMaker {
+    fn new(index: Arc<IndexFacts>, table: &Relation, planner: &PlannerContext<'_>) -> PgResult<KeyMaker> {
+        let mut exprs: Vec<_> = index.columns.iter().filter_map(|column| column.expr.clone()).collect();
+        exprs.extend(index.predicate.clone());
+        let evaluator = match exprs.is_empty() {
+            true => None,
+            false => Some(RowEvaluator::new(plan_row(&exprs, &table.desc, planner)?)),
+        };
+        let last = index.columns.iter().map(|column| column.attno as usize).max().unwrap_or(0);
+        let read_columns = if evaluator.is_some() { table.desc.len() } else { last };
+        let desc = table.desc.clone();
+        Ok(KeyMaker { table: table.oid, index, desc, read_columns, evaluator, row: Vec::new() })
+    }
+
+    /// Makes the key of a row, and says whether a column of it is NULL; `None` if the index leaves the row out.
+    fn key(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        tuple: TupleRef<'_>,
+        out: &mut Vec<u8>,
+    ) -> PgResult<Option<bool>> {
+        out.clear();
+        if !self.load(ctx, tuple)? {
+            return Ok(None);
+        }
+        let KeyMaker { index, evaluator, row, .. } = self;
+        encode_key(index, ctx.env, column_values(index, evaluator.as_ref(), row), out)
+    }
+
+    /// Makes what is stored along with the key that was made last.
+    fn payload(&self, key_bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
+        let values = column_values(&self.index, self.evaluator.as_ref(), &self.row);
+        encode_payload(&self.index, values, key_bytes, out)
+    }
+
+    /// Reads a row and computes what the index is over; false if the index leaves it out.
+    fn load(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<bool> {
+        self.row.clear();
+        deform(tuple, &self.desc, self.read_columns, &mut self.row)?;
+        let Some(evaluator) = &mut self.evaluator else { return Ok(true) };
+        evaluator.evaluate(ctx, &self.row)?;
+        let expressions = self.index.columns.iter().filter(|column| column.expr.is_some()).count();
+        Ok(self.index.predicate.is_none() || matches!(evaluator.output(expressions), Datum::Bool(true)))
+    }
+
+    /// What the index is over in a row that it has.
+    fn values(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<Option<Vec<Datum>>> {
+        if !self.load(ctx, tuple)? {
+            return Ok(None);
+        }
+        Ok(Some(column_values(&self.index, self.evaluator.as_ref(), &self.row).cloned().collect()))
+    }
+
+    /// `(a, b)=(1, 2)`.
+    fn key_text(&mut self, ctx: &ExecContext<'_>, tuple: TupleRef<'_>) -> PgResult<String> {
+        self.load(ctx, tuple)?;
+        let KeyMaker { index, evaluator, row, desc, .. } = self;
+        let (mut names, mut texts) = (Vec::new(), Vec::new());
+        let columns = index.columns[..index.key_columns].iter();
+        for (column, value) in columns.zip(column_values(index, evaluator.as_ref(), row)) {
+            names.push(match &column.text {
+                Some(text) => text.to_string(),
+                None => redoubt_catalog::names::quote_identifier(&desc.attrs[column.attno as usize - 1].name),
+            });
+            texts.push(match value {
+                Datum::Null => "null".to_string(),
+                value => io::output_string(value, redoubt_exec::value_type(column, desc), ctx.env)?,
+            });
+        }
+        Ok(format!("({})=({})", names.join(", "), texts.join(", ")))
+    }
+}
+
+fn column_values<'v>(
+    index: &'v IndexFacts,
+    evaluator: Option<&'v RowEvaluator>,
+    row: &'v [Datum],
+) -> impl Iterator<Item = &'v Datum> {
+    let mut expressions = 0..;
+    index.columns.iter().map(move |column| match &column.expr {
+        None => &row[column.attno as usize - 1],
+        Some(_) => {
+            let at = expressions.next().expect("the range has no end");
+            evaluator.expect("an index over expressions computes them").output(at)
+        }
+    })
+}
+
+/// Looks for two living rows that exclude each other, once all rows are in the index.
+fn check_exclusion(
+    ctx: &ExecContext<'_>,
+    table: &OpenTable,
+    mut rows: RowVersions<'_>,
+    maker: &mut KeyMaker,
+) -> PgResult<()> {
+    let index = maker.index.clone();
+    while let Some(row) = rows.next_row()? {
+        ctx.storage.txn.backend().check_for_interrupts()?;
+        let newest = tuple_of(row.versions.last().expect("a row has a version"))?;
+        if !row.live {
+            continue;
+        }
+        let Some(values) = maker.values(ctx, newest)? else { continue };
+        let rival = find_rival(ctx, &index, &table.heap, &values, row.root, &mut |tuple| {
+            let found = maker.values(ctx, tuple)?;
+            found.ok_or_else(|| PgError::internal("a partial index has a row that its condition leaves out"))
+        })?;
+        let Some(rival) = rival else { continue };
+        let mut buf = FetchBuf::default();
+        table.heap.fetch_any(rival.tid, &mut buf)?;
+        let (new, old) = (maker.key_text(ctx, newest)?, maker.key_text(ctx, buf.tuple())?);
+        let message = format!("could not create exclusion constraint \"{}\"", index.name);
+        return Err(PgError::new(code::EXCLUSION_VIOLATION, message)
+            .detail(format!("Key {new} conflicts with key {old}."))
+            .table(&*table.schema, &*table.name)
+            .constraint(&*index.name));
+    }
+    Ok(())
+}
+
+/// `23505`, but for the table.
+fn duplicated(index: &str, key: &str) -> PgError {
+    PgError::new(code::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
+        .detail(format!("Key {key} is duplicated."))
+        .constraint(index)
+}
+
+/// Looks for two living rows with one key among pairs that come in order.
+struct Duplicates {
+    nulls_not_distinct: bool,
+    /// The last living row's key.
+    before: Option<Vec<u8>>,
+}
+
+impl Duplicates {
+    fn new(nulls_not_distinct: bool) -> Self {
+        Duplicates { nulls_not_distinct, before: None }
+    }
+
+    /// Whether a row before has the same key. NULLs are no duplicates unless the index says so.
+    fn is_duplicate(&mut self, pair: &Pair) -> bool {
+        if !pair.live || pair.has_null && !self.nulls_not_distinct {
+            return false;
+        }
+        let before = self.before.get_or_insert_with(Vec::new);
+        if !before.is_empty() && before == pair.key() {
+            return true;
+        }
+        before.clear();
+        before.extend_from_slice(pair.key());
+        false
+    }
+}

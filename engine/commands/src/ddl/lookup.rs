@@ -1,0 +1,61 @@
+//! Finding and locking the relations that a statement is about.
+
+use super::owner::check_object_owner;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::ObjectAddress;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::tree::ObjectName;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// The relation of this name, locked; nothing if there is none and that is `allowed`. The name is looked up again
+/// once the lock is held: what it meant may have gone meanwhile.
+pub(crate) fn lock_by_name(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    mode: LockMode,
+    allowed: bool,
+) -> PgResult<Option<Arc<Relation>>> {
+    let mut locked = 0;
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let found = match allowed {
+            true => scope.find_relation(name)?,
+            false => Some(scope.relation_named(name)?),
+        };
+        let Some(found) = found else { return Ok(None) };
+        if found.oid == locked {
+            return Ok(Some(found));
+        }
+        tx.lock_relation(&scope, found.oid, mode)?;
+        locked = found.oid;
+    }
+}
+
+/// As [`lock_by_name`], for a relation that must be there.
+pub(crate) fn lock_existing(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    mode: LockMode,
+) -> PgResult<Arc<Relation>> {
+    let found = lock_by_name(tx, name, mode, false)?;
+    found.ok_or_else(|| PgError::internal("a relation that must exist was not found"))
+}
+
+/// Only its owner may change a relation, and nobody a system catalog.
+pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<()> {
+    check_object_owner(scope, ObjectAddress::relation(relation.oid), false)?;
+    check_not_system(relation)
+}
+
+/// System catalogs are changed by nobody.
+pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
+    if relation.oid >= FIRST_NORMAL_OID {
+        return Ok(());
+    }
+    let message = format!("permission denied: \"{}\" is a system catalog", relation.name);
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}

@@ -1,0 +1,194 @@
+//! Materialized views: a view's query and a table with the rows that it had when it was last refreshed
+//! (PostgreSQL's src/backend/commands/matview.c).
+
+use super::alter_table::current;
+use super::create_table_as::{fill_from, new_columns, relation_is_there};
+use super::index_build::fill_gaps_of_index;
+use super::lookup::{check_owner, lock_existing};
+use super::place_for;
+use super::rewrite::rebuild_indexes;
+use super::row_check::qualified;
+use super::storage_options::table_options;
+use super::truncate::{check_not_in_use, empty};
+use super::view::{lock_referenced, uses_temporary};
+use redoubt_access::{Direction, Heap, HeapScan, Liveness};
+use redoubt_analyze::query::Query;
+use redoubt_analyze::{Params, analyze_statement, references_of_query};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, NewRelation, PG_CATALOG};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
+use redoubt_statement::executor::Origin;
+use redoubt_statement::run::Planned;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::statistics::counters::Changes;
+use redoubt_statement::stored_text::{canonical_query, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{Isolation, LockMode, LockWait, Txn};
+use std::sync::Arc;
+
+/// CREATE MATERIALIZED VIEW; gives the command tag.
+pub(super) fn create_materialized_view(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<String> {
+    const TAG: &str = "CREATE MATERIALIZED VIEW";
+    let into = &create.into;
+    if create.if_not_exists && relation_is_there(tx, into)? {
+        return Ok(TAG.into());
+    }
+    let CreateTableAsSource::Query(raw) = &create.source else {
+        return Err(PgError::internal("a materialized view has a query"));
+    };
+    let dml = DmlStatement::Select(raw.clone());
+    let query: Query = loop {
+        let scope = StatementScope::current(tx)?;
+        let query = with_analysis(&scope, |context| analyze_statement(&dml, context))?.0;
+        if !lock_referenced(&scope, &references_of_query(&query))? {
+            break query;
+        }
+    };
+    let scope = StatementScope::current(tx)?;
+    let references = references_of_query(&query);
+    if uses_temporary(&scope, &references)? {
+        let message = "materialized views must not use temporary tables or views";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let shown: Vec<_> = query.target_list.iter().filter(|entry| !entry.junk).collect();
+    let columns =
+        new_columns(&into.columns, shown.iter().map(|entry| (entry.name.clone(), entry.expr.ty())))?;
+    let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
+    let place = place_for(&scope, &into.name, into.persistence)?;
+    let mut relation = NewRelation::new('m', place.namespace, &*place.name, tx.facts.user_oid());
+    relation.columns = columns;
+    relation.options = table_options(None, &into.options)?;
+    let text = canonical_query(&scope, &query, &names)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
+    let view = ddl.create_relation(&relation)?;
+    ddl.set_view_query(view, &text, &references)?;
+    drop(scope);
+    if !create.with_data {
+        set_populated(tx, view, false)?;
+        return Ok(TAG.into());
+    }
+    Ok(format!("SELECT {}", refill(tx, view)?))
+}
+
+/// REFRESH MATERIALIZED VIEW.
+pub fn refresh_materialized_view(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    concurrently: bool,
+    with_data: bool,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let view =
+        lock_existing(tx, name, if concurrently { LockMode::Exclusive } else { LockMode::AccessExclusive })?;
+    if view.kind != 'm' {
+        let message = format!("\"{}\" is not a materialized view", view.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    let scope = StatementScope::current(tx)?;
+    check_owner(&scope, &view)?;
+    check_not_in_use(tx, &view, "REFRESH MATERIALIZED VIEW")?;
+    drop(scope);
+    if concurrently {
+        check_concurrent_refresh(tx, &view, with_data)?;
+        return tx.as_owner_of(view.oid, || replace_rows(tx, &view));
+    }
+    set_populated(tx, view.oid, with_data)?;
+    if !with_data {
+        return empty(tx, view.oid);
+    }
+    refill(tx, view.oid).map(|_| ())
+}
+
+/// Runs the query as the view's owner and puts its rows in the place of those that are there.
+fn refill(tx: Transaction<'_>, view: Oid) -> PgResult<u64> {
+    tx.as_owner_of(view, || {
+        let relation = current(tx, view)?;
+        let planned = plan_of_view(tx, &relation)?;
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).replace_storage(view)?;
+        let rows = fill_from(tx, view, &planned, &[])?;
+        rebuild_indexes(tx, view)?;
+        Ok(rows)
+    })
+}
+
+fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: bool) -> PgResult<()> {
+    if !view.class.relispopulated {
+        let message = "CONCURRENTLY cannot be used when the materialized view is not populated";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    if !with_data {
+        return Err(PgError::new(
+            code::SYNTAX_ERROR,
+            "CONCURRENTLY and WITH NO DATA options cannot be used together",
+        ));
+    }
+    let has_key = StatementScope::current(tx)?.catalog().indexes_of(view)?.iter().any(|index| {
+        index.row.indisunique
+            && index.row.indisvalid
+            && index.predicate.is_none()
+            && index.row.indexprs.is_none()
+    });
+    if has_key {
+        return Ok(());
+    }
+    let message = format!("cannot refresh materialized view \"{}\" concurrently", qualified(tx, view)?);
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."))
+}
+
+/// Deletes all rows and inserts the query's, so that others go on reading the old ones meanwhile.
+fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
+    let (planned, txn) = (plan_of_view(tx, view)?, tx.txn());
+    let heap = StatementScope::current(tx)?.open(view.oid)?.heap;
+    // The lock keeps writers out, so these are all the living rows.
+    let mut scan = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
+    let mut deleted = 0;
+    if txn.isolation() != Isolation::ReadCommitted {
+        refuse_unseen_refresh(&heap, txn)?;
+    }
+    while let Some((tid, _)) = scan.next(Direction::Forward)? {
+        tx.facts.backend.check_for_interrupts()?;
+        heap.delete(txn, tid, LockWait::Block)?;
+        deleted += 1;
+    }
+    let inserted = fill_from(tx, view.oid, &planned, &[])?;
+    txn.advance_command()?;
+    let changes = Changes { inserted, deleted, ..Changes::default() };
+    tx.facts.shared.counters.changed((tx.facts.database, view.oid), changes);
+    current(tx, view.oid)?.indexes.iter().try_for_each(|index| fill_gaps_of_index(tx, view.oid, *index))
+}
+
+fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<Planned> {
+    let damaged = || PgError::internal(format!("materialized view \"{}\" has no query", view.name));
+    let mut statements = redoubt_sql::parse(view.view_definition().ok_or_else(damaged)?)?;
+    let dml = statements.pop().and_then(|statement| statement.kind.as_dml()).ok_or_else(damaged)?;
+    let mut scope = StatementScope::current(tx)?;
+    scope.path = vec![PG_CATALOG];
+    let planned = tx.plan_under(&scope, &dml, &Params::fixed(Vec::new()), Origin::Client)?;
+    tx.check_privileges(&scope, &planned)?;
+    tx.lock_tables(&scope, &planned.plan)?;
+    Ok(planned)
+}
+
+fn set_populated(tx: Transaction<'_>, view: Oid, populated: bool) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_relation(view, |row| row.relispopulated = populated)
+}
+
+/// A transaction that still sees the rows from before another's refresh would see them beside its own.
+fn refuse_unseen_refresh(heap: &Arc<Heap>, txn: &Txn) -> PgResult<()> {
+    let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
+    match seen.next(Direction::Forward)? {
+        Some((tid, _)) if heap.liveness(txn, tid)? == Liveness::Dead => Err(PgError::new(
+            code::T_R_SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent delete",
+        )),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,136 @@
+//! Who is a member of which role: GRANT and REVOKE of roles, ALTER GROUP.
+
+use super::role::{denied, may_create_roles, role_named, role_oid};
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DropBehavior, GrantRole, RoleSpec};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// `pg_authid.oid` of `pg_database_owner`, whose member is whoever owns the database.
+const DATABASE_OWNER: Oid = 6171;
+
+/// GRANT and REVOKE of roles.
+pub fn grant_role(tx: Transaction<'_>, grant: &GrantRole) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let grantor = match &grant.granted_by {
+        Some(role) => role_oid(&scope, role)?,
+        None => tx.facts.user_oid(),
+    };
+    let mut members = Vec::with_capacity(grant.grantees.len());
+    for grantee in &grant.grantees {
+        members.push(role_oid(&scope, grantee)?);
+    }
+    for role in &grant.roles {
+        let role = role_named(&scope, role.as_str())?;
+        for member in &members {
+            let scope = StatementScope::current(tx)?;
+            if grant.is_grant {
+                add_member(&scope, role, *member, grantor, grant.admin_option)?;
+            } else {
+                remove_member(&scope, role, *member, grant.admin_option, grant.behavior)?;
+            }
+            tx.txn().advance_command()?;
+        }
+    }
+    tx.refresh_role()
+}
+
+/// ALTER GROUP ... ADD USER and DROP USER.
+pub fn alter_group(tx: Transaction<'_>, group: &RoleSpec, add: bool, members: &[RoleSpec]) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let group = role_oid(&scope, group)?;
+    if !may_create_roles(&scope)? {
+        return Err(denied("permission denied".into()));
+    }
+    for member in members {
+        let scope = StatementScope::current(tx)?;
+        let member = role_oid(&scope, member)?;
+        if add {
+            add_member(&scope, group, member, tx.facts.user_oid(), false)?;
+        } else {
+            remove_member(&scope, group, member, false, DropBehavior::Restrict)?;
+        }
+        tx.txn().advance_command()?;
+    }
+    Ok(())
+}
+
+/// Makes `member` a member of `role`.
+pub(super) fn add_member(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    member: Oid,
+    grantor: Oid,
+    admin: bool,
+) -> PgResult<()> {
+    check_may_administer(scope, role)?;
+    if grantor != scope.facts().user_oid() && !scope.facts().superuser() {
+        return Err(denied("must be superuser to set grantor".into()));
+    }
+    let name = scope.tx.role_name(scope, role)?;
+    let member_name = scope.tx.role_name(scope, member)?;
+    if role == DATABASE_OWNER {
+        let message = format!("role \"{name}\" cannot have explicit members");
+        return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
+    }
+    if member == DATABASE_OWNER {
+        let message = format!("role \"{member_name}\" cannot be a member of any role");
+        return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
+    }
+    let known = scope.catalog().memberships_of(member)?;
+    if known.iter().any(|row| row.roleid == role && (!admin || row.admin_option)) {
+        scope.tx.note(
+            code::SUCCESSFUL_COMPLETION,
+            format!("role \"{member_name}\" is already a member of role \"{name}\""),
+        );
+        return Ok(());
+    }
+    Ddl::new(scope.store(), &scope.path).grant_role(role, member, grantor, admin)
+}
+
+fn remove_member(
+    scope: &StatementScope<'_>,
+    role: Oid,
+    member: Oid,
+    only_admin: bool,
+    _: DropBehavior,
+) -> PgResult<()> {
+    check_may_administer(scope, role)?;
+    let removed = Ddl::new(scope.store(), &scope.path).revoke_role(role, member, only_admin)?;
+    if !removed {
+        let (name, member) = (scope.tx.role_name(scope, role)?, scope.tx.role_name(scope, member)?);
+        let message = format!("role \"{member}\" is not a member of role \"{name}\"");
+        scope.tx.notice(PgError::report(Severity::Warning, code::WARNING, message));
+    }
+    Ok(())
+}
+
+/// Superusers give out superuser roles; others need CREATEROLE or the role's admin option.
+fn check_may_administer(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
+    if scope.facts().superuser() {
+        return Ok(());
+    }
+    if scope.catalog().is_superuser(role)? {
+        return Err(denied("must be superuser to alter superusers".into()));
+    }
+    if may_create_roles(scope)? || is_admin_of(scope, role)? {
+        return Ok(());
+    }
+    let name = scope.tx.role_name(scope, role)?;
+    Err(denied(format!("must have admin option on role \"{name}\"")))
+}
+
+/// Whether the current role, or one that it inherits from, may give the role on.
+fn is_admin_of(scope: &StatementScope<'_>, role: Oid) -> PgResult<bool> {
+    let catalog = scope.catalog();
+    for own in catalog.roles_of(scope.facts().user_oid(), false)? {
+        if catalog.memberships_of(own)?.iter().any(|row| row.roleid == role && row.admin_option) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

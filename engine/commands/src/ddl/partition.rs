@@ -1,0 +1,207 @@
+//! CREATE TABLE ... PARTITION OF: a table with the columns, constraints and indexes of the partitioned table that it
+//! has a part of the rows of.
+
+use super::inherited_columns::definition_of_column;
+use super::lookup::lock_existing;
+use super::merge_parents::merge_parents;
+use super::new_column::{Constraints, new_column};
+use super::owner::check_object_owner;
+use super::partition_bound::{check_new_bound, print_bound, resolve_bound};
+use super::partition_foreign_key::inherit_foreign_keys;
+use super::partition_index::inherit_indexes;
+use super::partition_trigger::inherit_triggers;
+use super::row_check::{qualified, query_latest, schema_of};
+use super::truncate::check_not_in_use;
+use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
+use redoubt_catalog::rows::PgPartitionedTable;
+use redoubt_catalog::{Relation, index_oids};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_plan::partition::PartitionBound;
+use redoubt_plan::{CatalogFacts, Partitions};
+use redoubt_sql::tree::{self as ast, ColumnDef, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// What a new partition is made by.
+pub(super) struct NewPartition<'c> {
+    pub parent: Arc<Relation>,
+    pub bound: &'c ast::PartitionBound,
+}
+
+/// The partitioned table of a PARTITION OF clause, locked.
+///
+/// # Errors
+/// `42809` for a table that is not partitioned, or lives shorter or longer than its partition would.
+pub(super) fn lock_partitioned(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    persistence: char,
+) -> PgResult<Arc<Relation>> {
+    let parent = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    check_partitioned(tx, &parent, persistence)?;
+    check_not_in_use(tx, &parent, "CREATE TABLE .. PARTITION OF")?;
+    Ok(parent)
+}
+
+pub(super) fn check_partitioned(tx: Transaction<'_>, parent: &Relation, persistence: char) -> PgResult<()> {
+    let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    if parent.kind != 'p' {
+        let message = format!("\"{}\" is not partitioned", parent.name);
+        return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+    }
+    let name = &parent.name;
+    match (parent.persistence == 't', persistence == 't') {
+        (true, false) => {
+            wrong(format!("cannot create a permanent relation as partition of temporary relation \"{name}\""))
+        }
+        (false, true) => {
+            wrong(format!("cannot create a temporary relation as partition of permanent relation \"{name}\""))
+        }
+        _ => {
+            let scope = StatementScope::current(tx)?;
+            check_object_owner(&scope, ObjectAddress::relation(parent.oid), false)
+        }
+    }
+}
+
+/// The columns of a partition: its parent's, with what is said of some of them.
+pub(super) fn columns_of_partition(
+    scope: &StatementScope<'_>,
+    parent: &Arc<Relation>,
+    said: &[&ColumnDef],
+    constraints: &mut Constraints,
+) -> PgResult<Vec<NewColumn>> {
+    for (at, column) in said.iter().enumerate() {
+        if said[..at].iter().any(|other| other.name == column.name) {
+            let message = format!("column \"{}\" specified more than once", column.name.name);
+            return Err(PgError::new(code::DUPLICATE_COLUMN, message));
+        }
+    }
+    let mut columns = merge_parents(scope.tx, std::slice::from_ref(parent), Vec::new(), constraints)?;
+    for column in said {
+        let name = column.name.as_str();
+        let Some(at) = columns.iter().position(|known| &*known.name == name) else {
+            let message = format!("column \"{name}\" does not exist");
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message));
+        };
+        let row = parent.attributes.iter().find(|row| !row.attisdropped && &*row.attname == name);
+        let row = row.ok_or_else(|| PgError::internal("a partition has a column of its own"))?;
+        let mut typed = (*column).clone();
+        typed.type_name = definition_of_column(scope.tx, parent, row)?.type_name;
+        let mut own = Constraints::default();
+        let new = new_column(scope, &typed, at, &parent.name, &mut own)?;
+        columns[at].not_null |= new.not_null;
+        columns[at].identity = new.identity;
+        if own.defaults.iter().any(|(of, _)| *of == at) {
+            constraints.defaults.retain(|(of, _)| *of != at);
+        }
+        constraints.add(own);
+    }
+    Ok(columns)
+}
+
+/// Makes a new table a partition: its bound is checked and noted, and it gets the parent's indexes and triggers.
+pub(super) fn join_parent(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &str,
+    new: &NewPartition<'_>,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let others = partitions(&scope, &new.parent)?;
+    let bound = resolve_bound(&scope, &others.key, new.bound)?;
+    check_new_bound(&scope, name, &others, &bound, new.bound)?;
+    note_partition(&scope, table, &new.parent, &others, &bound)?;
+    if let Some(default) = others.table.default_partition() {
+        check_default(tx, &others.tables[default], false)?;
+    }
+    drop(scope);
+    inherit_indexes(tx, table, &new.parent)?;
+    inherit_triggers(tx, table, new.parent.oid)?;
+    inherit_foreign_keys(tx, table, new.parent.oid, false)
+}
+
+/// The partitions of a table as the catalogs have them now.
+pub(super) fn partitions(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Partitions> {
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    facts.partitions_of(&*scope.relation(table.oid)?)
+}
+
+/// Notes in the catalogs that a table is a partition.
+pub(super) fn note_partition(
+    scope: &StatementScope<'_>,
+    table: Oid,
+    parent: &Relation,
+    others: &Partitions,
+    bound: &PartitionBound,
+) -> PgResult<()> {
+    let text = print_bound(scope, &others.key, bound)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change_relation(table, |row| {
+        row.relispartition = true;
+        row.relpartbound = Some(text.into());
+    })?;
+    ddl.add_inheritance(table, parent.oid, 1, true)?;
+    if bound.is_default() {
+        set_default_partition(&ddl, parent.oid, table)?;
+    }
+    Ok(())
+}
+
+pub(super) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> PgResult<()> {
+    ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, parent, |row| row.partdefid = table)
+}
+
+/// Fails if the default partition has a row that belongs to another partition now. The message names the partition
+/// that has it, or the default one: PostgreSQL does the first for ATTACH and the second for CREATE TABLE.
+///
+/// # Errors
+/// `23514`.
+pub(super) fn check_default(tx: Transaction<'_>, default: &Relation, names_leaf: bool) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    // Who has put rows there that belong elsewhere from now on is waited for, and who is about to waits.
+    for (oid, _) in scope.catalog().tree_of(default.oid)? {
+        tx.lock_relation(&scope, oid, LockMode::AccessExclusive)?;
+    }
+    drop(scope);
+    refuse_foreign_rows(tx, default, |leaf| {
+        let name = if names_leaf { leaf } else { &default.name };
+        format!("updated partition constraint for default partition \"{name}\" would be violated by some row")
+    })
+}
+
+/// Fails if a partition, or a partition of it, has rows that its bound does not allow.
+pub(super) fn refuse_foreign_rows(
+    tx: Transaction<'_>,
+    partition: &Relation,
+    message: impl Fn(&str) -> String,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let relation = scope.relation(partition.oid)?;
+    // The nearest table's condition is the last: those further out held before.
+    let Some(nearest) = facts.partition_conditions(&relation)?.len().checked_sub(1) else {
+        return Ok(());
+    };
+    // Leaf by leaf: in a query over all of them the planner would take the new bound for granted.
+    for (oid, _) in scope.catalog().tree_of(partition.oid)? {
+        let leaf = scope.relation(oid)?;
+        if !leaf.has_storage() {
+            continue;
+        }
+        let condition = &facts.partition_conditions(&leaf)?[nearest];
+        let shape = redoubt_statement::stored_text::shape_of(&leaf);
+        let text = redoubt_statement::stored_text::canonical(&scope, condition, Some(&shape))?;
+        let query = format!("SELECT 1 FROM {} WHERE NOT ({text})", qualified(tx, &leaf)?);
+        if !query_latest(tx, &query, 1)?.is_empty() {
+            let error = PgError::new(code::CHECK_VIOLATION, message(&leaf.name));
+            return Err(error.table(schema_of(tx, &leaf)?, &*leaf.name));
+        }
+    }
+    Ok(())
+}

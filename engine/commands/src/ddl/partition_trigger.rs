@@ -1,0 +1,109 @@
+//! Row triggers of partitioned tables: each partition has one of its own, which belongs to the table's
+//! (PostgreSQL's `CreateTriggerFiringOn`, `CloneRowTriggersToPartition` and `DropClonedTriggersFromPartition`).
+
+use super::alter_table::current;
+use super::drop::behavior_of;
+use super::inheritance::locked_children;
+use super::trigger::{condition_references, duplicate};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, ObjectAddress, class};
+use redoubt_catalog::rows::PgTrigger;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::DropBehavior;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_statement::triggers::read_condition;
+
+/// Gives a new partition the row triggers of its parent.
+pub(super) fn inherit_triggers(tx: Transaction<'_>, partition: Oid, parent: Oid) -> PgResult<()> {
+    let parent = current(tx, parent)?;
+    let triggers = parent.triggers.iter().filter(|trigger| trigger.is_row() && !trigger.tgisinternal);
+    triggers.into_iter().try_for_each(|trigger| inherit_trigger(tx, partition, &parent, trigger))
+}
+
+/// Gives all partitions of a table a row trigger that it has got.
+pub(super) fn share_trigger(tx: Transaction<'_>, parent: &Relation, trigger: &PgTrigger) -> PgResult<()> {
+    for partition in locked_children(tx, parent.oid)? {
+        inherit_trigger(tx, partition.oid, parent, trigger)?;
+    }
+    Ok(())
+}
+
+/// Gives a partition, and its partitions in turn, the counterpart of one trigger.
+fn inherit_trigger(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: &Relation,
+    trigger: &PgTrigger,
+) -> PgResult<()> {
+    let table = current(tx, partition)?;
+    if table.triggers.iter().any(|own| own.tgname == trigger.tgname) {
+        return Err(duplicate(&trigger.tgname, &table));
+    }
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let column = |attno: &i16| {
+        let name = &parent.desc.attrs[*attno as usize - 1].name;
+        let at = table.desc.position(name);
+        at.map(|at| at as i16 + 1).ok_or_else(|| PgError::internal("a partition lacks a column"))
+    };
+    let columns = trigger.tgattr.iter().map(column).collect::<PgResult<Vec<i16>>>()?;
+    let mut depends = match &trigger.tgqual {
+        Some(text) => condition_references(&read_condition(&scope.env(), &table, text)?, table.oid),
+        None => Vec::new(),
+    };
+    depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));
+    let mut own = PgTrigger {
+        tgrelid: table.oid,
+        tgparentid: trigger.oid,
+        tgattr: columns,
+        tgconstraint: 0,
+        ..trigger.clone()
+    };
+    if trigger.tgconstraint != 0 {
+        let new = NewConstraint::new('t', table.namespace, table.oid, trigger.tgname.clone());
+        own.tgconstraint = ddl.create_constraint(&NewConstraint {
+            deferrable: trigger.tgdeferrable,
+            deferred: trigger.tginitdeferred,
+            parent: trigger.tgconstraint,
+            ..new
+        })?;
+    }
+    own.oid = ddl.create_trigger(&own, &depends)?;
+    let address = ObjectAddress::new(class::TRIGGER, own.oid);
+    let whole = ObjectAddress::new(class::TRIGGER, trigger.oid);
+    ddl.record_dependency(address, whole, DependencyKind::PartitionPrimary)?;
+    ddl.record_dependency(address, ObjectAddress::relation(table.oid), DependencyKind::PartitionSecondary)?;
+    drop(scope);
+    share_trigger(tx, &table, &own)
+}
+
+/// Does something to the counterparts of a trigger, at all levels.
+pub(super) fn each_counterpart(
+    tx: Transaction<'_>,
+    table: Oid,
+    trigger: Oid,
+    change: &dyn Fn(&Relation, &PgTrigger) -> PgResult<()>,
+) -> PgResult<()> {
+    for partition in locked_children(tx, table)? {
+        let Some(own) = partition.triggers.iter().find(|own| own.tgparentid == trigger) else { continue };
+        change(&partition, own)?;
+        each_counterpart(tx, partition.oid, own.oid, change)?;
+    }
+    Ok(())
+}
+
+/// A table that is no partition any more has no triggers of its parent.
+pub(super) fn disinherit_triggers(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for trigger in table.triggers.iter().filter(|trigger| trigger.tgparentid != 0 && !trigger.tgisinternal) {
+        let address = ObjectAddress::new(class::TRIGGER, trigger.oid);
+        for kind in [DependencyKind::PartitionPrimary, DependencyKind::PartitionSecondary] {
+            ddl.forget_dependencies(address, Some(kind), None)?;
+        }
+        ddl.drop_objects(&[address], behavior_of(DropBehavior::Restrict))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
+
+use super::lookup::lock_existing;
+use super::owner::check_object_owner;
+use super::rewrite::{rebuild_index, rebuild_indexes};
+use super::truncate::check_not_in_use;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgClass;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DefElem, ObjectName, ReindexKind};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// REINDEX INDEX, TABLE, SCHEMA and DATABASE. The last leaves the system catalogs' indexes as they are.
+pub fn reindex(
+    tx: Transaction<'_>,
+    kind: ReindexKind,
+    options: &[DefElem],
+    name: Option<&ObjectName>,
+) -> PgResult<()> {
+    if let Some(option) = options.first() {
+        return Err(PgError::unsupported(format!("REINDEX ({})", option.name.as_str().to_uppercase())));
+    }
+    let name = name.ok_or_else(|| PgError::internal("REINDEX names something"))?;
+    match kind {
+        ReindexKind::Index => {
+            tx.ensure_transaction()?;
+            reindex_index(tx, name)
+        }
+        ReindexKind::Table => {
+            tx.ensure_transaction()?;
+            let table = lock_existing(tx, name, LockMode::Share)?;
+            if !matches!(table.kind, 'r' | 'm' | 'p') {
+                let message = format!("\"{}\" is not a table or materialized view", table.name);
+                return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+            }
+            let scope = StatementScope::current(tx)?;
+            check_object_owner(&scope, ObjectAddress::relation(table.oid), false)?;
+            if table.kind == 'p' {
+                tx.check_outside("REINDEX TABLE")?;
+                return reindex_each(tx, scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid));
+            }
+            reindex_table(tx, &table)
+        }
+        ReindexKind::Schema | ReindexKind::Database => {
+            tx.check_outside(if kind == ReindexKind::Schema {
+                "REINDEX SCHEMA"
+            } else {
+                "REINDEX DATABASE"
+            })?;
+            tx.ensure_transaction()?;
+            reindex_each(tx, tables_to_reindex(tx, kind, name)?)
+        }
+        ReindexKind::System => Err(PgError::unsupported("REINDEX SYSTEM")),
+    }
+}
+
+fn reindex_index(tx: Transaction<'_>, name: &ObjectName) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let seen = scope.relation_named(name)?;
+    let Some(index) = scope.catalog().index_by_oid(seen.oid)? else {
+        let message = format!("\"{}\" is not an index", seen.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    };
+    check_object_owner(&scope, ObjectAddress::relation(seen.oid), false)?;
+    refuse_system(&seen)?;
+    if seen.kind == 'I' {
+        return Err(PgError::unsupported("REINDEX of a partitioned index"));
+    }
+    // Whoever uses an index has locked its table alone.
+    tx.lock_relation(&scope, index.table, LockMode::AccessExclusive)?;
+    let found = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    if found.oid != seen.oid {
+        let message = format!("relation \"{}\" was replaced while it was waited for", seen.name);
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    rebuild_index(tx, index.table, index.oid)
+}
+
+fn reindex_table(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    refuse_system(table)?;
+    let scope = StatementScope::current(tx)?;
+    // The trees that readers are in are about to go.
+    tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
+    check_not_in_use(tx, table, "REINDEX")?;
+    let table = StatementScope::current(tx)?.relation(table.oid)?;
+    if table.indexes.is_empty() {
+        tx.note(code::SUCCESSFUL_COMPLETION, format!("table \"{}\" has no indexes to reindex", table.name));
+        return Ok(());
+    }
+    rebuild_indexes(tx, table.oid)
+}
+
+/// Each table in a transaction of its own, so that one is locked at a time. Those that have gone are passed over.
+fn reindex_each(tx: Transaction<'_>, tables: impl IntoIterator<Item = Oid>) -> PgResult<()> {
+    for oid in tables {
+        tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::AccessExclusive)?;
+        let table = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
+        if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
+            reindex_table(tx, &table)?;
+        }
+        tx.host.end_in_procedure(true, false)?;
+    }
+    Ok(())
+}
+
+/// The tables of a schema or of the database, if the user owns that.
+pub(super) fn tables_to_reindex(
+    tx: Transaction<'_>,
+    kind: ReindexKind,
+    name: &ObjectName,
+) -> PgResult<Vec<Oid>> {
+    let (scope, name) = (StatementScope::current(tx)?, name.last().as_str());
+    let mut classes = scope.catalog().scan::<PgClass>()?;
+    let whole = if kind == ReindexKind::Schema {
+        let schema = scope.schema_named(name)?;
+        classes.retain(|class| class.relnamespace == schema);
+        ObjectAddress::new(class::NAMESPACE, schema)
+    } else if name == scope.database_name() {
+        classes.retain(|class| class.oid >= FIRST_NORMAL_OID);
+        ObjectAddress::new(class::DATABASE, tx.facts.database)
+    } else {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "can only reindex the currently open database",
+        ));
+    };
+    check_object_owner(&scope, whole, false)?;
+    classes.retain(|class| {
+        matches!(class.relkind, 'r' | 'm')
+            && (class.relpersistence != 't' || scope.own_temporary_schema() == Some(class.relnamespace))
+    });
+    classes.sort_by_key(|class| class.oid);
+    Ok(classes.into_iter().map(|class| class.oid).collect())
+}
+
+/// The trees of system catalogs are found by number, before there is a catalog to look into.
+fn refuse_system(relation: &Relation) -> PgResult<()> {
+    if relation.oid >= FIRST_NORMAL_OID {
+        return Ok(());
+    }
+    Err(PgError::unsupported("REINDEX of system catalogs"))
+}

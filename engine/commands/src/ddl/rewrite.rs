@@ -1,0 +1,135 @@
+//! Rewriting a table: every row is read from the old storage, changed, and written into new, which takes the old one's
+//! place when the transaction commits; then the indexes are made again (PostgreSQL's `ATRewriteTable`).
+
+use super::alter_table::current;
+use super::index_build::build_index;
+use super::row_check::schema_of;
+use super::row_type::check_rows_stored_nowhere_else;
+use redoubt_access::{Direction, HeapScan, InsertOptions, deform, form_tuple};
+use redoubt_analyze::query::Expr;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, Relations, RowEvaluator};
+use redoubt_functions::{Datum, Oid, TupleDesc};
+use redoubt_plan::facts::{PlannerContext, PlannerSettings};
+use redoubt_plan::{CatalogFacts, plan_row};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// How many rows are read between two looks at whether the statement was cancelled.
+const ROWS_PER_CHECK: u64 = 1024;
+
+/// Computes an expression that reads no table, now.
+pub(super) fn evaluate(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datum> {
+    let columns = TupleDesc::new(Vec::new());
+    let mut evaluator = self::evaluator(scope, std::slice::from_ref(expr), &columns)?;
+    scope.with_executor(|context| evaluator.evaluate(context, &[]))?;
+    Ok(evaluator.output(0).clone())
+}
+
+fn evaluator(scope: &StatementScope<'_>, exprs: &[Expr], desc: &TupleDesc) -> PgResult<RowEvaluator> {
+    let env = scope.env();
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+    let settings = PlannerSettings::default();
+    let planner =
+        PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
+    scope.check_may_compute(exprs)?;
+    Ok(RowEvaluator::new(plan_row(exprs, desc, &planner)?))
+}
+
+/// Rewrites a table that the transaction has locked. `values` are the columns that change, by attribute number,
+/// each an expression over the row as it was; `desc` is what rows are to be.
+///
+/// # Errors
+/// `23502` when a column that must have values gets none; those of the expressions and of the indexes.
+pub(super) fn rewrite_table(
+    tx: Transaction<'_>,
+    table: Oid,
+    values: &[(i16, Expr)],
+    desc: &TupleDesc,
+) -> PgResult<()> {
+    // The rows of a partitioned table are its partitions', and a composite type has none.
+    if !current(tx, table)?.has_storage() {
+        return Ok(());
+    }
+    redoubt_buffer::blocking(|| rewrite_rows(tx, table, values, desc))
+}
+
+fn rewrite_rows(tx: Transaction<'_>, table: Oid, values: &[(i16, Expr)], desc: &TupleDesc) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    check_rows_stored_nowhere_else(&scope, &relation)?;
+    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| expr.clone()).collect();
+    let mut evaluator = self::evaluator(&scope, &exprs, &relation.desc)?;
+    let env = scope.env();
+    let storage = scope.storage();
+    let context = ExecContext { env: &env, storage: &storage };
+    let old = scope.open(table)?;
+    let options = InsertOptions { fillfactor: old.fillfactor };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let node = ddl.new_storage(table)?;
+    let heap = scope.engine().heap(node, relation.table_id())?;
+    let mut scan = HeapScan::new(old.heap.clone(), tx.txn().latest_snapshot()?);
+    let (mut row, mut tuple, mut seen) = (Vec::with_capacity(desc.len()), Vec::new(), 0_u64);
+    while let Some((_, found)) = scan.next(Direction::Forward)? {
+        seen += 1;
+        if seen.is_multiple_of(ROWS_PER_CHECK) {
+            tx.facts.backend.check_for_interrupts()?;
+        }
+        row.clear();
+        deform(found, &relation.desc, relation.desc.len(), &mut row)?;
+        evaluator.evaluate(&context, &row)?;
+        for (at, (attnum, _)) in values.iter().enumerate() {
+            row[*attnum as usize - 1] = evaluator.output(at).clone();
+        }
+        check_values(tx, &relation, desc, &row)?;
+        form_tuple(desc, &row, &mut tuple)?;
+        heap.insert(tx.txn(), &mut tuple, options)?;
+    }
+    ddl.adopt_storage(table, node)?;
+    // Every row has all its columns now.
+    for attribute in relation.attributes.iter().filter(|attribute| attribute.atthasmissing) {
+        ddl.change_column(table, attribute.attnum, |row| {
+            row.atthasmissing = false;
+            row.attmissingval = Datum::Null;
+        })?;
+    }
+    Ok(())
+}
+
+fn check_values(tx: Transaction<'_>, relation: &Relation, desc: &TupleDesc, row: &[Datum]) -> PgResult<()> {
+    let mut columns = desc.attrs.iter().zip(row);
+    let lacking = columns.find(|(column, value)| column.not_null && !column.dropped && value.is_null());
+    let Some((column, _)) = lacking else { return Ok(()) };
+    let message =
+        format!("column \"{}\" of relation \"{}\" contains null values", column.name, relation.name);
+    Err(PgError::new(code::NOT_NULL_VIOLATION, message)
+        .table(schema_of(tx, relation)?, &*relation.name)
+        .column(&*column.name))
+}
+
+/// Makes the indexes of a table again.
+///
+/// # Errors
+/// `23505` when a unique index would have duplicates.
+pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+    let relation = current(tx, table)?;
+    if relation.kind == 'p' {
+        return Ok(());
+    }
+    relation.indexes.iter().try_for_each(|index| rebuild_index(tx, table, *index))
+}
+
+/// Makes one index again.
+///
+/// # Errors
+/// As [`rebuild_indexes`].
+pub(super) fn rebuild_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.replace_storage(index)?;
+    ddl.change_index(index, |row| row.indcheckxmin = false)?;
+    drop(scope);
+    build_index(tx, table, index)
+}

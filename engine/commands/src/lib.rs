@@ -1,0 +1,11 @@
+//! Statements that are carried out, not planned: DDL, VACUUM and ANALYZE, COPY, LOCK. Each is a function that takes
+//! what it needs; see README.md.
+
+pub mod copy;
+pub mod ddl;
+pub mod options;
+pub mod scram;
+pub mod sequence;
+pub mod steps;
+pub mod table_locks;
+pub mod vacuum;

@@ -1,0 +1,65 @@
+//! Options of utility statements, as `name value` in parentheses.
+
+use redoubt_analyze::resolve_type_name;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, io};
+use redoubt_sql::tree::{DefElem, SetValue, TypeName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::{Flag, Parameter};
+use redoubt_statement::transaction::Transaction;
+
+/// An option's Boolean value, as PostgreSQL's `defGetBoolean` reads it.
+pub fn option_boolean(element: &DefElem) -> PgResult<bool> {
+    let Some(text) = element.string() else { return Ok(true) };
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "on" | "1" => Ok(true),
+        "false" | "off" | "0" => Ok(false),
+        _ => {
+            let message = format!("{} requires a Boolean value", element.name.as_str());
+            Err(PgError::new(code::SYNTAX_ERROR, message))
+        }
+    }
+}
+
+/// Several values are a list; identifiers in `search_path` are quoted where they must be.
+pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgResult<String> {
+    if let [SetValue::Interval { type_name, text }] = values {
+        return zone_of_interval(tx, type_name, text);
+    }
+    let list = Parameter::by_name(name).is_some_and(|parameter| parameter.is(Flag::List));
+    if values.len() > 1 && !list {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("SET {name} takes only one argument"),
+        ));
+    }
+    let texts: Vec<String> = values
+        .iter()
+        .map(|value| match Parameter::by_name(name) {
+            Some(Parameter::SearchPath) => redoubt_catalog::names::quote_identifier(&value.text()),
+            _ => value.text(),
+        })
+        .collect();
+    Ok(texts.join(", "))
+}
+
+/// SET TIME ZONE INTERVAL: the offset, as a number of hours.
+fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> PgResult<String> {
+    const HOUR_US: f64 = 3600e6;
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let (type_oid, typmod) = resolve_type_name(type_name, redoubt_statement::scope::analysis(&scope, &env))?;
+    let value = io::input(type_oid, typmod, text, &env)?;
+    let too_large = match &value {
+        Datum::Interval(interval) if interval.months != 0 => "months",
+        Datum::Interval(interval) if interval.days == 0 => {
+            return Ok((interval.usecs as f64 / HOUR_US).to_string());
+        }
+        _ => "days",
+    };
+    let shown = io::output_string(&value, type_oid, &env)?;
+    let message = format!("invalid value for parameter \"TimeZone\": \"INTERVAL '{shown}'\"");
+    let detail = format!("Cannot specify {too_large} in time zone interval.");
+    Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).detail(detail))
+}

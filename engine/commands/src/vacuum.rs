@@ -1,0 +1,420 @@
+//! VACUUM and ANALYZE, asked for or automatic.
+//!
+//! Each table is vacuumed in a transaction of its own, as in PostgreSQL, so that dead rows of the tables done
+//! before do not wait for the last. Transaction numbers have 64 bits: there is nothing to freeze, and FREEZE
+//! asks for what holds anyway.
+
+pub(crate) mod cluster;
+mod full;
+mod sample;
+mod tree;
+
+pub use cluster::{cluster_all, cluster_table};
+
+use crate::options::option_boolean;
+use crate::steps::Steps;
+use full::vacuum_full;
+use redoubt_access::{AccessMethod, VacuumOptions, VacuumStats};
+use redoubt_catalog::Relation;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgClass;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_exec::Relations;
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{DefElem, Ident, Vacuum, VacuumRelation};
+use redoubt_statement::scope::{PG_CATALOG, StatementScope};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use sample::analyze_table;
+use std::sync::Arc;
+
+/// What a VACUUM or ANALYZE is to do.
+#[derive(Clone, Copy, Debug)]
+struct Options {
+    analyze: bool,
+    verbose: bool,
+    skip_locked: bool,
+    all_pages: bool,
+    /// Whether empty pages at the end are given up; the table's own parameter says so if nobody else does.
+    truncate: Option<bool>,
+    /// Into new storage.
+    full: bool,
+}
+
+/// A table to look after, and the columns that were asked for.
+struct Target {
+    relid: Oid,
+    /// As the statement names it. Who is only there because of others, or because of all, is passed over without a word.
+    name: Option<Arc<str>>,
+    columns: Vec<i16>,
+}
+
+/// VACUUM, with ANALYZE or without, or ANALYZE where nothing has begun: each table in a transaction of its own.
+pub fn vacuum(steps: &mut dyn Steps, statement: &Vacuum) -> PgResult<()> {
+    let options = read_options(statement)?;
+    let verb = if statement.is_vacuum { "vacuum" } else { "analyze" };
+    steps.tx().check_outside(&verb.to_uppercase())?;
+    check_columns(statement, options)?;
+    steps.tx().ensure_transaction()?;
+    let targets = vacuum_targets(steps.tx(), &statement.relations, verb)?;
+    // The transaction that found the tables must not hold their dead rows back.
+    steps.commit()?;
+    for target in &targets {
+        if statement.is_vacuum {
+            steps.tx().ensure_transaction()?;
+            // Catalogs that nobody has named are vacuumed where they are.
+            let stays = target.relid < FIRST_NORMAL_OID && statement.relations.is_empty();
+            let is_done = match options.full && !stays {
+                true => vacuum_full(steps.tx(), target, options)?,
+                false => vacuum_table(steps.tx(), target, options)?,
+            };
+            steps.commit()?;
+            if !is_done {
+                continue;
+            }
+        }
+        if options.analyze {
+            steps.tx().ensure_transaction()?;
+            analyze_table(steps.tx(), target, options)?;
+            steps.commit()?;
+        }
+    }
+    Ok(())
+}
+
+/// ANALYZE in a transaction that does more.
+pub fn analyze_tables(tx: Transaction<'_>, statement: &Vacuum) -> PgResult<()> {
+    let options = read_options(statement)?;
+    if statement.is_vacuum {
+        return tx.check_outside("VACUUM");
+    }
+    check_columns(statement, options)?;
+    tx.ensure_transaction()?;
+    let targets = vacuum_targets(tx, &statement.relations, "analyze")?;
+    targets.iter().try_for_each(|target| analyze_table(tx, target, options))
+}
+
+/// Whether the user may do this to a table; a warning says that it is passed over (`vacuum_is_permitted_for_relation`).
+fn may_maintain(scope: &StatementScope<'_>, class: &PgClass, verb: &str) -> PgResult<bool> {
+    let (catalog, user) = (scope.catalog(), scope.facts().user_oid());
+    if scope.facts().superuser() || catalog.has_privileges_of(user, class.relowner)? {
+        return Ok(true);
+    }
+    let database = catalog.database_by_oid(scope.facts().database)?;
+    if let Some(row) = database.filter(|_| !class.relisshared)
+        && catalog.has_privileges_of(user, row.datdba)?
+    {
+        return Ok(true);
+    }
+    let who = match class.relisshared {
+        true => "superuser",
+        false if class.relnamespace == PG_CATALOG => "superuser or database owner",
+        false => "table or database owner",
+    };
+    let message = format!("skipping \"{}\" --- only {who} can {verb} it", class.relname);
+    scope.tx.warn(code::WARNING, message);
+    Ok(false)
+}
+
+/// The tables that were named, or all there are, less those that the user has no business with.
+fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> PgResult<Vec<Target>> {
+    let scope = StatementScope::current(tx)?;
+    let catalog = scope.catalog();
+    if named.is_empty() {
+        let mut classes: Vec<PgClass> = catalog.scan()?;
+        let own = scope.own_temporary_schema();
+        // Others' temporary tables are theirs to look after.
+        classes.retain(|class| {
+            matches!(class.relkind, 'r' | 'm' | 'p')
+                && (class.relpersistence != 't' || own == Some(class.relnamespace))
+        });
+        classes.sort_by_key(|class| class.oid);
+        let mut permitted = Vec::with_capacity(classes.len());
+        for class in classes {
+            if may_maintain(&scope, &class, verb)? {
+                permitted.push(class);
+            }
+        }
+        let target = |class: PgClass| Target { relid: class.oid, name: None, columns: Vec::new() };
+        return Ok(permitted.into_iter().map(target).collect());
+    }
+    let mut targets = Vec::with_capacity(named.len());
+    for one in named {
+        let relation = scope.relation_named(&one.name)?;
+        if !may_maintain(&scope, &relation.class, verb)? {
+            continue;
+        }
+        let columns = columns_of(&relation, &one.columns)?;
+        targets.push(Target { relid: relation.oid, name: Some(relation.name.clone()), columns });
+        if relation.kind != 'p' {
+            continue;
+        }
+        for (part, _) in catalog.tree_of(relation.oid)?.into_iter().skip(1) {
+            let columns = columns_of(&*scope.relation(part)?, &one.columns)?;
+            targets.push(Target { relid: part, name: None, columns });
+        }
+    }
+    Ok(targets)
+}
+
+/// Locks a table for vacuum or analyze; partitioned ones have no rows of their own. `None` if it is gone, locked by
+/// others, or nothing for them.
+fn lock_target(
+    tx: Transaction<'_>,
+    target: &Target,
+    mode: LockMode,
+    options: Options,
+    verb: &str,
+) -> PgResult<Option<Arc<Relation>>> {
+    let pass_over = |code, why: &str| {
+        if let Some(name) = &target.name {
+            tx.warn(code, format!("skipping {verb} of \"{name}\" --- {why}"));
+        }
+        Ok(None)
+    };
+    let is_gone = || pass_over(code::UNDEFINED_TABLE, "relation no longer exists");
+    let scope = StatementScope::current(tx)?;
+    let Some(relation) = scope.catalog().relation_by_oid(target.relid)? else { return is_gone() };
+    let database = if relation.class.relisshared { 0 } else { tx.facts.database };
+    let tag = LockTag::Relation { database, relation: target.relid };
+    let wait = if options.skip_locked { LockWait::NoWait } else { LockWait::Block };
+    if tx.txn().lock(tag, mode, wait)? == LockOutcome::NotAvailable {
+        return pass_over(code::LOCK_NOT_AVAILABLE, "lock not available");
+    }
+    let scope = StatementScope::current(tx)?;
+    let Some(relation) = scope.catalog().relation_by_oid(target.relid)? else { return is_gone() };
+    // The owner may have changed while the lock was waited for.
+    if !may_maintain(&scope, &relation.class, verb)? {
+        return Ok(None);
+    }
+    if !matches!(relation.kind, 'r' | 'm' | 'p') {
+        let message =
+            format!("skipping \"{}\" --- cannot {verb} non-tables or special system tables", relation.name);
+        tx.warn(code::WRONG_OBJECT_TYPE, message);
+        return Ok(None);
+    }
+    Ok(Some(relation))
+}
+
+/// Vacuums a table where it is; false if it was passed over.
+fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
+    let mode = LockMode::ShareUpdateExclusive;
+    let Some(relation) = lock_target(tx, target, mode, options, "vacuum")? else { return Ok(false) };
+    if relation.kind == 'p' {
+        return Ok(true);
+    }
+    let scope = StatementScope::current(tx)?;
+    let table = scope.open(relation.oid)?;
+    let indexes = scope.catalog().indexes_of(&relation)?;
+    let trees: PgResult<Vec<Arc<dyn AccessMethod>>> =
+        indexes.iter().map(|index| index.open(scope.engine())).collect();
+    let trees = trees?;
+    if options.verbose {
+        let place = format!("{}.{}.{}", tx.facts.database_name, table.schema, table.name);
+        inform(tx, format!("vacuuming \"{place}\""));
+    }
+    // Its own snapshot would keep rows that died since from being removed.
+    drop(scope);
+    let how = VacuumOptions { all_pages: options.all_pages, ..VacuumOptions::default() };
+    let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
+    let stats = redoubt_buffer::blocking(run)?;
+    let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate")).unwrap_or(true);
+    let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
+    note_sizes(tx, &relation, &table.heap, &stats)?;
+    tx.facts.shared.counters.vacuumed((relation.database, relation.oid), stats.rows_recently_dead);
+    if options.verbose {
+        inform(
+            tx,
+            format!(
+                "finished vacuuming \"{}.{}.{}\": index scans: {}\n\
+             pages: {} removed, {} remain, {} scanned\n\
+             tuples: {} removed, {} remain, {} are dead but not yet removable",
+                tx.facts.database_name,
+                table.schema,
+                table.name,
+                stats.index_passes,
+                cut,
+                table.heap.nblocks(),
+                stats.pages_scanned,
+                stats.rows_removed,
+                stats.rows_left,
+                stats.rows_recently_dead,
+            ),
+        );
+    }
+    Ok(true)
+}
+
+/// Gives up empty pages at the table's end, if nobody else is using the table and there are enough to be
+/// worth the lock. Returns how many.
+fn truncate_tail(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    stats: &VacuumStats,
+    heap: &redoubt_access::Heap,
+) -> PgResult<u32> {
+    /// PostgreSQL's `REL_TRUNCATE_MINIMUM` and `REL_TRUNCATE_FRACTION`.
+    const ENOUGH_PAGES: u32 = 1000;
+    const ENOUGH_FRACTION: u32 = 16;
+    let empty = stats.empty_tail_pages;
+    if empty == 0 || (empty < ENOUGH_PAGES && empty < stats.pages / ENOUGH_FRACTION) {
+        return Ok(0);
+    }
+    let tag = LockTag::Relation { database: relation.database, relation: relation.oid };
+    if tx.txn().lock(tag, LockMode::AccessExclusive, LockWait::NoWait)? == LockOutcome::NotAvailable {
+        return Ok(0);
+    }
+    heap.truncate_empty_tail()
+}
+
+/// Tells `pg_class` how large the table and its indexes are.
+fn note_sizes(
+    tx: Transaction<'_>,
+    relation: &Relation,
+    heap: &redoubt_access::Heap,
+    stats: &VacuumStats,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    // Pages that were passed over hold as many rows as they did when they were counted.
+    let known = f64::from(relation.class.reltuples.max(0.0));
+    let skipped = f64::from(stats.pages - stats.pages_scanned);
+    let old_pages = f64::from(relation.class.relpages.max(0));
+    let before = if old_pages > 0.0 { known / old_pages * skipped } else { 0.0 };
+    let rows = (before + stats.rows_left as f64 - stats.rows_recently_dead as f64).max(0.0);
+    let visible = heap.all_visible_blocks()?;
+    let pages = heap.nblocks();
+    scope.store().set_relation_size(relation.oid, pages as i32, rows as f32, visible as i32)?;
+    for index in scope.catalog().indexes_of(relation)? {
+        let pages = index.open(scope.engine())?.nblocks();
+        scope.store().set_relation_size(index.oid, pages as i32, rows as f32, 0)?;
+    }
+    Ok(())
+}
+
+fn inform(tx: Transaction<'_>, message: String) {
+    let report = PgError::report(Severity::Info, code::SUCCESSFUL_COMPLETION, message);
+    tx.notice(report);
+}
+
+/// Autovacuum's work on one table.
+pub fn look_after_table(
+    steps: &mut dyn Steps,
+    relation: &Relation,
+    vacuum: bool,
+    analyze: bool,
+) -> PgResult<()> {
+    let target = Target { relid: relation.oid, name: None, columns: Vec::new() };
+    let options = Options {
+        analyze,
+        verbose: false,
+        // Whoever has the table locked would only be kept waiting by somebody who waits for it.
+        skip_locked: true,
+        all_pages: false,
+        truncate: None,
+        full: false,
+    };
+    if vacuum {
+        steps.tx().ensure_transaction()?;
+        vacuum_table(steps.tx(), &target, options)?;
+        steps.commit()?;
+    }
+    if analyze {
+        steps.tx().ensure_transaction()?;
+        analyze_table(steps.tx(), &target, options)?;
+        steps.commit()?;
+    }
+    Ok(())
+}
+
+/// The numbers of columns that are named.
+fn columns_of(relation: &Relation, named: &[Ident]) -> PgResult<Vec<i16>> {
+    let mut columns: Vec<i16> = Vec::with_capacity(named.len());
+    for column in named {
+        let wrong = |code, what: &str| {
+            let message = format!("column \"{}\" of relation \"{}\" {what}", column.name, relation.name);
+            PgError::new(code, message)
+        };
+        let index = relation.desc.position(column.as_str());
+        let attno =
+            index.map(|at| at as i16 + 1).ok_or_else(|| wrong(code::UNDEFINED_COLUMN, "does not exist"))?;
+        if columns.contains(&attno) {
+            return Err(wrong(code::DUPLICATE_COLUMN, "appears more than once"));
+        }
+        columns.push(attno);
+    }
+    Ok(columns)
+}
+
+fn read_options(statement: &Vacuum) -> PgResult<Options> {
+    let mut options = Options {
+        analyze: !statement.is_vacuum,
+        verbose: false,
+        skip_locked: false,
+        all_pages: false,
+        truncate: None,
+        full: false,
+    };
+    let command = if statement.is_vacuum { "VACUUM" } else { "ANALYZE" };
+    let mut workers = 0;
+    for element in &statement.options {
+        match (element.name.as_str(), statement.is_vacuum) {
+            ("verbose", _) => options.verbose = option_boolean(element)?,
+            ("skip_locked", _) => options.skip_locked = option_boolean(element)?,
+            ("analyze", true) => options.analyze = option_boolean(element)?,
+            ("disable_page_skipping", true) => options.all_pages = option_boolean(element)?,
+            ("truncate", true) => options.truncate = Some(option_boolean(element)?),
+            // Rows are never frozen, and long values are vacuumed with their table.
+            ("freeze" | "process_toast", true) => {
+                option_boolean(element)?;
+            }
+            ("full", true) => options.full = option_boolean(element)?,
+            ("index_cleanup", true) => check_index_cleanup(element)?,
+            ("parallel", true) => workers = check_parallel(element)?,
+            (name, _) => {
+                let message = format!("unrecognized {command} option \"{name}\"");
+                return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)));
+            }
+        }
+    }
+    let refuse = |message: &str| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    match options.full {
+        true if workers > 0 => refuse("VACUUM FULL cannot be performed in parallel"),
+        true if options.all_pages => refuse("VACUUM option DISABLE_PAGE_SKIPPING cannot be used with FULL"),
+        _ => Ok(options),
+    }
+}
+
+/// Indexes are always cleaned: leaving dead rows' entries is what the option exists to allow.
+fn check_index_cleanup(element: &DefElem) -> PgResult<()> {
+    match element.string().as_deref() {
+        Some("auto") => Ok(()),
+        _ if option_boolean(element)? => Ok(()),
+        _ => Err(PgError::unsupported("VACUUM without cleaning indexes")),
+    }
+}
+
+/// Workers to use at most; one is used.
+fn check_parallel(element: &DefElem) -> PgResult<i32> {
+    const MAX_WORKERS: i32 = 1024;
+    let workers = element.string().and_then(|text| text.parse::<i32>().ok());
+    match workers {
+        Some(workers @ 0..=MAX_WORKERS) => Ok(workers),
+        Some(_) => {
+            let message = format!("parallel workers for vacuum must be between 0 and {MAX_WORKERS}");
+            Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)))
+        }
+        None => {
+            let message = format!("parallel option requires a value between 0 and {MAX_WORKERS}");
+            Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(element.pos)))
+        }
+    }
+}
+
+/// Columns are for ANALYZE.
+fn check_columns(statement: &Vacuum, options: Options) -> PgResult<()> {
+    if options.analyze || statement.relations.iter().all(|relation| relation.columns.is_empty()) {
+        return Ok(());
+    }
+    let message = "ANALYZE option must be specified when a column list is provided";
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}

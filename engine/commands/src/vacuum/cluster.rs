@@ -1,0 +1,172 @@
+//! CLUSTER: a table is written anew in the order of an index, which is remembered for the next time (PostgreSQL's
+//! `cluster.c`).
+
+use super::full::move_table;
+use super::inform;
+use crate::ddl::lookup::{check_owner, lock_existing};
+use crate::ddl::truncate::check_not_in_use;
+use crate::steps::Steps;
+use redoubt_access::IndexKind;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgIndex;
+use redoubt_catalog::{Index, IndexMethod, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{Ident, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// CLUSTER of one table.
+pub fn cluster_table(
+    tx: Transaction<'_>,
+    verbose: bool,
+    name: &ObjectName,
+    index: Option<&Ident>,
+) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    if !matches!(table.kind, 'r' | 'm' | 'p') {
+        let message = format!("\"{}\" is not a table or materialized view", table.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    let scope = StatementScope::current(tx)?;
+    check_owner(&scope, &table)?;
+    let index = match index {
+        Some(index) => named_index(&scope, &table, index)?,
+        None => remembered_index(&scope, &table)?,
+    };
+    drop(scope);
+    if table.kind == 'p' {
+        return Err(PgError::unsupported("CLUSTER of a partitioned table"));
+    }
+    order_by_index(tx, verbose, &table, &index)
+}
+
+/// CLUSTER of all tables that have been clustered before, each in a transaction of its own.
+pub fn cluster_all(steps: &mut dyn Steps, verbose: bool) -> PgResult<()> {
+    steps.tx().check_outside("CLUSTER")?;
+    steps.tx().ensure_transaction()?;
+    let scope = StatementScope::current(steps.tx())?;
+    let mut indexes: Vec<PgIndex> = scope.catalog().scan()?;
+    indexes.retain(|index| index.indisclustered);
+    indexes.sort_by_key(|index| index.indrelid);
+    let mut tables = Vec::new();
+    for index in indexes {
+        let table = scope.catalog().relation_by_oid(index.indrelid)?;
+        let Some(table) = table.filter(|table| table.kind != 'p') else { continue };
+        if steps.tx().facts.superuser()
+            || scope.catalog().has_privileges_of(steps.tx().facts.user_oid(), table.class.relowner)?
+        {
+            tables.push((index.indrelid, index.indexrelid));
+        }
+    }
+    drop(scope);
+    for (table, index) in tables {
+        steps.commit()?;
+        steps.tx().ensure_transaction()?;
+        steps.tx().lock_relation(&StatementScope::current(steps.tx())?, table, LockMode::AccessExclusive)?;
+        let scope = StatementScope::current(steps.tx())?;
+        // It may have gone, or have been clustered otherwise, while the lock was waited for.
+        let Some(table) = scope.catalog().relation_by_oid(table)? else { continue };
+        let Some(index) = scope.catalog().index_by_oid(index)? else { continue };
+        drop(scope);
+        if index.row.indisclustered {
+            order_by_index(steps.tx(), verbose, &table, &index)?;
+        }
+    }
+    Ok(())
+}
+
+/// Remembers an index, or none, as the one that the table is clustered by (ALTER TABLE ... CLUSTER ON).
+pub(crate) fn set_clustered(tx: Transaction<'_>, table: Oid, index: Option<&Ident>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let index = match index {
+        Some(name) => {
+            let index = named_index(&scope, &relation, name)?;
+            check_clusterable(&relation, &index)?;
+            Some(index.oid)
+        }
+        None => None,
+    };
+    if relation.kind == 'p' {
+        let message = "cannot mark index clustered in partitioned table";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    drop(scope);
+    mark_clustered(tx, &relation, index)
+}
+
+fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    for index in scope.catalog().indexes_of(table)? {
+        let is_chosen = chosen == Some(index.oid);
+        if index.row.indisclustered != is_chosen {
+            ddl.change_index(index.oid, |row| row.indisclustered = is_chosen)?;
+        }
+    }
+    Ok(())
+}
+
+fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
+    check_not_in_use(tx, table, "CLUSTER")?;
+    check_clusterable(table, index)?;
+    if table.oid < FIRST_NORMAL_OID {
+        // The storage of catalogs is found by number, before there is a catalog to look into.
+        return Err(PgError::unsupported("CLUSTER of system catalogs"));
+    }
+    if verbose {
+        let schema = StatementScope::current(tx)?.open(table.oid)?.schema;
+        inform(tx, format!("clustering \"{schema}.{}\" using sequential scan and sort", table.name));
+    }
+    mark_clustered(tx, table, Some(index.oid))?;
+    move_table(tx, table.oid, Some(index.oid)).map(drop)
+}
+
+/// The index of this name in the table's schema.
+fn named_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident) -> PgResult<Arc<Index>> {
+    let Some(found) = scope.catalog().relation_by_name(table.namespace, name.as_str())? else {
+        let message = format!("index \"{}\" for table \"{}\" does not exist", name.name, table.name);
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    };
+    let index = scope.catalog().index_by_oid(found.oid)?.filter(|index| index.table == table.oid);
+    index.ok_or_else(|| {
+        let message = format!("\"{}\" is not an index for table \"{}\"", name.name, table.name);
+        PgError::new(code::WRONG_OBJECT_TYPE, message)
+    })
+}
+
+fn remembered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Arc<Index>> {
+    let mut indexes = scope.catalog().indexes_of(table)?.into_iter();
+    indexes.find(|index| index.row.indisclustered).ok_or_else(|| {
+        let message = format!("there is no previously clustered index for table \"{}\"", table.name);
+        PgError::new(code::UNDEFINED_OBJECT, message)
+    })
+}
+
+/// Whether the index has all rows, in an order.
+fn check_clusterable(table: &Relation, index: &Index) -> PgResult<()> {
+    let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    let method = IndexMethod::by_oid(index.method);
+    if !method.is_some_and(|method| method.can_cluster) {
+        return refuse(format!(
+            "cannot cluster on index \"{}\" because access method does not support clustering",
+            index.name
+        ));
+    }
+    if index.predicate.is_some() {
+        return refuse(format!("cannot cluster on partial index \"{}\"", index.name));
+    }
+    if !index.row.indisvalid && table.kind != 'p' {
+        return refuse(format!("cannot cluster on invalid index \"{}\"", index.name));
+    }
+    if method.and_then(|method| method.kind()) == Some(IndexKind::Gist) {
+        return Err(PgError::unsupported("CLUSTER by a GiST index"));
+    }
+    Ok(())
+}

@@ -1,0 +1,121 @@
+//! VACUUM FULL: what anybody may see of a table moves into new storage, so that the old one's free space is given back; for
+//! CLUSTER in the order of an index (PostgreSQL's `cluster_rel`). Versions keep their stamps: snapshots that are older than the move see what they saw.
+
+use super::{Options, Target, inform, lock_target};
+use crate::ddl::index_build::with_sorted_keys;
+use crate::ddl::rewrite::rebuild_indexes;
+use crate::ddl::truncate::check_not_in_use;
+use redoubt_access::{InsertOptions, RowChain, RowVersions};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::Relations;
+use redoubt_functions::Oid;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+
+/// How many rows are moved between two looks at whether the statement was cancelled.
+const ROWS_PER_CHECK: u64 = 1024;
+
+/// What was moved.
+pub(super) struct Moved {
+    live: u64,
+    recently_dead: u64,
+    old_pages: u32,
+}
+
+/// Vacuums one table into new storage; false if it was passed over.
+pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<bool> {
+    if target.relid < FIRST_NORMAL_OID {
+        // The storage of catalogs is found by number, before there is a catalog to look into.
+        return Err(PgError::unsupported("VACUUM FULL of system catalogs"));
+    }
+    let Some(relation) = lock_target(tx, target, LockMode::AccessExclusive, options, "vacuum")? else {
+        return Ok(false);
+    };
+    if relation.kind == 'p' {
+        return Ok(true);
+    }
+    check_not_in_use(tx, &relation, "VACUUM")?;
+    let scope = StatementScope::current(tx)?;
+    let schema = scope.open(relation.oid)?.schema;
+    if options.verbose {
+        inform(tx, format!("vacuuming \"{schema}.{}\"", relation.name));
+    }
+    drop(scope);
+    let moved = move_table(tx, relation.oid, None)?;
+    tx.facts.shared.counters.vacuumed((relation.database, relation.oid), moved.recently_dead);
+    if options.verbose {
+        inform(
+            tx,
+            format!(
+                "\"{schema}.{}\": {} row versions moved out of {} pages, {} of them dead but not yet removable",
+                relation.name,
+                moved.live + moved.recently_dead,
+                moved.old_pages,
+                moved.recently_dead,
+            ),
+        );
+    }
+    Ok(true)
+}
+
+/// Moves a table that the transaction has for itself into new storage, in the order of an index if one is named, and
+/// makes its indexes again.
+pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) -> PgResult<Moved> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let moved = redoubt_buffer::blocking(|| move_versions(&scope, &relation, order))?;
+    drop(scope);
+    rebuild_indexes(tx, table)?;
+    Ok(moved)
+}
+
+fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<Oid>) -> PgResult<Moved> {
+    let old = scope.open(relation.oid)?;
+    let options = InsertOptions { fillfactor: old.fillfactor };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let node = ddl.new_storage(relation.oid)?;
+    let heap = scope.engine().heap(node, relation.table_id())?;
+    let mut moved = Moved { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };
+    let mut version = Vec::new();
+    let mut take = |row: RowChain<'_>| {
+        for bytes in row.versions {
+            version.clear();
+            version.extend_from_slice(bytes);
+            heap.insert_version(scope.tx.txn(), &mut version, options)?;
+        }
+        let live = u64::from(row.live);
+        moved.live += live;
+        moved.recently_dead += row.versions.len() as u64 - live;
+        match (moved.live + moved.recently_dead).is_multiple_of(ROWS_PER_CHECK) {
+            true => scope.facts().backend.check_for_interrupts(),
+            false => Ok(()),
+        }
+    };
+    let mut rows = RowVersions::new(old.heap.clone(), scope.tx.txn());
+    match order {
+        None => {
+            while let Some(row) = rows.next_row()? {
+                take(row)?;
+            }
+        }
+        Some(index) => {
+            let all = RowVersions::new(old.heap.clone(), scope.tx.txn());
+            with_sorted_keys(scope, relation, index, all, |_, keys| {
+                while let Some(root) = keys.next_row()? {
+                    rows.row_at(root)?.map_or(Ok(()), &mut take)?;
+                }
+                Ok(())
+            })?;
+        }
+    }
+    ddl.adopt_storage(relation.oid, node)?;
+    ddl.note_in_relation(relation.oid, |row| {
+        row.relpages = heap.nblocks() as i32;
+        row.reltuples = moved.live as f32;
+    })?;
+    Ok(moved)
+}

@@ -1,0 +1,198 @@
+//! ANALYZE: a random sample of a table's rows, and what it says, written to `pg_statistic` and `pg_class`.
+
+use super::tree::{analyze_tree, schema_of};
+use super::{Options, Target, inform, lock_target};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::rows::PgStatistic;
+use redoubt_error::PgResult;
+use redoubt_exec::Relations;
+use redoubt_functions::{ArrayValue, Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::statistics::column_statistics::ColumnStatistics;
+use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// `pg_class.oid` of `pg_statistic`.
+const PG_STATISTIC: Oid = 2619;
+/// `pg_statistic.stakind` of most common values, histogram and correlation.
+const KIND_COMMON: i16 = 1;
+const KIND_HISTOGRAM: i16 = 2;
+const KIND_CORRELATION: i16 = 3;
+
+pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<()> {
+    let Some(relation) = lock_target(tx, target, LockMode::ShareUpdateExclusive, options, "analyze")? else {
+        return Ok(());
+    };
+    if relation.oid == PG_STATISTIC {
+        // Statistics of statistics: its values are of all types at once. PostgreSQL skips it silently, too.
+        return Ok(());
+    }
+    let scope = StatementScope::current(tx)?;
+    let columns = columns_to_analyze(tx, &relation, &target.columns);
+    if relation.kind == 'p' {
+        if options.verbose {
+            let place = format!("{}.{}", schema_of(&scope, &relation)?, relation.name);
+            inform(tx, format!("analyzing \"{place}\" inheritance tree"));
+        }
+        let rows = analyze_tree(&scope, &relation, &columns, options)?;
+        // It has no pages, which PostgreSQL says so.
+        scope.store().set_relation_size(relation.oid, -1, rows as f32, 0)?;
+        return tx.txn().advance_command();
+    }
+    let most = columns.iter().map(|column| column.target).max().unwrap_or(0);
+    let rows = redoubt_buffer::blocking(|| tx.sample(&scope, &relation, most.max(100) * ROWS_PER_TARGET))?;
+    if options.verbose {
+        let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
+        inform(tx, format!("analyzing \"{place}\""));
+        inform(
+            tx,
+            format!(
+                "\"{}\": {} rows in sample, {:.0} estimated total rows in {} pages",
+                relation.name,
+                rows.rows.len(),
+                rows.table_rows,
+                rows.pages
+            ),
+        );
+    }
+    // What no row says is not known.
+    for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
+        let statistics = tx.column_statistics(&scope, &relation, column, &rows)?;
+        store_statistics(&scope, &relation, column.attno, &statistics, false)?;
+    }
+    let visible = scope.open(relation.oid)?.heap.all_visible_blocks()?;
+    let store = scope.store();
+    store.set_relation_size(relation.oid, rows.pages as i32, rows.table_rows as f32, visible as i32)?;
+    for index in scope.catalog().indexes_of(&relation)? {
+        let pages = index.open(scope.engine())?.nblocks();
+        store.set_relation_size(index.oid, pages as i32, rows.table_rows as f32, 0)?;
+    }
+    if relation.class.relhassubclass {
+        analyze_tree(&scope, &relation, &columns, options)?;
+    }
+    tx.facts.shared.counters.analyzed((relation.database, relation.oid));
+    tx.txn().advance_command()
+}
+
+fn columns_to_analyze(tx: Transaction<'_>, relation: &Relation, asked: &[i16]) -> Vec<Column> {
+    let default = tx.settings.int(Parameter::DefaultStatisticsTarget);
+    let column = |attno: i16| {
+        let attribute = &relation.attributes[attno as usize - 1];
+        let target = if attribute.attstattarget < 0 { default } else { attribute.attstattarget.into() };
+        Column { attno, target: target as usize }
+    };
+    (1..=relation.desc.len() as i16)
+        .filter(|attno| !relation.desc.attrs[*attno as usize - 1].dropped)
+        .filter(|attno| asked.is_empty() || asked.contains(attno))
+        .map(column)
+        .filter(|column| column.target > 0)
+        .collect()
+}
+
+/// Keeps a column's statistics: those of the table's own rows, or those over the tables that inherit from it too.
+pub(super) fn store_statistics(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    attno: i16,
+    statistics: &ColumnStatistics,
+    inherited: bool,
+) -> PgResult<()> {
+    let attribute = &relation.desc.attrs[attno as usize - 1];
+    let operators = scope.catalog().sort_operators(attribute.type_oid)?;
+    let mut slots = Slots::default();
+    if !statistics.common.is_empty() {
+        let (values, fractions) = statistics.common.iter().cloned().unzip::<_, _, Vec<_>, Vec<f64>>();
+        slots.add(KIND_COMMON, operators.equal, Some(fractions), Some(values));
+    }
+    if !statistics.histogram.is_empty() {
+        slots.add(KIND_HISTOGRAM, operators.less, None, Some(statistics.histogram.clone()));
+    }
+    if let Some(correlation) = statistics.correlation {
+        slots.add(KIND_CORRELATION, operators.less, Some(vec![correlation]), None);
+    }
+    let mut row = slots.row(relation.oid, attno, statistics, attribute.type_oid, attribute.collation);
+    row.stainherit = inherited;
+    // What the column's options say counts instead of the estimate, unless it is 0.
+    let option = if inherited { "n_distinct_inherited=" } else { "n_distinct=" };
+    let mut options = relation.attributes[attno as usize - 1].attoptions.iter().flatten();
+    let said = options.find_map(|text| text.strip_prefix(option)?.parse::<f32>().ok());
+    row.stadistinct = said.filter(|said| *said != 0.0).unwrap_or(row.stadistinct);
+    Ddl::new(scope.store(), &scope.path).replace_statistics(&row)
+}
+
+/// One of `pg_statistic`'s five places for statistics of whatever kind.
+#[derive(Default)]
+struct Slot {
+    kind: i16,
+    operator: Oid,
+    numbers: Option<Vec<f32>>,
+    values: Option<Vec<Datum>>,
+}
+
+#[derive(Default)]
+struct Slots {
+    used: usize,
+    slots: [Slot; 5],
+}
+
+impl Slots {
+    fn add(&mut self, kind: i16, operator: Oid, numbers: Option<Vec<f64>>, values: Option<Vec<Datum>>) {
+        let numbers = numbers.map(|numbers| numbers.into_iter().map(|number| number as f32).collect());
+        self.slots[self.used] = Slot { kind, operator, numbers, values };
+        self.used += 1;
+    }
+
+    fn row(
+        self,
+        relid: Oid,
+        attno: i16,
+        statistics: &ColumnStatistics,
+        type_oid: Oid,
+        collation: Oid,
+    ) -> PgStatistic {
+        let [one, two, three, four, five] = self.slots;
+        let collation_of = |slot: &Slot| if slot.kind == 0 { 0 } else { collation };
+        let values = |values: Option<Vec<Datum>>| {
+            values.map_or(Datum::Null, |values| {
+                Datum::Array(Arc::new(ArrayValue::from_elems(type_oid, values)))
+            })
+        };
+        PgStatistic {
+            starelid: relid,
+            staattnum: attno,
+            stainherit: false,
+            stanullfrac: statistics.null_fraction as f32,
+            stawidth: statistics.width,
+            stadistinct: statistics.distinct as f32,
+            stakind1: one.kind,
+            stakind2: two.kind,
+            stakind3: three.kind,
+            stakind4: four.kind,
+            stakind5: five.kind,
+            staop1: one.operator,
+            staop2: two.operator,
+            staop3: three.operator,
+            staop4: four.operator,
+            staop5: five.operator,
+            stacoll1: collation_of(&one),
+            stacoll2: collation_of(&two),
+            stacoll3: collation_of(&three),
+            stacoll4: collation_of(&four),
+            stacoll5: collation_of(&five),
+            stanumbers1: one.numbers,
+            stanumbers2: two.numbers,
+            stanumbers3: three.numbers,
+            stanumbers4: four.numbers,
+            stanumbers5: five.numbers,
+            stavalues1: values(one.values),
+            stavalues2: values(two.values),
+            stavalues3: values(three.values),
+            stavalues4: values(four.values),
+            stavalues5: values(five.values),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! ANALYZE of a table that others inherit from: what the rows of all of them say together
+//! (PostgreSQL's `acquire_inherited_sample_rows`).
+
+use super::sample::store_statistics;
+use super::{Options, inform};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::PgResult;
+use redoubt_exec::Relations;
+use redoubt_functions::Datum;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET, Rows};
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+/// The name of a relation's schema.
+pub(super) fn schema_of(scope: &StatementScope<'_>, relation: &Relation) -> PgResult<Arc<str>> {
+    let schema = scope.catalog().namespace_by_oid(relation.namespace)?;
+    Ok(schema.map_or_else(|| "".into(), |schema| schema.nspname.clone()))
+}
+
+/// Gathers statistics over an inheritance tree, and says about how many rows there are; a table that has lost its
+/// children is marked as having none.
+pub(super) fn analyze_tree(
+    scope: &StatementScope<'_>,
+    root: &Arc<Relation>,
+    columns: &[Column],
+    options: Options,
+) -> PgResult<f64> {
+    let mut tables = Vec::new();
+    let tree = scope.catalog().tree_of(root.oid)?;
+    for (oid, _) in &tree {
+        scope.tx.lock_relation(scope, *oid, LockMode::AccessShare)?;
+        let table = scope.relation(*oid)?;
+        let others = table.persistence == 't' && scope.own_temporary_schema() != Some(table.namespace);
+        if table.has_storage() && !others {
+            tables.push(table);
+        }
+    }
+    if tree.len() == 1 {
+        if options.verbose {
+            let schema = schema_of(scope, root)?;
+            inform(
+                scope.tx,
+                format!(
+                    "skipping analyze of \"{schema}.{}\" inheritance tree --- this inheritance tree contains no \
+                 child tables",
+                    root.name
+                ),
+            );
+        }
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.change_relation(root.oid, |row| row.relhassubclass = false)?;
+        return Ok(0.0);
+    }
+    let rows = redoubt_buffer::blocking(|| sample_tree(scope, root, &tables, columns))?;
+    for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
+        let statistics = scope.tx.column_statistics(scope, root, column, &rows)?;
+        store_statistics(scope, root, column.attno, &statistics, true)?;
+    }
+    Ok(rows.table_rows)
+}
+
+/// Draws rows from each table in proportion to its size, as rows of the root.
+fn sample_tree(
+    scope: &StatementScope<'_>,
+    root: &Relation,
+    tables: &[Arc<Relation>],
+    columns: &[Column],
+) -> PgResult<Rows> {
+    let most = columns.iter().map(|column| column.target).max().unwrap_or(0).max(100) * ROWS_PER_TARGET;
+    let mut sizes = Vec::with_capacity(tables.len());
+    for table in tables {
+        sizes.push(scope.open(table.oid)?.heap.nblocks());
+    }
+    let pages: u32 = sizes.iter().sum();
+    let mut all = Rows { rows: Vec::new(), table_rows: 0.0, pages };
+    for (table, size) in tables.iter().zip(sizes).filter(|(_, size)| *size > 0) {
+        let share = (most as f64 * f64::from(size) / f64::from(pages)).round() as usize;
+        let own = scope.tx.sample(scope, table, share.max(1))?;
+        let places: Vec<Option<usize>> =
+            root.desc.attrs.iter().map(|column| table.desc.position(&column.name)).collect();
+        let as_root = |row: Vec<Datum>| {
+            places.iter().map(|place| place.map_or(Datum::Null, |place| row[place].clone())).collect()
+        };
+        all.rows.extend(own.rows.into_iter().map(as_root));
+        all.table_rows += own.table_rows;
+    }
+    Ok(all)
+}

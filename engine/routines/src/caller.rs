@@ -1,0 +1,53 @@
+//! What a routine is given by the session that calls it.
+
+use crate::routine::Routines;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env};
+use redoubt_sql::tree::{FetchDirection, UtilityStatement};
+use redoubt_statement::client::{Client, OutputColumn};
+use redoubt_statement::run::Planned;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// What a routine runs with.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    /// The transaction of its statements.
+    pub tx: Transaction<'a>,
+    /// The bodies that the session has compiled.
+    pub routines: &'a Routines,
+    /// Runs what is not planned.
+    pub host: &'a dyn RoutineHost,
+}
+
+/// Takes the rows that a FETCH delivers.
+pub type Sink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>;
+
+/// Utility statements and cursors, which are the session's (PostgreSQL's SPI).
+pub trait RoutineHost {
+    /// Runs a utility statement and gives its command tag.
+    fn run_utility(
+        &self,
+        utility: &UtilityStatement,
+        text: &str,
+        client: &mut dyn Client,
+    ) -> PgResult<String>;
+    /// Opens a cursor, which may outlive the call.
+    fn open_cursor(
+        &self,
+        name: &str,
+        planned: Planned,
+        params: Vec<Datum>,
+        scroll: Option<bool>,
+        text: &str,
+    ) -> PgResult<()>;
+    /// Moves a cursor; gives its columns and how many rows were passed.
+    fn advance_cursor(
+        &self,
+        name: &str,
+        direction: FetchDirection,
+        sink: Sink<'_>,
+    ) -> PgResult<(Arc<[OutputColumn]>, u64)>;
+    /// Closes a cursor.
+    fn close_cursor(&self, name: &str) -> PgResult<()>;
+}

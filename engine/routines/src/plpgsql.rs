@@ -1,0 +1,227 @@
+//! PL/pgSQL (PostgreSQL's src/pl/plpgsql): see the README beside the modules.
+
+mod assign;
+mod cast;
+mod compile;
+mod cursors;
+mod expression;
+mod holds;
+mod machine;
+mod program;
+mod query;
+mod raise;
+mod returns;
+mod run;
+mod trigger;
+mod utility;
+
+pub(crate) use cast::Casts;
+pub(crate) use program::Function;
+pub use trigger::call_trigger;
+
+use crate::caller::Caller;
+use crate::routine::{CallShape, argument_types, called, deeper};
+use compile::{Source, compile};
+use machine::Machine;
+use redoubt_analyze::is_polymorphic;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::Snapshot;
+use run::Flow;
+use std::sync::Arc;
+
+/// A call that gives one value.
+pub fn call(
+    caller: Caller<'_>,
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Datum> {
+    let row = called(env, context)?;
+    let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
+    if matches!(result, types::TRIGGER | types::EVENT_TRIGGER) {
+        let message = "trigger functions can only be called as triggers";
+        let context = format!("compilation of PL/pgSQL function \"{}\" near line 1", row.proname);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).context(context));
+    }
+    let arguments = argument_types(&row, context, args);
+    let shape = CallShape { function: row.oid, arguments, result };
+    let call =
+        Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
+    call.run(caller, args, |machine, returned| machine.result(returned))
+}
+
+/// A call that gives any number of them.
+pub fn call_set(
+    caller: Caller<'_>,
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    args: &[Datum],
+) -> PgResult<Rows> {
+    let row = called(env, context)?;
+    let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
+    let arguments = argument_types(&row, context, args);
+    let shape = CallShape { function: row.oid, arguments, result };
+    let call =
+        Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
+    let rows = call.run(caller, args, |machine, _| Ok(std::mem::take(&mut machine.results)))?;
+    Ok(Box::new(rows.into_iter().map(Ok)))
+}
+
+/// What a function sees that changes nothing: the same as its caller.
+fn callers(env: &StatementEnv<'_>, row: &PgProc) -> Option<Snapshot> {
+    (row.provolatile != 'v').then(|| env.scope.snapshot.clone())
+}
+
+/// A call of a function.
+struct Call<'a> {
+    row: &'a Arc<PgProc>,
+    shape: CallShape,
+    callers: Option<Snapshot>,
+    expected: Option<&'a TupleDesc>,
+    atomic: bool,
+}
+
+impl Call<'_> {
+    fn run<T>(
+        self,
+        caller: Caller<'_>,
+        args: &[Datum],
+        finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
+    ) -> PgResult<T> {
+        deeper(caller.tx, self.row, || {
+            let function = compiled(caller, self.row, self.shape)?;
+            let mut machine = Machine::new(caller, function, self.callers, self.atomic);
+            machine.expected = self.expected.cloned();
+            for (slot, value) in machine.function.inputs.clone().into_iter().zip(args) {
+                machine.values[slot] = value.clone();
+            }
+            run_body(&mut machine, finish)
+        })
+    }
+}
+
+/// Runs a function whose arguments are in their places.
+fn run_body<T>(
+    machine: &mut Machine<'_>,
+    finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
+) -> PgResult<T> {
+    let function = machine.function.clone();
+    let result = machine.block(&function.body).and_then(|flow| {
+        (machine.line, machine.doing) = (0, "during function exit");
+        finish(machine, matches!(flow, Flow::Return))
+    });
+    result.map_err(|error| machine.placed(error))
+}
+
+/// The function as it is now, for calls of this shape.
+fn compiled(caller: Caller<'_>, row: &Arc<PgProc>, shape: CallShape) -> PgResult<Arc<Function>> {
+    let known = caller.routines.find_plpgsql(&shape, row);
+    if let Some(function) = known.as_ref().filter(|function| function.made_under.is_none()) {
+        return Ok(function.clone());
+    }
+    let scope = StatementScope::current(caller.tx)?;
+    let state = scope.catalog().state();
+    if let Some(function) = known.filter(|function| function.made_under == state) {
+        return Ok(function);
+    }
+    let source = Source {
+        text: &row.prosrc,
+        name: &row.proname,
+        signature: signature(&scope, row)?,
+        row: Some(row),
+        arguments: &shape.arguments,
+        result: shape.result,
+    };
+    let compiled = compile(&scope, &source).map_err(|error| match error.fields().position {
+        Some(_) => error.in_internal_query(&*row.prosrc),
+        None => error,
+    });
+    let function = Arc::new(compiled?);
+    caller.routines.keep_plpgsql(shape, function.clone());
+    Ok(function)
+}
+
+/// Whether a function's body can be compiled (`plpgsql_validator`).
+///
+/// # Errors
+/// PostgreSQL's, with positions in the body.
+pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> {
+    let catalog = scope.catalog();
+    let shown = |oid| catalog.format_type(oid, None, &scope.path);
+    let invalid = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    let is_pseudo = |oid| catalog.type_info_must(oid).map(|info| info.typtype == 'p' && !is_polymorphic(oid));
+    let allowed = [types::RECORD, types::VOID, types::TRIGGER, types::EVENT_TRIGGER];
+    if is_pseudo(row.prorettype)? && !allowed.contains(&row.prorettype) {
+        return invalid(format!("PL/pgSQL functions cannot return type {}", shown(row.prorettype)?));
+    }
+    for oid in &row.proargtypes {
+        if is_pseudo(*oid)? && *oid != types::RECORD {
+            return invalid(format!("PL/pgSQL functions cannot accept type {}", shown(*oid)?));
+        }
+    }
+    // What polymorphic types stand for is known only when the function is called.
+    let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| stand_in(*oid)).collect();
+    let row = Arc::new(row.clone());
+    let source = Source {
+        text: &row.prosrc,
+        name: &row.proname,
+        signature: row.proname.to_string(),
+        row: Some(&row),
+        arguments: &arguments,
+        result: stand_in(row.prorettype),
+    };
+    compile(scope, &source).map(drop)
+}
+
+/// DO. Errors of its text have positions in it.
+pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResult<()> {
+    let scope = StatementScope::current(caller.tx)?;
+    let name = "inline_code_block";
+    let source =
+        Source { text, name, signature: name.to_string(), row: None, arguments: &[], result: types::VOID };
+    let function = Arc::new(compile(&scope, &source)?);
+    drop(scope);
+    let depth = &caller.tx.state.call_depth;
+    depth.set(depth.get() + 1);
+    let mut machine = Machine::new(caller, function, None, atomic);
+    // A position in an error is from now on one in a statement that the client has not sent.
+    let result = run_body(&mut machine, |_, _| Ok(()));
+    depth.set(depth.get() - 1);
+    result
+}
+
+/// Runs a procedure in PL/pgSQL and gives its output parameters.
+pub(crate) fn run_procedure(
+    caller: Caller<'_>,
+    row: &Arc<PgProc>,
+    shape: CallShape,
+    args: &[Datum],
+    atomic: bool,
+) -> PgResult<Datum> {
+    // Transactions cannot end while settings or the user are borrowed.
+    let atomic = atomic || row.prosecdef || row.proconfig.is_some();
+    let call = Call { row, shape, callers: None, expected: None, atomic };
+    call.run(caller, args, |machine, returned| machine.result(returned))
+}
+
+/// A type in the place of a polymorphic one, for checking.
+fn stand_in(oid: Oid) -> Oid {
+    match oid {
+        types::ANYARRAY | types::ANYCOMPATIBLEARRAY => types::INT4_ARRAY,
+        types::ANYRANGE | types::ANYCOMPATIBLERANGE => types::INT4RANGE,
+        types::ANYMULTIRANGE | types::ANYCOMPATIBLEMULTIRANGE => types::INT4MULTIRANGE,
+        oid if is_polymorphic(oid) => types::INT4,
+        oid => oid,
+    }
+}
+
+/// `f(integer,text)`, as messages have it (`format_procedure`).
+fn signature(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<String> {
+    let catalog = scope.catalog();
+    let name = catalog.reg_name(redoubt_functions::RegKind::Procedure, row.oid, &scope.path)?;
+    Ok(name.unwrap_or_else(|| row.proname.to_string()))
+}

@@ -1,0 +1,403 @@
+//! Putting values into variables and their parts (PostgreSQL's `exec_assign_value` and `exec_move_row`).
+
+use super::cast::{column_type, not_a_row};
+use super::expression::{Columns, Value};
+use super::machine::Machine;
+use super::program::{Slot, Step, Target, VariableType};
+use redoubt_analyze::query::ColumnType;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::limits::reserve_elements;
+use redoubt_functions::{
+    ArrayValue, Attribute, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice,
+    types,
+};
+use std::sync::Arc;
+
+/// Below are the types that every database has: no domains that refuse anything (PostgreSQL's `FirstNormalObjectId`).
+const FIRST_USER_OID: Oid = 16384;
+
+/// A step whose subscripts have been computed.
+enum Place {
+    Field(Arc<str>),
+    Element(Vec<i32>),
+    Slice(Vec<(Option<i32>, Option<i32>)>),
+}
+
+impl Machine<'_> {
+    /// Puts a value where an assignment says.
+    pub fn assign(&mut self, target: &Target, value: Value) -> PgResult<()> {
+        if target.path.is_empty() {
+            return self.set(target.slot, value);
+        }
+        let places = self.places(&target.path)?;
+        let ty = self.type_of(target.slot);
+        // Taken out, so that a large array or row need not be copied.
+        let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
+        let name = self.function.variables[target.slot].name.clone();
+        let (value, result) = match self.with_part(old, ty, &places, value, &name) {
+            Ok(new) => (new, Ok(())),
+            Err((error, old)) => (old, Err(error)),
+        };
+        self.values[target.slot] = value;
+        result
+    }
+
+    /// Carries out `x := array_append(x, element)` without copying the array; false for any other assignment.
+    pub fn append_in_place(
+        &mut self,
+        target: &Target,
+        value: &super::expression::Expression,
+    ) -> PgResult<bool> {
+        let Datum::Array(array) = &self.values[target.slot] else { return Ok(false) };
+        let ([dimension], []) = (&array.dims[..], &target.path[..]) else { return Ok(false) };
+        if dimension.lower.checked_add(dimension.len + 1).is_none() {
+            return Ok(false);
+        }
+        let element_type = array.elem_type;
+        let Some(element) = value.appended_to(target.slot, self)? else { return Ok(false) };
+        let element =
+            self.cast(element.datum, element.ty, (element_type, self.type_of(target.slot).typmod))?;
+        let Datum::Array(array) = &mut self.values[target.slot] else {
+            unreachable!("expressions assign nothing")
+        };
+        let array = Arc::make_mut(array);
+        reserve_elements(&mut array.elems, 1)?;
+        array.elems.push(element);
+        array.dims[0].len += 1;
+        Ok(true)
+    }
+
+    /// Gives a variable a value.
+    pub fn set(&mut self, slot: Slot, value: Value) -> PgResult<()> {
+        let function = self.function.clone();
+        let variable = &function.variables[slot];
+        let new = match &variable.ty {
+            VariableType::Tested => value.datum,
+            VariableType::Value(ty) => self.cast(value.datum, value.ty, (ty.type_oid, ty.typmod))?,
+            VariableType::Record => match value.datum {
+                Datum::Null | Datum::Record(_) => value.datum,
+                _ => return Err(not_a_row()),
+            },
+            VariableType::Row(ty, desc) => match &value.datum {
+                Datum::Null => Datum::Null,
+                Datum::Record(record) if record.type_oid == ty.type_oid => value.datum,
+                Datum::Record(record) => self.cast_row(record, ty.type_oid, desc)?,
+                _ => return Err(not_a_row()),
+            },
+        };
+        if variable.not_null && new.is_null() {
+            let message =
+                format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", variable.name);
+            return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        self.values[slot] = new;
+        Ok(())
+    }
+
+    fn places(&mut self, path: &[Step]) -> PgResult<Vec<Place>> {
+        let mut places = Vec::with_capacity(path.len());
+        let mut steps = path.iter().peekable();
+        while let Some(step) = steps.next() {
+            let Step::Subscript { .. } = step else {
+                if let Step::Field(name) = step {
+                    places.push(Place::Field(name.clone()));
+                }
+                continue;
+            };
+            let (mut bounds, mut is_slice) = (Vec::new(), false);
+            let mut next = Some(step);
+            while let Some(Step::Subscript { slice, lower, upper }) = next {
+                is_slice |= slice;
+                let lower = lower.as_ref().map(|bound| self.subscript(bound)).transpose()?;
+                let upper = upper.as_ref().map(|bound| self.subscript(bound)).transpose()?;
+                bounds.push((*slice, lower, upper));
+                next = steps.next_if(|step| matches!(step, Step::Subscript { .. }));
+            }
+            places.push(match is_slice {
+                false => Place::Element(bounds.into_iter().filter_map(|(_, _, upper)| upper).collect()),
+                // One subscript among slices is the slice from 1.
+                true => Place::Slice(
+                    bounds
+                        .into_iter()
+                        .map(|(slice, lower, upper)| if slice { (lower, upper) } else { (Some(1), upper) })
+                        .collect(),
+                ),
+            });
+        }
+        Ok(places)
+    }
+
+    fn subscript(&mut self, expression: &super::expression::Expression) -> PgResult<i32> {
+        self.integer(expression)?.ok_or_else(|| {
+            PgError::new(code::NULL_VALUE_NOT_ALLOWED, "array subscript in assignment must not be null")
+        })
+    }
+
+    /// A value with one part of it replaced. An error brings back the value as it was.
+    fn with_part(
+        &mut self,
+        old: Datum,
+        ty: ColumnType,
+        places: &[Place],
+        value: Value,
+        name: &str,
+    ) -> Result<Datum, (PgError, Datum)> {
+        let Some((place, rest)) = places.split_first() else {
+            let cast = self.cast(value.datum, value.ty, (ty.type_oid, ty.typmod));
+            return cast.map_err(|error| (error, old));
+        };
+        match place {
+            Place::Field(field) => self.with_field(old, ty, field, rest, value, name),
+            Place::Element(subscripts)
+                if rest.is_empty() && is_in_place(&old, subscripts) && !self.is_domain(ty) =>
+            {
+                self.with_element_in_place(old, ty, subscripts[0], value)
+            }
+            Place::Element(_) | Place::Slice(_) => {
+                let new = self.with_element(&old, ty, place, rest, value, name);
+                new.map_err(|error| (error, old))
+            }
+        }
+    }
+
+    fn with_field(
+        &mut self,
+        old: Datum,
+        ty: ColumnType,
+        field: &str,
+        rest: &[Place],
+        value: Value,
+        name: &str,
+    ) -> Result<Datum, (PgError, Datum)> {
+        let mut record = match old {
+            Datum::Record(record) => record,
+            Datum::Null if ty.type_oid == types::RECORD => {
+                return Err((redoubt_analyze::unassigned(name), Datum::Null));
+            }
+            Datum::Null => match self.row_of_nulls(ty.type_oid) {
+                Ok(record) => Arc::new(record),
+                Err(error) => return Err((error, Datum::Null)),
+            },
+            other => return Err((not_a_row(), other)),
+        };
+        let Some(at) = record.desc.position(field) else {
+            let message = format!("record \"{name}\" has no field \"{field}\"");
+            let error = PgError::new(code::UNDEFINED_COLUMN, message);
+            return Err((error, Datum::Record(record)));
+        };
+        let ty = column_type(&record.desc.attrs[at]);
+        let part = record.fields[at].clone();
+        match self.with_part(part, ty, rest, value, field) {
+            Ok(new) => {
+                match Arc::get_mut(&mut record) {
+                    Some(own) => own.fields[at] = new,
+                    None => {
+                        let mut copy = (*record).clone();
+                        copy.fields[at] = new;
+                        record = Arc::new(copy);
+                    }
+                }
+                Ok(Datum::Record(record))
+            }
+            Err((error, _)) => Err((error, Datum::Record(record))),
+        }
+    }
+
+    /// A row of a composite type without values.
+    fn row_of_nulls(&mut self, type_oid: Oid) -> PgResult<RecordValue> {
+        let scope = self.kept_access()?;
+        let shown = |scope: &redoubt_statement::scope::StatementScope<'_>| {
+            scope.catalog().format_type(type_oid, None, &scope.path)
+        };
+        if scope.catalog().type_info_must(type_oid)?.typtype != 'c' {
+            let message = format!("cannot assign to a field of a value of type {}", shown(&scope)?);
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
+        let desc = scope.catalog().composite_desc(type_oid)?;
+        let fields = vec![Datum::Null; desc.len()].into();
+        Ok(RecordValue { type_oid, desc, fields })
+    }
+
+    fn with_element(
+        &mut self,
+        old: &Datum,
+        ty: ColumnType,
+        place: &Place,
+        rest: &[Place],
+        value: Value,
+        name: &str,
+    ) -> PgResult<Datum> {
+        let scope = self.kept_access()?;
+        let (base, typmod) = scope.catalog().base_type(ty.type_oid, ty.typmod)?;
+        let info = scope.catalog().type_info_must(base)?;
+        if base == types::JSONB {
+            return Err(PgError::unsupported("assigning to a part of a jsonb variable"));
+        }
+        if !info.is_array() {
+            let shown = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;
+            let message = format!("cannot subscript type {shown} because it does not support subscripting");
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(Some(0)));
+        }
+        let empty = || Arc::new(ArrayValue::empty(info.elem));
+        let array = if let Datum::Array(array) = old { array.clone() } else { empty() };
+        let element = ColumnType { type_oid: info.elem, typmod, collation: ty.collation };
+        let new = match place {
+            Place::Slice(bounds) => {
+                let source = self.cast(value.datum, value.ty, (base, typmod))?;
+                // Nothing is stored of a NULL in the place of a slice.
+                let Datum::Array(source) = source else { return Ok(old.clone()) };
+                assign_slice(&array, bounds, &source)?
+            }
+            Place::Element(subscripts) => {
+                let part = if rest.is_empty() { Datum::Null } else { element_at(&array, subscripts) };
+                let part = self.with_part(part, element, rest, value, name).map_err(|(error, _)| error)?;
+                assign_element(&array, subscripts, part)?
+            }
+            Place::Field(_) => unreachable!("the caller has met fields"),
+        };
+        // A domain looks at the whole.
+        let whole = ColumnType { type_oid: base, typmod, collation: ty.collation };
+        self.cast(Datum::Array(Arc::new(new)), whole, (ty.type_oid, ty.typmod))
+    }
+
+    /// Whether a type is a domain: what is in it may be refused.
+    fn is_domain(&mut self, ty: ColumnType) -> bool {
+        // What cannot be looked up is looked up again, and tells why.
+        self.null_type(ty).is_ok_and(|base| base.type_oid != ty.type_oid)
+    }
+
+    /// The type to take a NULL from for a variable of this type: that under a domain.
+    pub fn null_type(&mut self, ty: ColumnType) -> PgResult<ColumnType> {
+        if ty.type_oid < FIRST_USER_OID {
+            return Ok(ty);
+        }
+        let scope = self.kept_access()?;
+        let (type_oid, typmod) = scope.catalog().base_type(ty.type_oid, ty.typmod)?;
+        Ok(ColumnType { type_oid, typmod, ..ty })
+    }
+
+    /// Replaces an element that is there, or adds one at the end, without copying the array.
+    fn with_element_in_place(
+        &mut self,
+        old: Datum,
+        ty: ColumnType,
+        subscript: i32,
+        value: Value,
+    ) -> Result<Datum, (PgError, Datum)> {
+        let Datum::Array(mut array) = old else { unreachable!("the caller has looked") };
+        let part = match self.cast(value.datum, value.ty, (array.elem_type, ty.typmod)) {
+            Ok(part) => part,
+            Err(error) => return Err((error, Datum::Array(array))),
+        };
+        let own = Arc::get_mut(&mut array).expect("the caller has looked");
+        let at = (subscript - own.dims[0].lower) as usize;
+        if at == own.elems.len() {
+            if let Err(error) = reserve_elements(&mut own.elems, 1) {
+                return Err((error, Datum::Array(array)));
+            }
+            own.elems.push(part);
+            own.dims[0].len += 1;
+        } else {
+            own.elems[at] = part;
+        }
+        Ok(Datum::Array(array))
+    }
+
+    /// Gives variables the columns of a row, or NULLs where there is none (`exec_move_row`).
+    pub fn assign_row(
+        &mut self,
+        targets: &[Target],
+        row: Option<&[Datum]>,
+        columns: &Columns,
+    ) -> PgResult<()> {
+        if let [only] = targets
+            && only.path.is_empty()
+            && self.function.variables[only.slot].ty.is_row()
+        {
+            return self.assign_whole_row(only.slot, row, columns);
+        }
+        for (at, target) in targets.iter().enumerate() {
+            let value = match (row.and_then(|row| row.get(at)), columns.get(at)) {
+                (Some(datum), Some((_, ty))) => Value { datum: datum.clone(), ty: *ty },
+                _ => Value { datum: Datum::Null, ty: self.type_of(target.slot) },
+            };
+            match (&value.datum, target.path.is_empty()) {
+                (Datum::Null, true) => {
+                    let ty = self.type_of(target.slot);
+                    self.set(target.slot, Value { datum: Datum::Null, ty })?;
+                }
+                _ => self.assign(target, value)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn assign_whole_row(&mut self, slot: Slot, row: Option<&[Datum]>, columns: &Columns) -> PgResult<()> {
+        let function = self.function.clone();
+        // One column of a composite type is the row.
+        if let (Some([Datum::Record(record)]), [(_, ty)]) = (row, &columns[..]) {
+            return self.set(slot, Value { datum: Datum::Record(record.clone()), ty: *ty });
+        }
+        let attribute = |(name, ty): &(Arc<str>, ColumnType)| Attribute {
+            typmod: ty.typmod,
+            collation: ty.collation,
+            ..Attribute::new(name.clone(), ty.type_oid)
+        };
+        let known = match &self.values[slot] {
+            // The rows of a loop share what describes them.
+            Datum::Record(record) if describes(&record.desc, columns) => Some(record.desc.clone()),
+            _ => None,
+        };
+        let desc = known.unwrap_or_else(|| TupleDesc::new(columns.iter().map(attribute).collect::<Vec<_>>()));
+        let fields = match row {
+            Some(row) => Box::from(&row[..columns.len()]),
+            None => vec![Datum::Null; columns.len()].into(),
+        };
+        let record = RecordValue { type_oid: types::RECORD, desc, fields };
+        match &function.variables[slot].ty {
+            VariableType::Row(ty, _) if row.is_none() => {
+                self.set(slot, Value { datum: Datum::Null, ty: *ty })
+            }
+            VariableType::Row(ty, desc) => {
+                let datum = self.cast_row(&record, ty.type_oid, desc)?;
+                self.set(slot, Value { datum, ty: *ty })
+            }
+            _ => {
+                self.values[slot] = Datum::Record(Arc::new(record));
+                Ok(())
+            }
+        }
+    }
+}
+
+fn describes(desc: &TupleDesc, columns: &Columns) -> bool {
+    desc.len() == columns.len()
+        && desc.attrs.iter().zip(columns.iter()).all(|(attribute, (name, ty))| {
+            Arc::ptr_eq(&attribute.name, name) && column_type(attribute) == *ty
+        })
+}
+
+/// Whether an element can be replaced, or added at the end, where nobody else has the array.
+fn is_in_place(old: &Datum, subscripts: &[i32]) -> bool {
+    let (Datum::Array(array), [subscript]) = (old, subscripts) else { return false };
+    let [dimension] = array.dims[..] else { return false };
+    let at = i64::from(*subscript) - i64::from(dimension.lower);
+    let room = (array.elems.len() as i64 + 1).min(MAX_ARRAY_SIZE as i64);
+    Arc::strong_count(array) == 1 && Arc::weak_count(array) == 0 && (0..room).contains(&at)
+}
+
+/// An element of an array, NULL if there is none there.
+fn element_at(array: &ArrayValue, subscripts: &[i32]) -> Datum {
+    if subscripts.len() != array.dims.len() {
+        return Datum::Null;
+    }
+    let mut offset = 0usize;
+    for (dimension, subscript) in array.dims.iter().zip(subscripts) {
+        let at = i64::from(*subscript) - i64::from(dimension.lower);
+        if at < 0 || at >= i64::from(dimension.len) {
+            return Datum::Null;
+        }
+        offset = offset * dimension.len as usize + at as usize;
+    }
+    array.elems.get(offset).cloned().unwrap_or(Datum::Null)
+}

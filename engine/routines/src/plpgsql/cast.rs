@@ -1,0 +1,148 @@
+//! Casts of values whose types are known only now: results of queries on their way into variables
+//! (PostgreSQL's `exec_cast_value`).
+
+use super::machine::Machine;
+use redoubt_analyze::query::ColumnType;
+use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_transform};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, RowEvaluator};
+use redoubt_functions::{Attribute, Datum, Env, Oid, RecordValue, TupleDesc, io, types};
+use redoubt_plan::plan_row;
+use redoubt_statement::plan_cache::Circumstances;
+use redoubt_statement::scope::StatementScope;
+use rustc_hash::FxHashMap;
+use std::cell::RefCell;
+use std::sync::Arc;
+
+/// The casts that a session has compiled, by the types and the modifier.
+#[derive(Default)]
+pub(crate) struct Casts(RefCell<FxHashMap<(Oid, Oid, i32), Cast>>);
+
+struct Cast {
+    /// Nothing while others change the catalogs: it is good for once.
+    made_under: Option<Circumstances>,
+    /// Nothing where only the text form leads from one type to the other.
+    evaluator: Option<RowEvaluator>,
+}
+
+impl Machine<'_> {
+    /// A value of a type as one of another, as an assignment makes it.
+    pub fn cast(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
+        if from.type_oid == to.0 && (to.1 < 0 || to.1 == from.typmod) {
+            return Ok(value);
+        }
+        let scope = self.kept_access()?;
+        if let Datum::Record(record) = &value
+            && let Some(desc) = composite(&scope, to.0)?
+        {
+            return self.cast_row(record, to.0, &desc);
+        }
+        let key = (from.type_oid, to.0, to.1);
+        // It is taken out while it computes: casting may call functions that cast.
+        let known = self.caller.routines.casts.0.borrow_mut().remove(&key);
+        let is_good = |made: &Circumstances| made.hold(&scope);
+        let mut cast = match known.filter(|cast| cast.made_under.as_ref().is_some_and(is_good)) {
+            Some(cast) => cast,
+            None => self.compile_cast(&scope, from, to)?,
+        };
+        let env = scope.env();
+        let result = match &mut cast.evaluator {
+            Some(evaluator) => {
+                let storage = self.storage(&scope);
+                let context = ExecContext { env: &env, storage: &storage };
+                evaluator
+                    .evaluate(&context, std::slice::from_ref(&value))
+                    .map(|()| evaluator.output(0).clone())
+            }
+            None if value.is_null() => io::null_input(to.0, &env),
+            None => io::output_string(&value, from.type_oid, &env)
+                .and_then(|text| io::input(to.0, to.1, &text, &env)),
+        };
+        self.caller.routines.casts.0.borrow_mut().insert(key, cast);
+        result
+    }
+
+    fn compile_cast(&self, scope: &StatementScope<'_>, from: ColumnType, to: (Oid, i32)) -> PgResult<Cast> {
+        let attribute = Attribute::new("value", from.type_oid);
+        let attribute = Attribute { typmod: from.typmod, collation: from.collation, ..attribute };
+        let desc = TupleDesc::new(vec![attribute]);
+        let table = TableShape { name: "value".into(), relid: 0, desc: desc.clone(), row_type: 0 };
+        let env = scope.env();
+        let params = Params::fixed(Vec::new());
+        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let expr = analyze_transform(None, 1, to, &table, context)?;
+        let settings = self.caller.tx.planner_settings();
+        let evaluator = match expr {
+            None => None,
+            Some(expr) => Some(self.caller.tx.with_planner(scope, &settings, |planner| {
+                plan_row(&[expr], &desc, planner).map(RowEvaluator::new)
+            })?),
+        };
+        Ok(Cast { made_under: Circumstances::now(scope), evaluator })
+    }
+
+    /// A row as one of other columns, by their places (`exec_move_row`): what is missing is NULL, what is too much
+    /// is left out.
+    pub fn cast_row(&mut self, record: &RecordValue, type_oid: Oid, desc: &TupleDesc) -> PgResult<Datum> {
+        let mut given = record.desc.attrs.iter().zip(record.fields.iter()).filter(|(attr, _)| !attr.dropped);
+        let mut fields = Vec::with_capacity(desc.len());
+        for attribute in desc.attrs.iter() {
+            if attribute.dropped {
+                fields.push(Datum::Null);
+                continue;
+            }
+            let (value, from) = match given.next() {
+                Some((from, value)) => (value.clone(), column_type(from)),
+                None => (Datum::Null, ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 }),
+            };
+            let value = match value {
+                Datum::Null if from.type_oid == types::UNKNOWN => Datum::Null,
+                value => self.cast(value, from, (attribute.type_oid, attribute.typmod))?,
+            };
+            fields.push(value);
+        }
+        let record = RecordValue { type_oid, desc: desc.clone(), fields: fields.into() };
+        Ok(Datum::Record(Arc::new(record)))
+    }
+
+    /// A value as text, as RAISE and EXECUTE want it.
+    pub fn text(&mut self, value: &Datum, type_oid: Oid) -> PgResult<String> {
+        let scope = self.kept_access()?;
+        io::output_string(value, type_oid, &scope.env())
+    }
+
+    /// An integer, or nothing for NULL.
+    pub fn integer(&mut self, expression: &super::expression::Expression) -> PgResult<Option<i32>> {
+        let value = self.value(expression)?;
+        match self.cast(value.datum, value.ty, (types::INT4, -1))? {
+            Datum::Int4(value) => Ok(Some(value)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a condition holds; NULL does not.
+    pub fn condition(&mut self, expression: &super::expression::Expression) -> PgResult<bool> {
+        let value = self.value(expression)?;
+        if let (Datum::Bool(holds), types::BOOL) = (&value.datum, value.ty.type_oid) {
+            return Ok(*holds);
+        }
+        Ok(matches!(self.cast(value.datum, value.ty, (types::BOOL, -1))?, Datum::Bool(true)))
+    }
+}
+
+/// The columns of a composite type; nothing for other types.
+fn composite(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<Option<TupleDesc>> {
+    if type_oid == types::RECORD || scope.catalog().type_info_must(type_oid)?.typtype != 'c' {
+        return Ok(None);
+    }
+    scope.env().composite_desc(type_oid).map(Some)
+}
+
+pub(super) fn column_type(attribute: &Attribute) -> ColumnType {
+    ColumnType { type_oid: attribute.type_oid, typmod: attribute.typmod, collation: attribute.collation }
+}
+
+/// The error of a value that had to be a row.
+pub(super) fn not_a_row() -> PgError {
+    PgError::new(code::DATATYPE_MISMATCH, "cannot assign non-composite value to a record variable")
+}

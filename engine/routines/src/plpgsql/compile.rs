@@ -1,0 +1,274 @@
+//! From what a body says to what can be run: names become numbers of variables, types are looked up, labels found
+//! (PostgreSQL's pl_comp.c and the actions of pl_gram.y).
+
+mod declarations;
+mod scope;
+mod statements;
+
+use super::expression::{Expression, Form, Input};
+use super::holds::type_of_value;
+use super::program::*;
+use crate::routine::{Shape, shape_of_result};
+use redoubt_analyze::{AnalyzeContext, NameConflict, Params, output_types};
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::plpgsql::tree::{Body, BodyOption, Conflict, Fragment};
+use redoubt_sql::plpgsql::words;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use scope::Scope;
+use std::cell::Cell;
+use std::sync::Arc;
+
+/// What is to be compiled.
+pub(super) struct Source<'a> {
+    pub text: &'a str,
+    /// The function's name alone.
+    pub name: &'a str,
+    pub signature: String,
+    /// Nothing for DO.
+    pub row: Option<&'a Arc<PgProc>>,
+    /// The types of the arguments and of the result in the call at hand.
+    pub arguments: &'a [Oid],
+    pub result: Oid,
+}
+
+/// The variables that the language gives to trigger functions besides `new` and `old`.
+pub(super) const TRIGGER_VARIABLES: [(&str, Oid); 10] = [
+    ("tg_name", types::NAME),
+    ("tg_when", types::TEXT),
+    ("tg_level", types::TEXT),
+    ("tg_op", types::TEXT),
+    ("tg_relid", types::OID),
+    ("tg_relname", types::NAME),
+    ("tg_table_name", types::NAME),
+    ("tg_table_schema", types::NAME),
+    ("tg_nargs", types::INT4),
+    ("tg_argv", types::TEXT_ARRAY),
+];
+
+/// A function on its way.
+struct Compiler<'a> {
+    scope: &'a StatementScope<'a>,
+    source: &'a Source<'a>,
+    variables: Vec<Variable>,
+    cursors: Vec<DeclaredCursor>,
+    scopes: Vec<Scope>,
+    /// `$1`, `$2`, ...
+    parameters: Vec<Slot>,
+    outputs: Vec<Slot>,
+    conflict: NameConflict,
+    next_id: usize,
+    /// Where the compiler is.
+    line: &'a Cell<u32>,
+    /// It contains types of tables' columns and rows, and is good as long as those are the same.
+    looks_up: bool,
+}
+
+/// Compiles a body.
+///
+/// # Errors
+/// PostgreSQL's, with positions in the body.
+pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResult<Function> {
+    let line = Cell::new(1);
+    let compiled = match redoubt_sql::plpgsql::parse_body(source.text) {
+        Ok(body) => compile_body(scope, source, &body, &line),
+        Err((error, at)) => {
+            line.set(at);
+            Err(error)
+        }
+    };
+    // An error with a position says enough.
+    compiled.map_err(|error| match error.fields().position {
+        Some(_) => error,
+        None => error.context(format!(
+            "compilation of PL/pgSQL function \"{}\" near line {}",
+            source.name,
+            line.get()
+        )),
+    })
+}
+
+fn compile_body(
+    scope: &StatementScope<'_>,
+    source: &Source<'_>,
+    body: &Body,
+    line: &Cell<u32>,
+) -> PgResult<Function> {
+    body.notices.iter().for_each(|notice| scope.tx.notice(notice.clone()));
+    let settings = scope.tx.settings.borrow();
+    let mut conflict = match settings.text(Parameter::PlpgsqlVariableConflict) {
+        "use_column" => NameConflict::UseColumn,
+        "use_variable" => NameConflict::UseVariable,
+        _ => NameConflict::Error,
+    };
+    let mut print_strict_params = settings.bool(Parameter::PlpgsqlPrintStrictParams);
+    drop(settings);
+    for option in &body.options {
+        match option {
+            BodyOption::VariableConflict(Conflict::Error) => conflict = NameConflict::Error,
+            BodyOption::VariableConflict(Conflict::UseColumn) => conflict = NameConflict::UseColumn,
+            BodyOption::VariableConflict(Conflict::UseVariable) => conflict = NameConflict::UseVariable,
+            BodyOption::PrintStrictParams(on) => print_strict_params = *on,
+            BodyOption::Dump => return Err(PgError::unsupported("#option dump")),
+        }
+    }
+    let mut compiler = Compiler {
+        scope,
+        source,
+        variables: Vec::new(),
+        cursors: Vec::new(),
+        scopes: Vec::new(),
+        parameters: Vec::new(),
+        outputs: Vec::new(),
+        conflict,
+        next_id: 0,
+        line,
+        looks_up: false,
+    };
+    let (inputs, shape) = compiler.signature()?;
+    let rows = compiler.trigger_variables()?;
+    let found = compiler.add_value("found", types::BOOL)?;
+    let block = compiler.block(&body.block)?;
+    Ok(Function {
+        signature: source.signature.clone(),
+        row: source.row.cloned(),
+        variables: compiler.variables,
+        inputs,
+        outputs: compiler.outputs,
+        shape,
+        cursors: compiler.cursors,
+        found,
+        body: block,
+        print_strict_params,
+        rows,
+        made_under: if compiler.looks_up { scope.catalog().state() } else { None },
+    })
+}
+
+impl Compiler<'_> {
+    fn context<'c>(&'c self, env: &'c dyn redoubt_functions::Env) -> AnalyzeContext<'c> {
+        let scope = self.scope;
+        AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
+    }
+
+    fn new_id(&mut self) -> usize {
+        self.next_id += 1;
+        self.next_id
+    }
+
+    /// The variables of the parameters, and what the function gives.
+    fn signature(&mut self) -> PgResult<(Vec<Slot>, Shape)> {
+        let label = self.source.row.map(|row| row.proname.clone());
+        let id = self.new_id();
+        self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });
+        let Some(row) = self.source.row.cloned() else { return Ok((Vec::new(), Shape::Void)) };
+        let env = self.scope.env();
+        let outputs = output_types(&row, self.source.arguments, self.context(&env))?;
+        let catalog = self.scope.catalog();
+        let shape = match self.source.result {
+            types::TRIGGER => Shape::AnyRow,
+            result => shape_of_result(&catalog, &row, result, outputs.clone())?,
+        };
+        let modes: Vec<char> = match &row.proargmodes {
+            Some(modes) => modes.clone(),
+            None => vec!['i'; row.proargtypes.len()],
+        };
+        let mut input_types = self.source.arguments.iter();
+        let mut output_types = outputs.into_iter().flatten();
+        let mut inputs = Vec::new();
+        for (at, mode) in modes.into_iter().enumerate() {
+            let mut type_oid = 0;
+            if matches!(mode, 'i' | 'b' | 'v') {
+                type_oid = *input_types.next().ok_or_else(|| PgError::internal("an argument has no type"))?;
+            }
+            if matches!(mode, 'o' | 'b' | 't') {
+                type_oid = output_types.next().unwrap_or(type_oid);
+            }
+            let name =
+                row.proargnames.as_ref().and_then(|names| names.get(at)).filter(|name| !name.is_empty());
+            let ty = type_of_value(&catalog, type_oid, -1)?;
+            let shown = name.cloned().unwrap_or_else(|| format!("${}", at + 1).into());
+            let slot = self.add(shown, ty, name.is_some());
+            self.parameters.push(slot);
+            if matches!(mode, 'i' | 'b' | 'v') {
+                inputs.push(slot);
+            }
+            if matches!(mode, 'o' | 'b' | 't') {
+                self.outputs.push(slot);
+            }
+        }
+        Ok((inputs, shape))
+    }
+
+    fn trigger_variables(&mut self) -> PgResult<Option<(Slot, Slot)>> {
+        if self.source.result != types::TRIGGER || self.source.row.is_none() {
+            return Ok(None);
+        }
+        if !self.parameters.is_empty() {
+            let message = "trigger functions cannot have declared arguments";
+            return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message)
+                .hint("The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead."));
+        }
+        let new = self.add("new".into(), VariableType::Record, true);
+        let old = self.add("old".into(), VariableType::Record, true);
+        for (name, type_oid) in TRIGGER_VARIABLES {
+            self.add_value(name, type_oid)?;
+        }
+        Ok(Some((new, old)))
+    }
+
+    /// A variable of a plain type that the language itself declares.
+    fn add_value(&mut self, name: &str, type_oid: Oid) -> PgResult<Slot> {
+        let ty = type_of_value(&self.scope.catalog(), type_oid, -1)?;
+        Ok(self.add(name.into(), ty, true))
+    }
+
+    /// Adds a variable to the innermost scope.
+    fn add(&mut self, name: Arc<str>, ty: VariableType, visible: bool) -> Slot {
+        self.looks_up |= matches!(ty, VariableType::Row(..));
+        let slot = self.variables.len();
+        let variable = Variable { name: name.clone(), ty, constant: false, not_null: false, cursor: None };
+        self.variables.push(variable);
+        if visible {
+            let scope = self.scopes.last_mut().expect("a function has a scope");
+            scope.names.push((name, slot));
+        }
+        slot
+    }
+
+    /// An expression or statement with the variables that it may mean.
+    fn expression(&self, fragment: &Fragment, form: Form) -> PgResult<Expression> {
+        let mentioned = words(&fragment.text);
+        let mut inputs: Vec<Input> = Vec::new();
+        let by_number = mentioned.iter().any(|word| word.starts_with('$'));
+        if by_number {
+            // Numbers mean the parameters, so that these come first, in their order.
+            for slot in &self.parameters {
+                let qualifier = self.scopes[0].label.clone().unwrap_or_default();
+                let name = self.variables[*slot].name.clone();
+                inputs.push(Input { slot: *slot, qualifier, name });
+            }
+        }
+        for (depth, scope) in self.scopes.iter().enumerate() {
+            for (name, slot) in &scope.names {
+                let known = by_number && depth == 0 && self.parameters.contains(slot);
+                if !known && mentioned.iter().any(|word| **word == **name) {
+                    let qualifier = scope.label.clone().unwrap_or_default();
+                    inputs.push(Input { slot: *slot, qualifier, name: name.clone() });
+                }
+            }
+        }
+        Expression::read(&fragment.text, form, inputs, self.conflict)
+            .map_err(|error| error.moved_by(fragment.pos))
+    }
+
+    fn value(&self, fragment: &Fragment) -> PgResult<Expression> {
+        self.expression(fragment, Form::Value)
+    }
+
+    fn values(&self, fragments: &[Fragment]) -> PgResult<Vec<Expression>> {
+        fragments.iter().map(|fragment| self.value(fragment)).collect()
+    }
+}

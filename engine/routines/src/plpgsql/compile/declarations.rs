@@ -1,0 +1,197 @@
+//! Blocks, with what they declare and catch.
+
+use super::Compiler;
+use super::scope::Scope;
+use crate::plpgsql::expression::Form;
+use crate::plpgsql::holds::type_of_value;
+use crate::plpgsql::program::*;
+use redoubt_analyze::resolve_type_name;
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::types;
+use redoubt_sql::plpgsql::tree::{self as ast, DeclarationKind, DeclaredType, VariableRef};
+use redoubt_sql::tree::ObjectName;
+
+impl Compiler<'_> {
+    pub(super) fn block(&mut self, block: &ast::Block) -> PgResult<Block> {
+        let id = self.new_id();
+        let label = block.label.as_ref().map(|label| label.name.clone());
+        self.scopes.push(Scope { id, label, is_loop: false, names: Vec::new() });
+        let mut initial = Vec::new();
+        for declaration in &block.declarations {
+            if let Some((slot, default)) = self.declaration(declaration)? {
+                initial.push((slot, declaration.line, default));
+            }
+        }
+        let body = self.statements(&block.body)?;
+        let handlers = block.handlers.as_ref().map(|handlers| self.handlers(handlers)).transpose()?;
+        self.scopes.pop();
+        Ok(Block { id, initial, body, handlers })
+    }
+
+    /// The new variable and its default.
+    fn declaration(
+        &mut self,
+        declaration: &ast::Declaration,
+    ) -> PgResult<Option<(Slot, Option<super::Expression>)>> {
+        let name = declaration.name.name.clone();
+        match &declaration.kind {
+            DeclarationKind::Alias(other) => {
+                let Some((slot, _)) = self.find_variable(other) else {
+                    let message = format!("variable \"{}\" does not exist", other.dotted());
+                    return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(other.pos())));
+                };
+                self.scopes.last_mut().expect("a block has a scope").names.push((name, slot));
+                Ok(None)
+            }
+            DeclarationKind::Cursor { scroll, parameters, query } => self
+                .declared_cursor(&declaration.name, *scroll, parameters, query)
+                .map(|slot| Some((slot, None))),
+            DeclarationKind::Variable { constant, data_type, collation, not_null, default } => {
+                self.looks_up |= matches!(data_type, DeclaredType::TypeOf(_));
+                let mut ty = self.declared_type(data_type, &name)?;
+                if let Some(collation) = collation {
+                    let env = self.scope.env();
+                    let found = redoubt_analyze::resolve_collation(collation, self.context(&env))?;
+                    match &mut ty {
+                        VariableType::Value(ty) if ty.collation != 0 => ty.collation = found,
+                        _ => {
+                            let shown = self.scope.catalog().format_type(ty.oid(), None, &self.scope.path)?;
+                            let message = format!("collations are not supported by type {shown}");
+                            let error = PgError::new(code::DATATYPE_MISMATCH, message);
+                            return Err(error.at(Some(collation.pos())));
+                        }
+                    }
+                }
+                // The default sees the variables before this one.
+                let default = default.as_ref().map(|default| self.value(default)).transpose()?;
+                let slot = self.add(name, ty, true);
+                self.variables[slot].constant = *constant;
+                self.variables[slot].not_null = not_null.is_some();
+                Ok(Some((slot, default)))
+            }
+        }
+    }
+
+    fn declared_cursor(
+        &mut self,
+        name: &redoubt_sql::tree::Ident,
+        scroll: Option<bool>,
+        parameters: &[(redoubt_sql::tree::Ident, DeclaredType)],
+        query: &ast::Fragment,
+    ) -> PgResult<Slot> {
+        // The query sees the cursor's parameters; nobody else does.
+        let id = self.new_id();
+        self.scopes.push(Scope { id, label: Some(name.name.clone()), is_loop: false, names: Vec::new() });
+        let mut slots = Vec::with_capacity(parameters.len());
+        for (parameter, data_type) in parameters {
+            let ty = self.declared_type(data_type, parameter.as_str())?;
+            slots.push(self.add(parameter.name.clone(), ty, true));
+        }
+        let query = self.expression(query, Form::Statement);
+        self.scopes.pop();
+        self.cursors.push(DeclaredCursor { scroll, parameters: slots, query: query? });
+        let slot = self.add_value(name.as_str(), types::REFCURSOR)?;
+        self.variables[slot].cursor = Some(self.cursors.len() - 1);
+        Ok(slot)
+    }
+
+    fn declared_type(&self, declared: &DeclaredType, variable: &str) -> PgResult<VariableType> {
+        let scope = self.scope;
+        let catalog = scope.catalog();
+        match declared {
+            DeclaredType::Named(name) => {
+                if name.name.parts.len() == 1
+                    && name.name.last().as_str() == "record"
+                    && name.array_bounds.is_empty()
+                {
+                    return Ok(VariableType::Record);
+                }
+                let env = scope.env();
+                let (type_oid, typmod) = resolve_type_name(name, self.context(&env))?;
+                if catalog.type_info_must(type_oid)?.typtype == 'p' {
+                    let shown = catalog.format_type(type_oid, None, &scope.path)?;
+                    let message = format!("variable \"{variable}\" has pseudo-type {shown}");
+                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+                }
+                type_of_value(&catalog, type_oid, typmod)
+            }
+            DeclaredType::RowType(name) => {
+                let relation = scope.relation_named(name).map_err(|error| error.at(Some(name.pos())))?;
+                type_of_value(&catalog, relation.class.reltype, -1)
+            }
+            DeclaredType::TypeOf(name) => self.type_like(name),
+        }
+    }
+
+    /// `variable%TYPE`, `table.column%TYPE`.
+    fn type_like(&self, name: &ObjectName) -> PgResult<VariableType> {
+        let reference = VariableRef { parts: name.parts.clone() };
+        if let Some((slot, taken)) = self.find_variable(&reference) {
+            let ty = &self.variables[slot].ty;
+            match (name.parts.get(taken), ty) {
+                (None, _) => return Ok(ty.clone()),
+                (Some(field), VariableType::Row(_, desc)) => {
+                    if let Some(at) = desc.position(field.as_str()) {
+                        let attribute = &desc.attrs[at];
+                        return type_of_value(&self.scope.catalog(), attribute.type_oid, attribute.typmod);
+                    }
+                }
+                _ => {}
+            }
+        }
+        let [before @ .., column] = name.parts.as_slice() else {
+            return Err(PgError::internal("a name has parts"));
+        };
+        if before.is_empty() {
+            let message = format!("variable \"{}\" does not exist", column.as_str());
+            return Err(PgError::new(code::UNDEFINED_OBJECT, message).at(Some(column.pos)));
+        }
+        let table = ObjectName { parts: before.to_vec() };
+        let relation = self.scope.relation_named(&table).map_err(|error| error.at(Some(name.pos())))?;
+        let Some(at) = relation.desc.position(column.as_str()) else {
+            let message =
+                format!("column \"{}\" of relation \"{}\" does not exist", column.as_str(), relation.name);
+            return Err(PgError::new(code::UNDEFINED_COLUMN, message).at(Some(column.pos)));
+        };
+        let attribute = &relation.desc.attrs[at];
+        type_of_value(&self.scope.catalog(), attribute.type_oid, attribute.typmod)
+    }
+
+    fn handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<Handlers> {
+        let id = self.new_id();
+        self.scopes.push(Scope { id, label: None, is_loop: false, names: Vec::new() });
+        let sqlstate = self.add_value("sqlstate", types::TEXT)?;
+        let sqlerrm = self.add_value("sqlerrm", types::TEXT)?;
+        for slot in [sqlstate, sqlerrm] {
+            self.variables[slot].constant = true;
+        }
+        let mut list = Vec::with_capacity(handlers.len());
+        for handler in handlers {
+            let mut caught = Vec::new();
+            for condition in &handler.conditions {
+                caught.extend(conditions_named(condition)?);
+            }
+            list.push((caught, self.statements(&handler.body)?));
+        }
+        self.scopes.pop();
+        Ok(Handlers { sqlstate, sqlerrm, list })
+    }
+}
+
+/// The codes of a condition: a name may have several.
+pub(super) fn conditions_named(condition: &ast::Condition) -> PgResult<Vec<Caught>> {
+    let name = match condition {
+        ast::Condition::Code(state) => return Ok(vec![Caught::Code(SqlState::new(state))]),
+        ast::Condition::Name(name) => name,
+    };
+    if name.as_str() == "others" {
+        return Ok(vec![Caught::Others]);
+    }
+    let named = code::ALL.iter().filter(|(_, known)| *known == name.as_str());
+    let found: Vec<Caught> = named.map(|(state, _)| Caught::Code(*state)).collect();
+    if found.is_empty() {
+        let message = format!("unrecognized exception condition \"{}\"", name.as_str());
+        return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+    }
+    Ok(found)
+}

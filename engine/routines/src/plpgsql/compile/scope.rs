@@ -1,0 +1,115 @@
+//! Which variable and which loop a name means.
+
+use super::Compiler;
+use crate::plpgsql::program::*;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::plpgsql::tree::VariableRef;
+use redoubt_sql::tree::Ident;
+use std::sync::Arc;
+
+/// A block or loop that is being compiled, and the variables it declares.
+pub(super) struct Scope {
+    pub id: usize,
+    pub label: Option<Arc<str>>,
+    pub is_loop: bool,
+    pub names: Vec<(Arc<str>, Slot)>,
+}
+
+impl Compiler<'_> {
+    /// The variable that a name means, and how many of the name's parts it takes.
+    pub(super) fn find_variable(&self, reference: &VariableRef) -> Option<(Slot, usize)> {
+        let first = reference.parts[0].as_str();
+        if let Some(number) = first.strip_prefix('$') {
+            let number: usize = number.parse().ok()?;
+            return self.parameters.get(number.checked_sub(1)?).map(|slot| (*slot, 1));
+        }
+        let in_scope = |scope: &Scope, name: &str| {
+            scope.names.iter().rev().find(|(known, _)| **known == *name).map(|(_, slot)| *slot)
+        };
+        for scope in self.scopes.iter().rev() {
+            if let Some(slot) = in_scope(scope, first) {
+                return Some((slot, 1));
+            }
+            if let (Some(label), Some(second)) = (&scope.label, reference.parts.get(1))
+                && **label == *first
+                && let Some(slot) = in_scope(scope, second.as_str())
+            {
+                return Some((slot, 2));
+            }
+        }
+        None
+    }
+
+    /// A target without subscripts.
+    pub(super) fn target(&self, reference: &VariableRef) -> PgResult<Target> {
+        self.target_with(reference, Vec::new())
+    }
+
+    pub(super) fn target_with(&self, reference: &VariableRef, rest: Vec<Step>) -> PgResult<Target> {
+        let Some((slot, taken)) = self.find_variable(reference) else {
+            let message = format!("\"{}\" is not a known variable", reference.dotted());
+            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(reference.pos())));
+        };
+        let variable = &self.variables[slot];
+        if variable.constant {
+            let message = format!("variable \"{}\" is declared CONSTANT", variable.name);
+            return Err(PgError::new(code::ERROR_IN_ASSIGNMENT, message).at(Some(reference.pos())));
+        }
+        let fields = reference.parts[taken..].iter().map(|part| Step::Field(part.name.clone()));
+        Ok(Target { slot, path: fields.chain(rest).collect() })
+    }
+
+    /// Targets of INTO and FOR: one row, or a list of others.
+    pub(super) fn targets(&self, references: &[VariableRef]) -> PgResult<Vec<Target>> {
+        let targets: PgResult<Vec<Target>> = references.iter().map(|name| self.target(name)).collect();
+        let targets = targets?;
+        let row = targets.iter().position(|target| self.is_row(target));
+        if let Some(at) = row.filter(|_| targets.len() > 1) {
+            let name = references[at].dotted();
+            let message = format!("\"{name}\" is not a scalar variable");
+            let message = if at == 0 {
+                "record variable cannot be part of multiple-item INTO list".to_string()
+            } else {
+                message
+            };
+            return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(references[at].pos())));
+        }
+        Ok(targets)
+    }
+
+    pub(super) fn is_row(&self, target: &Target) -> bool {
+        target.path.is_empty() && self.variables[target.slot].ty.is_row()
+    }
+
+    /// The block or loop that EXIT or CONTINUE is about.
+    pub(super) fn exit_target(
+        &self,
+        label: Option<&Ident>,
+        is_continue: bool,
+        pos: usize,
+    ) -> PgResult<usize> {
+        let fail = |message: String, pos| Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(pos)));
+        let Some(label) = label else {
+            return match self.scopes.iter().rev().find(|scope| scope.is_loop) {
+                Some(scope) => Ok(scope.id),
+                None if is_continue => fail("CONTINUE cannot be used outside a loop".into(), pos),
+                None => fail("EXIT cannot be used outside a loop, unless it has a label".into(), pos),
+            };
+        };
+        let named = |scope: &&Scope| scope.label.as_deref() == Some(label.as_str());
+        // The function's own name labels its parameters, not a block.
+        match self.scopes[1..].iter().rev().find(named) {
+            None => {
+                let name = label.as_str();
+                let message = format!(
+                    "there is no label \"{name}\" attached to any block or loop enclosing this statement"
+                );
+                fail(message, label.pos)
+            }
+            Some(scope) if is_continue && !scope.is_loop => {
+                fail(format!("block label \"{}\" cannot be used in CONTINUE", label.as_str()), label.pos)
+            }
+            Some(scope) => Ok(scope.id),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Cursors of functions. They are the session's, under names that variables of type `refcursor` hold, and may outlive
+//! the call.
+
+use super::expression::{Columns, Expression, Value};
+use super::machine::Machine;
+use super::program::*;
+use super::query::TEXT;
+use super::run::Flow;
+use redoubt_analyze::query::ColumnType;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_sql::tree::FetchDirection;
+
+impl Machine<'_> {
+    /// The name of the cursor that a variable stands for.
+    fn cursor_name(&self, slot: Slot) -> PgResult<String> {
+        match &self.values[slot] {
+            Datum::Null => {
+                let name = &self.function.variables[slot].name;
+                let message = format!("cursor variable \"{name}\" is null");
+                Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message))
+            }
+            value => Ok(value.as_str()?.to_string()),
+        }
+    }
+
+    /// The name for a cursor that is to be opened: the variable's value, or one that nobody has.
+    fn new_cursor_name(&mut self, slot: Slot) -> PgResult<String> {
+        if !self.values[slot].is_null() {
+            return self.cursor_name(slot);
+        }
+        let counter = &self.caller.routines.unnamed_portals;
+        counter.set(counter.get() + 1);
+        let name = format!("<unnamed portal {}>", counter.get());
+        self.set(slot, Value { datum: Datum::text(name.as_str()), ty: TEXT })?;
+        Ok(name)
+    }
+
+    /// OPEN of a cursor that was declared with its query.
+    pub fn open_declared(&mut self, slot: Slot, arguments: &[Expression]) -> PgResult<()> {
+        let function = self.function.clone();
+        let declared = function.variables[slot].cursor.map(|at| &function.cursors[at]);
+        let declared = declared.ok_or_else(|| PgError::internal("an unbound cursor has no query"))?;
+        for (parameter, argument) in declared.parameters.iter().zip(arguments) {
+            let value = self.value(argument)?;
+            self.set(*parameter, value)?;
+        }
+        self.open_query(slot, declared.scroll, &declared.query)
+    }
+
+    fn open_query(&mut self, slot: Slot, scroll: Option<bool>, query: &Expression) -> PgResult<()> {
+        if query.utility().is_some() {
+            let message = "cannot open a utility statement as cursor";
+            return Err(PgError::new(code::INVALID_CURSOR_DEFINITION, message));
+        }
+        let name = self.new_cursor_name(slot)?;
+        self.begin_statement()?;
+        let (planned, _) = query.plan(self).map_err(|error| query.blame(error))?;
+        let values = query.values(self);
+        self.caller.host.open_cursor(&name, planned, values, scroll, &query.origin.text)
+    }
+
+    /// OPEN FOR.
+    pub fn open_rows(&mut self, slot: Slot, scroll: Option<bool>, rows: &Rows) -> PgResult<()> {
+        match rows {
+            Rows::Query(query) => self.open_query(slot, scroll, query),
+            Rows::Execute(query, using) => {
+                let (planned, values, text) = self.plan_dynamic(query, using)?;
+                let name = self.new_cursor_name(slot)?;
+                self.caller.host.open_cursor(&name, planned, values, scroll, &text)
+            }
+        }
+    }
+
+    pub fn close(&mut self, slot: Slot) -> PgResult<()> {
+        let name = self.cursor_name(slot)?;
+        self.caller.host.close_cursor(&name)
+    }
+
+    /// FETCH and MOVE.
+    pub fn fetch(
+        &mut self,
+        slot: Slot,
+        direction: &Direction,
+        is_move: bool,
+        into: &[Target],
+    ) -> PgResult<()> {
+        let count = |machine: &mut Self, by: &Expression| {
+            machine.integer(by)?.map(i64::from).ok_or_else(|| {
+                let message = "relative or absolute cursor position is null";
+                PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
+            })
+        };
+        let direction = match direction {
+            Direction::Forward(rows) => FetchDirection::Forward(*rows),
+            Direction::ForwardBy(by, sign) => FetchDirection::Forward(count(self, by)? * sign),
+            Direction::Absolute(row) => FetchDirection::Absolute(*row),
+            Direction::AbsoluteTo(row) => FetchDirection::Absolute(count(self, row)?),
+            Direction::RelativeBy(by) => FetchDirection::Relative(count(self, by)?),
+        };
+        // A negative number of rows is a way back.
+        let direction = match direction {
+            FetchDirection::Forward(rows) if rows < 0 => FetchDirection::Backward(-rows),
+            other => other,
+        };
+        let name = self.cursor_name(slot)?;
+        let (columns, row, passed) = self.next_of_cursor(&name, direction)?;
+        if !is_move {
+            self.assign_row(into, row.as_deref(), &columns)?;
+        }
+        self.row_count = passed;
+        self.set_found(passed > 0);
+        Ok(())
+    }
+
+    /// The last row that a cursor passes on its way.
+    fn next_of_cursor(
+        &mut self,
+        name: &str,
+        direction: FetchDirection,
+    ) -> PgResult<(Columns, Option<Vec<Datum>>, u64)> {
+        self.forget_scope();
+        let mut row = None;
+        let (columns, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {
+            row = Some(values.to_vec());
+            Ok(())
+        })?;
+        let column = |column: &redoubt_statement::client::OutputColumn| {
+            let ty = ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 };
+            (column.name.clone(), ty)
+        };
+        Ok((columns.iter().map(column).collect(), row, passed))
+    }
+
+    /// FOR over a declared cursor, which is opened for the loop.
+    pub fn for_cursor(
+        &mut self,
+        target: Slot,
+        cursor: Slot,
+        arguments: &[Expression],
+        body: &Loop,
+    ) -> PgResult<Flow> {
+        let had_name = !self.values[cursor].is_null();
+        self.open_declared(cursor, arguments)?;
+        let name = self.cursor_name(cursor)?;
+        let targets = [Target { slot: target, path: Vec::new() }];
+        let (mut found, mut flow) = (false, Flow::Next);
+        loop {
+            let (columns, row, passed) = self.next_of_cursor(&name, FetchDirection::Forward(1))?;
+            if passed == 0 {
+                break;
+            }
+            found = true;
+            self.assign_row(&targets, row.as_deref(), &columns)?;
+            if let Some(ended) = self.round(body)? {
+                flow = ended;
+                break;
+            }
+        }
+        self.caller.host.close_cursor(&name)?;
+        if !had_name {
+            self.values[cursor] = Datum::Null;
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+}

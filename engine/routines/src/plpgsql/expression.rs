@@ -1,0 +1,494 @@
+//! SQL inside of functions: read once, analyzed with the variables as parameters, planned, and kept as long as the
+//! plan is good (PostgreSQL's `exec_prepare_plan`). An expression that is nothing but that is computed without an
+//! executor (`exec_eval_simple_expr`).
+
+use super::machine::Machine;
+use super::program::{Slot, Step, Target, VariableType};
+use parking_lot::Mutex;
+use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
+use redoubt_analyze::{
+    AnalyzeContext, NameConflict, Params, RecordFields, VariableName, VariableNames, analyze_statement, visit,
+};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, RowEvaluator};
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
+use redoubt_plan::plan_row;
+use redoubt_sql::tree::{self as ast, DmlStatement, StatementKind, UtilityStatement};
+use redoubt_statement::plan_cache::{CachedPlan, Circumstances};
+use redoubt_statement::privileges::{check_execute, guarded_functions};
+use redoubt_statement::run::Planned;
+use redoubt_statement::scope::StatementScope;
+use std::sync::Arc;
+
+/// What a piece of SQL is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// An expression.
+    Value,
+    /// An assignment; its value begins at this byte.
+    Assignment(usize),
+    /// What stands behind PERFORM.
+    Perform,
+    /// A whole statement.
+    Statement,
+}
+
+/// A variable that the text may mean.
+#[derive(Clone, Debug)]
+pub(super) struct Input {
+    pub slot: Slot,
+    pub qualifier: Arc<str>,
+    pub name: Arc<str>,
+}
+
+/// The text that an error is about.
+#[derive(Clone, Debug)]
+pub(super) struct Origin {
+    /// As it was written.
+    pub text: Arc<str>,
+    pub form: Form,
+}
+
+/// A piece of SQL.
+pub(super) struct Expression {
+    pub origin: Origin,
+    statement: StatementKind,
+    inputs: Vec<Input>,
+    /// The names in the text.
+    words: Vec<String>,
+    conflict: NameConflict,
+    ready: Mutex<Option<Ready>>,
+}
+
+/// The names and types of a query's columns.
+pub(super) type Columns = Arc<[(Arc<str>, ColumnType)]>;
+
+/// A plan, and what it was made for.
+struct Ready {
+    /// The types of the variables, where those can change.
+    shapes: Vec<Shape>,
+    plan: Kept,
+}
+
+/// What a variable was when a plan was made.
+#[derive(Clone, Debug)]
+enum Shape {
+    Fixed,
+    Tested(Oid),
+    Unassigned,
+    Record(Oid, TupleDesc),
+    /// A table that only the call has.
+    Table(Arc<str>, Oid),
+}
+
+enum Kept {
+    Simple(Arc<Simple>),
+    Query(Arc<CachedPlan>, Columns),
+}
+
+/// An expression over variables alone.
+struct Simple {
+    made_under: Circumstances,
+    expr: Expr,
+    /// The variables, as columns of the row that it is computed over.
+    row: TupleDesc,
+    ty: ColumnType,
+    /// Whether it may look at anything but its variables.
+    is_immutable: bool,
+    /// Functions that not everybody may call.
+    guarded: Vec<Oid>,
+    /// More than one is needed where a function calls itself.
+    evaluators: Mutex<Vec<RowEvaluator>>,
+    /// Of `array_append(variable, element)`: the variable, and the element by itself.
+    appends: Option<(Slot, Box<Simple>)>,
+}
+
+/// A value with its type.
+pub(super) struct Value {
+    pub datum: Datum,
+    pub ty: ColumnType,
+}
+
+impl Origin {
+    /// What the context of an error calls it.
+    pub fn described(&self) -> String {
+        let what = match self.form {
+            Form::Value => "SQL expression",
+            Form::Assignment(_) => "PL/pgSQL assignment",
+            Form::Perform => return format!("SQL statement \"SELECT {}\"", self.text),
+            Form::Statement => "SQL statement",
+        };
+        format!("{what} \"{}\"", self.text)
+    }
+
+    /// An error of it: a position is one in its text, which the client has not sent.
+    pub fn blame(&self, error: PgError) -> PgError {
+        if error.fields().position.is_none() {
+            return error.context(self.described());
+        }
+        match self.form {
+            Form::Perform => {
+                error.moved_by("SELECT ".len()).in_internal_query(format!("SELECT {}", self.text))
+            }
+            _ => error.in_internal_query(&*self.text),
+        }
+    }
+}
+
+impl Expression {
+    /// Reads the text.
+    ///
+    /// # Errors
+    /// Those of syntax, with positions in the text.
+    pub fn read(text: &str, form: Form, inputs: Vec<Input>, conflict: NameConflict) -> PgResult<Expression> {
+        let statement = match form {
+            Form::Value | Form::Perform => redoubt_sql::plpgsql::parse_value(text, 0)?.kind,
+            Form::Assignment(from) => redoubt_sql::plpgsql::parse_value(text, from)?.kind,
+            Form::Statement => {
+                let mut statements = redoubt_sql::parse(text)?;
+                match (statements.pop(), statements.is_empty()) {
+                    (Some(statement), true) => statement.kind,
+                    _ => return Err(PgError::new(code::SYNTAX_ERROR, "syntax error at end of input")),
+                }
+            }
+        };
+        // Only the trees of queries are needed; a utility statement is run as it stands.
+        let (words, ready) = (redoubt_sql::plpgsql::words(text), Mutex::default());
+        Ok(Expression {
+            origin: Origin { text: text.into(), form },
+            statement,
+            inputs,
+            words,
+            conflict,
+            ready,
+        })
+    }
+
+    /// The utility statement that it is, if it is one.
+    pub fn utility(&self) -> Option<&UtilityStatement> {
+        match &self.statement {
+            StatementKind::Utility(utility) => Some(utility),
+            _ => None,
+        }
+    }
+
+    pub fn is_call(&self) -> bool {
+        matches!(self.utility(), Some(UtilityStatement::Call(_)))
+    }
+
+    pub fn is_do(&self) -> bool {
+        matches!(self.utility(), Some(UtilityStatement::Do { .. }))
+    }
+
+    /// An error of it.
+    pub fn blame(&self, error: PgError) -> PgError {
+        self.origin.blame(error)
+    }
+
+    fn shapes(&self, machine: &Machine<'_>) -> Vec<Shape> {
+        let shape = |input: &Input| match &machine.function.variables[input.slot].ty {
+            VariableType::Value(_) | VariableType::Row(..) => Shape::Fixed,
+            VariableType::Tested => Shape::Tested(machine.tested_type(input.slot).type_oid),
+            VariableType::Record => match machine.columns_of(input.slot) {
+                Some((type_oid, desc)) => Shape::Record(type_oid, desc.clone()),
+                None => Shape::Unassigned,
+            },
+        };
+        let tables = self.tables(machine).map(|(name, ty, _)| Shape::Table(name.clone(), ty.type_oid));
+        self.inputs.iter().map(shape).chain(tables).collect()
+    }
+
+    /// The tables of the call that the text names.
+    fn tables<'m>(
+        &self,
+        machine: &'m Machine<'_>,
+    ) -> impl Iterator<Item = &'m (Arc<str>, ColumnType, Datum)> {
+        machine.tables.iter().filter(|(name, _, _)| self.words.iter().any(|word| **word == **name))
+    }
+
+    /// Whether the variables are what they were when a plan was made.
+    fn fits(&self, machine: &Machine<'_>, shapes: &[Shape]) -> bool {
+        let mut tables = self.tables(machine);
+        let same_tables = shapes[self.inputs.len()..].iter().all(|shape| match (shape, tables.next()) {
+            (Shape::Table(name, type_oid), Some((now, ty, _))) => name == now && *type_oid == ty.type_oid,
+            _ => false,
+        });
+        let same_tables = same_tables && tables.next().is_none();
+        same_tables
+            && self.inputs.iter().zip(shapes).all(|(input, shape)| {
+                match (shape, machine.columns_of(input.slot)) {
+                    (Shape::Fixed, _) => true,
+                    (Shape::Tested(oid), _) => machine.tested_type(input.slot).type_oid == *oid,
+                    (Shape::Unassigned, columns) => columns.is_none(),
+                    (Shape::Record(type_oid, desc), Some((now, columns))) => {
+                        let same = Arc::ptr_eq(&desc.attrs, &columns.attrs);
+                        *type_oid == now && (same || same_columns(desc, columns))
+                    }
+                    (Shape::Record(..) | Shape::Table(..), _) => false,
+                }
+            })
+    }
+
+    /// The variables as parameters: their names and types.
+    pub fn params(&self, machine: &Machine<'_>) -> Params {
+        let mut names = Vec::with_capacity(self.inputs.len());
+        let mut oids = Vec::with_capacity(self.inputs.len());
+        for input in &self.inputs {
+            let fields = match (&machine.function.variables[input.slot].ty, machine.columns_of(input.slot)) {
+                (VariableType::Record, Some((_, desc))) => RecordFields::Known(fields_of(desc)),
+                (VariableType::Record, _) => RecordFields::Unassigned,
+                (VariableType::Row(_, desc), _) => RecordFields::Known(fields_of(desc)),
+                _ => RecordFields::Typed,
+            };
+            let (qualifier, name) = (input.qualifier.clone(), input.name.clone());
+            names.push(VariableName { qualifier, qualified_only: false, name, fields });
+            oids.push(machine.type_of(input.slot).type_oid);
+        }
+        let mut tables = Vec::new();
+        for (name, ty, _) in self.tables(machine) {
+            oids.push(ty.type_oid);
+            names.push(VariableName::default());
+            tables.push((name.clone(), oids.len() as u32));
+        }
+        Params::named(oids, Arc::new(VariableNames { names, conflict: self.conflict, tables }))
+    }
+
+    /// The variable that an argument of CALL is, so that an output parameter can be assigned to it.
+    pub fn variable_of(&self, column: &ast::ColumnRef) -> Option<Target> {
+        let named = |name: &str| self.inputs.iter().rev().find(|input| *input.name == *name);
+        let target = |input: &Input, fields: &[ast::Ident]| Target {
+            slot: input.slot,
+            path: fields.iter().map(|field| Step::Field(field.name.clone())).collect(),
+        };
+        let [first, rest @ ..] = column.parts.as_slice() else { return None };
+        if let Some(second) = rest.first() {
+            let qualified = |input: &&Input| *input.qualifier == *first.name && *input.name == *second.name;
+            if let Some(input) = self.inputs.iter().rev().find(qualified) {
+                return Some(target(input, &rest[1..]));
+            }
+        }
+        named(first.as_str()).map(|input| target(input, rest))
+    }
+
+    /// The variables' values.
+    pub fn values(&self, machine: &Machine<'_>) -> Vec<Datum> {
+        let variables = self.inputs.iter().map(|input| machine.values[input.slot].clone());
+        variables.chain(self.tables(machine).map(|(_, _, rows)| rows.clone())).collect()
+    }
+
+    /// The variables that have a part in it, with their values: what `print_strict_params` shows.
+    pub fn shown_inputs(&self) -> impl Iterator<Item = (&str, Slot)> {
+        self.inputs.iter().map(|input| (&*input.name, input.slot))
+    }
+
+    /// The statement to be planned.
+    fn dml(&self) -> PgResult<DmlStatement> {
+        let dml = self.statement.as_dml();
+        dml.ok_or_else(|| PgError::internal("a utility statement was to be planned"))
+    }
+
+    /// The value, if it can be computed without an executor; nothing otherwise.
+    pub fn simple_value(&self, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        self.simple(machine)?.map(|simple| self.compute(&simple, machine)).transpose()
+    }
+
+    /// If the expression appends an element to the array in this variable: the element.
+    pub fn appended_to(&self, slot: Slot, machine: &mut Machine<'_>) -> PgResult<Option<Value>> {
+        let Some(simple) = self.simple(machine)? else { return Ok(None) };
+        let element = simple.appends.as_ref().filter(|(array, _)| *array == slot);
+        element.map(|(_, element)| self.compute(element, machine)).transpose()
+    }
+
+    fn simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<Simple>>> {
+        let known = match &*self.ready.lock() {
+            Some(Ready { plan: Kept::Query(..), shapes }) if self.fits(machine, shapes) => return Ok(None),
+            Some(Ready { plan: Kept::Simple(simple), shapes }) if self.fits(machine, shapes) => {
+                Some(simple.clone())
+            }
+            _ => None,
+        };
+        let scope = machine.kept_access()?;
+        match known.filter(|simple| simple.made_under.hold(&scope)) {
+            Some(simple) => Ok(Some(simple)),
+            None => self.analyze_simple(machine, &scope).map_err(|error| self.blame(error)),
+        }
+    }
+
+    fn compute(&self, simple: &Simple, machine: &mut Machine<'_>) -> PgResult<Value> {
+        let scope = if simple.is_immutable { machine.kept_access()? } else { machine.new_access()? };
+        for function in &simple.guarded {
+            check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
+        }
+        let pooled = simple.evaluators.lock().pop();
+        let mut evaluator = match pooled {
+            Some(evaluator) => evaluator,
+            None => simple.evaluator(machine, &scope)?,
+        };
+        let env = scope.env();
+        let storage = machine.storage(&scope);
+        let context = ExecContext { env: &env, storage: &storage };
+        let computed = evaluator.evaluate(&context, &self.values(machine));
+        let datum = evaluator.output(0).clone();
+        // Whoever assigns to a large variable next should not have to copy it.
+        evaluator.forget_row();
+        simple.evaluators.lock().push(evaluator);
+        if !simple.is_immutable {
+            machine.forget_scope();
+        }
+        computed.map_err(|error| match error.fields().position {
+            Some(_) => self.blame(error),
+            None => error,
+        })?;
+        Ok(Value { datum, ty: simple.ty })
+    }
+
+    /// Analyzes the expression, and keeps it if it is nothing but that.
+    fn analyze_simple(
+        &self,
+        machine: &Machine<'_>,
+        scope: &StatementScope<'_>,
+    ) -> PgResult<Option<Arc<Simple>>> {
+        let env = scope.env();
+        let params = self.params(machine);
+        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+        let (mut query, _) = analyze_statement(&self.dml()?, context)?;
+        if !is_simple(&query) {
+            return Ok(None);
+        }
+        let Some(made_under) = Circumstances::now(scope) else { return Ok(None) };
+        let guarded = guarded_functions(&scope.catalog(), &query)?;
+        let mut expr = query.target_list.swap_remove(0).expr;
+        let is_immutable = redoubt_analyze::is_immutable(&expr);
+        visit::params_to_columns(&mut expr);
+        let attribute = |input: &Input| {
+            let ty = machine.type_of(input.slot);
+            let attribute = Attribute::new(input.name.clone(), ty.type_oid);
+            Attribute { collation: ty.collation, ..attribute }
+        };
+        let tables = self.tables(machine).map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
+        let row = TupleDesc::new(self.inputs.iter().map(attribute).chain(tables).collect::<Vec<_>>());
+        let simple_of = |expr: &Expr, appends| Simple {
+            made_under: made_under.clone(),
+            expr: expr.clone(),
+            row: row.clone(),
+            ty: expr.ty(),
+            is_immutable,
+            guarded: guarded.clone(),
+            evaluators: Mutex::default(),
+            appends,
+        };
+        let appends = appended(&expr).and_then(|(input, element)| {
+            Some((self.inputs.get(input)?.slot, Box::new(simple_of(element, None))))
+        });
+        let simple = Arc::new(simple_of(&expr, appends));
+        let plan = Kept::Simple(simple.clone());
+        *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
+        Ok(Some(simple))
+    }
+
+    /// The plan of a query, its tables locked.
+    pub fn plan(&self, machine: &mut Machine<'_>) -> PgResult<(Planned, Columns)> {
+        let caller = machine.caller;
+        let callers = machine.callers.clone();
+        let look = || super::machine::look(caller.tx, callers.as_ref());
+        let known = match &*self.ready.lock() {
+            Some(Ready { plan: Kept::Query(cached, columns), shapes }) if self.fits(machine, shapes) => {
+                Some((cached.clone(), columns.clone()))
+            }
+            _ => None,
+        };
+        let values = known
+            .as_ref()
+            .filter(|(cached, _)| caller.tx.plans_for_values(cached.planned.reads_many_partitions()))
+            .map(|_| self.values(machine));
+        if let Some((cached, columns)) = known
+            && values.is_none()
+            && let Some(planned) = caller.tx.reuse_under(&cached, look)?
+        {
+            return Ok((planned, columns));
+        }
+        let dml = self.dml()?;
+        let mut columns: Columns = Arc::new([]);
+        let planned = caller.tx.plan_locked(look, |scope| {
+            let env = scope.env();
+            let params = self.params(machine);
+            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+            let (mut query, params) = analyze_statement(&dml, context)?;
+            columns = columns_of(&query);
+            if let Some(values) = &values {
+                visit::params_to_constants(&mut query, values);
+            }
+            caller.tx.plan_by_rows(scope, query, &params)
+        })?;
+        if values.is_none()
+            && let Some(cached) = caller.tx.to_keep(&look()?, &planned)
+        {
+            let plan = Kept::Query(Arc::new(cached), columns.clone());
+            *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
+        }
+        Ok((planned, columns))
+    }
+}
+
+impl Simple {
+    fn evaluator(&self, machine: &Machine<'_>, scope: &StatementScope<'_>) -> PgResult<RowEvaluator> {
+        let settings = machine.caller.tx.planner_settings();
+        machine.caller.tx.with_planner(scope, &settings, |planner| {
+            plan_row(std::slice::from_ref(&self.expr), &self.row, planner).map(RowEvaluator::new)
+        })
+    }
+}
+
+/// Whether a query does nothing but compute one value (`exec_is_simple_query`).
+fn is_simple(query: &Query) -> bool {
+    let [entry] = query.target_list.as_slice() else { return false };
+    let plain = query.command == CommandType::Select
+        && query.rtable.is_empty()
+        && query.jointree.items.is_empty()
+        && query.jointree.quals.is_none()
+        && query.group_by.is_empty()
+        && query.grouping_sets.is_none()
+        && query.having.is_none()
+        && !query.has_aggs
+        && query.windows.is_empty()
+        && !query.has_target_srfs
+        && query.distinct.is_none()
+        && query.sort.is_empty()
+        && query.limit_offset.is_none()
+        && query.limit_count.is_none()
+        && query.ctes.is_empty()
+        && query.set_operation.is_none();
+    plain && !visit::any(&entry.expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+}
+
+pub(super) fn columns_of(query: &Query) -> Columns {
+    let outputs = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
+    let shown = outputs.iter().filter(|entry| !entry.junk);
+    shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
+}
+
+/// The fields of a record, for the analyzer. A dropped column is one that no name fits.
+fn fields_of(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
+    let field = |attribute: &Attribute| {
+        let name = if attribute.dropped { "".into() } else { attribute.name.clone() };
+        let type_oid = if attribute.dropped { types::INT4 } else { attribute.type_oid };
+        (name, ColumnType { type_oid, typmod: attribute.typmod, collation: attribute.collation })
+    };
+    desc.attrs.iter().map(field).collect()
+}
+
+fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
+    one.len() == other.len()
+        && one.attrs.iter().zip(other.attrs.iter()).all(|(a, b)| {
+            a.name == b.name && a.type_oid == b.type_oid && a.typmod == b.typmod && a.dropped == b.dropped
+        })
+}
+
+/// Of `array_append(variable, element)` and `variable || element`: the variable's place among the inputs, and the element.
+fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
+    /// `pg_proc.oid` of `array_append`.
+    const ARRAY_APPEND: Oid = 378;
+    let Expr::Call(call) = expr else { return None };
+    let [Expr::Var(array), element] = &call.args[..] else { return None };
+    (call.proc_oid == ARRAY_APPEND).then(|| (array.attno as usize - 1, element))
+}

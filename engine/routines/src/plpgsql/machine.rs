@@ -1,0 +1,250 @@
+//! A function that runs: its variables, and what its statements need of the session.
+
+use super::expression::{Columns, Expression, Origin, Value};
+use super::program::{Function, Slot, VariableType};
+use crate::caller::Caller;
+use redoubt_analyze::query::{ColumnType, CommandType};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, Execution, Storage};
+use redoubt_functions::{Datum, Oid, TupleDesc, types};
+use redoubt_plan::Plan;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::Snapshot;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// One call of a function.
+pub(super) struct Machine<'s> {
+    pub caller: Caller<'s>,
+    pub function: Arc<Function>,
+    pub values: Vec<Datum>,
+    /// The types of values that CASE statements test.
+    tested: Vec<(Slot, ColumnType)>,
+    /// Of a trigger for rows: the type and the columns of its table.
+    pub table_row: Option<(Oid, TupleDesc)>,
+    /// Tables that only this call has: the transition tables of a trigger, as arrays of rows.
+    pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
+    /// What the caller sees, which a function sees too that changes nothing.
+    pub callers: Option<Snapshot>,
+    /// Kept while nothing happens that the next expression must see.
+    scope: Option<Rc<StatementScope<'s>>>,
+    /// It may not end transactions: a query waits for it.
+    pub atomic: bool,
+    /// The rows of a function that returns a set.
+    pub results: Vec<Datum>,
+    /// What RETURN has given.
+    pub returned: Option<Value>,
+    /// The columns that the caller expects where the function is declared to return any.
+    pub expected: Option<TupleDesc>,
+    /// ROW_COUNT.
+    pub row_count: u64,
+    /// The errors that are being handled, innermost last.
+    pub handled: Vec<PgError>,
+    /// The statement at hand, or what the function does besides.
+    pub line: u32,
+    pub doing: &'static str,
+    /// The error on its way knows already where in this function it comes from.
+    pub blamed: bool,
+    /// Loops over rows of queries that write: no transaction may end inside of them.
+    pub writing_loops: u32,
+}
+
+impl<'s> Machine<'s> {
+    pub fn new(caller: Caller<'s>, function: Arc<Function>, callers: Option<Snapshot>, atomic: bool) -> Self {
+        let mut values = vec![Datum::Null; function.variables.len()];
+        values[function.found] = Datum::Bool(false);
+        Machine {
+            caller,
+            values,
+            function,
+            tested: Vec::new(),
+            table_row: None,
+            tables: Vec::new(),
+            callers,
+            scope: None,
+            atomic,
+            results: Vec::new(),
+            returned: None,
+            expected: None,
+            row_count: 0,
+            handled: Vec::new(),
+            line: 0,
+            doing: "",
+            blamed: false,
+            writing_loops: 0,
+        }
+    }
+
+    /// The type of a variable.
+    pub fn type_of(&self, slot: Slot) -> ColumnType {
+        match &self.function.variables[slot].ty {
+            VariableType::Value(ty) | VariableType::Row(ty, _) => *ty,
+            VariableType::Record => {
+                // A row of a table is one of its type, as far as functions ask.
+                let type_oid = self.columns_of(slot).map_or(types::RECORD, |(type_oid, _)| type_oid);
+                ColumnType { type_oid, typmod: -1, collation: 0 }
+            }
+            VariableType::Tested => self.tested_type(slot),
+        }
+    }
+
+    /// The type and the columns that a variable of type `record` has now: its row's. A trigger's NEW or OLD has the table's
+    /// even when the event has no such row; it is NULL then.
+    pub fn columns_of(&self, slot: Slot) -> Option<(Oid, &TupleDesc)> {
+        match &self.values[slot] {
+            Datum::Record(record) => Some((record.type_oid, &record.desc)),
+            _ => {
+                let (new, old) = self.function.rows?;
+                let (type_oid, desc) = self.table_row.as_ref()?;
+                (slot == new || slot == old).then_some((*type_oid, desc))
+            }
+        }
+    }
+
+    /// The type of the value that a CASE tests.
+    pub fn tested_type(&self, slot: Slot) -> ColumnType {
+        let known = self.tested.iter().rev().find(|(tested, _)| *tested == slot);
+        known.map_or(ColumnType { type_oid: types::TEXT, typmod: -1, collation: 0 }, |(_, ty)| *ty)
+    }
+
+    pub fn set_tested(&mut self, slot: Slot, value: Value) {
+        self.tested.retain(|(tested, _)| *tested != slot);
+        self.tested.push((slot, value.ty));
+        self.values[slot] = value.datum;
+    }
+
+    /// A way to the catalogs and tables that is good enough for what looks at nothing but variables.
+    pub fn kept_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        if let Some(scope) = &self.scope {
+            return Ok(scope.clone());
+        }
+        self.new_access()
+    }
+
+    /// The same as of now.
+    pub fn new_access(&mut self) -> PgResult<Rc<StatementScope<'s>>> {
+        if self.callers.is_none() {
+            // It sees what the statements before it have done, its caller's so far among them.
+            self.caller.tx.txn().advance_command()?;
+        }
+        let scope = Rc::new(look(self.caller.tx, self.callers.as_ref())?);
+        self.scope = Some(scope.clone());
+        Ok(scope)
+    }
+
+    /// Something has happened that the next expression must see.
+    pub fn forget_scope(&mut self) {
+        self.scope = None;
+    }
+
+    pub fn storage<'a>(&self, scope: &'a StatementScope<'_>) -> Storage<'a> {
+        scope.storage()
+    }
+
+    /// Computes an expression.
+    pub fn value(&mut self, expression: &Expression) -> PgResult<Value> {
+        if let Some(value) = expression.simple_value(self)? {
+            return Ok(value);
+        }
+        let mut rows = self.start(expression)?;
+        let about = |error: PgError| error.context(format!("query: {}", expression.origin.text));
+        let [(_, ty)] = rows.columns[..] else {
+            let count = rows.columns.len();
+            let message = format!("query returned {count} column{}", if count == 1 { "" } else { "s" });
+            return Err(about(PgError::new(code::SYNTAX_ERROR, message)));
+        };
+        let mut datum = Datum::Null;
+        if rows.next(self)? {
+            datum = rows.row()[0].clone();
+            if rows.next(self)? {
+                let message = "query returned more than one row";
+                return Err(about(PgError::new(code::CARDINALITY_VIOLATION, message)));
+            }
+        }
+        rows.finish(self);
+        Ok(Value { datum, ty })
+    }
+
+    /// Begins to run a query.
+    pub fn start(&mut self, expression: &Expression) -> PgResult<Running<'s>> {
+        self.begin_statement()?;
+        let (planned, columns) = expression.plan(self).map_err(|error| expression.blame(error))?;
+        let values = expression.values(self);
+        self.run_plan(planned.plan, &values, columns, expression.origin.clone())
+    }
+
+    /// A statement sees what those before it have done.
+    pub fn begin_statement(&mut self) -> PgResult<()> {
+        self.forget_scope();
+        if self.callers.is_none() { self.caller.tx.txn().advance_command() } else { Ok(()) }
+    }
+
+    /// Refuses what a function must not do that is said to change nothing.
+    pub fn check_volatile(&self, tag: &str) -> PgResult<()> {
+        if self.callers.is_none() {
+            return Ok(());
+        }
+        let message = format!("{tag} is not allowed in a non-volatile function");
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    }
+
+    /// Begins to run a plan.
+    pub fn run_plan(
+        &mut self,
+        plan: Arc<Plan>,
+        values: &[Datum],
+        columns: Columns,
+        origin: Origin,
+    ) -> PgResult<Running<'s>> {
+        if !plan.read_only {
+            let tag = match plan.command {
+                CommandType::Select => "SELECT FOR UPDATE",
+                CommandType::Insert => "INSERT",
+                CommandType::Update => "UPDATE",
+                CommandType::Delete => "DELETE",
+                CommandType::Merge => "MERGE",
+            };
+            self.check_volatile(tag).map_err(|error| origin.blame(error))?;
+        }
+        let scope = self.new_access()?;
+        let execution = Execution::new(plan, values);
+        Ok(Running { scope, execution, columns, origin })
+    }
+}
+
+/// A query that runs.
+pub(super) struct Running<'s> {
+    scope: Rc<StatementScope<'s>>,
+    pub execution: Execution,
+    pub columns: Columns,
+    pub origin: Origin,
+}
+
+impl Running<'_> {
+    /// Fetches the next row; false at the end.
+    pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
+        let env = self.scope.env();
+        let storage = machine.storage(&self.scope);
+        let context = ExecContext { env: &env, storage: &storage };
+        self.execution.next(&context).map_err(|error| self.origin.blame(error))
+    }
+
+    pub fn row(&self) -> &[Datum] {
+        self.execution.row()
+    }
+
+    /// Notes what it has done.
+    pub fn finish(self, machine: &mut Machine<'_>) {
+        machine.caller.tx.count_changes(self.execution.plan(), self.execution.processed());
+        machine.forget_scope();
+    }
+}
+
+/// How a function sees the catalogs and tables: as of now, or as its caller does.
+pub(super) fn look<'s>(tx: Transaction<'s>, callers: Option<&Snapshot>) -> PgResult<StatementScope<'s>> {
+    match callers {
+        Some(snapshot) => StatementScope::new(tx, snapshot.clone()),
+        None => StatementScope::current(tx),
+    }
+}

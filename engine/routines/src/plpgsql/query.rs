@@ -1,0 +1,467 @@
+//! Statements of SQL: planned, utility, and made at run time.
+
+use super::expression::{Columns, Expression, Form, Origin, Value};
+use super::machine::{Machine, Running, look};
+use super::program::*;
+use super::run::Flow;
+use super::utility::Captured;
+use crate::routine::{do_block, find_call, run_call};
+use redoubt_analyze::query::{ColumnType, CommandType};
+use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, types};
+use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
+use redoubt_statement::run::Planned;
+use std::sync::Arc;
+
+/// The rows of a statement: of a query that runs, or all there already.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "there is one at a time, and a box would be an allocation for every statement"
+)]
+pub(super) enum RowStream<'s> {
+    Running(Running<'s>),
+    Kept { columns: Columns, rows: std::vec::IntoIter<Vec<Datum>>, current: Vec<Datum>, processed: u64 },
+}
+
+impl<'s> RowStream<'s> {
+    pub fn columns(&self) -> Columns {
+        match self {
+            RowStream::Running(running) => running.columns.clone(),
+            RowStream::Kept { columns, .. } => columns.clone(),
+        }
+    }
+
+    pub fn next(&mut self, machine: &Machine<'_>) -> PgResult<bool> {
+        match self {
+            RowStream::Running(running) => running.next(machine),
+            RowStream::Kept { rows, current, .. } => Ok(match rows.next() {
+                Some(row) => {
+                    *current = row;
+                    true
+                }
+                None => false,
+            }),
+        }
+    }
+
+    pub fn row(&self) -> &[Datum] {
+        match self {
+            RowStream::Running(running) => running.row(),
+            RowStream::Kept { current, .. } => current,
+        }
+    }
+
+    /// An error about the statement.
+    pub fn blame(&self, error: PgError) -> PgError {
+        match self {
+            RowStream::Running(running) => running.origin.blame(error),
+            RowStream::Kept { .. } => error,
+        }
+    }
+
+    /// Whether it does nothing but read.
+    fn is_select(&self) -> bool {
+        match self {
+            RowStream::Running(running) => running.execution.plan().command == CommandType::Select,
+            RowStream::Kept { .. } => true,
+        }
+    }
+
+    /// Whether fewer rows may be fetched than there are.
+    fn may_stop(&self) -> bool {
+        match self {
+            RowStream::Running(running) => running.execution.plan().read_only,
+            RowStream::Kept { .. } => true,
+        }
+    }
+
+    /// Notes what it has done; `fetched` rows were. Says how many rows the statement has processed.
+    pub fn finish(self, machine: &mut Machine<'_>, fetched: u64) -> u64 {
+        match self {
+            RowStream::Running(running) => {
+                let is_select = running.execution.plan().command == CommandType::Select;
+                let processed = if is_select { fetched } else { running.execution.processed() };
+                running.finish(machine);
+                processed
+            }
+            RowStream::Kept { processed, .. } => processed,
+        }
+    }
+
+    /// The same with all its rows read.
+    fn keep(mut self, machine: &mut Machine<'_>) -> PgResult<RowStream<'s>> {
+        if let RowStream::Kept { .. } = self {
+            return Ok(self);
+        }
+        let (columns, mut rows) = (self.columns(), Vec::new());
+        while self.next(machine)? {
+            rows.push(self.row().to_vec());
+        }
+        let processed = self.finish(machine, rows.len() as u64);
+        Ok(RowStream::Kept { columns, rows: rows.into_iter(), current: Vec::new(), processed })
+    }
+}
+
+impl<'s> Machine<'s> {
+    /// A statement of SQL in the body.
+    pub fn sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
+        if let Some(utility) = query.utility() {
+            match utility {
+                UtilityStatement::Call(call) => return self.call(query, call),
+                UtilityStatement::Do { language, body, body_begins } => {
+                    self.begin_statement()?;
+                    let done = do_block(self.caller, language.as_ref(), body, *body_begins, self.atomic);
+                    return done.map_err(|error| query.blame(error));
+                }
+                _ => {}
+            }
+            if into.is_some() {
+                return Err(no_rows_to_give());
+            }
+            return match self.utility(utility, &query.origin)? {
+                Some(_) => Err(no_destination()),
+                None => Ok(()),
+            };
+        }
+        let processed = self.run_query(query, into, true)?;
+        self.set_found(processed > 0);
+        Ok(())
+    }
+
+    /// Runs a planned statement to its end, and says how many rows it has processed. A statement that gives rows must
+    /// say where they go.
+    pub fn run_query(
+        &mut self,
+        query: &Expression,
+        into: Option<&Destination>,
+        is_statement: bool,
+    ) -> PgResult<u64> {
+        let rows = RowStream::Running(self.start(query)?);
+        if is_statement && into.is_none() && !rows.columns().is_empty() {
+            return Err(no_destination());
+        }
+        if is_statement && into.is_none() && rows.is_select() {
+            return Err(no_destination());
+        }
+        self.deliver(rows, into, Some(query))
+    }
+
+    /// Reads rows to their end, the first of them into variables.
+    fn deliver(
+        &mut self,
+        mut rows: RowStream<'s>,
+        into: Option<&Destination>,
+        query: Option<&Expression>,
+    ) -> PgResult<u64> {
+        let Some(into) = into else {
+            let mut fetched = 0;
+            while rows.next(self)? {
+                fetched += 1;
+            }
+            self.row_count = rows.finish(self, fetched);
+            return Ok(self.row_count);
+        };
+        let columns = rows.columns();
+        if columns.is_empty() {
+            return Err(no_rows_to_give());
+        }
+        // What changes rows must not change more of them than can be told of. EXECUTE is not so strict.
+        let one_only = into.strict || query.is_some() && !rows.is_select();
+        let mut first = None;
+        let mut fetched = 0;
+        while rows.next(self)? {
+            fetched += 1;
+            if fetched == 1 {
+                first = Some(rows.row().to_vec());
+                if !one_only && rows.may_stop() {
+                    break;
+                }
+            } else if one_only {
+                let error = PgError::new(code::TOO_MANY_ROWS, "query returned more than one row")
+                    .hint("Make sure the query returns a single row, or use LIMIT 1.");
+                return Err(self.with_params(error, query)?);
+            }
+        }
+        let processed = rows.finish(self, fetched.min(1));
+        if first.is_none() && into.strict {
+            let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
+            return Err(self.with_params(error, query)?);
+        }
+        self.assign_row(&into.targets, first.as_deref(), &columns)?;
+        self.row_count = processed;
+        Ok(processed)
+    }
+
+    /// `plpgsql.print_strict_params`: what the query was asked with.
+    fn with_params(&mut self, error: PgError, query: Option<&Expression>) -> PgResult<PgError> {
+        let Some(query) = query.filter(|_| self.function.print_strict_params) else { return Ok(error) };
+        let mut shown = Vec::new();
+        for (name, slot) in query.shown_inputs() {
+            let ty = self.type_of(slot);
+            let value = self.values[slot].clone();
+            shown.push(match value {
+                Datum::Null => format!("{name} = NULL"),
+                value => format!("{name} = '{}'", self.text(&value, ty.type_oid)?.replace('\'', "''")),
+            });
+        }
+        if shown.is_empty() {
+            return Ok(error);
+        }
+        Ok(error.detail(format!("parameters: {}", shown.join(", "))))
+    }
+
+    /// EXECUTE.
+    pub fn execute(
+        &mut self,
+        query: &Expression,
+        using: &[Expression],
+        into: Option<&Destination>,
+    ) -> PgResult<()> {
+        let rows = self.start_dynamic(query, using)?;
+        let Some(rows) = rows else {
+            return if into.is_some() { Err(no_rows_to_give()) } else { Ok(()) };
+        };
+        self.deliver(rows, into, None).map(drop)
+    }
+
+    /// Begins to run the statement that an expression gives; nothing if that is a utility without rows.
+    pub fn start_dynamic(
+        &mut self,
+        query: &Expression,
+        using: &[Expression],
+    ) -> PgResult<Option<RowStream<'s>>> {
+        let (text, using) = self.dynamic_text(query, using)?;
+        let origin = Origin { text, form: Form::Statement };
+        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.blame(error))?;
+        let mut result = None;
+        for statement in statements {
+            if let Some(rows) = result.take() {
+                self.deliver(rows, None, None)?;
+            }
+            result = match &statement.kind {
+                StatementKind::Utility(utility) => {
+                    match &**utility {
+                        UtilityStatement::Transaction(_) => {
+                            let message = "EXECUTE of transaction commands is not implemented";
+                            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+                        }
+                        UtilityStatement::CreateTableAs(create) if create.select_into => {
+                            let message = "EXECUTE of SELECT ... INTO is not implemented";
+                            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint(
+                                "You might want to use EXECUTE ... INTO or EXECUTE CREATE TABLE ... AS instead.",
+                            ));
+                        }
+                        _ => {}
+                    }
+                    self.utility(utility, &origin)?
+                }
+                kind => {
+                    let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
+                    Some(RowStream::Running(self.start_dml(&dml, &using, &origin)?))
+                }
+            };
+        }
+        Ok(result)
+    }
+
+    /// The plan of the query that an expression gives, with its parameters' values, and its text.
+    pub fn plan_dynamic(
+        &mut self,
+        query: &Expression,
+        using: &[Expression],
+    ) -> PgResult<(Planned, Vec<Datum>, Arc<str>)> {
+        let (text, using) = self.dynamic_text(query, using)?;
+        let origin = Origin { text, form: Form::Statement };
+        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.blame(error))?;
+        let dml = match &statements[..] {
+            [statement] => statement.kind.as_dml(),
+            _ => None,
+        };
+        let (planned, _) = self.plan_dml(&dml.ok_or_else(cannot_open)?, &using, &origin)?;
+        let given = using.into_iter().map(|value| value.datum);
+        let values = given.chain(self.tables.iter().map(|(_, _, rows)| rows.clone())).collect();
+        Ok((planned, values, origin.text))
+    }
+
+    fn dynamic_text(&mut self, query: &Expression, using: &[Expression]) -> PgResult<(Arc<str>, Vec<Value>)> {
+        let value = self.value(query)?;
+        if value.datum.is_null() {
+            let message = "query string argument of EXECUTE is null";
+            return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        let text = self.text(&value.datum, value.ty.type_oid)?;
+        let using = using.iter().map(|value| self.value(value)).collect::<PgResult<Vec<Value>>>()?;
+        Ok((text.into(), using))
+    }
+
+    fn start_dml(&mut self, dml: &DmlStatement, using: &[Value], origin: &Origin) -> PgResult<Running<'s>> {
+        let (planned, columns) = self.plan_dml(dml, using, origin)?;
+        let given = using.iter().map(|value| value.datum.clone());
+        let values: Vec<Datum> = given.chain(self.tables.iter().map(|(_, _, rows)| rows.clone())).collect();
+        self.run_plan(planned.plan, &values, columns, origin.clone())
+    }
+
+    fn plan_dml(
+        &mut self,
+        dml: &DmlStatement,
+        using: &[Value],
+        origin: &Origin,
+    ) -> PgResult<(Planned, Columns)> {
+        self.begin_statement()?;
+        // The tables of the call come behind the values.
+        let given = using.iter().map(|value| value.ty.type_oid);
+        let oids = given.chain(self.tables.iter().map(|(_, ty, _)| ty.type_oid)).collect();
+        let first = using.len() as u32 + 1;
+        let tables =
+            (first..).zip(&self.tables).map(|(number, (name, _, _))| (name.clone(), number)).collect();
+        let params = match self.tables.is_empty() {
+            true => Params::fixed(oids),
+            false => Params::named(oids, Arc::new(VariableNames { tables, ..VariableNames::default() })),
+        };
+        let (caller, callers) = (self.caller, self.callers.clone());
+        let mut columns: Columns = Arc::new([]);
+        let planned = caller.tx.plan_locked(
+            || look(caller.tx, callers.as_ref()),
+            |scope| {
+                let env = scope.env();
+                let params = params.clone();
+                let context =
+                    AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+                let (query, params) = analyze_statement(dml, context)?;
+                columns = super::expression::columns_of(&query);
+                caller.tx.plan_by_rows(scope, query, &params)
+            },
+        );
+        Ok((planned.map_err(|error| origin.blame(error))?, columns))
+    }
+
+    /// Runs a utility statement; gives its rows if it is of a kind that has some.
+    pub fn utility(
+        &mut self,
+        utility: &UtilityStatement,
+        origin: &Origin,
+    ) -> PgResult<Option<RowStream<'s>>> {
+        match utility {
+            UtilityStatement::Transaction(_) => {
+                let message = "unsupported transaction command in PL/pgSQL";
+                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+            }
+            UtilityStatement::Copy(copy) if copy.filename.is_none() => {
+                let message = "cannot COPY to/from client in PL/pgSQL";
+                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+            }
+            UtilityStatement::Show { .. } | UtilityStatement::Explain(_) => {}
+            other => self.check_volatile(&other.tag())?,
+        }
+        self.begin_statement()?;
+        let mut client = Captured::default();
+        let tag = self.caller.host.run_utility(utility, &origin.text, &mut client);
+        self.forget_scope();
+        let tag = tag.map_err(|error| origin.blame(error))?;
+        // The tag of what copies or makes rows ends in their number.
+        let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
+        let processed = counted.unwrap_or(client.rows.len() as u64);
+        self.row_count = processed;
+        let column = |column: &redoubt_statement::client::OutputColumn| {
+            let ty = ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 };
+            (column.name.clone(), ty)
+        };
+        let columns: Columns = client.columns.iter().map(column).collect();
+        if columns.is_empty() {
+            return Ok(None);
+        }
+        let rows = client.rows.into_iter();
+        Ok(Some(RowStream::Kept { columns, rows, current: Vec::new(), processed }))
+    }
+
+    /// CALL of another procedure, which may end transactions if this one may. Its output parameters go to the
+    /// variables in their places.
+    fn call(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
+        self.begin_statement()?;
+        let (params, values) = (query.params(self), query.values(self));
+        let found = find_call(self.caller.tx, call, params, &values).map_err(|error| query.blame(error))?;
+        self.forget_scope();
+        let result = run_call(self.caller, &found, self.atomic).map_err(|error| query.blame(error))?;
+        let Datum::Record(record) = result else { return Ok(()) };
+        let modes = found.row.proargmodes.clone().unwrap_or_default();
+        let names = found.row.proargnames.clone().unwrap_or_default();
+        let mut outputs = record.desc.attrs.iter().zip(record.fields.iter());
+        for (at, _) in modes.iter().enumerate().filter(|(_, mode)| matches!(mode, 'o' | 'b')) {
+            let Some((attribute, value)) = outputs.next() else { break };
+            let name = names.get(at).cloned().unwrap_or_default();
+            let argument =
+                call.args.iter().find(|arg| arg.name.as_ref().is_some_and(|given| given.name == name));
+            let argument = argument.or_else(|| call.args.get(at).filter(|arg| arg.name.is_none()));
+            let target = match argument.map(|argument| &argument.value) {
+                Some(ast::Expr::Column(column)) => query.variable_of(column),
+                // What was left out has its default, and nobody asks for the result.
+                None => continue,
+                _ => None,
+            };
+            let Some(target) = target else {
+                let message = format!(
+                    "procedure parameter \"{name}\" is an output parameter but corresponding argument is not writable"
+                );
+                return Err(PgError::new(code::SYNTAX_ERROR, message));
+            };
+            let value = Value { datum: value.clone(), ty: super::cast::column_type(attribute) };
+            self.assign(&target, value)?;
+        }
+        Ok(())
+    }
+
+    /// The rows of a query that is known or made.
+    pub fn open_stream(&mut self, rows: &Rows) -> PgResult<RowStream<'s>> {
+        match rows {
+            Rows::Query(query) => match query.utility() {
+                None => Ok(RowStream::Running(self.start(query)?)),
+                Some(utility) => self.utility(utility, &query.origin)?.ok_or_else(cannot_open),
+            },
+            Rows::Execute(query, using) => self.start_dynamic(query, using)?.ok_or_else(cannot_open),
+        }
+    }
+
+    /// FOR over the rows of a query.
+    pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
+        let mut rows = self.open_stream(rows)?;
+        let writes = !rows.is_select();
+        if writes || body.commits {
+            // What changes rows does so before the body runs; a transaction's end would take the query along.
+            rows = rows.keep(self)?;
+        }
+        self.writing_loops += u32::from(writes);
+        let columns = rows.columns();
+        let (mut found, mut flow) = (false, Flow::Next);
+        while rows.next(self)? {
+            found = true;
+            self.assign_row(targets, Some(rows.row()), &columns)?;
+            if let Some(ended) = self.round(body)? {
+                flow = ended;
+                break;
+            }
+        }
+        if !found {
+            self.assign_row(targets, None, &columns)?;
+        }
+        self.writing_loops -= u32::from(writes);
+        self.set_found(found);
+        Ok(flow)
+    }
+}
+
+fn cannot_open() -> PgError {
+    PgError::new(code::INVALID_CURSOR_DEFINITION, "cannot open a statement without rows as cursor")
+}
+
+fn no_destination() -> PgError {
+    PgError::new(code::SYNTAX_ERROR, "query has no destination for result data")
+        .hint("If you want to discard the results of a SELECT, use PERFORM instead.")
+}
+
+fn no_rows_to_give() -> PgError {
+    PgError::new(code::SYNTAX_ERROR, "INTO used with a command that cannot return data")
+}
+
+/// The type of a value that is nothing but text.
+pub(super) const TEXT: ColumnType = ColumnType { type_oid: types::TEXT, typmod: -1, collation: 100 };

@@ -1,0 +1,221 @@
+//! What a function gives: RETURN NEXT, RETURN QUERY, and the value at its end.
+
+use super::cast::column_type;
+use super::expression::{Columns, Expression};
+use super::machine::Machine;
+use super::program::Rows;
+use crate::routine::Shape;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
+use std::sync::Arc;
+
+impl Machine<'_> {
+    /// RETURN NEXT.
+    pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
+        let Some(value) = value else {
+            let row = self.outputs()?;
+            self.results.push(row);
+            return Ok(());
+        };
+        let value = self.value(value)?;
+        let function = self.function.clone();
+        let result = match &function.shape {
+            Shape::Void => Datum::Void,
+            Shape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1))?,
+            Shape::Row { type_oid, desc } => match value.datum {
+                Datum::Record(record) => {
+                    exact_row(self, &record, *type_oid, desc, "wrong record type supplied in RETURN NEXT")?
+                }
+                // A row of NULLs.
+                Datum::Null => null_row(*type_oid, desc),
+                _ => return Err(not_composite()),
+            },
+            Shape::AnyRow => match value.datum {
+                Datum::Record(record) => {
+                    self.as_expected(record, "wrong record type supplied in RETURN NEXT")?
+                }
+                _ => return Err(not_composite()),
+            },
+        };
+        self.results.push(result);
+        Ok(())
+    }
+
+    /// A row that the caller describes, if it does.
+    fn as_expected(&self, record: Arc<RecordValue>, message: &str) -> PgResult<Datum> {
+        match &self.expected {
+            None => Ok(Datum::Record(record)),
+            Some(desc) => exact_row(self, &record, types::RECORD, desc, message),
+        }
+    }
+
+    /// RETURN QUERY.
+    pub fn return_rows(&mut self, rows: &Rows) -> PgResult<()> {
+        let mut rows = self.open_stream(rows)?;
+        let columns = rows.columns();
+        let given = described(&columns);
+        let message = "structure of query does not match function result type";
+        let function = self.function.clone();
+        let wanted = match &function.shape {
+            Shape::Row { type_oid, desc } => Some((*type_oid, desc.clone())),
+            Shape::Scalar(oid) => Some((*oid, TupleDesc::new(vec![Attribute::new("value", *oid)]))),
+            Shape::Void => None,
+            Shape::AnyRow => self.expected.clone().map(|desc| (types::RECORD, desc)),
+        };
+        if let Some((_, desc)) = &wanted {
+            check_columns(self, &given, desc, message).map_err(|error| rows.blame(error))?;
+        }
+        let mut fetched = 0;
+        while rows.next(self)? {
+            fetched += 1;
+            let row = rows.row();
+            let result = match (&function.shape, &wanted) {
+                (Shape::Scalar(_), _) => row[0].clone(),
+                (_, Some((type_oid, desc))) => {
+                    let mut values = row.iter().cloned();
+                    let field = |attribute: &Attribute| match attribute.dropped {
+                        true => Datum::Null,
+                        false => values.next().unwrap_or(Datum::Null),
+                    };
+                    let fields = desc.attrs.iter().map(field).collect();
+                    Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields }))
+                }
+                _ => Datum::Record(Arc::new(RecordValue {
+                    type_oid: types::RECORD,
+                    desc: given.clone(),
+                    fields: row.into(),
+                })),
+            };
+            self.results.push(result);
+        }
+        self.row_count = rows.finish(self, fetched);
+        self.set_found(fetched > 0);
+        Ok(())
+    }
+
+    /// The output parameters as the function's value.
+    pub fn outputs(&mut self) -> PgResult<Datum> {
+        let function = self.function.clone();
+        match &function.shape {
+            Shape::Row { type_oid, desc } => {
+                let fields = function.outputs.iter().map(|slot| self.values[*slot].clone()).collect();
+                Ok(Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields })))
+            }
+            _ => Ok(function.outputs.first().map_or(Datum::Void, |slot| self.values[*slot].clone())),
+        }
+    }
+
+    /// The value of a function that gives one.
+    pub fn result(&mut self, has_returned: bool) -> PgResult<Datum> {
+        let function = self.function.clone();
+        if !function.outputs.is_empty() {
+            return self.outputs();
+        }
+        if let Shape::Void = function.shape {
+            return Ok(Datum::Void);
+        }
+        let Some(value) = self.returned.take().filter(|_| has_returned) else {
+            (self.line, self.doing) = (0, "");
+            let message = "control reached end of function without RETURN";
+            return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
+        };
+        (self.line, self.doing) = (0, "while casting return value to function's return type");
+        match &function.shape {
+            Shape::Void => Ok(Datum::Void),
+            Shape::Scalar(oid) => self.cast(value.datum, value.ty, (*oid, -1)),
+            Shape::Row { type_oid, desc } => match value.datum {
+                Datum::Record(record) if record.type_oid == *type_oid && *type_oid != types::RECORD => {
+                    Ok(Datum::Record(record))
+                }
+                Datum::Record(record) => {
+                    let message = "returned record type does not match expected record type";
+                    exact_row(self, &record, *type_oid, desc, message)
+                }
+                Datum::Null => Ok(Datum::Null),
+                _ => Err(not_composite()),
+            },
+            Shape::AnyRow => match value.datum {
+                Datum::Record(record) => {
+                    self.as_expected(record, "returned record type does not match expected record type")
+                }
+                Datum::Null => Ok(Datum::Null),
+                _ => Err(not_composite()),
+            },
+        }
+    }
+}
+
+fn not_composite() -> PgError {
+    let message = "cannot return non-composite value from function returning composite type";
+    PgError::new(code::DATATYPE_MISMATCH, message)
+}
+
+fn null_row(type_oid: Oid, desc: &TupleDesc) -> Datum {
+    let fields = vec![Datum::Null; desc.len()].into();
+    Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields }))
+}
+
+/// The columns of a query as those of rows.
+pub(super) fn described(columns: &Columns) -> TupleDesc {
+    let attribute = |(name, ty): &(Arc<str>, redoubt_analyze::query::ColumnType)| Attribute {
+        typmod: ty.typmod,
+        collation: ty.collation,
+        ..Attribute::new(name.clone(), ty.type_oid)
+    };
+    TupleDesc::new(columns.iter().map(attribute).collect::<Vec<_>>())
+}
+
+/// A row under other columns, which must be of the same types (PostgreSQL's `convert_tuples_by_position`).
+pub(super) fn exact_row(
+    machine: &Machine<'_>,
+    record: &RecordValue,
+    type_oid: Oid,
+    desc: &TupleDesc,
+    message: &str,
+) -> PgResult<Datum> {
+    check_columns(machine, &record.desc, desc, message)?;
+    let live = record.desc.attrs.iter().zip(record.fields.iter()).filter(|(attribute, _)| !attribute.dropped);
+    let mut values = live.map(|(_, value)| value.clone());
+    let field = |attribute: &Attribute| match attribute.dropped {
+        true => Datum::Null,
+        false => values.next().unwrap_or(Datum::Null),
+    };
+    let fields = desc.attrs.iter().map(field).collect();
+    Ok(Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields })))
+}
+
+fn check_columns(
+    machine: &Machine<'_>,
+    given: &TupleDesc,
+    wanted: &TupleDesc,
+    message: &str,
+) -> PgResult<()> {
+    let wrong = |detail: String| Err(PgError::new(code::DATATYPE_MISMATCH, message).detail(detail));
+    let live = |desc: &TupleDesc| {
+        desc.attrs.iter().filter(|attribute| !attribute.dropped).map(column_type).collect::<Vec<_>>()
+    };
+    let (given, wanted) = (live(given), live(wanted));
+    for (at, (given, wanted)) in given.iter().zip(&wanted).enumerate() {
+        let typmod_fits = wanted.typmod < 0 || given.typmod == wanted.typmod;
+        if given.type_oid != wanted.type_oid || !typmod_fits {
+            let scope = redoubt_statement::scope::StatementScope::current(machine.caller.tx)?;
+            let shown = |ty: &redoubt_analyze::query::ColumnType| {
+                scope.catalog().format_type(ty.type_oid, Some(ty.typmod), &scope.path)
+            };
+            return wrong(format!(
+                "Returned type {} does not match expected type {} in column {}.",
+                shown(given)?,
+                shown(wanted)?,
+                at + 1
+            ));
+        }
+    }
+    if given.len() != wanted.len() {
+        return wrong(format!(
+            "Number of returned columns ({}) does not match expected column count ({}).",
+            given.len(),
+            wanted.len()
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,421 @@
+//! Running statements (PostgreSQL's src/pl/plpgsql/src/pl_exec.c).
+
+use super::expression::{Columns, Value};
+use super::machine::Machine;
+use super::program::*;
+use redoubt_analyze::query::ColumnType;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, types};
+use redoubt_sql::plpgsql::tree::DiagnosticsItem;
+
+/// Where to go on.
+#[derive(Clone, Debug)]
+pub(super) enum Flow {
+    /// With the next statement.
+    Next,
+    /// Behind the block or loop with this number.
+    Exit(usize),
+    /// With the next round of the loop with this number.
+    Continue(usize),
+    Return,
+}
+
+impl Machine<'_> {
+    /// Runs statements one after the other.
+    pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
+        // The body of a loop may be empty.
+        if statements.is_empty() {
+            self.caller.tx.facts.backend.check_for_interrupts()?;
+        }
+        for statement in statements {
+            match self.statement(statement)? {
+                Flow::Next => {}
+                other => return Ok(other),
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    fn statement(&mut self, statement: &Statement) -> PgResult<Flow> {
+        let before = (self.line, self.doing);
+        (self.line, self.doing) = (statement.line, statement.name());
+        self.caller.tx.facts.backend.check_for_interrupts()?;
+        let flow = self.kind(&statement.kind).map_err(|error| self.placed(error))?;
+        (self.line, self.doing) = before;
+        Ok(flow)
+    }
+
+    /// The error with the place in this function where it comes from.
+    pub fn placed(&mut self, error: PgError) -> PgError {
+        if std::mem::replace(&mut self.blamed, true) {
+            return error;
+        }
+        error.context(self.place())
+    }
+
+    /// Where the function is, for the context of messages.
+    pub fn place(&self) -> String {
+        let signature = &self.function.signature;
+        match (self.line, self.doing) {
+            (0, "") => format!("PL/pgSQL function {signature}"),
+            (0, doing) => format!("PL/pgSQL function {signature} {doing}"),
+            (line, doing) if doing.starts_with("during") => {
+                format!("PL/pgSQL function {signature} line {line} {doing}")
+            }
+            (line, doing) => format!("PL/pgSQL function {signature} line {line} at {doing}"),
+        }
+    }
+
+    fn kind(&mut self, kind: &Kind) -> PgResult<Flow> {
+        match kind {
+            Kind::Block(block) => return self.block(block),
+            Kind::Assign(target, value) if self.append_in_place(target, value)? => {}
+            Kind::Assign(target, value) => {
+                let origin = &value.origin;
+                let value = self.value(value)?;
+                let assigned = self.assign(target, value);
+                // A part of a value is found by what stands in front of it.
+                let of_part = !target.path.is_empty();
+                assigned.map_err(|error| if of_part { origin.blame(error) } else { error })?;
+            }
+            Kind::If { branches, otherwise } => {
+                for (condition, body) in branches {
+                    if self.condition(condition)? {
+                        return self.run(body);
+                    }
+                }
+                return self.run(otherwise);
+            }
+            Kind::Case { subject, branches, otherwise } => {
+                return self.case(subject.as_ref(), branches, otherwise.as_deref());
+            }
+            Kind::Loop(body) => return self.endless(None, body),
+            Kind::While(condition, body) => return self.endless(Some(condition), body),
+            Kind::ForIntegers { target, reverse, from, to, by, body } => {
+                return self.for_integers(*target, *reverse, (from, to, by.as_deref()), body);
+            }
+            Kind::ForRows { targets, rows, body } => return self.for_rows(targets, rows, body),
+            Kind::ForCursor { target, cursor, arguments, body } => {
+                return self.for_cursor(*target, *cursor, arguments, body);
+            }
+            Kind::Foreach { target, slice, array, body } => {
+                return self.foreach(target, *slice, array, body);
+            }
+            Kind::Exit { to, is_continue, condition } => {
+                if let Some(condition) = condition
+                    && !self.condition(condition)?
+                {
+                    return Ok(Flow::Next);
+                }
+                return Ok(if *is_continue { Flow::Continue(*to) } else { Flow::Exit(*to) });
+            }
+            Kind::Return(value) => {
+                if let Some(value) = value {
+                    let value = self.value(value)?;
+                    self.returned = Some(value);
+                }
+                return Ok(Flow::Return);
+            }
+            Kind::ReturnNext(value) => self.return_next(value.as_ref())?,
+            Kind::ReturnRows(rows) => self.return_rows(rows)?,
+            Kind::Raise(raise) => self.raise(raise)?,
+            Kind::Assert(condition, message) => self.assert(condition, message.as_ref())?,
+            Kind::Perform(query) => {
+                let count = self.run_query(query, None, false)?;
+                self.set_found(count > 0);
+            }
+            Kind::Sql { query, into } => self.sql(query, into.as_ref())?,
+            Kind::Execute { query, using, into } => self.execute(query, using, into.as_ref())?,
+            Kind::GetDiagnostics { stacked, items } => self.diagnostics(*stacked, items)?,
+            Kind::OpenDeclared { cursor, arguments } => self.open_declared(*cursor, arguments)?,
+            Kind::OpenRows { cursor, scroll, rows } => self.open_rows(*cursor, *scroll, rows)?,
+            Kind::Fetch { cursor, direction, is_move, into } => {
+                self.fetch(*cursor, direction, *is_move, into)?;
+            }
+            Kind::Close(cursor) => self.close(*cursor)?,
+            Kind::EndTransaction { commit, chain } => self.end_transaction(*commit, *chain)?,
+            Kind::Null => {}
+        }
+        Ok(Flow::Next)
+    }
+
+    pub fn set_found(&mut self, found: bool) {
+        let slot = self.function.found;
+        self.values[slot] = Datum::Bool(found);
+    }
+
+    /// A block: its variables get their first values, its handlers look at what goes wrong.
+    pub fn block(&mut self, block: &Block) -> PgResult<Flow> {
+        for (slot, line, default) in &block.initial {
+            let before = (self.line, self.doing);
+            (self.line, self.doing) = (*line, "during statement block local variable initialization");
+            let ty = self.type_of(*slot);
+            let value = match default {
+                Some(default) => self.value(default)?,
+                // Of no type: a domain may refuse it.
+                None => Value { datum: Datum::Null, ty: self.null_type(ty)? },
+            };
+            self.set(*slot, value)?;
+            (self.line, self.doing) = before;
+        }
+        let flow = match &block.handlers {
+            None => self.run(&block.body)?,
+            Some(handlers) => self.guarded(&block.body, handlers)?,
+        };
+        Ok(match flow {
+            Flow::Exit(id) if id == block.id => Flow::Next,
+            other => other,
+        })
+    }
+
+    /// Statements whose errors are caught: they are a part of the transaction that can be undone alone.
+    fn guarded(&mut self, body: &[Statement], handlers: &Handlers) -> PgResult<Flow> {
+        let before = (self.line, self.doing);
+        self.caller.tx.host.begin_subtransaction()?;
+        self.forget_scope();
+        let level = self.caller.tx.subtransactions();
+        let result = self.run(body);
+        self.forget_scope();
+        let error = match result {
+            Ok(flow) => {
+                self.caller.tx.host.commit_subtransaction();
+                return Ok(flow);
+            }
+            Err(error) => error,
+        };
+        while self.caller.tx.subtransactions() >= level {
+            self.caller.tx.host.abort_subtransaction();
+        }
+        let catches =
+            |(caught, _): &&(Vec<Caught>, Vec<Statement>)| caught.iter().any(|one| one.catches(&error));
+        let is_fatal = error.fields().severity > redoubt_error::Severity::Error;
+        let Some((_, body)) = handlers.list.iter().find(catches).filter(|_| !is_fatal) else {
+            return Err(error);
+        };
+        self.blamed = false;
+        (self.line, self.doing) = before;
+        self.values[handlers.sqlstate] = Datum::text(error.code().as_str());
+        self.values[handlers.sqlerrm] = Datum::text(error.message());
+        self.handled.push(error);
+        let flow = self.run(body);
+        self.handled.pop();
+        flow
+    }
+
+    fn case(
+        &mut self,
+        subject: Option<&(Slot, super::expression::Expression)>,
+        branches: &[(super::expression::Expression, Vec<Statement>)],
+        otherwise: Option<&[Statement]>,
+    ) -> PgResult<Flow> {
+        if let Some((slot, subject)) = subject {
+            let value = self.value(subject)?;
+            self.set_tested(*slot, value);
+        }
+        for (condition, body) in branches {
+            if self.condition(condition)? {
+                return self.run(body);
+            }
+        }
+        match otherwise {
+            Some(body) => self.run(body),
+            None => Err(PgError::new(code::CASE_NOT_FOUND, "case not found")
+                .hint("CASE statement is missing ELSE part.")),
+        }
+    }
+
+    /// Runs a loop's body once; says what ends the loop, if something does.
+    pub fn round(&mut self, body: &Loop) -> PgResult<Option<Flow>> {
+        Ok(match self.run(&body.body)? {
+            Flow::Next => None,
+            Flow::Continue(id) if id == body.id => None,
+            Flow::Exit(id) if id == body.id => Some(Flow::Next),
+            other => Some(other),
+        })
+    }
+
+    fn endless(&mut self, condition: Option<&super::expression::Expression>, body: &Loop) -> PgResult<Flow> {
+        loop {
+            if let Some(condition) = condition
+                && !self.condition(condition)?
+            {
+                return Ok(Flow::Next);
+            }
+            if let Some(flow) = self.round(body)? {
+                return Ok(flow);
+            }
+        }
+    }
+
+    fn for_integers(
+        &mut self,
+        target: Slot,
+        reverse: bool,
+        (from, to, by): (
+            &super::expression::Expression,
+            &super::expression::Expression,
+            Option<&super::expression::Expression>,
+        ),
+        body: &Loop,
+    ) -> PgResult<Flow> {
+        let null = |what: &str| {
+            let message = format!("{what} of FOR loop cannot be null");
+            PgError::new(code::NULL_VALUE_NOT_ALLOWED, message)
+        };
+        let mut at = self.integer(from)?.ok_or_else(|| null("lower bound"))?;
+        let to = self.integer(to)?.ok_or_else(|| null("upper bound"))?;
+        let by = match by {
+            None => 1,
+            Some(by) => self.integer(by)?.ok_or_else(|| null("BY value"))?,
+        };
+        if by <= 0 {
+            let message = "BY value of FOR loop must be greater than zero";
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+        let (mut found, mut flow) = (false, Flow::Next);
+        while if reverse { at >= to } else { at <= to } {
+            found = true;
+            self.values[target] = Datum::Int4(at);
+            if let Some(ended) = self.round(body)? {
+                flow = ended;
+                break;
+            }
+            let next = if reverse { at.checked_sub(by) } else { at.checked_add(by) };
+            let Some(next) = next else { break };
+            at = next;
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+
+    fn foreach(
+        &mut self,
+        target: &[Target],
+        slice: i32,
+        array: &super::expression::Expression,
+        body: &Loop,
+    ) -> PgResult<Flow> {
+        let value = self.value(array)?;
+        let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
+        let scope = self.kept_access()?;
+        let catalog = scope.catalog();
+        if value.datum.is_null() {
+            let message = "FOREACH expression must not be null";
+            return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        let Datum::Array(array) = &value.datum else {
+            let shown = catalog.format_type(value.ty.type_oid, None, &scope.path)?;
+            return Err(mismatch(format!("FOREACH expression must yield an array, not type {shown}")));
+        };
+        let dimensions = array.dims.len() as i32;
+        if slice < 0 || slice > dimensions {
+            let message = format!("slice dimension ({slice}) is out of the valid range 0..{dimensions}");
+            return Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message));
+        }
+        if let [only] = target
+            && only.path.is_empty()
+        {
+            let into = self.type_of(only.slot).type_oid;
+            let is_array = into != types::RECORD && catalog.type_info_must(into)?.is_array();
+            if slice > 0 && !is_array {
+                return Err(mismatch("FOREACH ... SLICE loop variable must be of an array type".into()));
+            }
+            if slice == 0 && is_array {
+                return Err(mismatch("FOREACH loop variable must not be of an array type".into()));
+            }
+        }
+        drop(scope);
+        let element = ColumnType { type_oid: array.elem_type, typmod: value.ty.typmod, collation: 0 };
+        let inner = &array.dims[(dimensions - slice) as usize..];
+        let size: usize = inner.iter().map(|dimension| dimension.len as usize).product();
+        let columns: Columns = std::sync::Arc::new([("value".into(), element)]);
+        let (mut found, mut flow) = (false, Flow::Next);
+        for part in array.elems.chunks(size.max(1)) {
+            found = true;
+            if slice == 0 {
+                self.assign_row(target, Some(part), &columns)?;
+            } else {
+                let part = redoubt_functions::ArrayValue::with_dims(array.elem_type, inner, part.to_vec())?;
+                let datum = Datum::Array(std::sync::Arc::new(part));
+                self.assign(&target[0], Value { datum, ty: value.ty })?;
+            }
+            if let Some(ended) = self.round(body)? {
+                flow = ended;
+                break;
+            }
+        }
+        self.set_found(found);
+        Ok(flow)
+    }
+
+    fn diagnostics(&mut self, stacked: bool, items: &[(Target, DiagnosticsItem)]) -> PgResult<()> {
+        if stacked && self.handled.is_empty() {
+            let message = "GET STACKED DIAGNOSTICS cannot be used outside an exception handler";
+            return Err(PgError::new(code::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER, message));
+        }
+        for (target, item) in items {
+            let value = self.diagnostic(*item);
+            self.assign(target, value)?;
+        }
+        Ok(())
+    }
+
+    fn diagnostic(&self, item: DiagnosticsItem) -> Value {
+        use DiagnosticsItem as I;
+        let value = |datum, type_oid| Value { datum, ty: ColumnType { type_oid, typmod: -1, collation: 0 } };
+        let text = |text: &str| value(Datum::text(text), types::TEXT);
+        match item {
+            I::RowCount => return value(Datum::Int8(self.row_count as i64), types::INT8),
+            I::Context => return text(&self.place()),
+            _ => {}
+        }
+        let fields = self.handled.last().expect("the caller has looked").fields();
+        let field = |field: &Option<String>| text(field.as_deref().unwrap_or_default());
+        match item {
+            I::ErrorContext => field(&fields.context),
+            I::ErrorDetail => field(&fields.detail),
+            I::ErrorHint => field(&fields.hint),
+            I::ReturnedSqlstate => text(fields.code.as_str()),
+            I::ColumnName => field(&fields.column),
+            I::ConstraintName => field(&fields.constraint),
+            I::DatatypeName => field(&fields.data_type),
+            I::TableName => field(&fields.table),
+            I::SchemaName => field(&fields.schema),
+            _ => text(&fields.message),
+        }
+    }
+
+    fn end_transaction(&mut self, commit: bool, chain: bool) -> PgResult<()> {
+        if self.atomic {
+            return Err(PgError::new(
+                code::INVALID_TRANSACTION_TERMINATION,
+                "invalid transaction termination",
+            ));
+        }
+        if self.caller.tx.subtransactions() > 0 {
+            let verb = if commit { "commit" } else { "roll back" };
+            let message = format!("cannot {verb} while a subtransaction is active");
+            return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
+        }
+        if self.writing_loops > 0 {
+            let message = "cannot perform transaction commands inside a cursor loop that is not read-only";
+            return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
+        }
+        self.forget_scope();
+        self.caller.tx.host.end_in_procedure(commit, chain)
+    }
+}
+
+impl Caught {
+    /// Whether it is for this error. Who asks for all others means neither cancelling nor failed assertions.
+    fn catches(self, error: &PgError) -> bool {
+        let found = error.code();
+        match self {
+            Caught::Others => ![code::QUERY_CANCELED, code::ASSERT_FAILURE].contains(&found),
+            Caught::Code(wanted) if wanted.as_str().ends_with("000") => {
+                found.as_str()[..2] == wanted.as_str()[..2]
+            }
+            Caught::Code(wanted) => found == wanted,
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Trigger functions.
+
+use super::compile::TRIGGER_VARIABLES;
+use super::machine::Machine;
+use super::{compiled, run_body};
+use crate::caller::Caller;
+use crate::routine::{CallShape, PLPGSQL, deeper};
+use redoubt_catalog::{TriggerEvent, TriggerTiming};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{ArrayValue, Datum, types};
+use redoubt_statement::triggers::Occasion;
+use std::sync::Arc;
+
+/// Calls a trigger's function; gives the row that it returns, or NULL.
+///
+/// # Errors
+/// `0A000` for languages without triggers; those of the function.
+pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Datum> {
+    let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
+    let row = scope.catalog().proc_by_oid(occasion.trigger.tgfoid)?;
+    let row = row.ok_or_else(|| PgError::internal("a trigger has a function"))?;
+    let language = scope.catalog().language_by_oid(row.prolang)?;
+    if language.as_ref().is_none_or(|language| &*language.lanname != PLPGSQL) {
+        let name = language.map_or_else(String::new, |language| language.lanname.to_string());
+        let message = format!("trigger functions in language {name}, as {} is,", row.proname);
+        return Err(PgError::unsupported(message));
+    }
+    drop(scope);
+    deeper(caller.tx, &row, || {
+        let shape = CallShape { function: row.oid, arguments: Vec::new(), result: types::TRIGGER };
+        let function = compiled(caller, &row, shape)?;
+        let mut machine = Machine::new(caller, function, None, true);
+        machine.tables.clone_from(&occasion.tables);
+        machine.set_occasion(occasion)?;
+        run_body(&mut machine, |machine, returned| machine.trigger_result(returned, occasion))
+    })
+}
+
+impl Machine<'_> {
+    /// Gives the variables of a trigger function their values.
+    fn set_occasion(&mut self, occasion: &Occasion<'_>) -> PgResult<()> {
+        let Some((new, old)) = self.function.rows else {
+            return Err(PgError::internal("a trigger calls a function that is none for triggers"));
+        };
+        let (trigger, table) = (occasion.trigger, occasion.table);
+        if trigger.is_row() {
+            self.table_row = Some((table.class.reltype, table.desc.clone()));
+            self.values[new] = occasion.new.clone();
+            self.values[old] = occasion.old.clone();
+        }
+        let arguments: Vec<Datum> = trigger.arguments().into_iter().map(Datum::text).collect();
+        let name = Datum::Text(table.name.clone());
+        let values = [
+            Datum::Text(trigger.tgname.clone()),
+            Datum::text(trigger.timing().as_str()),
+            Datum::text(if trigger.is_row() { "ROW" } else { "STATEMENT" }),
+            Datum::text(occasion.event.as_str()),
+            Datum::Oid(table.oid),
+            name.clone(),
+            name,
+            Datum::Text(occasion.schema.clone()),
+            Datum::Int4(arguments.len() as i32),
+            // Arguments are counted from 0.
+            match arguments.is_empty() {
+                true => Datum::Null,
+                false => Datum::Array(Arc::new(ArrayValue::with_lower(types::TEXT, arguments, 0))),
+            },
+        ];
+        assert_eq!(values.len(), TRIGGER_VARIABLES.len(), "each variable has a value");
+        // They were declared one after the other, behind the two rows.
+        for (at, value) in values.into_iter().enumerate() {
+            self.values[old + 1 + at] = value;
+        }
+        Ok(())
+    }
+
+    /// What the function says of the row.
+    fn trigger_result(&mut self, has_returned: bool, occasion: &Occasion<'_>) -> PgResult<Datum> {
+        let Some(value) = self.returned.take().filter(|_| has_returned) else {
+            (self.line, self.doing) = (0, "");
+            let message = "control reached end of trigger procedure without RETURN";
+            return Err(PgError::new(code::S_R_E_FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message));
+        };
+        let trigger = occasion.trigger;
+        // Nobody asks for the result of the others.
+        if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
+            return Ok(Datum::Null);
+        }
+        let record = match value.datum {
+            Datum::Record(record) => record,
+            Datum::Null => return Ok(Datum::Null),
+            _ => {
+                let message = "cannot return non-composite value from function returning composite type";
+                return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+            }
+        };
+        if occasion.event == TriggerEvent::Delete || record.type_oid == occasion.table.class.reltype {
+            return Ok(Datum::Record(record));
+        }
+        let message = "returned row structure does not match the structure of the triggering table";
+        let table = occasion.table;
+        super::returns::exact_row(self, &record, table.class.reltype, &table.desc, message)
+    }
+}

@@ -1,0 +1,55 @@
+//! A client that keeps what utility statements tell, for the function that runs them.
+
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Env, Oid};
+use redoubt_page::Lsn;
+use redoubt_statement::client::{Client, CopyData, Format, OutputColumn};
+
+/// The rows of a statement.
+#[derive(Default)]
+pub(super) struct Captured {
+    pub columns: Vec<OutputColumn>,
+    pub rows: Vec<Vec<Datum>>,
+}
+
+impl Client for Captured {
+    fn row_description(&mut self, columns: &[OutputColumn]) {
+        self.columns = columns.to_vec();
+    }
+
+    fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], _: &dyn Env) -> PgResult<()> {
+        if self.columns.is_empty() {
+            self.columns = columns.to_vec();
+        }
+        self.rows.push(values.to_vec());
+        Ok(())
+    }
+
+    fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
+        Err(PgError::internal("a function has no client to copy from"))
+    }
+
+    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyData> {
+        Err(PgError::internal("a function has no client to copy from"))
+    }
+
+    fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
+        Err(PgError::internal("a function has no client to copy to"))
+    }
+
+    // The rest is the protocol's, which functions do not speak.
+    fn command_complete(&mut self, _: &str) {}
+    fn empty_query(&mut self) {}
+    fn report(&mut self, _: &PgError, _: &str) {}
+    fn parameter_status(&mut self, _: &str, _: &str) {}
+    fn parse_complete(&mut self) {}
+    fn bind_complete(&mut self) {}
+    fn close_complete(&mut self) {}
+    fn no_data(&mut self) {}
+    fn parameter_description(&mut self, _: &[Oid]) {}
+    fn portal_suspended(&mut self) {}
+    fn copy_out(&mut self, _: Format, _: usize) {}
+    fn copy_done(&mut self) {}
+    fn notification(&mut self, _: i32, _: &str, _: &str) {}
+    fn hold_until(&mut self, _: Lsn) {}
+}

@@ -1,0 +1,101 @@
+//! Functions that users write: the way from a call to the language that the function is in.
+
+mod cache;
+mod check;
+mod procedure;
+mod result;
+pub mod sql;
+
+pub(crate) use cache::CallShape;
+pub use cache::Routines;
+pub use check::{check_sql_body, print_body};
+pub use procedure::{
+    FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
+};
+pub(crate) use result::{Shape, shape_of_result};
+pub use sql::argument_names;
+
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{CallContext, Datum, Oid};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// What a call counts as against `max_stack_depth`: about what one takes of PostgreSQL's stack.
+const CALL_KB: i64 = 3;
+/// Each call plans and runs statements, and begins with at least this much of stack.
+const STACK_LEFT_BYTES: usize = 6 << 20;
+/// The stack grows by this much when less is left.
+const STACK_GROWTH_BYTES: usize = 32 << 20;
+
+/// The function that is called.
+pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
+    let oid: Oid = context.function;
+    let row = env.catalog.proc_by_oid(oid)?;
+    row.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
+}
+
+/// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
+pub(crate) fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    let command = tx.txn().command();
+    let depth = &tx.state.call_depth;
+    let limit_kb = tx.settings.int(redoubt_statement::settings::Parameter::MaxStackDepth);
+    if i64::from(depth.get()) * CALL_KB >= limit_kb {
+        return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
+            "Increase the configuration parameter \"max_stack_depth\" (currently {limit_kb}kB), after ensuring the \
+             platform's stack depth limit is adequate.",
+        )));
+    }
+    let run = || stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run);
+    depth.set(depth.get() + 1);
+    let result = match (row.prosecdef, &row.proconfig) {
+        (false, None) => run(),
+        (false, Some(_)) => with_settings_of(tx, row, run),
+        (true, _) => tx.as_owner(row.proowner, || with_settings_of(tx, row, run)),
+    };
+    depth.set(depth.get() - 1);
+    // A procedure may have ended the transaction; then there is no command to go back to.
+    if row.prokind != 'p' {
+        tx.txn().resume_command(command);
+    }
+    result
+}
+
+/// Does something under the settings that a function is defined with (SET).
+pub fn with_settings_of<T>(
+    tx: Transaction<'_>,
+    row: &PgProc,
+    run: impl FnOnce() -> PgResult<T>,
+) -> PgResult<T> {
+    let mut before = Vec::new();
+    let mut result = Ok(());
+    for setting in row.proconfig.iter().flatten() {
+        let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
+        match tx.settings.set_for_call(name, value, tx.facts.superuser()) {
+            Ok(saved) => before.push(saved),
+            Err(error) => {
+                result = Err(error);
+                break;
+            }
+        }
+    }
+    if !before.is_empty() {
+        tx.host.apply_timeouts();
+    }
+    let result = result.and_then(|()| run());
+    if before.is_empty() {
+        return result;
+    }
+    before.into_iter().rev().for_each(|saved| tx.settings.end_call(saved));
+    tx.host.apply_timeouts();
+    result
+}
+
+/// The types of a call's arguments; the declared ones where the caller does not know.
+pub(crate) fn argument_types(row: &PgProc, context: &CallContext<'_>, args: &[Datum]) -> Vec<Oid> {
+    if context.arg_types.len() == args.len() { context.arg_types.to_vec() } else { row.proargtypes.clone() }
+}
+
+/// `pg_language.lanname`.
+pub const PLPGSQL: &str = "plpgsql";

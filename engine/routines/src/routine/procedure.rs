@@ -1,0 +1,182 @@
+//! CALL.
+
+use super::cache::CallShape;
+use super::result::{Shape, shape_of_result};
+use super::{PLPGSQL, sql};
+use crate::caller::Caller;
+use crate::plpgsql::{run_inline, run_procedure};
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_call, output_types, visit};
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, RowEvaluator};
+use redoubt_functions::{Attribute, CallContext, Datum, Oid, TupleDesc};
+use redoubt_plan::plan_row;
+use redoubt_sql::tree::{FuncCall, Ident};
+use redoubt_statement::client::{Format, OutputColumn};
+use redoubt_statement::privileges::check_execute;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// A procedure and the values it is called with.
+pub struct FoundCall {
+    /// The procedure.
+    pub row: Arc<PgProc>,
+    shape: CallShape,
+    args: Vec<Datum>,
+}
+
+/// The types of a call's parameters, of which the client has declared some.
+pub fn parameters_of_call(tx: Transaction<'_>, call: &FuncCall, declared: Params) -> PgResult<Vec<Oid>> {
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: declared };
+    let mut found = redoubt_analyze::call_parameter_types(&*without_outputs(&scope, call)?, context)?;
+    // What stands for an output parameter is never read.
+    for arg in &call.args {
+        if let redoubt_sql::tree::Expr::Param { number, .. } = arg.value {
+            found.resize(found.len().max(number.min(u16::MAX.into()) as usize), 0);
+        }
+    }
+    Ok(found.into_iter().map(|oid| if oid == 0 { redoubt_functions::types::TEXT } else { oid }).collect())
+}
+
+/// The columns that CALL returns; nothing for a procedure without output parameters.
+pub fn columns_of_call(
+    tx: Transaction<'_>,
+    call: &FuncCall,
+    types: &[Oid],
+) -> PgResult<Option<Arc<[OutputColumn]>>> {
+    tx.ensure_transaction()?;
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let context = || AnalyzeContext {
+        catalog: scope.catalog(),
+        env: &env,
+        path: &scope.path,
+        params: Params::fixed(types.to_vec()),
+    };
+    let found = analyze_call(&*without_outputs(&scope, call)?, context())?;
+    let row = scope.catalog().proc_by_oid(found.proc_oid)?;
+    let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
+    let outputs = output_types(&row, &found.arg_types, context())?;
+    match shape_of_result(&scope.catalog(), &row, found.ty.type_oid, outputs)? {
+        Shape::Row { desc, .. } => output_columns(&scope, &desc).map(Some),
+        _ => Ok(None),
+    }
+}
+
+/// DO.
+///
+/// # Errors
+/// `42704` when there is no such language, `0A000` when it has no blocks; those of the block.
+pub fn do_block(
+    caller: Caller<'_>,
+    language: Option<&Ident>,
+    body: &str,
+    begins: Option<usize>,
+    atomic: bool,
+) -> PgResult<()> {
+    caller.tx.ensure_transaction()?;
+    let name = language.map_or(PLPGSQL, Ident::as_str);
+    let found = StatementScope::current(caller.tx)?.catalog().language_by_name(name)?;
+    let Some(found) = found else {
+        return Err(PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
+    };
+    StatementScope::current(caller.tx)?.check_language_usage(&found)?;
+    if &*found.lanname != PLPGSQL {
+        let message = format!("language \"{name}\" does not support inline code execution");
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    run_inline(caller, body, atomic).map_err(|error| match begins {
+        Some(begins) => error.moved_by(begins),
+        None if error.fields().position.is_some() => error.in_internal_query(body),
+        None => error,
+    })
+}
+
+/// Finds the procedure that a call means and computes its arguments, in which `params` stand for `values`.
+pub fn find_call(
+    tx: Transaction<'_>,
+    call: &FuncCall,
+    params: Params,
+    values: &[Datum],
+) -> PgResult<FoundCall> {
+    let scope = StatementScope::current(tx)?;
+    let env = scope.env();
+    let types = params.types().to_vec();
+    let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+    let mut found = analyze_call(&*without_outputs(&scope, call)?, context)?;
+    let mut functions = vec![found.proc_oid];
+    for arg in &mut found.args {
+        visit::visit(arg, 0, &mut |node, _| {
+            if let Expr::Call(inner) = node {
+                functions.push(inner.proc_oid);
+            }
+            true
+        });
+        visit::params_to_columns(arg);
+    }
+    for function in functions {
+        check_execute(&scope.catalog(), tx.facts.user_oid(), function)?;
+    }
+    let desc = TupleDesc::new(types.iter().map(|oid| Attribute::new("", *oid)).collect::<Vec<_>>());
+    let settings = tx.planner_settings();
+    let program = tx.with_planner(&scope, &settings, |planner| plan_row(&found.args, &desc, planner))?;
+    let mut evaluator = RowEvaluator::new(program);
+    let storage = scope.storage();
+    evaluator.evaluate(&ExecContext { env: &env, storage: &storage }, values)?;
+    let args = (0..found.args.len()).map(|at| evaluator.output(at).clone()).collect();
+    let row = scope.catalog().proc_by_oid(found.proc_oid)?;
+    let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
+    let shape = CallShape { function: row.oid, arguments: found.arg_types, result: found.ty.type_oid };
+    Ok(FoundCall { row, shape, args })
+}
+
+/// Runs a procedure, and gives its output parameters.
+pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<Datum> {
+    let scope = StatementScope::current(caller.tx)?;
+    let language = scope.catalog().language_by_oid(call.row.prolang)?;
+    if language.is_some_and(|language| &*language.lanname == PLPGSQL) {
+        // What it does to the transaction must not happen behind anybody's back.
+        drop(scope);
+        return run_procedure(caller, &call.row, call.shape.clone(), &call.args, atomic);
+    }
+    let env = scope.env();
+    let context = CallContext { function: call.row.oid, ..CallContext::new(&env) };
+    let context = context.with_types(&call.shape.arguments, call.shape.result);
+    sql::call(caller, &env, &context, &call.args)
+}
+
+/// The call without what stands in the places of output parameters: they are no part of finding the procedure.
+fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResult<Cow<'c, FuncCall>> {
+    let rows = scope.catalog().procs_by_name(call.name.last().as_str())?;
+    let fits = |modes: &&Vec<char>| modes.len() == call.args.len() && modes.contains(&'o');
+    let mut modes = rows.iter().filter(|row| row.prokind == 'p').filter_map(|row| row.proargmodes.as_ref());
+    let Some(modes) = modes.find(fits).filter(|_| call.args.iter().all(|arg| arg.name.is_none())) else {
+        return Ok(Cow::Borrowed(call));
+    };
+    let mut shorter = call.clone();
+    let mut modes = modes.iter();
+    shorter.args.retain(|_| modes.next() != Some(&'o'));
+    Ok(Cow::Owned(shorter))
+}
+
+/// Columns as clients are told of them.
+pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<Arc<[OutputColumn]>> {
+    let column = |attribute: &Attribute| {
+        let (type_oid, typmod) = scope.catalog().base_type(attribute.type_oid, attribute.typmod)?;
+        Ok(OutputColumn {
+            name: attribute.name.clone(),
+            table_oid: 0,
+            attribute: 0,
+            type_oid,
+            type_length: scope.catalog().type_info_must(type_oid)?.len,
+            typmod,
+            format: Format::Text,
+        })
+    };
+    desc.attrs.iter().map(column).collect()
+}

@@ -1,0 +1,150 @@
+//! What the session lends to the crates below it, and its answers to their upward calls.
+
+use crate::functions::{self, check_may_signal};
+use crate::session::Session;
+use redoubt_commands::ddl::OtherSessions;
+use redoubt_commands::steps::Steps;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
+use redoubt_routines::caller::{Caller, RoutineHost, Sink};
+use redoubt_sql::tree::{FetchDirection, UtilityStatement};
+use redoubt_statement::client::{Client, OutputColumn};
+use redoubt_statement::host::{Connection, Functions, Host};
+use redoubt_statement::run::Planned;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_statement::triggers::Occasion;
+use redoubt_txn::Interrupt;
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Session {
+    /// The transaction, for a statement.
+    pub(crate) fn tx(&self) -> Transaction<'_> {
+        let Session { facts, settings, catalog, txn, block, state, .. } = self;
+        Transaction { facts, settings, catalog, txn, block, state, host: self }
+    }
+
+    /// The session that has lent a transaction, for system functions.
+    pub(crate) fn of(tx: Transaction<'_>) -> &Session {
+        (tx.host as &dyn Any).downcast_ref().expect("only sessions lend transactions")
+    }
+
+    /// What a routine runs with.
+    pub(crate) fn caller(&self) -> Caller<'_> {
+        Caller { tx: self.tx(), routines: &self.routines, host: self }
+    }
+
+    /// A series of transactions, for a command of a client's or of the server's own.
+    pub(crate) fn steps<'a>(&'a mut self, client: Option<&'a mut dyn Client>) -> impl Steps + 'a {
+        SessionSteps { session: self, client }
+    }
+}
+
+impl Host for Session {}
+
+impl Connection for Session {
+    fn notice(&self, report: PgError) {
+        Session::notice(self, report);
+    }
+
+    fn apply_timeouts(&self) {
+        Session::apply_timeouts(self);
+    }
+
+    fn has_portal_on(&self, relation: Oid) -> bool {
+        Session::has_portal_on(self, relation)
+    }
+}
+
+impl Functions for Session {
+    fn function(&self, symbol: &str) -> Option<ScalarFn> {
+        functions::find(symbol)
+    }
+
+    fn set_function(&self, symbol: &str) -> Option<SrfFn> {
+        functions::find_set(symbol)
+    }
+
+    fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum> {
+        redoubt_routines::plpgsql::call_trigger(self.caller(), occasion)
+    }
+}
+
+impl RoutineHost for Session {
+    fn run_utility(
+        &self,
+        utility: &UtilityStatement,
+        text: &str,
+        client: &mut dyn Client,
+    ) -> PgResult<String> {
+        Session::run_utility(self, utility, text, client)
+    }
+
+    fn open_cursor(
+        &self,
+        name: &str,
+        planned: Planned,
+        params: Vec<Datum>,
+        scroll: Option<bool>,
+        text: &str,
+    ) -> PgResult<()> {
+        Session::open_cursor(self, name, planned, params, scroll, text)
+    }
+
+    fn advance_cursor(
+        &self,
+        name: &str,
+        direction: FetchDirection,
+        sink: Sink<'_>,
+    ) -> PgResult<(Arc<[OutputColumn]>, u64)> {
+        Session::advance_cursor(self, name, direction, sink)
+    }
+
+    fn close_cursor(&self, name: &str) -> PgResult<()> {
+        Session::close_cursor(self, Some(name))
+    }
+}
+
+impl OtherSessions for Session {
+    fn wait_until_left(&self, database: Oid, patience: Duration) -> PgResult<usize> {
+        let mut check = || self.facts.backend.check_for_interrupts();
+        self.instance.wait_until_left(database, self.process_id(), patience, &mut check)
+    }
+
+    fn terminate(&self, database: Oid) -> PgResult<()> {
+        let scope = StatementScope::current(self.tx())?;
+        let mut others = self.instance.activities();
+        others.retain(|(pid, activity)| activity.database == database && *pid != self.process_id());
+        for (_, activity) in &others {
+            check_may_signal(&scope.env(), activity.user, Interrupt::Terminate)?;
+        }
+        for (pid, _) in others {
+            self.instance.interrupt(pid, Interrupt::Terminate, None);
+        }
+        Ok(())
+    }
+}
+
+struct SessionSteps<'a> {
+    session: &'a mut Session,
+    client: Option<&'a mut dyn Client>,
+}
+
+impl Steps for SessionSteps<'_> {
+    fn tx(&self) -> Transaction<'_> {
+        self.session.tx()
+    }
+
+    fn commit(&mut self) -> PgResult<()> {
+        match &mut self.client {
+            Some(client) => self.session.commit(*client),
+            None => self.session.commit_unanswered().map(drop),
+        }
+    }
+
+    fn abort(&mut self) {
+        self.session.abort();
+    }
+}

@@ -1,0 +1,65 @@
+//! When temporary objects go: at the end of their session, or at the server's start after a crash.
+
+use crate::instance::Instance;
+use crate::session::{Session, SessionStart};
+use redoubt_commands::ddl;
+use redoubt_error::PgResult;
+use redoubt_statement::temporary::SCHEMA_OWNER;
+use redoubt_txn::Interrupt;
+use std::sync::Arc;
+
+impl Session {
+    /// The session ends: its temporary objects go, and its number is free for another session.
+    pub(crate) fn end_temporary(&mut self) {
+        if self.state.temporary.schema_name().is_none() {
+            return;
+        }
+        // What ended the session must not end this.
+        let interrupts = self.facts.backend.interrupts();
+        let all = [
+            Interrupt::Cancel,
+            Interrupt::StatementTimeout,
+            Interrupt::Terminate,
+            Interrupt::IdleInTransactionTimeout,
+            Interrupt::IdleSessionTimeout,
+            Interrupt::ClientGone,
+        ];
+        all.into_iter().for_each(|interrupt| interrupts.clear(interrupt));
+        self.state.temporary.on_commit.borrow_mut().clear();
+        let dropped = (|| {
+            self.tx().ensure_transaction()?;
+            ddl::discard_temporary(self.tx())?;
+            self.commit_unanswered()
+        })();
+        match dropped {
+            Ok(committed) => {
+                self.tx().release_temporary_schema(committed.unwrap_or_default());
+            }
+            Err(error) => {
+                self.abort();
+                tracing::warn!(error = error.message(), "temporary objects were not dropped");
+            }
+        }
+    }
+}
+
+impl Instance {
+    /// Drops the temporary objects that a crash has left. To be called before there are sessions.
+    ///
+    /// # Errors
+    /// Those of reading and writing pages.
+    pub fn sweep_temporary(self: &Arc<Self>) -> PgResult<()> {
+        // As the owner of the schemas, whatever it is called by now.
+        let (user, databases) = crate::login::databases(self, SCHEMA_OWNER)?;
+        for database in databases {
+            let parameters =
+                vec![("user".into(), user.to_string()), ("database".into(), database.to_string())];
+            let start = SessionStart { parameters, ..SessionStart::default() };
+            let mut session = Session::start(self, start)?;
+            session.tx().ensure_transaction()?;
+            ddl::sweep_schemas(session.tx())?;
+            session.commit_unanswered()?;
+        }
+        Ok(())
+    }
+}

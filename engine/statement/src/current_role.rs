@@ -1,0 +1,183 @@
+//! Who the current user is: SET ROLE and SET SESSION AUTHORIZATION.
+//!
+//! Both are settings (`role`, `session_authorization`), so that savepoints and rollback bring back the old
+//! ones. The settings hold names; what each name stood for when it was chosen is remembered here, as a role
+//! may have been renamed when a rollback returns to it.
+
+use crate::facts::Users;
+use crate::scope::StatementScope;
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_catalog::rows::PgAuthid;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// What SET ROLE calls no role.
+const NONE: &str = "none";
+
+/// A role as it was when it was chosen.
+#[derive(Clone, Copy, Debug)]
+struct Chosen {
+    oid: Oid,
+    superuser: bool,
+}
+
+/// The roles that the session has been, by name.
+#[derive(Debug, Default)]
+pub(crate) struct ChosenRoles {
+    by_name: FxHashMap<Arc<str>, Chosen>,
+    /// The settings that the session's facts come from.
+    applied: Option<(String, String)>,
+}
+
+impl Transaction<'_> {
+    /// SET ROLE, or RESET ROLE without a name.
+    pub fn set_role(self, name: Option<&str>, local: bool) -> PgResult<()> {
+        self.check_not_definer("role")?;
+        let name = name.filter(|name| *name != NONE);
+        if let Some(name) = name {
+            self.ensure_transaction()?;
+            let chosen = self.look_up(name)?;
+            let scope = StatementScope::current(self)?;
+            if !scope.catalog().is_member_of(self.facts.session_user_oid(), chosen.oid)? {
+                let message = format!("permission denied to set role \"{name}\"");
+                return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
+            }
+            self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
+        }
+        let level = self.setting_level();
+        self.settings.set("role", Some(name.unwrap_or(NONE)), local, level, true)?;
+        self.apply_role();
+        Ok(())
+    }
+
+    /// SET SESSION AUTHORIZATION, or DEFAULT without a name. It ends what SET ROLE began.
+    pub fn set_session_authorization(self, name: Option<&str>, local: bool) -> PgResult<()> {
+        self.check_not_definer("session_authorization")?;
+        if let Some(name) = name {
+            self.ensure_transaction()?;
+            let chosen = self.look_up(name)?;
+            if chosen.oid != self.facts.login_oid && !self.facts.login_superuser {
+                return Err(PgError::new(
+                    code::INSUFFICIENT_PRIVILEGE,
+                    format!("permission denied to set session authorization \"{name}\""),
+                ));
+            }
+            self.state.roles.borrow_mut().by_name.insert(name.into(), chosen);
+        }
+        let level = self.setting_level();
+        self.settings.set("session_authorization", name, local, level, true)?;
+        self.settings.set("role", Some(NONE), local, level, true)?;
+        self.apply_role();
+        Ok(())
+    }
+
+    /// A function that runs as its owner does not choose to be somebody else.
+    fn check_not_definer(self, parameter: &str) -> PgResult<()> {
+        if self.state.definers.get() == 0 {
+            return Ok(());
+        }
+        let message = format!("cannot set parameter \"{parameter}\" within security-definer function");
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+    }
+
+    fn look_up(self, name: &str) -> PgResult<Chosen> {
+        let scope = StatementScope::current(self)?;
+        let row = scope.catalog().role_by_name(name)?;
+        let row = row.ok_or_else(|| {
+            PgError::new(code::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"))
+        })?;
+        Ok(Chosen { oid: row.oid, superuser: row.rolsuper })
+    }
+
+    /// Makes the facts follow the settings, after a change of them or its undoing.
+    pub fn apply_role(self) {
+        let mut roles = self.state.roles.borrow_mut();
+        let (session_user, role) = {
+            let settings = self.settings.borrow();
+            let session_user = settings.text(Parameter::SessionAuthorization);
+            let role = settings.text(Parameter::Role);
+            let known = match &roles.applied {
+                Some((known_user, known_role)) => known_user == session_user && known_role == role,
+                // Nothing was ever chosen.
+                None => roles.by_name.is_empty(),
+            };
+            if known {
+                return;
+            }
+            (session_user.to_string(), role.to_string())
+        };
+        let login = Chosen { oid: self.facts.login_oid, superuser: self.facts.login_superuser };
+        let chosen = |name: &str| roles.by_name.get(name).copied();
+        let user = chosen(&session_user).unwrap_or(login);
+        let current = chosen(&role).filter(|_| role != NONE);
+        let current_user = if current.is_some() { role.as_str() } else { session_user.as_str() };
+        let current = current.unwrap_or(user);
+        self.facts.users.replace(Users {
+            session_user: session_user.as_str().into(),
+            session_user_oid: user.oid,
+            current_user: current_user.into(),
+            user_oid: current.oid,
+            superuser: current.superuser,
+        });
+        self.settings.set_fact(Parameter::IsSuperuser, if current.superuser { "on" } else { "off" });
+        roles.applied = Some((session_user, role));
+    }
+
+    /// Does something as another user: what it calls is called with that one's privileges.
+    pub fn as_user<T>(self, user: Oid, f: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        if user == self.facts.user_oid() {
+            return f();
+        }
+        let scope = StatementScope::current(self)?;
+        let name = self.role_name(&scope, user)?;
+        let superuser = scope.catalog().is_superuser(user)?;
+        drop(scope);
+        let before = self.facts.users.borrow().clone();
+        let other = Users { user_oid: user, current_user: name, superuser, ..before.clone() };
+        self.facts.users.replace(other);
+        let result = f();
+        self.facts.users.replace(before);
+        result
+    }
+
+    /// Builds an index or a materialized view as its owner, whose code can leave no trigger to fire later.
+    pub fn as_owner_of<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let owner = StatementScope::current(self)?.relation(table)?.owner;
+        let before = self.state.triggers.deferred.borrow_mut().restrict(true);
+        let result = self.as_owner(owner, run);
+        self.state.triggers.deferred.borrow_mut().restrict(before);
+        result
+    }
+
+    /// Runs code that an object's owner has chosen as that role, which cannot become another meanwhile.
+    pub fn as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let definers = &self.state.definers;
+        definers.set(definers.get() + 1);
+        let result = self.as_user(owner, run);
+        definers.set(definers.get() - 1);
+        result
+    }
+
+    /// Looks again whether the current user is a superuser: a statement may have changed that.
+    pub fn refresh_role(self) -> PgResult<()> {
+        let scope = StatementScope::current(self)?;
+        let superuser = scope.catalog().is_superuser(self.facts.user_oid())?;
+        drop(scope);
+        self.facts.users.borrow_mut().superuser = superuser;
+        Ok(())
+    }
+
+    /// The row of a role that must exist.
+    pub fn role_row(self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<Arc<PgAuthid>> {
+        let row = scope.catalog().role_by_oid(oid)?;
+        row.ok_or_else(|| PgError::internal(format!("cache lookup failed for role {oid}")))
+    }
+
+    /// A role's name, for messages.
+    pub fn role_name(self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<Arc<str>> {
+        Ok(self.role_row(scope, oid)?.rolname.clone())
+    }
+}

@@ -1,0 +1,144 @@
+//! The session and the catalogs as functions see them while a statement runs.
+
+use crate::facts::SessionFacts;
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_catalog::CatalogView;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::random::Prng;
+use redoubt_functions::{
+    CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, Rows, Settings as FormatSettings, TupleDesc,
+    TypeRef,
+};
+use std::any::Any;
+use std::cell::RefCell;
+use std::sync::Arc;
+
+/// One statement's environment.
+pub struct StatementEnv<'a> {
+    /// The statement's transaction.
+    pub tx: Transaction<'a>,
+    /// Its snapshot and search path.
+    pub scope: &'a StatementScope<'a>,
+    /// The server, the database and the user.
+    pub facts: &'a SessionFacts,
+    /// The catalogs.
+    pub catalog: CatalogView<'a>,
+    /// The search path.
+    pub path: &'a [Oid],
+    /// Other formats than the session's: those of texts that the catalogs keep.
+    pub formats: Option<Arc<FormatSettings>>,
+    /// The generator behind `random()`.
+    pub random: &'a RefCell<Prng>,
+}
+
+impl Env for StatementEnv<'_> {
+    fn settings(&self) -> Arc<FormatSettings> {
+        // `set_config` earlier in the same statement counts already.
+        match &self.formats {
+            Some(formats) => formats.clone(),
+            None => self.tx.settings.formats(),
+        }
+    }
+
+    fn transaction_timestamp_us(&self) -> i64 {
+        self.facts.transaction_timestamp_us.get()
+    }
+
+    fn statement_timestamp_us(&self) -> i64 {
+        self.facts.statement_timestamp_us
+    }
+
+    fn type_info(&self, oid: Oid) -> PgResult<Option<TypeRef>> {
+        self.catalog.type_info(oid)
+    }
+
+    fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
+        self.catalog.composite_desc(type_oid)
+    }
+
+    fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {
+        self.catalog.range_type(oid)
+    }
+
+    fn enum_by_label(&self, type_oid: Oid, label: &str) -> PgResult<Option<EnumValue>> {
+        let found = self.catalog.enum_by_label(type_oid, label)?;
+        if found.as_ref().is_some_and(|member| self.tx.catalog.is_new_label(member.oid)) {
+            let message =
+                format!("unsafe use of new value \"{label}\" of enum type {}", self.type_name(type_oid, -1)?);
+            return Err(PgError::new(code::UNSAFE_NEW_ENUM_VALUE_USAGE, message)
+                .hint("New enum values must be committed before they can be used."));
+        }
+        Ok(found)
+    }
+
+    fn enum_label(&self, member: Oid) -> PgResult<Option<Arc<str>>> {
+        self.catalog.enum_label(member)
+    }
+
+    fn enum_members(&self, type_oid: Oid) -> PgResult<Vec<EnumValue>> {
+        let members = self.catalog.enum_members(type_oid)?;
+        Ok(members.iter().map(|row| EnumValue { oid: row.oid, sort: row.enumsortorder }).collect())
+    }
+
+    fn check_domain(&self, domain: Oid, value: &Datum) -> PgResult<()> {
+        self.check_domain_value(domain, value)
+    }
+
+    fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>> {
+        self.catalog.reg_lookup(kind, text, self.path)
+    }
+
+    fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
+        self.catalog.reg_name(kind, oid, self.path)
+    }
+
+    fn type_name(&self, oid: Oid, typmod: i32) -> PgResult<String> {
+        self.catalog.format_type(oid, (typmod >= 0).then_some(typmod), self.path)
+    }
+
+    fn check_schema_usage(&self, schema: Oid, path: &[Oid]) -> PgResult<()> {
+        if std::ptr::eq(path, self.path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
+    }
+
+    fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
+        draw(&mut self.random.borrow_mut());
+    }
+
+    fn check_interrupts(&self) -> PgResult<()> {
+        self.facts.backend.check_for_interrupts()
+    }
+
+    fn notice(&self, report: PgError) {
+        self.tx.notice(report);
+    }
+
+    fn as_any(&self) -> &dyn Any {
+        self.facts
+    }
+
+    fn call_upper(&self, function: &dyn Any, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+        match function.downcast_ref::<SessionFn>() {
+            Some(function) => function(self, context, args),
+            None => Err(PgError::internal("a function of another crate was called through the session")),
+        }
+    }
+
+    fn call_upper_set(
+        &self,
+        function: &dyn Any,
+        context: &CallContext<'_>,
+        args: &[Datum],
+    ) -> PgResult<Rows> {
+        match function.downcast_ref::<SessionSetFn>() {
+            Some(function) => function(self, context, args),
+            None => Err(PgError::internal("a function of another crate was called through the session")),
+        }
+    }
+}
+
+/// A function that reads the session or the catalogs.
+pub type SessionFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Datum>;
+
+/// A set-returning function that does.
+pub type SessionSetFn = fn(&StatementEnv<'_>, &CallContext<'_>, &[Datum]) -> PgResult<Rows>;

@@ -1,0 +1,41 @@
+//! What a statement asks of the layers above this crate. The session implements it.
+
+use crate::triggers::Occasion;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
+use std::any::Any;
+
+/// All upward calls. `Any` lets the implementer's own functions find it again; crates below it cannot name its type.
+pub trait Host: Any + Connection + Functions + TransactionControl {}
+
+/// The connection that a statement runs for.
+pub trait Connection {
+    /// Logs a notice or a warning and tells the client.
+    fn notice(&self, report: PgError);
+    /// Settings have changed: puts the timeouts among them into effect.
+    fn apply_timeouts(&self);
+    /// Whether a cursor or a portal has rows of a relation still to give.
+    fn has_portal_on(&self, relation: Oid) -> bool;
+}
+
+/// Functions of every crate.
+pub trait Functions {
+    /// A built-in function or a language's handler, by C symbol.
+    fn function(&self, symbol: &str) -> Option<ScalarFn>;
+    /// The same for one that returns a set.
+    fn set_function(&self, symbol: &str) -> Option<SrfFn>;
+    /// Runs a trigger's function.
+    fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum>;
+}
+
+/// Transaction control from inside a statement. Cursors and notifications follow it, so it is the session's to do.
+pub trait TransactionControl {
+    /// Begins a subtransaction.
+    fn begin_subtransaction(&self) -> PgResult<()>;
+    /// Commits the innermost one into its parent.
+    fn commit_subtransaction(&self);
+    /// Undoes the innermost one.
+    fn abort_subtransaction(&self);
+    /// COMMIT or ROLLBACK of a procedure: the next transaction begins at once, with AND CHAIN one of the same kind.
+    fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()>;
+}

@@ -1,0 +1,28 @@
+//! A statement's surroundings: transaction, settings, roles, snapshot and search path, planning, the plan cache,
+//! privileges and locks. It knows no command, no procedural language and no session; see README.md.
+
+pub mod block;
+pub mod client;
+mod current_role;
+mod domain_check;
+pub mod env;
+pub mod executor;
+pub mod facts;
+pub mod host;
+mod internal_plan;
+mod measures;
+pub mod object_names;
+pub mod plan_cache;
+mod plan_catalog;
+mod planner_settings;
+pub mod privileges;
+pub mod remembered;
+pub mod run;
+pub mod scope;
+pub mod settings;
+pub mod statistics;
+pub mod stored_text;
+pub mod temporary;
+pub mod transaction;
+pub mod triggers;
+pub mod work;

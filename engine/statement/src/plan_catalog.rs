@@ -1,0 +1,41 @@
+//! What the planner asks beyond the catalogs: sizes and implementations.
+
+use crate::scope::StatementScope;
+use redoubt_catalog::{Index, Relation};
+use redoubt_error::PgResult;
+use redoubt_exec::Relations;
+use redoubt_functions::{ScalarFn, SrfFn};
+use redoubt_plan::{FactsHost, PartitionCache, SampledTable};
+use std::cell::Ref;
+use std::sync::Arc;
+
+impl FactsHost for StatementScope<'_> {
+    fn partition_cache(&self) -> Ref<'_, PartitionCache> {
+        Ref::map(self.tx.state.statements.borrow(), |cache| &cache.partitions)
+    }
+
+    fn sampled(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
+        self.catalog_sample(relation)
+    }
+
+    fn relation_pages(&self, relation: &Relation) -> PgResult<u32> {
+        Ok(self.open(relation.oid)?.heap.nblocks())
+    }
+
+    fn index_size(&self, index: &Index) -> PgResult<(u32, u32)> {
+        let tree = index.open(self.engine())?;
+        Ok((tree.nblocks(), u32::from(tree.height()?)))
+    }
+
+    fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool> {
+        Ok(!index.row.indcheckxmin || self.sees_index(index.oid)?)
+    }
+
+    fn function(&self, source: &str) -> Option<ScalarFn> {
+        self.tx.host.function(source)
+    }
+
+    fn set_function(&self, source: &str) -> Option<SrfFn> {
+        self.tx.host.set_function(source)
+    }
+}

@@ -1,0 +1,378 @@
+//! Whether the current role may run a plan: PostgreSQL's ExecCheckRTEPerms
+//! (src/backend/executor/execMain.c), and EXECUTE on the functions that not everybody may call.
+//!
+//! A plan names what it needs ([`Permission`]); inside a view the view's owner is asked, not the user. The
+//! answer depends on the catalogs and on the role alone, so that a kept plan is asked once for each of them.
+
+use crate::run::Planned;
+use crate::scope::{PG_CATALOG, StatementScope};
+use crate::settings::{Flag, Parameter};
+use crate::transaction::Transaction;
+use redoubt_analyze::query::{CommandType, Expr, Query};
+use redoubt_analyze::visit;
+use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::PgLanguage;
+use redoubt_catalog::{CatalogView, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_plan::facts::IndexFacts;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::node::{NodeKind, Permission, Plan};
+
+/// Privileges that may also be held on columns.
+const ON_COLUMNS: Privileges = Privileges::SELECT.union(Privileges::INSERT).union(Privileges::UPDATE);
+const CHANGES: Privileges = Privileges::INSERT.union(Privileges::UPDATE).union(Privileges::DELETE);
+
+impl Transaction<'_> {
+    /// Whether the current role may do what a plan does.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_privileges(self, scope: &StatementScope<'_>, planned: &Planned) -> PgResult<()> {
+        self.check_permissions(scope, &planned.plan)?;
+        scope.check_may_call(&planned.guarded_functions)
+    }
+
+    /// Whether the current role may use the relations of a plan as it does.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_permissions(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
+        let catalog = scope.catalog();
+        for permission in &plan.permissions {
+            let wanted = Privileges(permission.perms.0);
+            let changes = !wanted.intersection(CHANGES).is_empty();
+            let role = match permission.check_as_user {
+                0 => self.facts.user_oid(),
+                role => role,
+            };
+            let superuser = catalog.is_superuser(role)?;
+            // Others do not have the privilege anyway.
+            if changes
+                && superuser
+                && permission.relid < FIRST_NORMAL_OID
+                && let Some(relation) = scope.catalog().relation_by_oid(permission.relid)?
+                && relation.namespace == PG_CATALOG
+            {
+                return Err(denied(format!("permission denied: \"{}\" is a system catalog", relation.name)));
+            }
+            if superuser {
+                continue;
+            }
+            check_permission(&catalog, role, permission)?;
+        }
+        plan.nodes.iter().try_for_each(|node| match &node.kind {
+            NodeKind::ModifyTable(modify) if modify.operation != CommandType::Delete => {
+                scope.check_may_store(modify)
+            }
+            _ => Ok(()),
+        })
+    }
+
+    /// Whether the current role may read these columns of a table; all of them, if none is named.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn may_read(self, scope: &StatementScope<'_>, relid: Oid, columns: &[i16]) -> PgResult<bool> {
+        let (catalog, role) = (scope.catalog(), self.facts.user_oid());
+        if self.facts.superuser() {
+            return Ok(true);
+        }
+        let Some(relation) = catalog.relation_by_oid(relid)? else { return Ok(false) };
+        if catalog.privileges_on_relation(role, &relation)?.contains(Privileges::SELECT) {
+            return Ok(true);
+        }
+        // What an expression makes of columns does not say which they are.
+        let named = !columns.is_empty() && !columns.contains(&0);
+        Ok(named && on_columns(&catalog, role, &relation, Privileges::SELECT, columns)?)
+    }
+
+    /// Whether the current role may make a foreign key to these columns of a table.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_may_reference(
+        self,
+        scope: &StatementScope<'_>,
+        table: &Relation,
+        columns: &[i16],
+    ) -> PgResult<()> {
+        let (catalog, role) = (scope.catalog(), self.facts.user_oid());
+        if self.facts.superuser()
+            || catalog.privileges_on_relation(role, table)?.contains(Privileges::REFERENCES)
+            || on_columns(&catalog, role, table, Privileges::REFERENCES, columns)?
+        {
+            return Ok(());
+        }
+        Err(denied(format!("permission denied for table {}", table.name)))
+    }
+
+    /// A transaction that only reads changes nothing.
+    ///
+    /// # Errors
+    /// `25006`.
+    pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
+        if plan.read_only || !self.settings.bool(Parameter::TransactionReadOnly) {
+            return Ok(());
+        }
+        let verb = match plan.command {
+            CommandType::Insert => "INSERT",
+            CommandType::Update => "UPDATE",
+            CommandType::Delete => "DELETE",
+            CommandType::Merge => "MERGE",
+            CommandType::Select => "SELECT FOR UPDATE",
+        };
+        let message = format!("cannot execute {verb} in a read-only transaction");
+        Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message))
+    }
+
+    /// Whether the current role has a privilege in the session's database.
+    pub fn may_in_database(self, scope: &StatementScope<'_>, privilege: Privileges) -> PgResult<bool> {
+        if self.facts.superuser() {
+            return Ok(true);
+        }
+        let catalog = scope.catalog();
+        let Some(row) = catalog.database_by_oid(self.facts.database)? else { return Ok(true) };
+        let held = catalog.privileges(
+            self.facts.user_oid(),
+            AclObject::Database,
+            row.datdba,
+            row.datacl.as_ref(),
+        )?;
+        Ok(held.contains(privilege))
+    }
+}
+
+impl StatementScope<'_> {
+    /// Whether the current role may call these functions.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_may_call(&self, functions: &[Oid]) -> PgResult<()> {
+        if self.facts().superuser() {
+            return Ok(());
+        }
+        functions.iter().try_for_each(|oid| check_execute(&self.catalog(), self.facts().user_oid(), *oid))
+    }
+
+    /// As [`StatementScope::check_may_call`], for the functions in expressions that are no part of a query.
+    pub fn check_may_compute<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> PgResult<()> {
+        if self.facts().superuser() { Ok(()) } else { self.check_may_call(&functions_in(exprs)) }
+    }
+
+    /// The same for what a table computes of its new rows: checks, generated columns, index entries.
+    fn check_may_store(&self, node: &ModifyTable) -> PgResult<()> {
+        let rules = &node.rules;
+        self.check_may_compute(rules.checks.iter().map(|(_, expr)| expr))?;
+        self.check_may_compute(rules.generated.iter().map(|(_, expr)| expr))?;
+        self.check_may_compute(rules.indexes.iter().flat_map(|index| index_expressions(index)))?;
+        self.check_may_compute(&rules.partition)?;
+        let tables = node.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node);
+        let leaves = node.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.node);
+        tables.chain(leaves).try_for_each(|node| self.check_may_store(node))
+    }
+
+    /// Whether the current role may make objects that depend on these types. An array goes by its element.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_type_usage(&self, types: impl IntoIterator<Item = Oid>) -> PgResult<()> {
+        let (catalog, facts) = (self.catalog(), self.facts());
+        if facts.superuser() {
+            return Ok(());
+        }
+        for oid in types {
+            let Some(found) = catalog.type_by_oid(catalog.array_element(oid)?.unwrap_or(oid))? else {
+                continue;
+            };
+            let row = &found.row;
+            let held =
+                catalog.privileges(facts.user_oid(), AclObject::Type, row.typowner, row.typacl.as_ref())?;
+            if !held.contains(Privileges::USAGE) {
+                return Err(denied(format!(
+                    "permission denied for type {}",
+                    catalog.format_type(row.oid, None, &self.path)?
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the current role may write code in a language. One that is not trusted is for superusers.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_language_usage(&self, language: &PgLanguage) -> PgResult<()> {
+        let (role, acl) = (self.facts().user_oid(), language.lanacl.as_ref());
+        let held = self.catalog().privileges(role, AclObject::Language, language.lanowner, acl)?;
+        if self.facts().superuser() || language.lanpltrusted && held.contains(Privileges::USAGE) {
+            return Ok(());
+        }
+        Err(denied(format!("permission denied for language {}", language.lanname)))
+    }
+}
+
+fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permission) -> PgResult<()> {
+    let wanted = Privileges(permission.perms.0);
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let Some(relation) = catalog.relation_by_oid(permission.relid)? else { return Ok(()) };
+    let missing = wanted.minus(catalog.privileges_on_relation(role, &relation)?);
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let mut allowed = missing.minus(ON_COLUMNS).is_empty();
+    for (privilege, columns) in [
+        (Privileges::SELECT, &permission.selected),
+        (Privileges::INSERT, &permission.modified),
+        (Privileges::UPDATE, &permission.modified),
+    ] {
+        if allowed && missing.contains(privilege) {
+            allowed = on_columns(catalog, role, &relation, privilege, columns)?;
+        }
+    }
+    if allowed {
+        return Ok(());
+    }
+    let word = match relation.kind {
+        'S' => "sequence",
+        'v' => "view",
+        'm' => "materialized view",
+        'f' => "foreign table",
+        'i' | 'I' => "index",
+        _ => "table",
+    };
+    Err(denied(format!("permission denied for {word} {}", relation.name)))
+}
+
+/// Whether the role holds a privilege on each of the columns; on some column, if none is named.
+fn on_columns(
+    catalog: &CatalogView<'_>,
+    role: Oid,
+    relation: &Relation,
+    privilege: Privileges,
+    columns: &[i16],
+) -> PgResult<bool> {
+    let holds = |attnum| Ok(catalog.privileges_on_column(role, relation, attnum)?.contains(privilege));
+    let live = || relation.attributes.iter().filter(|row| !row.attisdropped).map(|row| row.attnum);
+    if columns.is_empty() {
+        for attnum in live() {
+            if holds(attnum)? {
+                return Ok(true);
+            }
+        }
+        return Ok(false);
+    }
+    for attnum in columns {
+        let granted = match attnum {
+            // The whole row is all its columns.
+            0 => live().map(holds).collect::<PgResult<Vec<bool>>>()?.into_iter().all(|held| held),
+            attnum => holds(*attnum)?,
+        };
+        if !granted {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether a role may call a function.
+///
+/// # Errors
+/// `42501` when it may not.
+pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgResult<()> {
+    let Some(row) = catalog.proc_by_oid(function)? else { return Ok(()) };
+    let held = catalog.privileges(role, AclObject::Function, row.proowner, row.proacl.as_ref())?;
+    if held.contains(Privileges::EXECUTE) {
+        return Ok(());
+    }
+    let word = match row.prokind {
+        'p' => "procedure",
+        'a' => "aggregate",
+        _ => "function",
+    };
+    Err(denied(format!("permission denied for {word} {}", row.proname)))
+}
+
+/// The functions of a query whose privileges are not the default, by which everybody may call them.
+pub fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
+    let mut called = Vec::new();
+    visit::visit_query(query, 0, &mut |node, _| {
+        called.extend(function_of(node));
+        true
+    });
+    called.sort_unstable();
+    called.dedup();
+    let mut guarded = Vec::new();
+    for function in called {
+        if catalog.proc_by_oid(function)?.is_some_and(|row| row.proacl.is_some()) {
+            guarded.push(function);
+        }
+    }
+    Ok(guarded)
+}
+
+/// The functions that expressions call.
+pub(crate) fn functions_in<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec<Oid> {
+    let mut called = Vec::new();
+    for expr in exprs {
+        visit::visit(expr, 0, &mut |node, _| {
+            called.extend(function_of(node));
+            true
+        });
+    }
+    called
+}
+
+/// What an index computes of a row.
+pub fn index_expressions(index: &IndexFacts) -> impl Iterator<Item = &Expr> {
+    index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate)
+}
+
+fn function_of(node: &Expr) -> Option<Oid> {
+    match node {
+        Expr::Call(call)
+        | Expr::Distinct { equality: call, .. }
+        | Expr::NullIf { equality: call, .. }
+        | Expr::ScalarArrayOp { call, .. } => Some(call.proc_oid),
+        Expr::Aggregate(aggregate) => Some(aggregate.proc_oid),
+        Expr::WindowFunc(function) => Some(function.proc_oid),
+        _ => None,
+    }
+}
+
+fn denied(message: String) -> PgError {
+    PgError::new(code::INSUFFICIENT_PRIVILEGE, message)
+}
+
+impl StatementScope<'_> {
+    /// Whether the current role may see a parameter: some tell of the machine (PostgreSQL's `GUC_SUPERUSER_ONLY`).
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn may_examine(&self, parameter: Parameter) -> PgResult<bool> {
+        /// `pg_authid.oid` of `pg_read_all_settings`.
+        const PG_READ_ALL_SETTINGS: Oid = 3374;
+        let facts = self.facts();
+        Ok(!parameter.is(Flag::SuperuserOnly)
+            || facts.superuser()
+            || self.catalog().has_privileges_of(facts.user_oid(), PG_READ_ALL_SETTINGS)?)
+    }
+
+    /// As [`StatementScope::may_examine`], for a parameter asked for by name.
+    ///
+    /// # Errors
+    /// `42501` when the role may not see it.
+    pub fn check_may_examine(&self, name: &str) -> PgResult<()> {
+        let Some(parameter) = Parameter::by_name(name) else { return Ok(()) };
+        if self.may_examine(parameter)? {
+            return Ok(());
+        }
+        let name = parameter.definition().name;
+        let message =
+            format!("must be superuser or have privileges of pg_read_all_settings to examine \"{name}\"");
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+    }
+}

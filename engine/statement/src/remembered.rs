@@ -1,0 +1,77 @@
+//! What a session remembers of the statements it has met, by their texts.
+
+use std::collections::HashMap;
+
+/// Statements that are remembered.
+const MAX_STATEMENTS: usize = 256;
+/// Longer texts are not: they are lists of values as a rule, and do not come back.
+const MAX_TEXT_BYTES: usize = 16 * 1024;
+
+/// Something about each of the last statements; those that have not been met for long are forgotten.
+pub struct Remembered<T> {
+    entries: HashMap<String, Entry<T>>,
+}
+
+struct Entry<T> {
+    value: T,
+    /// Since entries were last thrown out.
+    used: bool,
+}
+
+impl<T> Default for Remembered<T> {
+    fn default() -> Self {
+        Self { entries: HashMap::new() }
+    }
+}
+
+impl<T> Remembered<T> {
+    /// What is known about a text that is met again.
+    pub fn get_mut(&mut self, text: &str) -> Option<&mut T> {
+        let entry = self.entries.get_mut(text)?;
+        entry.used = true;
+        Some(&mut entry.value)
+    }
+
+    /// Nothing is known about a text any more.
+    pub fn forget(&mut self, text: &str) {
+        self.entries.remove(text);
+    }
+
+    /// Remembers this about a text, unless that is very long.
+    pub fn insert(&mut self, text: String, value: T) {
+        if text.len() > MAX_TEXT_BYTES {
+            return;
+        }
+        if self.entries.len() >= MAX_STATEMENTS {
+            self.entries.retain(|_, entry| std::mem::take(&mut entry.used));
+        }
+        if self.entries.len() >= MAX_STATEMENTS {
+            self.entries.clear();
+        }
+        self.entries.insert(text, Entry { value, used: false });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_met_again_stays() {
+        let mut remembered = Remembered::default();
+        for number in 0..10 * MAX_STATEMENTS {
+            remembered.insert(format!("select {number}"), number);
+            assert_eq!(remembered.get_mut("select 0"), Some(&mut 0));
+            assert!(remembered.entries.len() <= MAX_STATEMENTS);
+        }
+        assert_eq!(remembered.get_mut("select 1"), None);
+    }
+
+    #[test]
+    fn a_long_text_is_not_kept() {
+        let mut remembered = Remembered::default();
+        let text = "x".repeat(MAX_TEXT_BYTES + 1);
+        remembered.insert(text.clone(), ());
+        assert_eq!(remembered.get_mut(&text), None);
+    }
+}

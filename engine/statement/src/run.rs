@@ -1,0 +1,395 @@
+//! Planned statements: text to plan, plan to rows.
+
+use crate::client::{Client, Format, OutputColumn};
+use crate::executor::Origin;
+use crate::privileges::guarded_functions;
+use crate::scope::StatementScope;
+use crate::settings::Parameter;
+use crate::statistics::counters::Changes;
+use crate::transaction::Transaction;
+use redoubt_analyze::query::{CommandType, Perms, Query};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{ExecContext, Execution, Storage};
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::facts::{PlannerContext, PlannerSettings};
+use redoubt_plan::node::{NodeKind, Plan};
+use redoubt_plan::range::RangeKind;
+use redoubt_sql::tree::DmlStatement;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use std::sync::Arc;
+
+/// A statement analyzed and planned, with the state of the catalogs it is good for.
+#[derive(Clone)]
+pub struct Planned {
+    /// What the executor runs.
+    pub plan: Arc<Plan>,
+    /// The types of `$1` and so on.
+    pub param_types: Arc<[Oid]>,
+    /// The result's columns, as clients are told of them.
+    pub columns: Arc<[OutputColumn]>,
+    /// Functions it calls that not everybody may call.
+    pub guarded_functions: Arc<[Oid]>,
+}
+
+/// How often a plan may turn out stale before its locks are held.
+const MAX_REPLANS: usize = 100;
+
+impl<'s> Transaction<'s> {
+    /// Plans a statement of the client's and locks its tables. The session must be in a transaction.
+    pub fn plan(self, statement: &DmlStatement, params: &Params) -> PgResult<Planned> {
+        self.plan_for(statement, params, Origin::Client)
+    }
+
+    /// As [`Transaction::plan`], for a statement of the client's or the server's own.
+    pub(crate) fn plan_for(
+        self,
+        statement: &DmlStatement,
+        params: &Params,
+        origin: Origin,
+    ) -> PgResult<Planned> {
+        self.plan_locked(
+            || StatementScope::current(self),
+            |scope| self.plan_under(scope, statement, params, origin),
+        )
+    }
+
+    /// As [`Transaction::plan`], for a client that is expected to fetch this share of the rows; 0 is all of them.
+    pub fn plan_part(self, statement: &DmlStatement, params: &Params, fraction: f64) -> PgResult<Planned> {
+        self.plan_locked(
+            || StatementScope::current(self),
+            |scope| self.plan_part_under(scope, statement, params, fraction, Origin::Client),
+        )
+    }
+
+    /// Plans and locks, until the plan is one that was good when its locks were granted.
+    pub fn plan_locked(
+        self,
+        look: impl Fn() -> PgResult<StatementScope<'s>>,
+        mut make: impl FnMut(&StatementScope<'s>) -> PgResult<Planned>,
+    ) -> PgResult<Planned> {
+        for _ in 0..MAX_REPLANS {
+            let scope = look()?;
+            let version = scope.catalog().version();
+            let planned = make(&scope)?;
+            self.check_privileges(&scope, &planned)?;
+            self.check_read_only(&planned.plan)?;
+            self.check_views_allowed(&scope, &planned.plan)?;
+            let some_new = self.lock_tables(&scope, &planned.plan)?;
+            // What changed before the locks were granted shows in the catalogs now. Where versions cannot tell
+            // (the transaction has changed catalogs itself), only a plan made under its locks is sure to be good.
+            let unchanged =
+                version.is_some() && StatementScope::current(self)?.catalog().version() == version;
+            if unchanged || !some_new {
+                return Ok(planned);
+            }
+        }
+        Err(PgError::internal("the catalogs change faster than the statement can be planned"))
+    }
+
+    /// `restrict_nonsystem_relation_kind`, by which pg_dump keeps users' views from running under its role.
+    fn check_views_allowed(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
+        const FIRST_USER_OID: Oid = 16_384;
+        if !self.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
+            return Ok(());
+        }
+        for used in plan.permissions.iter().filter(|used| used.relid >= FIRST_USER_OID) {
+            let relation = scope.relation(used.relid)?;
+            if relation.class.relkind == 'v' {
+                let message = format!("access to non-system view \"{}\" is restricted", relation.name);
+                return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Plans a statement without locking anything or asking for privileges.
+    pub fn plan_under(
+        self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+        origin: Origin,
+    ) -> PgResult<Planned> {
+        self.plan_part_under(scope, statement, params, 0.0, origin)
+    }
+
+    fn plan_part_under(
+        self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+        fraction: f64,
+        origin: Origin,
+    ) -> PgResult<Planned> {
+        self.facts.shared.measures.planning();
+        let env = scope.env();
+        let analyzed = || {
+            let context = AnalyzeContext {
+                catalog: scope.catalog(),
+                env: &env,
+                path: &scope.path,
+                params: params.clone(),
+            };
+            analyze_statement(statement, context)
+        };
+        let (query, params) = analyzed()?;
+        match origin {
+            Origin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
+            Origin::Server => self.plan_by_rows(scope, query, &params),
+        }
+    }
+
+    /// Plans a query of the client's, for the executor that is chosen. `fraction` is the share of its rows that is
+    /// expected to be fetched, 0 for all of them; `again` gives the query once more, for the other executor's plan.
+    pub fn plan_query(
+        self,
+        scope: &StatementScope<'_>,
+        query: Query,
+        params: &Params,
+        fraction: f64,
+        again: impl FnOnce() -> PgResult<Query>,
+    ) -> PgResult<Planned> {
+        let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
+        let plan = |query, settings: &PlannerSettings| {
+            self.with_planner(scope, settings, |context| {
+                redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })
+            })
+        };
+        let by_rows = plan(query, &self.planner_settings())?;
+        let chosen = self.choose_executor(by_rows, fraction, |settings| plan(again()?, settings))?;
+        self.described(scope, chosen, params, guarded_functions)
+    }
+
+    /// Plans an analyzed statement of the server's own, for the row executor.
+    pub fn plan_by_rows(
+        self,
+        scope: &StatementScope<'_>,
+        query: Query,
+        params: &Params,
+    ) -> PgResult<Planned> {
+        let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
+        let settings = self.planner_settings();
+        let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
+        self.described(scope, plan, params, guarded_functions)
+    }
+
+    /// A plan with what is told of it to clients.
+    fn described(
+        self,
+        scope: &StatementScope<'_>,
+        plan: Plan,
+        params: &Params,
+        guarded_functions: Arc<[Oid]>,
+    ) -> PgResult<Planned> {
+        let mut columns = Vec::with_capacity(plan.columns.len());
+        for column in &plan.columns {
+            // Clients are told of the type under a domain.
+            let (type_oid, typmod) = scope.catalog().base_type(column.ty.type_oid, column.ty.typmod)?;
+            columns.push(OutputColumn {
+                name: column.name.clone(),
+                table_oid: column.origin.0,
+                attribute: column.origin.1,
+                type_oid,
+                type_length: scope.catalog().type_info_must(type_oid)?.len,
+                typmod,
+                format: Format::Text,
+            });
+        }
+        let (plan, param_types) = (Arc::new(plan), params.types().into());
+        Ok(Planned { plan, param_types, columns: columns.into(), guarded_functions })
+    }
+
+    /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new.
+    pub fn lock_tables(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+        let mut any_new = false;
+        for range in &plan.ranges {
+            let RangeKind::Relation { relid, .. } = range.kind else { continue };
+            // What is done to a table is done to those that inherit from it.
+            let of = match range.parent.map(|parent| &plan.ranges[parent].kind) {
+                Some(RangeKind::Relation { relid, .. }) => *relid,
+                _ => relid,
+            };
+            let perms = plan.permissions.iter().filter(|p| p.relid == of).fold(0, |all, p| all | p.perms.0);
+            let writes = perms & (Perms::INSERT.0 | Perms::UPDATE.0 | Perms::DELETE.0) != 0;
+            let mode = match writes {
+                true if locks_rows_only(plan, of) => LockMode::RowShare,
+                true => LockMode::RowExclusive,
+                false => LockMode::AccessShare,
+            };
+            any_new |= self.lock_relation(scope, relid, mode)?;
+            if let Some(relation) = scope.catalog().relation_by_oid(relid)? {
+                self.check_not_others_temporary(scope, &relation)?;
+                check_populated(&relation)?;
+            }
+        }
+        for node in &plan.nodes {
+            let NodeKind::ModifyTable(modify) = &node.kind else { continue };
+            let in_tree = modify.tree.iter().flat_map(|tree| &tree.tables).map(|table| &table.node.rules);
+            let leaves = modify.routing.iter().flat_map(|routing| &routing.leaves);
+            let in_tree = in_tree.chain(leaves.map(|leaf| &leaf.node.rules));
+            for rules in std::iter::once(&modify.rules).chain(in_tree) {
+                // Foreign keys are looked up and acted on in the other table, as PostgreSQL's triggers do.
+                let others = rules.foreign_keys.iter().map(|key| key.referenced);
+                for relid in others.chain(rules.referenced_by.iter().map(|key| key.table)) {
+                    any_new |= self.lock_relation(scope, relid, LockMode::RowShare)?;
+                }
+            }
+        }
+        Ok(any_new)
+    }
+
+    /// Locks one relation until the transaction ends; says whether the lock is new.
+    pub fn lock_relation(self, scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<bool> {
+        let shared =
+            scope.catalog().relation_by_oid(relid)?.is_some_and(|relation| relation.class.relisshared);
+        let database = if shared { 0 } else { self.facts.database };
+        match self.txn().lock(LockTag::Relation { database, relation: relid }, mode, LockWait::Block)? {
+            LockOutcome::NotAvailable => Err(PgError::internal("a lock that is waited for was not granted")),
+            LockOutcome::Acquired => Ok(true),
+            LockOutcome::AlreadyHeld => Ok(false),
+        }
+    }
+
+    /// Runs a plan to its end, sending its rows, and gives the command tag.
+    pub fn run_plan(
+        self,
+        planned: &Planned,
+        params: &[Datum],
+        columns: &[OutputColumn],
+        client: &mut dyn Client,
+    ) -> PgResult<String> {
+        let mut execution = Execution::new(planned.plan.clone(), params);
+        let scope = StatementScope::current(self)?;
+        let rows = fetch(self, &scope, &mut execution, Some(columns), u64::MAX, client)?;
+        self.count_changes(&planned.plan, execution.processed());
+        Ok(tag(&planned.plan, rows.0, execution.processed()))
+    }
+}
+
+impl Transaction<'_> {
+    /// Notes for autovacuum how many rows a statement has changed.
+    pub fn count_changes(self, plan: &Plan, processed: u64) {
+        if plan.read_only || processed == 0 {
+            return;
+        }
+        let target = plan.nodes.iter().find_map(|node| match &node.kind {
+            NodeKind::ModifyTable(modify) => Some((modify.relid, modify.operation)),
+            _ => None,
+        });
+        let Some((relid, operation)) = target else { return };
+        let changes = match operation {
+            CommandType::Insert => Changes { inserted: processed, ..Changes::default() },
+            // What a MERGE has done with each of its rows is not told apart.
+            CommandType::Update | CommandType::Merge => Changes { updated: processed, ..Changes::default() },
+            CommandType::Delete => Changes { deleted: processed, ..Changes::default() },
+            CommandType::Select => return,
+        };
+        self.facts.shared.counters.changed((self.facts.database, relid), changes);
+    }
+}
+
+/// Whether a plan that needs the privilege to change a table does no more than lock its rows.
+fn locks_rows_only(plan: &Plan, relid: Oid) -> bool {
+    let changes = |node: &NodeKind| matches!(node, NodeKind::ModifyTable(modify) if modify.relid == relid);
+    !plan.nodes.iter().any(|node| changes(&node.kind))
+}
+
+/// Runs on for up to `limit` rows, which are sent if it is said as what; says how many, and whether there may be
+/// more.
+pub fn fetch(
+    tx: Transaction<'_>,
+    scope: &StatementScope<'_>,
+    execution: &mut Execution,
+    columns: Option<&[OutputColumn]>,
+    limit: u64,
+    client: &mut dyn Client,
+) -> PgResult<(u64, bool)> {
+    tx.state.running.borrow_mut().push(execution.plan().clone());
+    let result = fetch_rows(tx, scope, execution, columns, limit, client);
+    tx.state.running.borrow_mut().pop();
+    result
+}
+
+fn fetch_rows(
+    tx: Transaction<'_>,
+    scope: &StatementScope<'_>,
+    execution: &mut Execution,
+    columns: Option<&[OutputColumn]>,
+    limit: u64,
+    client: &mut dyn Client,
+) -> PgResult<(u64, bool)> {
+    let env = scope.env();
+    let datafusion = tx.datafusion_for(execution.plan());
+    let storage =
+        Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
+    let context = ExecContext { env: &env, storage: &storage };
+    let mut rows = 0;
+    let mut held = redoubt_page::Lsn::ZERO;
+    // A query may have rows without columns.
+    let is_query = execution.plan().command == CommandType::Select;
+    let columns = columns.filter(|columns| !columns.is_empty() || is_query);
+    while rows < limit {
+        if !execution.next(&context)? {
+            return Ok((rows, false));
+        }
+        rows += 1;
+        if let Some(columns) = columns {
+            // A row may tell of a commit that a crash could still take back: one that this session waited for.
+            let needed = tx.facts.backend.dependency();
+            if needed > held {
+                client.hold_until(needed);
+                held = needed;
+            }
+            client.data_row(columns, execution.row(), &env)?;
+        }
+    }
+    Ok((rows, true))
+}
+
+/// The command tag of a planned statement.
+pub fn tag(plan: &Plan, rows: u64, processed: u64) -> String {
+    match plan.command {
+        CommandType::Select => format!("SELECT {rows}"),
+        CommandType::Insert => format!("INSERT 0 {processed}"),
+        CommandType::Update => format!("UPDATE {processed}"),
+        CommandType::Delete => format!("DELETE {processed}"),
+        CommandType::Merge => format!("MERGE {processed}"),
+    }
+}
+
+/// The parameters of a statement, with their values.
+#[derive(Clone, Copy, Default)]
+pub struct Bound<'a> {
+    /// The types of `$1` and so on.
+    pub types: &'a [Oid],
+    /// One value for each type.
+    pub values: &'a [Datum],
+}
+
+impl Bound<'_> {
+    /// The parameters as the analyzer takes them.
+    pub fn params(self) -> Params {
+        Params::fixed(self.types.to_vec())
+    }
+}
+
+/// Whether a plan has to do with a relation.
+pub fn reads(plan: &Plan, relation: Oid) -> bool {
+    let is_it = |kind: &RangeKind| matches!(kind, RangeKind::Relation { relid, .. } if *relid == relation);
+    plan.ranges.iter().any(|range| is_it(&range.kind))
+}
+
+/// Refuses to read a materialized view that has no rows yet.
+///
+/// # Errors
+/// `55000`.
+fn check_populated(relation: &Relation) -> PgResult<()> {
+    if relation.class.relispopulated || relation.kind != 'm' {
+        return Ok(());
+    }
+    let message = format!("materialized view \"{}\" has not been populated", relation.name);
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .hint("Use the REFRESH MATERIALIZED VIEW command."))
+}

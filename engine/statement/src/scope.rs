@@ -1,0 +1,378 @@
+//! One statement's way to catalogs and tables: a snapshot, the catalogs under it, the environment.
+
+use crate::env::StatementEnv;
+use crate::facts::SessionFacts;
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_access::TableId;
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{AnalyzeContext, Params};
+use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::{CatalogView, PageStore};
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{DeferredEvents, ExecContext, Fired, OpenTable, Relations, RowEvaluator, Storage};
+use redoubt_functions::{Env, Oid, TupleDesc};
+use redoubt_page::Lsn;
+use redoubt_plan::facts::{PgTrigger, TableRules};
+use redoubt_txn::{Isolation, Snapshot};
+use std::cell::RefCell;
+use std::sync::Arc;
+
+/// `pg_namespace.oid` of `pg_catalog`.
+pub const PG_CATALOG: Oid = 11;
+/// What a session calls its own temporary schema.
+pub const PG_TEMP: &str = "pg_temp";
+
+/// Everything that a statement reads through; borrowed from the session while it runs.
+pub struct StatementScope<'a> {
+    /// The transaction that it belongs to.
+    pub tx: Transaction<'a>,
+    store: PageStore<'a>,
+    /// Rows are read as of this.
+    pub snapshot: Snapshot,
+    /// Catalogs are read as of now, whatever the isolation level: an older state of them with the
+    /// transaction's own changes on top would contradict itself.
+    catalog_snapshot: Snapshot,
+    /// The schemas that unqualified names are looked up in, in order.
+    pub path: Vec<Oid>,
+    /// Where unqualified new objects go.
+    creation: Creation,
+    /// The session's temporary schema, if it has one.
+    pub(crate) temporary_schema: Option<Oid>,
+}
+
+/// The first schema that `search_path` names.
+#[derive(Clone, Copy)]
+enum Creation {
+    Nowhere,
+    Schema(Oid),
+    /// `pg_temp`, which may not be there yet.
+    Temporary,
+}
+
+impl<'a> StatementScope<'a> {
+    /// As of a snapshot. The session must be in a transaction.
+    pub fn new(tx: Transaction<'a>, snapshot: Snapshot) -> PgResult<StatementScope<'a>> {
+        let catalog_snapshot = tx.txn().latest_snapshot()?;
+        StatementScope::with(tx, snapshot, catalog_snapshot)
+    }
+
+    fn with(
+        tx: Transaction<'a>,
+        snapshot: Snapshot,
+        catalog_snapshot: Snapshot,
+    ) -> PgResult<StatementScope<'a>> {
+        let store = PageStore::new(
+            &tx.facts.shared.engine,
+            &tx.facts.shared.catalog,
+            &tx.catalog,
+            tx.txn(),
+            &catalog_snapshot,
+        );
+        let mut scope = StatementScope {
+            tx,
+            store,
+            snapshot,
+            catalog_snapshot,
+            path: Vec::new(),
+            creation: Creation::Nowhere,
+            temporary_schema: None,
+        };
+        scope.find_schemas()?;
+        Ok(scope)
+    }
+
+    /// What was committed up to here is seen in the catalogs.
+    pub fn catalog_seen(&self) -> Lsn {
+        self.catalog_snapshot.lsn()
+    }
+
+    /// As of now: what a new statement sees.
+    pub fn current(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
+        let snapshot = tx.txn().statement_snapshot()?;
+        match tx.txn().isolation() {
+            // The statement's snapshot is the latest there is.
+            Isolation::ReadCommitted => StatementScope::with(tx, snapshot.clone(), snapshot),
+            Isolation::RepeatableRead => StatementScope::new(tx, snapshot),
+        }
+    }
+
+    /// The rows of the catalogs, to read and to change.
+    pub fn store(&self) -> &PageStore<'a> {
+        &self.store
+    }
+
+    /// The catalogs.
+    pub fn catalog(&self) -> CatalogView<'_> {
+        self.tx.catalog.view_of(&self.store, self.catalog_snapshot.lsn())
+    }
+
+    /// Tables, indexes and transactions.
+    pub fn engine(&self) -> &std::sync::Arc<redoubt_access::Engine> {
+        &self.tx.facts.shared.engine
+    }
+
+    /// What functions may know about the session.
+    pub fn facts(&self) -> &SessionFacts {
+        &self.tx.facts
+    }
+
+    /// The name of the session's database.
+    pub fn database_name(&self) -> &str {
+        &self.tx.facts.database_name
+    }
+
+    /// What functions see.
+    pub fn env(&self) -> StatementEnv<'_> {
+        StatementEnv {
+            tx: self.tx,
+            scope: self,
+            facts: &self.tx.facts,
+            catalog: self.catalog(),
+            path: &self.path,
+            formats: None,
+            random: &self.tx.state.random,
+        }
+    }
+
+    /// Lends the row executor what it works with.
+    pub fn with_executor<T>(&self, run: impl FnOnce(&ExecContext<'_>) -> T) -> T {
+        run(&ExecContext { env: &self.env(), storage: &self.storage() })
+    }
+
+    /// Tables, for the row executor alone.
+    pub fn storage(&self) -> Storage<'_> {
+        Storage {
+            engine: self.engine(),
+            txn: self.tx.txn(),
+            snapshot: self.snapshot.clone(),
+            relations: self,
+            work: self.tx.work(),
+            offload: None,
+        }
+    }
+
+    /// A relation that the caller knows to be there.
+    pub fn relation(&self, oid: Oid) -> PgResult<Arc<redoubt_catalog::Relation>> {
+        let found = self.catalog().relation_by_oid(oid)?;
+        found.ok_or_else(|| PgError::internal(format!("could not open relation with OID {oid}")))
+    }
+
+    /// Whether the snapshot that rows are read with is younger than an index.
+    pub(crate) fn sees_index(&self, index: Oid) -> PgResult<bool> {
+        if self.tx.txn().isolation() == Isolation::ReadCommitted {
+            return Ok(true);
+        }
+        // The transaction's own changes show in every state of the catalogs; the index may be one of them.
+        if self.tx.catalog.has_changes() {
+            return Ok(false);
+        }
+        let store = PageStore::new(
+            &self.tx.facts.shared.engine,
+            &self.tx.facts.shared.catalog,
+            &self.tx.catalog,
+            self.tx.txn(),
+            &self.snapshot,
+        );
+        let view = self.tx.catalog.view_of(&store, self.snapshot.lsn());
+        let key = [redoubt_functions::Datum::Oid(index)];
+        let rows: Vec<redoubt_catalog::rows::PgIndex> =
+            view.probe(redoubt_catalog::index_oids::INDEX_INDEXRELID, &key)?;
+        Ok(!rows.is_empty())
+    }
+
+    /// Makes the search path of the schemas of `search_path` that exist, `pg_catalog` first unless it is named, and
+    /// the temporary schema before it.
+    fn find_schemas(&mut self) -> PgResult<()> {
+        let mut path = Vec::new();
+        let mut creation = Creation::Nowhere;
+        if let Some(schema) = self.tx.state.schema_in_making.get() {
+            path.push(schema);
+            creation = Creation::Schema(schema);
+        }
+        let temporary = match self.tx.state.temporary.schema_name() {
+            Some(name) => self.catalog().namespace_by_name(&name)?.map(|row| row.oid),
+            None => None,
+        };
+        self.temporary_schema = temporary;
+        let user = self.tx.facts.current_user();
+        for name in self.tx.settings.search_path().iter() {
+            let name = if name == "$user" { &*user } else { name.as_str() };
+            if name == PG_TEMP {
+                if matches!(creation, Creation::Nowhere) {
+                    creation = Creation::Temporary;
+                }
+                path.extend(temporary.filter(|oid| !path.contains(oid)));
+                continue;
+            }
+            if let Some(namespace) = self.catalog().namespace_by_name(name)?
+                && !path.contains(&namespace.oid)
+                && self.may_use_schema(&namespace)?
+            {
+                path.push(namespace.oid);
+                if matches!(creation, Creation::Nowhere) && namespace.oid != PG_CATALOG {
+                    creation = Creation::Schema(namespace.oid);
+                }
+            }
+        }
+        if !path.contains(&PG_CATALOG) {
+            path.insert(0, PG_CATALOG);
+        }
+        if let Some(temporary) = temporary.filter(|oid| !path.contains(oid)) {
+            path.insert(0, temporary);
+        }
+        self.path = path;
+        self.creation = creation;
+        Ok(())
+    }
+
+    /// The schema of this name, if there is one; `pg_temp` is the session's own.
+    pub(crate) fn schema_oid(&self, name: &str) -> PgResult<Option<Oid>> {
+        if name == PG_TEMP && self.temporary_schema.is_some() {
+            return Ok(self.temporary_schema);
+        }
+        Ok(self.catalog().namespace_by_name(name)?.map(|row| row.oid))
+    }
+
+    fn may_use_schema(&self, schema: &redoubt_catalog::rows::PgNamespace) -> PgResult<bool> {
+        self.may_in_schema(schema, Privileges::USAGE)
+    }
+
+    fn may_in_schema(
+        &self,
+        schema: &redoubt_catalog::rows::PgNamespace,
+        privilege: Privileges,
+    ) -> PgResult<bool> {
+        let facts = &self.tx.facts;
+        // A session may do in its own temporary schema what it was allowed to have it for.
+        if self.temporary_schema == Some(schema.oid) {
+            return Ok(true);
+        }
+        Ok(facts.superuser() || self.role_may_in_schema(facts.user_oid(), schema, privilege)?)
+    }
+
+    /// Whether a role may do something in a schema.
+    pub fn role_may_in_schema(
+        &self,
+        role: Oid,
+        schema: &redoubt_catalog::rows::PgNamespace,
+        privilege: Privileges,
+    ) -> PgResult<bool> {
+        let acl = schema.nspacl.as_ref();
+        let held = self.catalog().privileges(role, AclObject::Schema, schema.nspowner, acl)?;
+        Ok(held.contains(privilege))
+    }
+
+    /// Whether the current role may look up objects in a schema.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub(crate) fn check_schema_usage(&self, schema: Oid) -> PgResult<()> {
+        self.check_in_schema(schema, Privileges::USAGE)
+    }
+
+    /// Whether the current role may make objects in a schema.
+    ///
+    /// # Errors
+    /// `42501` when it may not.
+    pub fn check_may_create_in(&self, schema: Oid) -> PgResult<()> {
+        self.check_in_schema(schema, Privileges::CREATE)
+    }
+
+    /// Whether a schema holds the temporary objects of some session.
+    pub fn is_temporary_schema(&self, schema: Oid) -> PgResult<bool> {
+        let row = self.catalog().namespace_by_oid(schema)?;
+        Ok(row.is_some_and(|row| row.nspname.starts_with("pg_temp_")))
+    }
+
+    fn check_in_schema(&self, schema: Oid, privilege: Privileges) -> PgResult<()> {
+        if self.tx.facts.superuser() {
+            return Ok(());
+        }
+        match self.catalog().namespace_by_oid(schema)? {
+            Some(row) if !self.may_in_schema(&row, privilege)? => Err(PgError::new(
+                redoubt_error::code::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied for schema {}", row.nspname),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Where unqualified new objects go: the first schema of the path that was named; `None` is the temporary one.
+    pub fn creation_namespace(&self) -> PgResult<Option<Oid>> {
+        match self.creation {
+            Creation::Schema(oid) => Ok(Some(oid)),
+            Creation::Temporary => Ok(None),
+            Creation::Nowhere => Err(PgError::new(
+                redoubt_error::code::UNDEFINED_SCHEMA,
+                "no schema has been selected to create in",
+            )),
+        }
+    }
+}
+
+impl Relations for StatementScope<'_> {
+    fn open(&self, relid: Oid) -> PgResult<OpenTable> {
+        let catalog = self.catalog();
+        let relation = catalog
+            .relation_by_oid(relid)?
+            .ok_or_else(|| PgError::internal(format!("could not open relation with OID {relid}")))?;
+        let schema: Arc<str> = catalog
+            .namespace_by_oid(relation.namespace)?
+            .map_or_else(|| "".into(), |row| row.nspname.clone());
+        let fillfactor = relation.option("fillfactor").and_then(|text| text.parse().ok()).unwrap_or(100);
+        let database = if relation.class.relisshared { 0 } else { self.tx.facts.database };
+        let table = TableId { database, relation: relid };
+        Ok(OpenTable {
+            heap: self.tx.facts.shared.engine.heap(relation.node, table)?,
+            name: relation.name.clone(),
+            schema,
+            fillfactor,
+        })
+    }
+
+    fn may_read(&self, relid: Oid, columns: &[i16]) -> PgResult<bool> {
+        self.tx.may_read(self, relid, columns)
+    }
+
+    fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
+        self.tx.as_owner(self.relation(relid)?.owner, run)
+    }
+
+    fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>> {
+        self.tx.current_rules(self, relid)
+    }
+
+    fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator> {
+        self.check_may_compute([expr])?;
+        self.tx.with_planner(self, &self.tx.planner_settings(), |planner| {
+            redoubt_plan::plan_row(std::slice::from_ref(expr), desc, planner).map(RowEvaluator::new)
+        })
+    }
+
+    fn deferred(&self) -> &RefCell<DeferredEvents> {
+        &self.tx.state.triggers.deferred
+    }
+
+    fn is_enabled(&self, trigger: &PgTrigger) -> bool {
+        let is_replica = self.tx.settings.borrow().text(Parameter::SessionReplicationRole) == "replica";
+        trigger.tgenabled == 'A' || trigger.tgenabled == if is_replica { 'R' } else { 'O' }
+    }
+
+    fn condition_holds(&self, fired: &Fired<'_>) -> PgResult<bool> {
+        Ok(fired.trigger.tgqual.is_none() || self.tx.trigger_condition(fired)?)
+    }
+
+    fn fire(&self, fired: &Fired<'_>) -> PgResult<Option<Vec<redoubt_functions::Datum>>> {
+        self.tx.fire_trigger(fired)
+    }
+
+    fn plan_internal(&self, text: &str, param_types: &[Oid]) -> PgResult<Arc<redoubt_plan::Plan>> {
+        self.tx.internal_plan(text, param_types)
+    }
+}
+
+/// What a statement without parameters is analyzed with.
+pub fn analysis<'a>(scope: &'a StatementScope<'_>, env: &'a dyn Env) -> AnalyzeContext<'a> {
+    AnalyzeContext { catalog: scope.catalog(), env, path: &scope.path, params: Params::fixed(Vec::new()) }
+}

@@ -1,0 +1,126 @@
+//! Who may set a parameter, and to what where its text has a structure.
+
+use super::value::{self, Value};
+use super::{Context, Definition, Parameter, Settings, datestyle, split_identifiers};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Encoding;
+use redoubt_functions::timezone::Zone;
+use std::sync::Arc;
+
+/// The most that `max_stack_depth` may be, as PostgreSQL's under the usual limit of 8 MB.
+const MAX_STACK_KB: i64 = 7680;
+
+impl Settings {
+    /// Checks a value, with the hooks of the parameters whose text has a structure.
+    pub fn check(&self, parameter: Parameter, text: &str) -> PgResult<Value> {
+        let definition = parameter.definition();
+        match parameter {
+            Parameter::DateStyle => datestyle::parse(text, self.formats.date_format, self.formats.date_order)
+                .map(|(format, order)| Value::Text(datestyle::show(format, order)))
+                .map_err(|key| {
+                    invalid_value(definition, text).detail(format!("Unrecognized key word: \"{key}\"."))
+                }),
+            Parameter::TimeZone | Parameter::LogTimezone => match zone_by_name(text) {
+                Some(zone) => Ok(Value::Text(zone.name().to_string())),
+                None => Err(invalid_value(definition, text)),
+            },
+            Parameter::SearchPath => match split_identifiers(text) {
+                Some(_) => Ok(Value::Text(text.to_string())),
+                None => Err(invalid_value(definition, text).detail("List syntax is invalid.")),
+            },
+            Parameter::ClientEncoding => match Encoding::named(text) {
+                // Old JDBC drivers want to read back what they have sent.
+                Some(_) if text == "UNICODE" => Ok(Value::Text(text.to_string())),
+                Some(encoding) => Ok(Value::Text(encoding.supported()?.name().to_string())),
+                None => Err(invalid_value(definition, text)),
+            },
+            Parameter::RestrictNonsystemRelationKind => match split_identifiers(text) {
+                Some(kinds) if kinds.iter().all(|kind| kind == "view" || kind == "foreign-table") => {
+                    Ok(Value::Text(kinds.join(", ")))
+                }
+                _ => Err(invalid_value(definition, text)),
+            },
+            _ => match (parameter, value::parse(definition, text)?) {
+                (Parameter::DefaultWithOids, Value::Bool(true)) => Err(PgError::new(
+                    code::FEATURE_NOT_SUPPORTED,
+                    "tables declared WITH OIDS are not supported",
+                )),
+                (Parameter::MaxStackDepth, Value::Int(size_kb)) if size_kb > MAX_STACK_KB => {
+                    let detail = format!("\"max_stack_depth\" must not exceed {MAX_STACK_KB}kB.");
+                    Err(invalid_value(definition, text).detail(detail))
+                }
+                (_, value) => Ok(value),
+            },
+        }
+    }
+}
+
+/// A zone by its name in the tz database or its POSIX rule, or a number of hours east of UTC.
+pub fn zone_by_name(text: &str) -> Option<Arc<Zone>> {
+    const MAX_HOURS: f64 = 168.0;
+    const SECONDS_PER_HOUR: f64 = 3600.0;
+    match text.trim().parse::<f64>() {
+        Ok(hours) => {
+            (hours.abs() <= MAX_HOURS).then(|| Zone::fixed((hours * SECONDS_PER_HOUR).round() as i32))
+        }
+        Err(_) => Zone::load(text.trim()).or_else(|| fixed_by_name(text.trim())),
+    }
+}
+
+/// The canonical name of a fixed zone, `<-07>+07`, read back.
+fn fixed_by_name(text: &str) -> Option<Arc<Zone>> {
+    let inside = text.strip_prefix('<')?.split_once('>')?.0;
+    let (sign, clock) = match inside.split_at_checked(1)? {
+        ("+", clock) => (1, clock),
+        ("-", clock) => (-1, clock),
+        _ => return None,
+    };
+    let mut seconds = 0;
+    for (part, unit) in clock.split(':').zip([3600, 60, 1]) {
+        seconds += part.parse::<i32>().ok()? * unit;
+    }
+    let zone = Zone::fixed(sign * seconds);
+    (zone.name() == text).then_some(zone)
+}
+
+pub(super) fn unrecognized(name: &str) -> PgError {
+    PgError::new(code::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+}
+
+fn invalid_value(definition: &Definition, text: &str) -> PgError {
+    PgError::new(
+        code::INVALID_PARAMETER_VALUE,
+        format!("invalid value for parameter \"{}\": \"{text}\"", definition.name),
+    )
+}
+
+pub(super) fn check_context(parameter: Parameter, superuser: bool) -> PgResult<()> {
+    let definition = parameter.definition();
+    let name = definition.name;
+    let (code, message) = match definition.context {
+        Context::User => return Ok(()),
+        Context::Superuser if superuser => return Ok(()),
+        Context::Backend | Context::SuperuserBackend
+            if superuser || definition.context == Context::Backend =>
+        {
+            (
+                code::CANT_CHANGE_RUNTIME_PARAM,
+                format!("parameter \"{name}\" cannot be set after connection start"),
+            )
+        }
+        Context::Superuser | Context::SuperuserBackend | Context::Backend => {
+            (code::INSUFFICIENT_PRIVILEGE, format!("permission denied to set parameter \"{name}\""))
+        }
+        Context::Internal => {
+            (code::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{name}\" cannot be changed"))
+        }
+        Context::Postmaster => (
+            code::CANT_CHANGE_RUNTIME_PARAM,
+            format!("parameter \"{name}\" cannot be changed without restarting the server"),
+        ),
+        Context::Sighup => {
+            (code::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{name}\" cannot be changed now"))
+        }
+    };
+    Err(PgError::new(code, message))
+}

@@ -1,0 +1,74 @@
+//! Statistics of system catalogs that nobody has analyzed. Tools ask their questions right after they have made their
+//! tables, so a catalog is sampled when a query over it is planned, and again when its size has changed by a fifth.
+//! The results are kept in memory.
+
+use super::counters::TableKey;
+use super::sampling::{Column, ROWS_PER_TARGET};
+use crate::scope::{PG_CATALOG, StatementScope};
+use parking_lot::Mutex;
+use redoubt_catalog::Relation;
+use redoubt_error::PgResult;
+use redoubt_exec::Relations;
+use redoubt_functions::builtin_type;
+use redoubt_plan::SampledTable;
+use redoubt_plan::facts::ColumnStats;
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// The statistics target.
+const TARGET: usize = 50;
+/// Samples that are kept, of all databases.
+const MAX_SAMPLES: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct CatalogSamples(Mutex<FxHashMap<TableKey, Arc<SampledTable>>>);
+
+impl StatementScope<'_> {
+    /// The statistics of a catalog; none for any other table.
+    pub(crate) fn catalog_sample(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {
+        if relation.namespace != PG_CATALOG || relation.kind != 'r' || relation.class.reltuples >= 0.0 {
+            return Ok(None);
+        }
+        let samples = &self.tx.facts.shared.counters.catalog_samples.0;
+        let key = (relation.database, relation.oid);
+        let pages = self.open(relation.oid)?.heap.nblocks();
+        if let Some(known) = samples.lock().get(&key)
+            && known.pages.abs_diff(pages) <= known.pages / 5
+        {
+            return Ok(Some(known.clone()));
+        }
+        let sample = Arc::new(self.take_sample(relation)?);
+        let mut samples = samples.lock();
+        if samples.len() >= MAX_SAMPLES {
+            samples.clear();
+        }
+        samples.insert(key, sample.clone());
+        Ok(Some(sample))
+    }
+
+    fn take_sample(&self, relation: &Relation) -> PgResult<SampledTable> {
+        let rows = self.tx.sample(self, relation, TARGET * ROWS_PER_TARGET)?;
+        let mut columns = vec![None; relation.desc.len()];
+        for (at, attribute) in relation.desc.attrs.iter().enumerate() {
+            // Catalogs are searched by their columns of fixed length.
+            if rows.rows.is_empty() || builtin_type(attribute.type_oid).is_none_or(|info| info.len < 0) {
+                continue;
+            }
+            let found = self.tx.column_statistics(
+                self,
+                relation,
+                &Column { attno: at as i16 + 1, target: TARGET },
+                &rows,
+            )?;
+            columns[at] = Some(Arc::new(ColumnStats {
+                null_fraction: found.null_fraction,
+                width: found.width,
+                distinct: found.distinct,
+                common: found.common,
+                histogram: found.histogram,
+                correlation: found.correlation,
+            }));
+        }
+        Ok(SampledTable { pages: rows.pages, rows: rows.table_rows, columns })
+    }
+}

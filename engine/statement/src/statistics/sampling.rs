@@ -1,0 +1,156 @@
+//! Random samples of a table's rows.
+
+use super::column_statistics::{ColumnStatistics, Sample, compute};
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_access::{Direction, HeapScan, deform, value};
+use redoubt_catalog::Relation;
+use redoubt_error::PgResult;
+use redoubt_exec::Relations;
+use redoubt_functions::Datum;
+use redoubt_functions::random::Prng;
+use std::collections::BTreeSet;
+
+/// Rows sampled for each unit of the statistics target: with a table of a million rows, a histogram's bins are
+/// then within half of their height with 99 % probability (Chaudhuri, Motwani and Narasayya, SIGMOD 1998).
+pub const ROWS_PER_TARGET: usize = 300;
+
+/// Rows of a table, drawn at random, in the order of their places.
+pub struct Rows {
+    /// The rows drawn.
+    pub rows: Vec<Vec<Datum>>,
+    /// How many the table has, by what was seen.
+    pub table_rows: f64,
+    /// How many pages the table has.
+    pub pages: u32,
+}
+
+/// A column to look at.
+pub struct Column {
+    /// `pg_attribute.attnum`.
+    pub attno: i16,
+    /// The statistics target.
+    pub target: usize,
+}
+
+impl Transaction<'_> {
+    /// Draws rows in two stages: blocks at random, then of their rows by a reservoir, so that each row of the
+    /// blocks is as likely as any other (Vitter, "Random Sampling with a Reservoir", 1985, algorithm R).
+    pub fn sample(self, scope: &StatementScope<'_>, relation: &Relation, wanted: usize) -> PgResult<Rows> {
+        let table = scope.open(relation.oid)?;
+        let pages = table.heap.nblocks();
+        let mut random = Prng::from_entropy();
+        let mut below = |limit: u64| (random.next_f64() * limit as f64) as u64;
+        let blocks = choose_blocks(pages, wanted, &mut below);
+        let mut chosen: Vec<(u64, Vec<Datum>)> = Vec::new();
+        let mut seen = 0u64;
+        let together = table.heap.most_ahead();
+        for (at, &block) in blocks.iter().enumerate() {
+            if at.is_multiple_of(together) {
+                let next = blocks[at..].iter().take(together).copied();
+                table.heap.fetch_ahead(next, redoubt_buffer::Access::Once)?;
+            }
+            self.facts.backend.check_for_interrupts()?;
+            let mut scan =
+                HeapScan::over(table.heap.clone(), scope.snapshot.clone(), block, block + 1).once();
+            while let Some((_, tuple)) = scan.next(Direction::Forward)? {
+                let place = seen;
+                seen += 1;
+                let slot = if chosen.len() < wanted {
+                    chosen.push((place, Vec::new()));
+                    chosen.len() - 1
+                } else {
+                    match below(seen) as usize {
+                        slot if slot < wanted => slot,
+                        _ => continue,
+                    }
+                };
+                let mut row = Vec::with_capacity(relation.desc.len());
+                deform(tuple, &relation.desc, relation.desc.len(), &mut row)?;
+                chosen[slot] = (place, row);
+            }
+        }
+        chosen.sort_unstable_by_key(|(place, _)| *place);
+        let table_rows = match blocks.len() {
+            0 => 0.0,
+            looked_at => seen as f64 / looked_at as f64 * f64::from(pages),
+        };
+        Ok(Rows { rows: chosen.into_iter().map(|(_, row)| row).collect(), table_rows, pages })
+    }
+
+    /// One column's statistics from a sample.
+    pub fn column_statistics(
+        self,
+        scope: &StatementScope<'_>,
+        relation: &Relation,
+        column: &Column,
+        rows: &Rows,
+    ) -> PgResult<ColumnStatistics> {
+        let type_oid = relation.desc.attrs[column.attno as usize - 1].type_oid;
+        let mut bytes = Vec::new();
+        let mut values = Vec::with_capacity(rows.rows.len());
+        for row in &rows.rows {
+            let value = &row[column.attno as usize - 1];
+            bytes.clear();
+            if !value.is_null() {
+                value::encode(value, &mut bytes)?;
+            }
+            values.push((value.clone(), bytes.len()));
+        }
+        // Ranges have an order, which says nothing of what is asked about them (`range_typanalyze`).
+        let base = scope.catalog().base_type(type_oid, -1)?.0;
+        let is_range = scope.catalog().range_type(base)?.is_some();
+        let is_sortable = !is_range && scope.catalog().sort_operators(type_oid)?.less != 0;
+        let sample = Sample {
+            type_oid,
+            is_sortable,
+            values: &values,
+            table_rows: rows.table_rows,
+            target: column.target,
+        };
+        let mut statistics = compute(&sample);
+        if is_range {
+            statistics.distinct = statistics.null_fraction - 1.0;
+        }
+        Ok(statistics)
+    }
+}
+
+/// At most `wanted` blocks of a table, ascending: all of them if there are no more.
+fn choose_blocks(pages: u32, wanted: usize, below: &mut impl FnMut(u64) -> u64) -> Vec<u32> {
+    if pages as usize <= wanted {
+        return (0..pages).collect();
+    }
+    // Floyd's way to draw a set: each step adds one block that was not drawn before.
+    let mut drawn = BTreeSet::new();
+    for limit in (u64::from(pages) - wanted as u64)..u64::from(pages) {
+        let block = below(limit + 1) as u32;
+        if !drawn.insert(block) {
+            drawn.insert(limit as u32);
+        }
+    }
+    drawn.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::choose_blocks;
+
+    #[test]
+    fn blocks_are_distinct_and_within_the_table() {
+        let mut state = 1u64;
+        let mut below = |limit: u64| {
+            state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+            (state >> 33) % limit
+        };
+        let check = |pages: u32, wanted: usize, blocks: Vec<u32>| {
+            assert_eq!(blocks.len(), wanted.min(pages as usize));
+            assert!(blocks.windows(2).all(|pair| pair[0] < pair[1]), "{blocks:?}");
+            assert!(blocks.iter().all(|block| *block < pages), "{blocks:?}");
+        };
+        for (pages, wanted) in [(0, 10), (3, 10), (10, 10), (11, 10), (1000, 30), (31, 30)] {
+            let blocks = choose_blocks(pages, wanted, &mut below);
+            check(pages, wanted, blocks);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! A session's temporary schema, `pg_temp_N`: ordinary catalog rows and ordinary pages of the volume, which only
+//! this session sees by name, and which go when it ends (PostgreSQL's namespace.c).
+//!
+//! N is a number that no other session of the server has. The schema's row stays when the session ends, for the next
+//! that gets the number; what is in it is dropped, and the number is free again only if that worked, for those whose
+//! snapshots see it. After a crash it is dropped when the server starts, before anyone can connect
+//! (`Instance::sweep_temporary`).
+
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_catalog::acl::Privileges;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_page::Lsn;
+use redoubt_sql::tree::OnCommit;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What the names of temporary schemas begin with.
+pub const PREFIX: &str = "pg_temp_";
+/// The owner of temporary schemas, as PostgreSQL has it: the user that initdb made.
+pub const SCHEMA_OWNER: Oid = 10;
+
+/// The numbers of temporary schemas: since which position each is empty, or nothing while a session has it.
+#[derive(Default)]
+pub struct TemporaryNumbers(parking_lot::Mutex<BTreeMap<u32, Option<Lsn>>>);
+
+/// What a session has to do with temporary objects.
+#[derive(Default)]
+pub struct Temporary {
+    /// The number of the schema and its name, from the first use on.
+    schema: RefCell<Option<(u32, Arc<str>)>>,
+    /// What ON COMMIT says of tables, in the order in which they were made. Tables that are gone are forgotten at
+    /// the next commit.
+    pub on_commit: RefCell<Vec<(Oid, OnCommit)>>,
+}
+
+impl TemporaryNumbers {
+    /// The smallest number that is free for who sees what was committed up to `seen`.
+    fn take(&self, seen: Lsn) -> u32 {
+        let mut numbers = self.0.lock();
+        let is_free = |number: &u32| {
+            numbers.get(number).is_none_or(|empty_since| empty_since.is_some_and(|since| since <= seen))
+        };
+        let number = (1..).find(is_free).expect("numbers do not end");
+        numbers.insert(number, None);
+        number
+    }
+
+    fn give_back(&self, number: u32, empty_since: Lsn) {
+        self.0.lock().insert(number, Some(empty_since));
+    }
+}
+
+impl Temporary {
+    /// The schema's name, if the session has used it.
+    pub fn schema_name(&self) -> Option<Arc<str>> {
+        self.schema.borrow().as_ref().map(|(_, name)| name.clone())
+    }
+
+    /// Notes what is to happen to a table at commit.
+    pub fn at_commit(&self, table: Oid, action: OnCommit) {
+        if matches!(action, OnCommit::DeleteRows | OnCommit::Drop) {
+            self.on_commit.borrow_mut().push((table, action));
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// The temporary schema, made if it is not there.
+    ///
+    /// # Errors
+    /// `42501` when the role may have no temporary tables in the database.
+    pub fn temporary_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
+        self.check_may_make_temporary(scope)?;
+        let name = match self.state.temporary.schema_name() {
+            Some(name) => name,
+            None => {
+                let number = self.facts.shared.temporary_numbers.take(scope.catalog_seen());
+                let name: Arc<str> = format!("{PREFIX}{number}").into();
+                *self.state.temporary.schema.borrow_mut() = Some((number, name.clone()));
+                name
+            }
+        };
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        match scope.catalog().namespace_by_name(&name)? {
+            Some(row) => Ok(row.oid),
+            None => ddl.create_schema(&name, SCHEMA_OWNER, true),
+        }
+    }
+
+    fn check_may_make_temporary(self, scope: &StatementScope<'_>) -> PgResult<()> {
+        if self.may_in_database(scope, Privileges::TEMPORARY)? {
+            return Ok(());
+        }
+        let name = &self.facts.database_name;
+        let message = format!("permission denied to create temporary tables in database \"{name}\"");
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+    }
+
+    /// Frees the temporary schema, which a commit has emptied, for another session.
+    pub fn release_temporary_schema(self, empty_since: Lsn) {
+        if let Some((number, _)) = self.state.temporary.schema.take() {
+            self.facts.shared.temporary_numbers.give_back(number, empty_since);
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Refuses to read or write a table that is another session's own.
+    ///
+    /// # Errors
+    /// `0A000`.
+    pub(crate) fn check_not_others_temporary(
+        self,
+        scope: &StatementScope<'_>,
+        relation: &redoubt_catalog::Relation,
+    ) -> PgResult<()> {
+        if relation.persistence != 't' || scope.own_temporary_schema() == Some(relation.namespace) {
+            return Ok(());
+        }
+        let message = "cannot access temporary tables of other sessions";
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    }
+}
+
+impl StatementScope<'_> {
+    /// The session's temporary schema, if it has one.
+    pub fn own_temporary_schema(&self) -> Option<Oid> {
+        self.temporary_schema
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_free_for_who_sees_that_its_schema_is_empty() {
+        let numbers = TemporaryNumbers::default();
+        assert_eq!((numbers.take(Lsn::new(5)), numbers.take(Lsn::new(5))), (1, 2));
+        numbers.give_back(1, Lsn::new(9));
+        // Who looks at the catalogs as they were before would find the last session's tables there.
+        assert_eq!(numbers.take(Lsn::new(8)), 3);
+        assert_eq!(numbers.take(Lsn::new(9)), 1);
+    }
+}

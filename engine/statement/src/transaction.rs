@@ -1,0 +1,182 @@
+//! The transaction that a statement runs in.
+
+use crate::block::{Block, State};
+use crate::current_role::ChosenRoles;
+use crate::domain_check::DomainChecks;
+use crate::facts::SessionFacts;
+use crate::host::Host;
+use crate::internal_plan::InternalPlans;
+use crate::plan_cache::StatementCache;
+use crate::settings::{Parameter, SessionSettings, Settings};
+use crate::temporary::Temporary;
+use crate::triggers::TriggerState;
+use redoubt_catalog::SessionCatalog;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_exec::WorkSpace;
+use redoubt_functions::Oid;
+use redoubt_functions::random::Prng;
+use redoubt_plan::Plan;
+use redoubt_txn::{Isolation, Txn};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::sync::Arc;
+
+/// A session's transaction, lent to a statement: whom it acts for, under which settings, with which locks.
+///
+/// It may not have begun yet ([`Transaction::ensure_transaction`]). Catalogs and tables are read through a
+/// [`StatementScope`](crate::scope::StatementScope).
+#[derive(Clone, Copy)]
+pub struct Transaction<'a> {
+    /// The server, the database and the user.
+    pub facts: &'a SessionFacts,
+    /// The settings, which savepoints and rollback restore.
+    pub settings: &'a SessionSettings,
+    /// The catalogs with the transaction's own changes.
+    pub catalog: &'a SessionCatalog,
+    /// The transaction layer's part, once it has begun.
+    pub txn: &'a OnceCell<Txn>,
+    /// Whether it is in a transaction block.
+    pub block: &'a Block,
+    /// What earlier statements have left.
+    pub state: &'a StatementState,
+    /// The layers above.
+    pub host: &'a dyn Host,
+}
+
+/// What this crate keeps from one statement of a session to the next.
+pub struct StatementState {
+    /// Plans of statements that came as text.
+    pub(crate) statements: RefCell<StatementCache>,
+    /// Plans of foreign keys' actions.
+    pub(crate) internal_plans: RefCell<InternalPlans>,
+    pub(crate) domain_checks: RefCell<DomainChecks>,
+    pub(crate) roles: RefCell<ChosenRoles>,
+    /// Where statements keep what they hold back.
+    pub(crate) work_space: WorkSpace,
+    /// How many of the running functions run as their owners.
+    pub(crate) definers: Cell<u32>,
+    /// How many functions are running inside each other.
+    pub call_depth: Cell<u32>,
+    /// The client's statements that run now: one, unless functions have cursors.
+    pub running: RefCell<Vec<Arc<Plan>>>,
+    /// The generator behind `random()`.
+    pub random: RefCell<Prng>,
+    /// The temporary schema.
+    pub temporary: Temporary,
+    /// Compiled conditions and deferred events.
+    pub triggers: TriggerState,
+    /// The schema that a CREATE SCHEMA with elements is making: it is searched, and filled, before all others.
+    pub schema_in_making: Cell<Option<Oid>>,
+}
+
+impl StatementState {
+    /// That of a new session.
+    pub fn new(settings: &Settings, process_id: i32) -> StatementState {
+        StatementState {
+            statements: RefCell::default(),
+            internal_plans: RefCell::default(),
+            domain_checks: RefCell::default(),
+            roles: RefCell::default(),
+            work_space: crate::work::space(settings, process_id),
+            definers: Cell::new(0),
+            call_depth: Cell::new(0),
+            running: RefCell::default(),
+            random: RefCell::new(Prng::from_entropy()),
+            temporary: Temporary::default(),
+            triggers: TriggerState::default(),
+            schema_in_making: Cell::new(None),
+        }
+    }
+
+    /// Forgets the plans of statements that came as text.
+    pub fn discard_plans(&self) {
+        self.statements.take();
+    }
+}
+
+impl<'s> Transaction<'s> {
+    /// The transaction, started now if none runs.
+    pub fn ensure_transaction(self) -> PgResult<()> {
+        if self.txn.get().is_some() {
+            return Ok(());
+        }
+        let default = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
+        self.start_transaction(&default)
+    }
+
+    /// Starts a transaction of an isolation level.
+    pub fn start_transaction(self, isolation: &str) -> PgResult<()> {
+        let level = match isolation {
+            "read committed" | "read uncommitted" => Isolation::ReadCommitted,
+            "repeatable read" => Isolation::RepeatableRead,
+            other => return Err(PgError::unsupported(format!("isolation level {}", other.to_uppercase()))),
+        };
+        self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
+        self.settings.set_fact(Parameter::TransactionIsolation, isolation);
+        let read_only = if self.settings.bool(Parameter::DefaultTransactionReadOnly) { "on" } else { "off" };
+        self.settings.set_fact(Parameter::TransactionReadOnly, read_only);
+        let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
+        if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
+            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
+        }
+        let txn = self.facts.shared.engine.txns().begin(&self.facts.backend, level);
+        assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
+        Ok(())
+    }
+
+    /// The transaction layer's part. It must have begun.
+    pub fn txn(self) -> &'s Txn {
+        self.txn.get().expect("a statement runs inside a transaction")
+    }
+
+    /// How many subtransactions are open, inside each other.
+    pub fn subtransactions(self) -> usize {
+        self.txn.get().map_or(0, |txn| txn.nesting().saturating_sub(1) as usize)
+    }
+
+    /// Fails for what must not run inside a block or a function (`VACUUM`, `CREATE DATABASE`).
+    pub fn check_outside(self, statement: &str) -> PgResult<()> {
+        if self.state.call_depth.get() > 0 {
+            return Err(not_from_inside(statement));
+        }
+        self.block.check_outside(statement)
+    }
+
+    /// The level whose rollback undoes a SET made now: 0 outside a block, one more for each subtransaction.
+    pub fn setting_level(self) -> u32 {
+        match self.subtransactions() {
+            0 if self.block.status() == b'I' => 0,
+            open => open as u32 + 1,
+        }
+    }
+
+    /// Whether a procedure that the client calls may end the transaction: inside a block that is the client's to do.
+    pub fn may_end_transactions(self) -> bool {
+        self.block.state() == State::Idle && self.state.call_depth.get() == 0
+    }
+
+    /// Logs a notice or a warning and tells the client.
+    pub fn notice(self, report: PgError) {
+        self.host.notice(report);
+    }
+
+    /// `client_encoding`.
+    pub fn client_encoding(self) -> redoubt_functions::Encoding {
+        self.settings.borrow().client_encoding()
+    }
+
+    /// Tells the client something that it may want to know.
+    pub fn note(self, code: redoubt_error::SqlState, message: String) {
+        self.notice(PgError::report(Severity::Notice, code, message));
+    }
+
+    /// Sends the client a warning.
+    pub fn warn(self, code: redoubt_error::SqlState, message: String) {
+        self.notice(PgError::report(Severity::Warning, code, message));
+    }
+}
+
+/// The refusal of a statement that only the client itself may give, where a function or another statement does.
+pub fn not_from_inside(statement: &str) -> PgError {
+    let message = format!("{statement} cannot be executed from a function");
+    PgError::new(code::ACTIVE_SQL_TRANSACTION, message)
+}

@@ -1,0 +1,173 @@
+//! Running triggers for the executor: their conditions, and their functions.
+
+mod deferred;
+
+use crate::env::StatementEnv;
+use crate::plan_cache::Circumstances;
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_analyze::{
+    AnalyzeContext, DeparseContext, Params, Place, RecordFields, VariableName, VariableNames,
+    analyze_expression, deparse_over_rows, visit,
+};
+use redoubt_catalog::rows::PgTrigger;
+use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{DeferredEvents, Fired, Relations, RowEvaluator};
+use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, RecordValue, TupleDesc};
+use redoubt_sql::tree as ast;
+use rustc_hash::FxHashMap;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+/// What a session keeps for its triggers.
+#[derive(Default)]
+pub struct TriggerState {
+    /// The compiled conditions of those that it has met, by trigger and by the role that may compute them.
+    conditions: RefCell<FxHashMap<(Oid, Oid), (Circumstances, RowEvaluator)>>,
+    /// The rules of tables that have had deferred events.
+    rules: RefCell<Option<deferred::KnownRules>>,
+    /// How many of their functions are running, inside each other.
+    pub depth: Cell<i32>,
+    /// The events that wait for the end of the transaction.
+    pub deferred: RefCell<DeferredEvents>,
+}
+
+/// A trigger that fires, as its function sees it.
+pub struct Occasion<'a> {
+    /// The trigger.
+    pub trigger: &'a PgTrigger,
+    /// The table that it is on.
+    pub table: &'a Relation,
+    /// `TG_TABLE_SCHEMA`.
+    pub schema: Arc<str>,
+    /// `TG_OP`.
+    pub event: TriggerEvent,
+    /// `OLD`, or NULL.
+    pub old: Datum,
+    /// `NEW`, or NULL.
+    pub new: Datum,
+    /// The transition tables that the trigger has named: arrays of rows.
+    pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
+}
+
+impl Transaction<'_> {
+    /// Fires a trigger; gives the row to go on with, or nothing to leave the row alone.
+    ///
+    /// # Errors
+    /// Those of the function.
+    pub fn fire_trigger(self, fired: &Fired<'_>) -> PgResult<Option<Vec<Datum>>> {
+        let scope = StatementScope::current(self)?;
+        let trigger = fired.trigger;
+        let table = scope.relation(trigger.tgrelid)?;
+        let row = |values: Option<&[Datum]>| record(&table, values);
+        let (old, new) = (row(fired.old), row(fired.new));
+        let unchanged = || Some(fired.new.or(fired.old).unwrap_or_default().to_vec());
+        let schema = scope.catalog().namespace_by_oid(table.namespace)?;
+        let schema = schema.map_or_else(|| "".into(), |schema| schema.nspname.clone());
+        let mut tables = Vec::new();
+        if let Some(changed) = fired.changed {
+            for (name, rows) in [(&trigger.tgoldtable, &changed.old), (&trigger.tgnewtable, &changed.new)] {
+                let Some(name) = name else { continue };
+                let array = scope.catalog().array_type(table.class.reltype)?;
+                let type_oid = array.ok_or_else(|| PgError::internal("a table's rows have an array type"))?;
+                let rows = rows.iter().map(|values| row(Some(values))).collect();
+                let rows = Datum::Array(Arc::new(ArrayValue::from_elems(table.class.reltype, rows)));
+                tables.push((name.clone(), ColumnType { type_oid, typmod: -1, collation: 0 }, rows));
+            }
+        }
+        drop(scope);
+        let occasion = Occasion { trigger, table: &table, schema, event: fired.event, old, new, tables };
+        let depth = self.state.triggers.depth.replace(self.state.triggers.depth.get() + 1);
+        let result = self.host.call_trigger(&occasion);
+        self.state.triggers.depth.set(depth);
+        let result = result?;
+        if !trigger.is_row() || trigger.timing() == TriggerTiming::After {
+            return Ok(unchanged());
+        }
+        match result {
+            Datum::Record(record) => Ok(Some(record.fields.to_vec())),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a trigger's WHEN holds.
+    pub(crate) fn trigger_condition(self, fired: &Fired<'_>) -> PgResult<bool> {
+        let (scope, trigger) = (&StatementScope::current(self)?, fired.trigger);
+        let table = &*scope.relation(trigger.tgrelid)?;
+        let (conditions, key) = (&self.state.triggers.conditions, (trigger.oid, self.facts.user_oid()));
+        let known = conditions.borrow_mut().remove(&key);
+        let mut evaluator = match known.filter(|(made_under, _)| made_under.hold(scope)) {
+            Some((_, evaluator)) => evaluator,
+            None => self.compile_condition(scope, trigger, table)?,
+        };
+        let rows = [fired.old, fired.new].map(|values| record(table, values));
+        let computed = scope.with_executor(|context| evaluator.evaluate(context, &rows));
+        let holds = matches!(evaluator.output(0), Datum::Bool(true));
+        if let Some(made_under) = Circumstances::now(scope) {
+            conditions.borrow_mut().insert(key, (made_under, evaluator));
+        }
+        computed.map(|()| holds)
+    }
+
+    fn compile_condition(
+        self,
+        scope: &StatementScope<'_>,
+        trigger: &PgTrigger,
+        table: &Relation,
+    ) -> PgResult<RowEvaluator> {
+        let mut expr = read_condition(&scope.env(), table, trigger.tgqual.as_deref().unwrap_or("true"))?;
+        visit::params_to_columns(&mut expr);
+        let row_type = table.class.reltype;
+        let desc = TupleDesc::new(vec![Attribute::new("old", row_type), Attribute::new("new", row_type)]);
+        scope.compile(&expr, &desc)
+    }
+}
+
+/// A row of a table as one value.
+fn record(table: &Relation, values: Option<&[Datum]>) -> Datum {
+    let Some(values) = values else { return Datum::Null };
+    let (type_oid, desc) = (table.class.reltype, table.desc.clone());
+    Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
+}
+
+/// What a condition calls the rows that are its parameters.
+pub const ROWS: &[&str] = &["old", "new"];
+
+/// Analyzes the condition of a trigger: `old` and `new` are its parameters, two rows of the table.
+///
+/// # Errors
+/// Those of the expression.
+pub fn analyze_when(
+    raw: &ast::Expr,
+    table: &Relation,
+    env: &StatementEnv<'_>,
+    path: &[Oid],
+) -> PgResult<Expr> {
+    let name = |name: &&str| VariableName {
+        name: (*name).into(),
+        fields: RecordFields::Row,
+        ..VariableName::default()
+    };
+    let names = VariableNames { names: ROWS.iter().map(name).collect(), ..VariableNames::default() };
+    let params = Params::named(vec![table.class.reltype; ROWS.len()], Arc::new(names));
+    let context = AnalyzeContext { catalog: env.catalog, env, path, params };
+    analyze_expression(raw, Place::TriggerWhen, None, context)
+}
+
+/// Reads a condition that the catalogs keep.
+pub fn read_condition(env: &StatementEnv<'_>, table: &Relation, text: &str) -> PgResult<Expr> {
+    analyze_when(&redoubt_sql::parse_expression(text)?, table, env, &[crate::scope::PG_CATALOG])
+}
+
+/// A condition as `pg_get_triggerdef` shows it.
+pub fn shown_condition(
+    env: &StatementEnv<'_>,
+    table: &Relation,
+    text: &str,
+    pretty: bool,
+) -> PgResult<String> {
+    let expr = read_condition(env, table, text)?;
+    deparse_over_rows(&expr, ROWS, DeparseContext { catalog: env.catalog, env, path: env.path, pretty })
+}

@@ -1,0 +1,109 @@
+//! Deferred constraints: SET CONSTRAINTS, and the checks before a commit.
+
+use crate::block::State;
+use crate::plan_cache::Circumstances;
+use crate::scope::StatementScope;
+use crate::transaction::Transaction;
+use redoubt_catalog::rows::PgConstraint;
+use redoubt_catalog::{Relation, index_oids};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::CatalogFacts;
+use redoubt_plan::facts::{PlanCatalog, TableRules};
+use redoubt_sql::tree::ObjectName;
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// Tables' rules, and when they are good.
+pub(super) type KnownRules = (Circumstances, FxHashMap<Oid, Arc<TableRules>>);
+
+impl Transaction<'_> {
+    /// SET CONSTRAINTS; no names are ALL.
+    ///
+    /// # Errors
+    /// `42704`, `42809`; the violations of constraints that are immediate from now on.
+    pub fn set_constraints(self, names: &[ObjectName], deferred: bool) -> PgResult<()> {
+        if self.block.state() == State::Idle && self.state.call_depth.get() == 0 {
+            let message = "SET CONSTRAINTS can only be used in transaction blocks";
+            self.notice(PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        self.ensure_transaction()?;
+        // This is no query: it does not fix the snapshot of REPEATABLE READ.
+        let scope = StatementScope::new(self, self.txn().latest_snapshot()?)?;
+        let mut named = Vec::new();
+        for name in names {
+            for row in constraints_named(&scope, name)? {
+                if deferred && !row.condeferrable {
+                    let message = format!("constraint \"{}\" is not deferrable", row.conname);
+                    return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+                }
+                named.push(row.oid);
+                named.extend(scope.catalog().constraints_below(row.oid)?.iter().map(|row| row.oid));
+            }
+        }
+        self.state.triggers.deferred.borrow_mut().set_mode((!names.is_empty()).then_some(&named), deferred);
+        self.fire_deferred(false)
+    }
+
+    /// Fires the deferred events that are due: all of them when `committing`.
+    pub fn fire_deferred(self, committing: bool) -> PgResult<()> {
+        let (events, mut position) = (&self.state.triggers.deferred, 0);
+        while !events.borrow().is_empty() {
+            self.facts.backend.check_for_interrupts()?;
+            let Some(event) = events.borrow_mut().next_due(&mut position, committing)? else { break };
+            StatementScope::current(self)?.with_executor(|context| event.fire(context))?;
+        }
+        Ok(())
+    }
+
+    /// Events name rows by their places and hold their columns: a table must keep both while any wait.
+    ///
+    /// # Errors
+    /// `55006`.
+    pub fn check_no_pending_events(self, table: &Relation, statement: &str) -> PgResult<()> {
+        if !self.state.triggers.deferred.borrow().concern(table.oid) {
+            return Ok(());
+        }
+        let message = format!("cannot {statement} \"{}\" because it has pending trigger events", table.name);
+        Err(PgError::new(code::OBJECT_IN_USE, message))
+    }
+
+    /// What a table's rows must obey by now; nothing if it has been dropped.
+    pub(crate) fn current_rules(
+        self,
+        scope: &StatementScope<'_>,
+        table: Oid,
+    ) -> PgResult<Option<Arc<TableRules>>> {
+        if scope.catalog().relation_by_oid(table)?.is_none() {
+            return Ok(None);
+        }
+        let known = self.state.triggers.rules.take().filter(|(made_under, _)| made_under.hold(scope));
+        let (made_under, mut tables) = match known {
+            Some((made_under, tables)) => (Some(made_under), tables),
+            None => (Circumstances::now(scope), FxHashMap::default()),
+        };
+        let env = scope.env();
+        let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
+        let rules = tables.get(&table).cloned().map_or_else(|| facts.table_rules(table), Ok)?;
+        tables.insert(table, rules.clone());
+        self.state.triggers.rules.replace(made_under.map(|made_under| (made_under, tables)));
+        Ok(Some(rules))
+    }
+}
+
+/// All constraints of a name in the first schema that has one.
+fn constraints_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Vec<PgConstraint>> {
+    let schemas = match name.schema() {
+        Some(schema) => vec![scope.schema_named(schema.as_str())?],
+        None => scope.path.clone(),
+    };
+    for schema in schemas {
+        scope.check_schema_usage(schema)?;
+        let key = [Datum::text(name.last().as_str()), Datum::Oid(schema)];
+        let rows: Vec<PgConstraint> = scope.catalog().probe(index_oids::CONSTRAINT_NAME, &key)?;
+        if !rows.is_empty() {
+            return Ok(rows);
+        }
+    }
+    Err(PgError::new(code::UNDEFINED_OBJECT, format!("constraint \"{}\" does not exist", name.last().name)))
+}
