@@ -24,6 +24,7 @@ mod access_method;
 mod btree;
 mod engine;
 mod free_blocks;
+mod gin;
 mod gist;
 mod heap;
 mod tuple;
@@ -35,6 +36,7 @@ pub use btree::{
     Unique,
 };
 pub use engine::Engine;
+pub use gin::{GinSearch, gin_entries, gin_keys};
 pub use gist::{Gist, GistColumns, GistCondition, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES, gist_key};
 pub use heap::{
     Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, MAX_TUPLE_BYTES, RowChain,

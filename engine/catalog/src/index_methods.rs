@@ -70,9 +70,10 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
     },
 ];
 
-/// `pg_am.oid` of GIN and BRIN.
-const GIN: Oid = 2742;
-const BRIN: Oid = 3580;
+/// `pg_am.oid` of GIN.
+pub const GIN: Oid = 2742;
+/// `pg_am.oid` of BRIN.
+pub const BRIN: Oid = 3580;
 
 const NOTHING: IndexMethod = IndexMethod {
     oid: 0,
@@ -97,7 +98,7 @@ impl IndexMethod {
     /// How its entries lie on pages; none if no index can be made with it yet.
     pub fn kind(&self) -> Option<IndexKind> {
         match self.oid {
-            BTREE | HASH => Some(IndexKind::BTree),
+            BTREE | HASH | GIN => Some(IndexKind::BTree),
             // See docs/decisions/0013-sp-gist-indexes.md.
             GIST | SPGIST => Some(IndexKind::Gist),
             _ => None,

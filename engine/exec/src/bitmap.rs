@@ -56,6 +56,13 @@ impl Bitmap {
         self.shrink();
     }
 
+    /// Adds pages as a whole.
+    pub(crate) fn insert_pages(&mut self, blocks: std::ops::Range<u32>) {
+        for block in blocks {
+            self.exact -= usize::from(matches!(self.pages.insert(block, Page::Lossy), Some(Page::Exact(_))));
+        }
+    }
+
     /// Makes pages lossy until the set is within its limit, with room to grow.
     fn shrink(&mut self) {
         if self.exact <= self.exact_max {

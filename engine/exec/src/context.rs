@@ -113,6 +113,8 @@ pub(crate) enum OpenIndex {
     BTree(Arc<BTree>),
     /// Entries under keys that stand for several values.
     Gist(Arc<Gist>, Arc<GistColumns>),
+    /// An entry for each key of a row.
+    Gin(Arc<BTree>),
 }
 
 impl Storage<'_> {
@@ -120,6 +122,7 @@ impl Storage<'_> {
     pub(crate) fn open_for_entries(&self, index: &IndexFacts) -> PgResult<OpenIndex> {
         Ok(match &index.form {
             IndexForm::Searched(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
+            IndexForm::Inverted(_) => OpenIndex::Gin(self.open_index(index.storage)?),
             _ => OpenIndex::BTree(self.open_index(index.storage)?),
         })
     }

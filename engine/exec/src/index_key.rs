@@ -2,7 +2,7 @@
 //! has hash codes instead, which nothing can be had back from.
 
 use redoubt_access::value::{self, Values};
-use redoubt_access::{IndexEntry, gist_key};
+use redoubt_access::{IndexEntry, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, key, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
@@ -27,7 +27,7 @@ pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u
 }
 
 /// Makes the key of a row from its key columns' values, replacing `out`; says whether one is NULL. Nothing if the
-/// index has no entry for such a row.
+/// index has no entry for such a row. For an inverted index it is all keys of the row, one after the other.
 ///
 /// # Errors
 /// `42883` when a column's type has no order, or a part of the value no hash.
@@ -39,9 +39,10 @@ pub fn encode_key<'v>(
 ) -> PgResult<Option<bool>> {
     out.clear();
     let mut has_null = false;
-    if let IndexForm::Searched(classes) = &index.form {
-        gist_key(classes, values, out)?;
-        return Ok(Some(false));
+    match &index.form {
+        IndexForm::Searched(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
+        IndexForm::Inverted(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
+        IndexForm::Ordered | IndexForm::Hashed(_) => {}
     }
     for (column, value) in index.columns[..index.key_columns].iter().zip(values) {
         has_null |= value.is_null();
@@ -49,11 +50,11 @@ pub fn encode_key<'v>(
             IndexForm::Ordered => encode_column(column, value, out)?,
             // No value is equal to NULL, and nothing else is looked for.
             IndexForm::Hashed(_) if value.is_null() => return Ok(None),
-            IndexForm::Searched(_) => unreachable!("its key is made at once"),
             IndexForm::Hashed(functions) => {
                 let code = hash_code(functions, column, (key_type(column), value), env)?;
                 out.extend_from_slice(&code.to_be_bytes());
             }
+            _ => unreachable!("its key is made at once"),
         }
     }
     Ok(Some(has_null))

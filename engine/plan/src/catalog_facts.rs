@@ -18,9 +18,9 @@ pub use statistics::SampledTable;
 use crate::facts::*;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
-use redoubt_catalog::{BTREE, CatalogView, GIST, HASH, Index, Relation, SPGIST};
+use redoubt_catalog::{BTREE, CatalogView, GIN, GIST, HASH, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Env, GistClass, Oid, ScalarFn, SrfFn};
+use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, gin_class, gist_class};
 use std::sync::Arc;
 
 /// What the planner asks that the catalogs do not know.
@@ -123,11 +123,10 @@ impl<'a> CatalogFacts<'a> {
                 let family = index.columns.first().map_or(0, |column| column.opfamily);
                 Ok(IndexForm::Hashed(self.hash_functions(family)?))
             }
-            GIST | SPGIST => {
-                let keys = index.columns[..index.key_columns].iter();
-                let classes: PgResult<Vec<_>> = keys.map(|column| self.gist_class(column)).collect();
-                Ok(IndexForm::Searched(classes?.into()))
-            }
+            // GiST's `consistent`, SP-GiST's `config`.
+            GIST | SPGIST => Ok(IndexForm::Searched(self.classes(index, 1, gist_class)?)),
+            // `extractValue`.
+            GIN => Ok(IndexForm::Inverted(self.classes(index, 2, gin_class)?)),
             method => {
                 let row = self.view.access_method_by_oid(method)?;
                 let name = row.map_or_else(|| method.to_string(), |row| row.amname.to_string());
@@ -136,20 +135,25 @@ impl<'a> CatalogFacts<'a> {
         }
     }
 
-    /// The operator class of a GiST index's column, which its `consistent` function stands for, or of an SP-GiST
-    /// index's, which its `config` function does.
-    fn gist_class(&self, column: &redoubt_catalog::IndexColumn) -> PgResult<&'static dyn GistClass> {
-        /// Support function number of both.
-        const FIRST: i16 = 1;
-        let rows = self.view.procs_of_family(column.opfamily)?;
-        let row = rows
-            .iter()
-            .find(|row| row.amprocnum == FIRST && row.amproclefttype == column.input_type)
-            .ok_or_else(|| PgError::internal(format!("missing support function {FIRST}")))?;
-        let (symbol, _) = self.symbol(row.amproc)?;
-        redoubt_functions::gist_class(&symbol).ok_or_else(|| {
-            PgError::unsupported(format!("operator class of indexes with the support function {symbol}"))
-        })
+    /// The operator classes of an index's key columns, found by the C symbol of one of their support functions.
+    fn classes<C>(
+        &self,
+        index: &Index,
+        support: i16,
+        find: impl Fn(&str) -> Option<C>,
+    ) -> PgResult<Arc<[C]>> {
+        let class = |column: &redoubt_catalog::IndexColumn| {
+            let rows = self.view.procs_of_family(column.opfamily)?;
+            let row = rows
+                .iter()
+                .find(|row| row.amprocnum == support && row.amproclefttype == column.input_type)
+                .ok_or_else(|| PgError::internal(format!("missing support function {support}")))?;
+            let (symbol, _) = self.symbol(row.amproc)?;
+            find(&symbol).ok_or_else(|| {
+                PgError::unsupported(format!("operator class of indexes with the support function {symbol}"))
+            })
+        };
+        index.columns[..index.key_columns].iter().map(class).collect()
     }
 
     /// The hash functions of an operator family, by type.

@@ -9,7 +9,7 @@ use redoubt_analyze::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr, Query}
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Env, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
+use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
 use std::sync::Arc;
 
 mod settings;
@@ -62,6 +62,8 @@ pub enum IndexForm {
     Hashed(Arc<[(Oid, ScalarFn)]>),
     /// Under keys that stand for several values: gist. The operator classes of the key columns.
     Searched(Arc<[&'static dyn GistClass]>),
+    /// Taken apart into keys, each with its rows: gin. The operator classes of the columns.
+    Inverted(Arc<[&'static dyn GinClass]>),
 }
 
 /// The operator of an exclusion constraint for one key column: rows for which all of them hold exclude each other.
@@ -122,12 +124,17 @@ impl IndexFacts {
 
     /// Whether NULLs have entries and can be looked for.
     pub fn searches_nulls(&self) -> bool {
-        !matches!(self.form, IndexForm::Hashed(_))
+        !matches!(self.form, IndexForm::Hashed(_) | IndexForm::Inverted(_))
     }
 
     /// Whether equality with each of a list of values can be looked for.
     pub fn searches_lists(&self) -> bool {
-        !matches!(self.form, IndexForm::Searched(_))
+        matches!(self.form, IndexForm::Ordered | IndexForm::Hashed(_))
+    }
+
+    /// Whether it is read into bitmaps only, not row by row.
+    pub fn gives_bitmaps_only(&self) -> bool {
+        matches!(self.form, IndexForm::Inverted(_))
     }
 }
 

@@ -12,7 +12,7 @@ use redoubt_error::PgResult;
 
 use crate::btree::descend::Found;
 use crate::btree::node::{NONE, Node, split_leaf_item};
-use crate::btree::{BTree, TID_BYTES, tid_of};
+use crate::btree::{BTree, TID_BYTES, full_key, tid_of};
 use crate::heap::{Direction, Heap};
 use crate::tuple::Tid;
 
@@ -209,6 +209,23 @@ impl BTreeScan {
         }
         self.at += 1;
         Ok(true)
+    }
+
+    /// In a forward scan of one key: goes to the next entry at or behind a place. If that is not on this leaf, it is
+    /// looked for from the root, so that the leaves in between are not read.
+    pub(crate) fn skip_to(&mut self, key: &[u8], from: Tid) -> PgResult<Option<Tid>> {
+        let last = self.batch.entries.len().checked_sub(1).map(|last| self.batch.entry(last).tid);
+        let goes_on = matches!(self.state, State::Going(Next::Forward(block)) if block != NONE);
+        if goes_on && last.is_some_and(|last| last < from) {
+            full_key(key, from, self.range.low.get_or_insert_default());
+            self.state = State::Fresh;
+        }
+        while let Some(entry) = self.next(Direction::Forward)? {
+            if entry.tid >= from {
+                return Ok(Some(entry.tid));
+            }
+        }
+        Ok(None)
     }
 
     /// The entry that [`BTreeScan::advance`] went to.

@@ -7,7 +7,7 @@
 use super::index_pair::Pair;
 use redoubt_access::{
     BTree, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, RowVersions, Tid, TupleRef,
-    Unique, deform,
+    Unique, deform, gin_entries,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -285,9 +285,12 @@ fn collect_keys(
             let other = maker.key(ctx, tuple_of(version)?, &mut older)?;
             counted.broken |= (other, &older) != (made, &newest);
         }
-        if let Some(has_null) = made {
-            let pair = Pair::new(&newest, &payload, row.root, (row.live, has_null));
-            keys.push(pair, &mut Pair::order)?;
+        let Some(has_null) = made else { continue };
+        let mut push =
+            |key| keys.push(Pair::new(key, &payload, row.root, (row.live, has_null)), &mut Pair::order);
+        match maker.index.form {
+            IndexForm::Inverted(_) => gin_entries(&newest).try_for_each(push)?,
+            _ => push(&newest)?,
         }
     }
     Ok(counted)

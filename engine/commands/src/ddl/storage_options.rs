@@ -5,7 +5,7 @@
 //! transaction numbers have 64 bits), no statement runs in parallel workers. Values that would ask for more are refused
 //! with 0A000.
 
-use redoubt_catalog::{GIST, HASH, SPGIST};
+use redoubt_catalog::{GIN, GIST, HASH, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, parse_bool};
 use redoubt_sql::tree::DefElem;
@@ -58,6 +58,9 @@ const BTREE_OPTIONS: &[(&str, Kind)] =
 /// An index is built by insertions; to buffer them or not leaves no trace.
 const GIST_OPTIONS: &[(&str, Kind)] =
     &[("fillfactor", Kind::Int(10, 100)), ("buffering", Kind::OneOf(&["on", "off", "auto"]))];
+/// Entries go straight into the tree: the pending list is always empty, and so within any limit.
+const GIN_OPTIONS: &[(&str, Kind)] =
+    &[("fastupdate", Kind::Bool), ("gin_pending_list_limit", Kind::Int(64, i32::MAX as i64))];
 const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
 
 /// Parameters that TOAST tables have as well.
@@ -88,6 +91,7 @@ pub(crate) fn index_options(
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let known = match method {
         HASH | SPGIST => FILL_OPTION,
+        GIN => GIN_OPTIONS,
         GIST => GIST_OPTIONS,
         _ => BTREE_OPTIONS,
     };

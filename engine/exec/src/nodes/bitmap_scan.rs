@@ -5,10 +5,12 @@ use crate::bitmap::{Bitmap, Page, slots};
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::table::TableReader;
-use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, HeapScan, Tid};
+use redoubt_access::{BTreeScan, Direction, FetchBuf, GinSearch, GistSearch, HeapScan, Tid};
 use redoubt_error::PgResult;
+use redoubt_functions::GinClass;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::IndexForm;
+use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct BitmapScanState {
@@ -93,6 +95,11 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     let bitmap = match &plan.nodes[id.index()].kind {
         NodeKind::BitmapIndexScan(node) => {
             let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
+            if let IndexForm::Inverted(classes) = &node.index.form {
+                let found = search_inverted(x, node, classes, &mut bitmap)?;
+                x.note_loop(id, found);
+                return Ok(bitmap);
+            }
             let mut found = 0;
             if let IndexForm::Searched(columns) = &node.index.form {
                 if let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions)? {
@@ -149,6 +156,37 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     // PostgreSQL counts no rows of these.
     x.note_loop(id, 0);
     Ok(bitmap)
+}
+
+/// Adds the rows that an inverted index finds, and counts them.
+fn search_inverted<'a>(
+    x: &mut Exec<'a>,
+    node: &'a BitmapIndexScan,
+    classes: &[&dyn GinClass],
+    bitmap: &mut Bitmap,
+) -> PgResult<u64> {
+    let (env, storage) = (x.ctx.env, x.ctx.storage);
+    let mut queries = Vec::with_capacity(node.conditions.len());
+    for condition in &node.conditions {
+        let IndexTest::Compare { strategy, value, .. } = &condition.test else { continue };
+        let value = x.value(value)?;
+        if value.is_null() {
+            return Ok(0);
+        }
+        queries.push((condition.column, classes[condition.column].query(value, i16::from(*strategy), env)?));
+    }
+    let tree = storage.open_index(node.index.storage)?;
+    let Some(mut search) = GinSearch::new(tree, &queries, storage.work.sort_bytes)? else {
+        bitmap.insert_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
+        return Ok(0);
+    };
+    let mut found = 0;
+    while let Some(tid) = search.next_tid()? {
+        bitmap.insert(tid);
+        found += 1;
+        x.ctx.check_for_interrupts()?;
+    }
+    Ok(found)
 }
 
 impl Node for BitmapScanState {

@@ -49,20 +49,21 @@ impl LevelPlanner<'_, '_> {
         for index in self.bases[&range].indexes.iter().filter(|index| index.valid) {
             let conditions = self.match_clauses(range, index, clauses)?;
             if !conditions.is_empty() && self.predicate_holds(range, index, all)? {
-                found.push(Rc::new(self.index_bitmap(range, index, conditions)?));
+                found.push(Rc::new(self.index_bitmap(range, index, conditions, 1.0)?));
             }
         }
         Ok(found)
     }
 
-    fn index_bitmap(
+    pub(super) fn index_bitmap(
         &self,
         range: usize,
         index: &Arc<IndexFacts>,
         conditions: Vec<IndexClause>,
+        loops: f64,
     ) -> PgResult<BitmapPath> {
         let base = &self.bases[&range];
-        let cost = self.index_cost(base, index, &conditions, 1.0)?;
+        let cost = self.index_cost(base, index, &conditions, loops)?;
         let mut exprs: Vec<Expr> = Vec::with_capacity(conditions.len());
         for condition in &conditions {
             if !exprs.iter().any(|known| same(known, &condition.clause.expr)) {

@@ -7,6 +7,7 @@ use crate::facts::{IndexFacts, IndexForm, PlannerSettings};
 use crate::planner::clause::Clause;
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
+use redoubt_functions::{GinClass, GinQuery};
 use std::rc::Rc;
 
 /// CPU cost of visiting an index page, in operators (PostgreSQL's `DEFAULT_PAGE_CPU_MULTIPLIER`).
@@ -99,6 +100,13 @@ impl LevelPlanner<'_, '_> {
             IndexForm::Hashed(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
             IndexForm::Ordered => self.index_correlation(base, index)?,
             IndexForm::Searched(_) => 0.0,
+            IndexForm::Inverted(ref classes) => {
+                // Each key costs what one scan does; without any, the whole table is read.
+                let lookups = self.gin_lookups(classes, conditions)?;
+                let total = startup + (total - startup) * lookups.unwrap_or(0).max(1) as f64;
+                let selectivity = if lookups.is_some() { selectivity } else { 1.0 };
+                return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 });
+            }
         };
         if index_tuples > 1.0 {
             let descent = index_tuples.log2().ceil() * settings.cpu_operator_cost;
@@ -109,6 +117,30 @@ impl LevelPlanner<'_, '_> {
         startup += descent;
         total += scans * descent;
         Ok(IndexCost { startup, total, selectivity, correlation })
+    }
+
+    /// How many keys of an inverted index are looked up; nothing if the conditions rule out no row by its keys.
+    fn gin_lookups(&self, classes: &[&dyn GinClass], conditions: &[IndexClause]) -> PgResult<Option<usize>> {
+        let mut lookups = None;
+        for condition in conditions {
+            let count = match &condition.test {
+                IndexClauseTest::Compare { strategy, value: Expr::Const { value, .. } }
+                    if !value.is_null() =>
+                {
+                    match classes[condition.column].query(
+                        value,
+                        i16::from(*strategy),
+                        self.builder.ctx.env,
+                    )? {
+                        GinQuery::All => continue,
+                        query => query.lookups(),
+                    }
+                }
+                _ => 1,
+            };
+            *lookups.get_or_insert(0) += count;
+        }
+        Ok(lookups)
     }
 
     /// How well the index's order follows the table's, from the first column's statistics.

@@ -159,7 +159,7 @@ impl LevelPlanner<'_, '_> {
             // A hash family has one operator.
             IndexForm::Hashed(_) => Some(EQUAL),
             // Every family has numbers of its own.
-            IndexForm::Searched(_) => u8::try_from(strategy).ok(),
+            IndexForm::Searched(_) | IndexForm::Inverted(_) => u8::try_from(strategy).ok(),
         }))
     }
 
@@ -273,6 +273,10 @@ impl LevelPlanner<'_, '_> {
         outer: RelSet,
         paths: &mut Vec<Rc<Path>>,
     ) -> PgResult<()> {
+        if index.gives_bitmaps_only() && outer.is_empty() {
+            // `add_bitmap_paths` sees to the table's own restrictions.
+            return Ok(());
+        }
         let index_only = index.is_ordered() && self.covers(range, index, restrictions, conditions);
         // Values are looked for one after the other: in a B-tree's later columns that mixes up the order, and an index
         // that knows no order leaves a list to a bitmap.
@@ -348,20 +352,21 @@ impl LevelPlanner<'_, '_> {
         }
         let index_cost = self.index_cost(base, index, conditions, loops)?;
         let mut cost = self.index_scan_cost(base, index, &index_cost, &filter, (index_only, loops))?;
-        let enabled = if index_only { settings.enable_indexonlyscan } else { settings.enable_indexscan };
+        let (index, conditions) = (index.clone(), conditions.to_vec());
+        let (kind, enabled) = if index.gives_bitmaps_only() {
+            let bitmap = Rc::new(self.index_bitmap(range, &index, conditions, loops)?);
+            cost.startup = cost.startup.max(bitmap.total);
+            (PathKind::BitmapHeap { range, bitmap, filter }, settings.enable_bitmapscan)
+        } else {
+            let enabled = if index_only { settings.enable_indexonlyscan } else { settings.enable_indexscan };
+            (PathKind::IndexScan { range, index, conditions, filter, backward, index_only }, enabled)
+        };
         if !enabled {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
         }
         Ok(Path {
-            kind: PathKind::IndexScan {
-                range,
-                index: index.clone(),
-                conditions: conditions.to_vec(),
-                filter,
-                backward,
-                index_only,
-            },
+            kind,
             relids: RelSet::single(range),
             outer: outer.union(&base.lateral),
             rows,

@@ -211,7 +211,7 @@ impl LevelPlanner<'_, '_> {
             "scalarltjoinsel" | "scalarlejoinsel" | "scalargtjoinsel" | "scalargejoinsel" => DEFAULT_INEQ,
             "likesel" | "regexeqsel" | "icregexeqsel" | "iclikesel" | "prefixsel" => DEFAULT_MATCH,
             "nlikesel" | "regexnesel" | "icregexnesel" | "icnlikesel" => 1.0 - DEFAULT_MATCH,
-            "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
+            "tsmatchsel" | "tsmatchjoinsel" | "likejoinsel" | "regexeqjoinsel" => DEFAULT_MATCH,
             "contsel" | "arraycontsel" | "contjoinsel" | "arraycontjoinsel" => 0.001,
             "rangesel" | "multirangesel" => range_selectivity(&call.name),
             "areasel" | "areajoinsel" => 0.005,

@@ -6,7 +6,7 @@ use crate::exec::Exec;
 use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
 use crate::referential::{Event, Source, duplicate};
-use redoubt_access::{Inserted, Tid, Unique};
+use redoubt_access::{Inserted, Tid, Unique, gin_entries};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
@@ -64,6 +64,13 @@ pub(super) fn enter(
     let tree = match &target.indexes[at] {
         OpenIndex::BTree(tree) => tree,
         OpenIndex::Gist(tree, columns) => return tree.insert(columns, key, tid, 0).map(|()| None),
+        OpenIndex::Gin(tree) => {
+            for key in gin_entries(key) {
+                x.ctx.check_for_interrupts()?;
+                tree.insert(key, tid, &[])?;
+            }
+            return Ok(None);
+        }
     };
     if !facts.unique || has_null && !facts.nulls_not_distinct {
         tree.insert(key, tid, payload)?;

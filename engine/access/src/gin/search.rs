@@ -1,0 +1,187 @@
+//! Searching an inverted index: the keys' lists of rows are merged in the order of places, and a long list is
+//! skipped through where a short one decides.
+
+use super::{KEY_END, write_prefix};
+use crate::btree::{BTree, BTreeScan, KeyRange};
+use crate::heap::Direction;
+use crate::tuple::Tid;
+use redoubt_error::PgResult;
+use redoubt_functions::{GinQuery, interrupts};
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// Keys of one search that are read leaf by leaf, each holding a copy of one. The lists of the others are collected.
+const MAX_SCANS: usize = 256;
+
+/// The rows that may satisfy some queries, in the order of their places. Whoever runs it holds a snapshot.
+pub struct GinSearch {
+    rows: Rows,
+    from: Tid,
+}
+
+impl GinSearch {
+    /// A search for all of the queries, each over a column. It collects at most `memory_bytes` of places, and leaves
+    /// out the parts that would need more. Nothing if no part is left that rules out any row.
+    ///
+    /// # Errors
+    /// As [`BTreeScan::next`]; interrupts.
+    pub fn new(
+        tree: Arc<BTree>,
+        queries: &[(usize, GinQuery)],
+        memory_bytes: usize,
+    ) -> PgResult<Option<Self>> {
+        let mut opener = Opener { tree, scans_left: MAX_SCANS, places_left: memory_bytes / size_of::<Tid>() };
+        let rows =
+            opener.at_least(queries.len(), &mut queries.iter().map(|(column, query)| (*column, query)))?;
+        Ok(rows.map(|rows| GinSearch { rows, from: Tid::new(0, 0) }))
+    }
+
+    /// The next row.
+    ///
+    /// # Errors
+    /// As [`GinSearch::new`].
+    pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
+        let found = self.rows.seek(self.from)?;
+        if let Some(tid) = found {
+            let (slot, carry) = tid.slot.overflowing_add(1);
+            self.from = Tid::new(tid.block.saturating_add(carry.into()), slot);
+        }
+        Ok(found)
+    }
+}
+
+/// Places in ascending order.
+enum Rows {
+    /// Those of one key, read as they are needed.
+    Scan(Box<BTreeScan>, Vec<u8>),
+    /// Those of a range of keys, sorted.
+    Collected(Vec<Tid>),
+    Merged(Merge),
+}
+
+impl Rows {
+    /// The first place at or behind `from`, which is behind the one found before.
+    fn seek(&mut self, from: Tid) -> PgResult<Option<Tid>> {
+        match self {
+            Rows::Scan(scan, key) => scan.skip_to(key, from),
+            Rows::Collected(places) => Ok(places.get(places.partition_point(|tid| *tid < from)).copied()),
+            Rows::Merged(merge) => merge.seek(from),
+        }
+    }
+}
+
+/// The places that at least `needed` of the parts have.
+struct Merge {
+    needed: usize,
+    parts: Vec<Rows>,
+    /// Where each part stands that has not ended.
+    positions: BinaryHeap<Reverse<(Tid, usize)>>,
+}
+
+impl Merge {
+    fn new(needed: usize, mut parts: Vec<Rows>) -> PgResult<Merge> {
+        let mut positions = BinaryHeap::with_capacity(parts.len());
+        for (at, part) in parts.iter_mut().enumerate() {
+            positions.extend(part.seek(Tid::new(0, 0))?.map(|tid| Reverse((tid, at))));
+        }
+        Ok(Merge { needed, parts, positions })
+    }
+
+    fn seek(&mut self, mut from: Tid) -> PgResult<Option<Tid>> {
+        let mut lowest = Vec::with_capacity(self.needed.min(self.positions.len()));
+        loop {
+            interrupts::check()?;
+            while lowest.len() < self.needed {
+                let Some(Reverse((tid, at))) = self.positions.pop() else { return Ok(None) };
+                match tid < from {
+                    true => self.positions.extend(self.parts[at].seek(from)?.map(|tid| Reverse((tid, at)))),
+                    false => lowest.push((tid, at)),
+                }
+            }
+            // Too few parts can have any place before the last of these.
+            from = lowest[self.needed - 1].0;
+            let agree = lowest[0].0 == from;
+            self.positions.extend(lowest.drain(..).map(Reverse));
+            if agree {
+                return Ok(Some(from));
+            }
+        }
+    }
+}
+
+/// Opens the parts of a search within its limits. `None` stands for all rows.
+struct Opener {
+    tree: Arc<BTree>,
+    scans_left: usize,
+    places_left: usize,
+}
+
+impl Opener {
+    fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<Rows>> {
+        let stored = |key: &[u8], end: &[u8]| {
+            let mut bytes = Vec::new();
+            write_prefix(column, key, &mut bytes);
+            bytes.extend(end);
+            bytes
+        };
+        match query {
+            GinQuery::All => Ok(None),
+            GinQuery::Key(key) if self.scans_left > 0 => {
+                self.scans_left -= 1;
+                let key = stored(key, &KEY_END);
+                Ok(Some(Rows::Scan(Box::new(BTreeScan::new(self.tree.clone(), KeyRange::prefix(&key))), key)))
+            }
+            GinQuery::Key(key) => self.collect(KeyRange::prefix(&stored(key, &KEY_END))),
+            GinQuery::Prefix(prefix) => self.collect(KeyRange::prefix(&stored(prefix, &[]))),
+            GinQuery::Between(low, high) => {
+                let [low, high] = [low, high].map(|bound| match bound {
+                    Some(key) => stored(key, &KEY_END),
+                    None => stored(&[], &[]),
+                });
+                self.collect(KeyRange::new(Bound::Included(&low), Bound::Included(&high)))
+            }
+            GinQuery::AtLeast(needed, parts) => {
+                self.at_least(*needed, &mut parts.iter().map(|part| (column, part)))
+            }
+        }
+    }
+
+    fn at_least(
+        &mut self,
+        mut needed: usize,
+        queries: &mut dyn Iterator<Item = (usize, &GinQuery)>,
+    ) -> PgResult<Option<Rows>> {
+        let mut parts = Vec::new();
+        while needed > 0
+            && let Some((column, query)) = queries.next()
+        {
+            interrupts::check()?;
+            match self.open(column, query)? {
+                Some(part) => parts.push(part),
+                None => needed -= 1,
+            }
+        }
+        Ok(match (needed, parts.len()) {
+            (0, _) => None,
+            (1, 1) => parts.pop(),
+            _ => Some(Rows::Merged(Merge::new(needed, parts)?)),
+        })
+    }
+
+    fn collect(&mut self, range: KeyRange) -> PgResult<Option<Rows>> {
+        let mut scan = BTreeScan::new(self.tree.clone(), range);
+        let mut places = Vec::new();
+        while let Some(entry) = scan.next(Direction::Forward)? {
+            interrupts::check()?;
+            if places.len() == self.places_left {
+                return Ok(None);
+            }
+            places.push(entry.tid);
+        }
+        self.places_left -= places.len();
+        places.sort_unstable();
+        Ok(Some(Rows::Collected(places)))
+    }
+}

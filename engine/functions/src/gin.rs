@@ -1,0 +1,92 @@
+//! Operator classes of GIN indexes: the keys of a value, and the keys that a value needs to satisfy a condition.
+//!
+//! Whoever reads an index tests its conditions again on the rows, so a query may let too much through, but never
+//! too little. Keys are stored: what a class makes of a value is part of the format.
+
+mod array;
+mod jsonb;
+mod tsvector;
+
+use crate::{Datum, Env};
+use redoubt_error::{PgError, PgResult};
+use std::fmt::Debug;
+
+/// An operator class.
+pub trait GinClass: Debug + Send + Sync {
+    /// Appends the keys of a value that is not NULL: any bytes, in any order, duplicates allowed.
+    ///
+    /// # Errors
+    /// `XX000` for a value of another type.
+    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()>;
+
+    /// What the keys of a row satisfy if `column operator value` is true. The operator is told by its strategy
+    /// number in the operator family; the value is not NULL.
+    ///
+    /// # Errors
+    /// `XX000` for a value of another type or a strategy that the class lacks.
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery>;
+}
+
+/// A condition on the keys of a row.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GinQuery {
+    /// Any row, even one without keys.
+    All,
+    /// It has this key.
+    Key(Vec<u8>),
+    /// It has a key that begins so.
+    Prefix(Vec<u8>),
+    /// It has a key between two inclusive bounds, in the order of bytes.
+    Between(Option<Vec<u8>>, Option<Vec<u8>>),
+    /// At least so many of the parts hold.
+    AtLeast(usize, Vec<GinQuery>),
+}
+
+impl GinQuery {
+    /// All of the parts hold.
+    pub fn and(parts: impl IntoIterator<Item = GinQuery>) -> GinQuery {
+        let mut parts = distinct(parts);
+        parts.retain(|part| *part != GinQuery::All);
+        if parts.is_empty() { GinQuery::All } else { GinQuery::AtLeast(parts.len(), parts) }
+    }
+
+    /// One of the parts holds.
+    pub fn or(parts: impl IntoIterator<Item = GinQuery>) -> GinQuery {
+        let parts = distinct(parts);
+        if parts.contains(&GinQuery::All) { GinQuery::All } else { GinQuery::AtLeast(1, parts) }
+    }
+
+    /// How many places of the index a search begins at.
+    pub fn lookups(&self) -> usize {
+        match self {
+            GinQuery::All => 0,
+            GinQuery::AtLeast(_, parts) => parts.iter().map(GinQuery::lookups).sum(),
+            _ => 1,
+        }
+    }
+}
+
+/// The class whose second support function, `extractValue`, has this C symbol.
+pub fn gin_class(symbol: &str) -> Option<&'static dyn GinClass> {
+    match symbol {
+        "ginarrayextract" => Some(&array::ArrayOps),
+        "gin_extract_jsonb" => Some(&jsonb::JsonbOps::KeysAndValues),
+        "gin_extract_jsonb_path" => Some(&jsonb::JsonbOps::Paths),
+        "gin_extract_tsvector" => Some(&tsvector::TsVectorOps),
+        _ => None,
+    }
+}
+
+/// Parts of a query that are nested deeper are left to the recheck.
+const MAX_DEPTH: usize = 64;
+
+fn distinct(parts: impl IntoIterator<Item = GinQuery>) -> Vec<GinQuery> {
+    let mut parts: Vec<GinQuery> = parts.into_iter().collect();
+    parts.sort_unstable();
+    parts.dedup();
+    parts
+}
+
+fn unknown_strategy(strategy: i16) -> PgError {
+    PgError::internal(format!("unrecognized strategy number: {strategy}"))
+}

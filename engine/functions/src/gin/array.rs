@@ -1,0 +1,45 @@
+//! `array_ops`: a key for each element, and the empty key for an array without any.
+
+use super::{GinClass, GinQuery, unknown_strategy};
+use crate::{Datum, Env, key};
+use redoubt_error::PgResult;
+
+const OVERLAPS: i16 = 1;
+const CONTAINS: i16 = 2;
+const CONTAINED: i16 = 3;
+const EQUALS: i16 = 4;
+
+#[derive(Debug)]
+pub(super) struct ArrayOps;
+
+impl GinClass for ArrayOps {
+    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let elements = element_keys(value)?;
+        if elements.is_empty() {
+            keys.push(Vec::new());
+        }
+        keys.extend(elements);
+        Ok(())
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
+        let elements = element_keys(value)?.into_iter().map(GinQuery::Key);
+        let empty = GinQuery::Key(Vec::new());
+        Ok(match strategy {
+            OVERLAPS => GinQuery::or(elements),
+            CONTAINED => GinQuery::or(elements.chain([empty])),
+            EQUALS if elements.len() == 0 => empty,
+            CONTAINS | EQUALS => GinQuery::and(elements),
+            other => return Err(unknown_strategy(other)),
+        })
+    }
+}
+
+fn element_keys(value: &Datum) -> PgResult<Vec<Vec<u8>>> {
+    let Datum::Array(array) = value else { return Err(value.mismatch("an array")) };
+    let key_of = |element| {
+        let mut bytes = Vec::new();
+        key::encode(array.elem_type, element, false, false, &mut bytes).map(|()| bytes)
+    };
+    array.elems.iter().map(key_of).collect()
+}

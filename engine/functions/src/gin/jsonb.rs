@@ -1,0 +1,160 @@
+//! `jsonb_ops` and `jsonb_path_ops`.
+
+use super::{GinClass, GinQuery, MAX_DEPTH, unknown_strategy};
+use crate::hash::{Width, hash_bytes};
+use crate::jsonb::Jsonb;
+use crate::jsonpath::{Binary, Chain, Step, Unary};
+use crate::{Datum, Env};
+use redoubt_error::PgResult;
+
+const CONTAINS: i16 = 7;
+const EXISTS: i16 = 9;
+const EXISTS_ANY: i16 = 10;
+const EXISTS_ALL: i16 = 11;
+const PATH_EXISTS: i16 = 15;
+const PATH_MATCHES: i16 = 16;
+
+/// The first byte of a member's name as a key, and of a string.
+const NAME: u8 = b'k';
+const STRING: u8 = b's';
+
+/// The hash of the names that lead to a value. Arrays on the way leave no trace, so lax mode's unwrapping needs no care.
+type Path = u64;
+const ROOT: Path = 0;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JsonbOps {
+    /// A key for each name and each scalar, at any depth.
+    KeysAndValues,
+    /// A key for each scalar: the hash of it and its path.
+    Paths,
+}
+
+impl GinClass for JsonbOps {
+    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let Datum::Jsonb(document) = value else { return Err(value.mismatch("jsonb")) };
+        let mut pending: Vec<(&Jsonb, Path)> = vec![(document, ROOT)];
+        while let Some((value, path)) = pending.pop() {
+            match value {
+                Jsonb::Array(items) => pending.extend(items.iter().map(|item| (item, path))),
+                Jsonb::Object(members) => {
+                    for (name, member) in members {
+                        keys.extend(self.name_key(name));
+                        pending.push((member, extended(path, name.as_bytes())));
+                    }
+                }
+                scalar => keys.extend(self.scalar_key(scalar, Some(path))),
+            }
+        }
+        Ok(())
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
+        Ok(match (strategy, value) {
+            (CONTAINS, _) => {
+                let mut keys = Vec::new();
+                self.keys(value, &mut keys)?;
+                GinQuery::and(keys.into_iter().map(GinQuery::Key))
+            }
+            (EXISTS, _) => exists(value)?,
+            (EXISTS_ANY | EXISTS_ALL, Datum::Array(names)) => {
+                let names = names.elems.iter().filter(|name| !name.is_null());
+                let parts = names.map(exists).collect::<PgResult<Vec<_>>>()?;
+                if strategy == EXISTS_ANY { GinQuery::or(parts) } else { GinQuery::and(parts) }
+            }
+            (PATH_EXISTS, Datum::JsonPath(path)) => self.yields(&path.expr, None, Some(ROOT), 0),
+            (PATH_MATCHES, Datum::JsonPath(path)) => self.holds(&path.expr, Some(ROOT), 0),
+            (other, _) => return Err(unknown_strategy(other)),
+        })
+    }
+}
+
+impl JsonbOps {
+    fn name_key(self, name: &str) -> Option<Vec<u8>> {
+        (self == JsonbOps::KeysAndValues).then(|| tagged(NAME, name))
+    }
+
+    /// Nothing if the key depends on a path that is not known.
+    fn scalar_key(self, scalar: &Jsonb, path: Option<Path>) -> Option<Vec<u8>> {
+        let key = match scalar {
+            Jsonb::Null => vec![b'z'],
+            Jsonb::Bool(value) => vec![if *value { b't' } else { b'f' }],
+            Jsonb::String(text) => tagged(STRING, text),
+            Jsonb::Number(number) => {
+                let mut key = vec![b'n'];
+                number.encode_key(&mut key);
+                key
+            }
+            Jsonb::Array(_) | Jsonb::Object(_) => return None,
+        };
+        match self {
+            JsonbOps::KeysAndValues => Some(key),
+            JsonbOps::Paths => Some(extended(path?, &key).to_be_bytes().to_vec()),
+        }
+    }
+
+    /// What a document needs for a predicate to be true. `current` is the path of `@`, unknown after a wildcard.
+    fn holds(self, predicate: &Chain, current: Option<Path>, depth: usize) -> GinQuery {
+        let part = |chain| self.holds(chain, current, depth + 1);
+        let yields = |chain, scalar| self.yields(chain, scalar, current, depth + 1);
+        match &predicate.0[..] {
+            _ if depth >= MAX_DEPTH => GinQuery::All,
+            [Step::Binary(Binary::And, left, right)] => GinQuery::and([part(left), part(right)]),
+            [Step::Binary(Binary::Or, left, right)] => GinQuery::or([part(left), part(right)]),
+            [Step::Binary(Binary::Equal, left, right)] => {
+                GinQuery::and([yields(left, literal(right)), yields(right, literal(left))])
+            }
+            [Step::Unary(Unary::Exists, chain)] => yields(chain, None),
+            _ => GinQuery::All,
+        }
+    }
+
+    /// What a document needs for a chain of accessors to yield an item, equal to `scalar` if one is given.
+    fn yields(self, chain: &Chain, scalar: Option<Jsonb>, current: Option<Path>, depth: usize) -> GinQuery {
+        let (mut path, steps) = match &chain.0[..] {
+            [Step::Root, steps @ ..] => (Some(ROOT), steps),
+            [Step::Current, steps @ ..] => (current, steps),
+            _ => return GinQuery::All,
+        };
+        let mut needed = Vec::new();
+        for step in steps {
+            match step {
+                Step::Key(name) => {
+                    needed.extend(self.name_key(name).map(GinQuery::Key));
+                    path = path.map(|path| extended(path, name.as_bytes()));
+                }
+                Step::AnyArray | Step::Subscripts(_) => {}
+                Step::AnyKey | Step::Any { .. } => path = None,
+                Step::Filter(predicate) => needed.push(self.holds(predicate, path, depth + 1)),
+                // A method makes items that are not in the document.
+                _ => return GinQuery::and(needed),
+            }
+        }
+        needed.extend(scalar.and_then(|scalar| self.scalar_key(&scalar, path)).map(GinQuery::Key));
+        GinQuery::and(needed)
+    }
+}
+
+/// `?` finds strings in an array as well as names in an object.
+fn exists(name: &Datum) -> PgResult<GinQuery> {
+    let name = name.as_str()?;
+    Ok(GinQuery::or([NAME, STRING].map(|tag| GinQuery::Key(tagged(tag, name)))))
+}
+
+fn literal(chain: &Chain) -> Option<Jsonb> {
+    match &chain.0[..] {
+        [Step::Null] => Some(Jsonb::Null),
+        [Step::Bool(value)] => Some(Jsonb::Bool(*value)),
+        [Step::Number(value)] => Some(Jsonb::Number(value.clone())),
+        [Step::String(value)] => Some(Jsonb::String(value.as_str().into())),
+        _ => None,
+    }
+}
+
+fn tagged(tag: u8, text: &str) -> Vec<u8> {
+    [&[tag], text.as_bytes()].concat()
+}
+
+fn extended(path: Path, bytes: &[u8]) -> Path {
+    hash_bytes(bytes, Width::Long(path))
+}

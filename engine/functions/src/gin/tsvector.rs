@@ -1,0 +1,45 @@
+//! `tsvector_ops`: a key for each lexeme. Positions and weights are left to the recheck.
+
+use super::{GinClass, GinQuery, MAX_DEPTH};
+use crate::text_search::tsquery::{Join, Node};
+use crate::{Datum, Env};
+use redoubt_error::PgResult;
+
+#[derive(Debug)]
+pub(super) struct TsVectorOps;
+
+impl GinClass for TsVectorOps {
+    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let Datum::TsVector(vector) = value else { return Err(value.mismatch("tsvector")) };
+        keys.extend(vector.lexemes.iter().map(|lexeme| lexeme.text.as_bytes().to_vec()));
+        Ok(())
+    }
+
+    /// Both strategies, `@@` and `@@@`, mean the same.
+    fn query(&self, value: &Datum, _: i16, _: &dyn Env) -> PgResult<GinQuery> {
+        let Datum::TsQuery(query) = value else { return Err(value.mismatch("tsquery")) };
+        Ok(query.0.as_ref().map_or_else(|| GinQuery::or([]), |node| needed(node, 0)))
+    }
+}
+
+fn needed(node: &Node, depth: usize) -> GinQuery {
+    match node {
+        Node::Word(word) if word.prefix => GinQuery::Prefix(word.text.as_bytes().to_vec()),
+        Node::Word(word) => GinQuery::Key(word.text.as_bytes().to_vec()),
+        Node::Join(join, ..) if depth < MAX_DEPTH => {
+            let is_or = *join == Join::Or;
+            // A chain of one operator is one level, however long it is.
+            let (mut pending, mut parts) = (vec![node], Vec::new());
+            while let Some(next) = pending.pop() {
+                match next {
+                    Node::Join(join, left, right) if (*join == Join::Or) == is_or => {
+                        pending.extend([&**left, &**right])
+                    }
+                    other => parts.push(needed(other, depth + 1)),
+                }
+            }
+            if is_or { GinQuery::or(parts) } else { GinQuery::and(parts) }
+        }
+        Node::Join(..) | Node::Not(_) => GinQuery::All,
+    }
+}
