@@ -269,12 +269,8 @@ pub fn analyze_index_predicate(
 pub fn is_immutable(expr: &Expr) -> bool {
     let mut immutable = true;
     visit::visit(expr, 0, &mut |node, _| {
+        immutable &= visit::own_calls(node).all(|call| call.volatility == 'i');
         match node {
-            Expr::Call(call) => immutable &= call.volatility == 'i',
-            Expr::Distinct { equality: call, .. }
-            | Expr::NullIf { equality: call, .. }
-            | Expr::ScalarArrayOp { call, .. } => immutable &= call.volatility == 'i',
-            Expr::RowCompare { calls, .. } => immutable &= calls.iter().all(|call| call.volatility == 'i'),
             // Text input and output may look at settings; only the types that do not are few.
             Expr::CoerceViaIo { arg, ty, .. } => {
                 immutable &= io_is_immutable(arg.ty().type_oid) && io_is_immutable(ty.type_oid);

@@ -301,11 +301,8 @@ impl Analyzer<'_> {
 
 /// Whether an expression refers to columns of this level.
 fn has_var(expr: &Expr) -> bool {
-    let mut found = false;
-    crate::walk::walk(expr, &mut |expr| {
-        found |= matches!(expr, Expr::Var(var) if var.levels_up == 0);
-        // A subquery may reach out; it is not a constant either.
-        found |= matches!(expr, Expr::SubLink(_));
-    });
-    found
+    // A subquery may reach out; it is not a constant either.
+    crate::visit::any(expr, &mut |node, _| {
+        matches!(node, Expr::Var(var) if var.levels_up == 0) || matches!(node, Expr::SubLink(_))
+    })
 }

@@ -57,7 +57,6 @@ mod update;
 mod variables;
 mod view;
 pub mod visit;
-pub mod walk;
 mod window;
 
 pub use analyzer::{Analyzer, Place};

@@ -77,14 +77,8 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
 
 /// What one node names, columns apart.
 fn note(node: &Expr, found: &mut Vec<ObjectAddress>) {
+    found.extend(visit::own_calls(node).map(|call| called(&call.form, call.proc_oid)));
     match node {
-        Expr::Call(call)
-        | Expr::Distinct { equality: call, .. }
-        | Expr::NullIf { equality: call, .. }
-        | Expr::ScalarArrayOp { call, .. } => found.push(called(&call.form, call.proc_oid)),
-        Expr::RowCompare { calls, equalities, .. } => {
-            found.extend(calls.iter().chain(equalities).map(|call| called(&call.form, call.proc_oid)));
-        }
         Expr::Aggregate(aggregate) => found.push(ObjectAddress::new(class::PROC, aggregate.proc_oid)),
         Expr::WindowFunc(function) => found.push(ObjectAddress::new(class::PROC, function.proc_oid)),
         Expr::Const { ty, value } => {

@@ -127,7 +127,8 @@ macro_rules! walkers {
                     RteKind::Values(rows) => {
                         rows.$iter().for_each(|row| row.$iter().for_each(|value| $expr(value, depth, f)))
                     }
-                    RteKind::Relation { .. } | RteKind::Join | RteKind::Cte { .. } | RteKind::Excluded => {}
+                    RteKind::Cte { outer, .. } => outer.$iter().for_each(|column| $expr(column, depth, f)),
+                    RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded => {}
                 }
                 if let Some(sample) = entry.sample.$as_option() {
                     sample.args.$iter().for_each(|arg| $expr(arg, depth, f));
@@ -192,6 +193,44 @@ pub fn any(expr: &Expr, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
         !found
     });
     found
+}
+
+/// Whether some expression of the query answers the test.
+pub fn any_in_query(query: &Query, test: &mut dyn FnMut(&Expr, usize) -> bool) -> bool {
+    let mut found = false;
+    visit_query(query, 0, &mut |node, depth| {
+        found = found || test(node, depth);
+        !found
+    });
+    found
+}
+
+/// Calls `f` on the expressions that stand directly in this one, subqueries left out.
+pub fn children_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
+    let mut at_root = true;
+    rewrite(expr, 0, &mut |node, depth| {
+        if std::mem::take(&mut at_root) {
+            return true;
+        }
+        if depth == 0 {
+            f(node);
+        }
+        false
+    });
+}
+
+/// The calls that this node makes itself. Most are not nodes of their own, so a walk shows only their arguments.
+pub fn own_calls(node: &Expr) -> impl Iterator<Item = &Call> {
+    let (calls, equalities, tests): (&[Call], &[Call], &[SubLinkTest]) = match node {
+        Expr::Call(call)
+        | Expr::Distinct { equality: call, .. }
+        | Expr::NullIf { equality: call, .. }
+        | Expr::ScalarArrayOp { call, .. } => (std::slice::from_ref(call), &[], &[]),
+        Expr::RowCompare { calls, equalities, .. } => (calls, equalities, &[]),
+        Expr::SubLink(link) => (&[], &[], &link.tests),
+        _ => (&[], &[], &[]),
+    };
+    calls.iter().chain(equalities).chain(tests.iter().map(|test| &test.call))
 }
 
 /// Moves a query some levels further down: whatever in it refers to levels around it refers that

@@ -3,7 +3,6 @@
 
 use crate::agg::Placed;
 use crate::analyzer::{Analyzer, Place};
-use crate::equal;
 use crate::group::contains;
 use crate::query::{Expr, FrameBound, FrameExclude, FrameMode, Query, SortGroup, WindowClause, WindowFrame};
 use crate::target::{Targets, first_position};
@@ -313,14 +312,6 @@ fn same_window(a: &WindowClause, b: &WindowClause) -> bool {
         && a.order_by == b.order_by
         && a.frame.mode == b.frame.mode
         && a.frame.exclude == b.frame.exclude
-        && same_bound(&a.frame.start, &b.frame.start)
-        && same_bound(&a.frame.end, &b.frame.end)
-}
-
-fn same_bound(a: &FrameBound, b: &FrameBound) -> bool {
-    match (a, b) {
-        (FrameBound::Preceding(a), FrameBound::Preceding(b))
-        | (FrameBound::Following(a), FrameBound::Following(b)) => equal::same(a, b),
-        _ => std::mem::discriminant(a) == std::mem::discriminant(b),
-    }
+        && a.frame.start == b.frame.start
+        && a.frame.end == b.frame.end
 }

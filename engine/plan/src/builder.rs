@@ -257,7 +257,7 @@ impl<'a> Builder<'a> {
         let trail = self.trails.last_mut().expect("there is always a level");
         let mut ids = trail.split_off(mark.min(trail.len())).into_iter();
         for expr in exprs {
-            crate::walk::rewrite(expr, 0, &mut |node, _| {
+            redoubt_analyze::visit::rewrite(expr, 0, &mut |node, _| {
                 let Expr::SubLink(link) = node else { return true };
                 if let Some(id) = ids.next() {
                     let ty = link.ty;

@@ -11,8 +11,8 @@ use crate::builder::{Builder, CteState};
 use crate::node::Permission;
 use crate::planner::sublink::outer_columns;
 use crate::range::{PlanRange, RangeKind};
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 
 /// One query level as its inner levels see it.
@@ -44,7 +44,7 @@ impl Builder<'_> {
 
     /// Notes the columns that the query's expressions refer to.
     pub(crate) fn note_used(&mut self, query: &Query) {
-        walk::visit_query(query, 0, &mut |expr, _| {
+        visit::visit_query(query, 0, &mut |expr, _| {
             if let Expr::Var(var) = expr {
                 self.used.entry(var.rt).or_default().insert(var.attno);
                 if var.attno == 0 {
@@ -102,7 +102,7 @@ impl Builder<'_> {
     fn flatten_own_exprs(&mut self, query: &mut Query, outer: &mut Vec<Level>) -> PgResult<()> {
         let rtable = std::mem::take(&mut query.rtable);
         let mut failure = None;
-        walk::rewrite_query(query, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
+        visit::rewrite_query(query, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
             Ok(descend) => descend && failure.is_none(),
             Err(error) => {
                 failure.get_or_insert(error);
@@ -115,7 +115,7 @@ impl Builder<'_> {
 
     fn flatten_expr(&mut self, expr: &mut Expr, outer: &mut Vec<Level>) -> PgResult<()> {
         let mut failure = None;
-        walk::rewrite(expr, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
+        visit::rewrite(expr, 0, &mut |expr, _| match self.flatten_node(expr, outer) {
             Ok(descend) => descend && failure.is_none(),
             Err(error) => {
                 failure.get_or_insert(error);
@@ -284,7 +284,7 @@ fn may_inline(cte: &Cte) -> PgResult<bool> {
         None => cte.references == 1,
     };
     // Volatile calls must run exactly once.
-    let volatile = walk::any_in_query(
+    let volatile = visit::any_in_query(
         &cte.query,
         &mut |expr, _| matches!(expr, Expr::Call(call) if call.volatility == 'v'),
     );
@@ -293,7 +293,7 @@ fn may_inline(cte: &Cte) -> PgResult<bool> {
         && cte.query.row_marks.is_empty()
         && !volatile;
     // A level finds its aggregates in the tree, which a stored query is not part of.
-    let computed_outside = walk::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
+    let computed_outside = visit::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
     if computed_outside && !(simple && cte.references == 1) {
         return Err(PgError::unsupported("an aggregate of an outer query in a WITH query that is kept"));
     }
@@ -311,7 +311,7 @@ fn own_level(expr: &Expr) -> usize {
 
 /// Says of a query that is put some levels further in that what it has of outer levels is that much further out.
 fn shift_levels(query: &mut Query, by: usize) {
-    walk::rewrite_query(query, 0, &mut |expr, depth| {
+    visit::rewrite_query(query, 0, &mut |expr, depth| {
         match expr {
             Expr::Aggregate(aggregate) if aggregate.levels_up > depth => aggregate.levels_up += by,
             Expr::Grouping { levels_up, .. } if *levels_up > depth => *levels_up += by,

@@ -24,7 +24,6 @@ mod row_program;
 pub mod scan;
 pub mod slot;
 pub mod subplan;
-pub mod walk;
 pub mod window;
 
 use redoubt_analyze::equal;

@@ -9,8 +9,8 @@ use super::names::Names;
 use crate::node::Plan;
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
-use crate::walk;
 use redoubt_analyze::query::{Expr, Var};
+use redoubt_analyze::visit;
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_error::PgResult;
 use redoubt_functions::{Attribute, TupleDesc, quote_identifier};
@@ -45,7 +45,7 @@ impl Printer<'_> {
         let mut expr = expr.clone();
         let mut columns: Vec<(Attribute, String)> = Vec::new();
         let mut failure = None;
-        walk::rewrite(&mut expr, 0, &mut |node, _| {
+        visit::rewrite(&mut expr, 0, &mut |node, _| {
             let replaced = match node {
                 Expr::Var(var) => self.column(var, prefix).map(Some),
                 // Inside an expression that was not kept for printing.

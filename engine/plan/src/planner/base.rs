@@ -103,12 +103,14 @@ impl LevelPlanner<'_, '_> {
         };
         match &self.query.rtable[local].kind {
             RteKind::Function { functions, .. } => {
-                functions.iter().for_each(|function| crate::walk::visit(&function.call, 0, &mut note));
+                functions
+                    .iter()
+                    .for_each(|function| redoubt_analyze::visit::visit(&function.call, 0, &mut note));
             }
             RteKind::Values(rows) => {
-                rows.iter().flatten().for_each(|value| crate::walk::visit(value, 0, &mut note));
+                rows.iter().flatten().for_each(|value| redoubt_analyze::visit::visit(value, 0, &mut note));
             }
-            RteKind::Subquery(query) => crate::walk::visit_query(query, 1, &mut note),
+            RteKind::Subquery(query) => redoubt_analyze::visit::visit_query(query, 1, &mut note),
             _ => {}
         }
         set

@@ -5,8 +5,8 @@ use super::level::LevelPlanner;
 use super::path::Path;
 use crate::builder::Builder;
 use crate::facts::{PlannerSettings, RelationSize};
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type, types};
 
@@ -209,7 +209,7 @@ impl Builder<'_> {
         let settings = self.ctx.settings;
         let mut cost = Cost::default();
         let mut failure = None;
-        walk::visit(expr, 0, &mut |node, depth| {
+        visit::visit(expr, 0, &mut |node, depth| {
             if depth > 0 {
                 return false;
             }

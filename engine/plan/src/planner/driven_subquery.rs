@@ -6,8 +6,8 @@ use super::inspect;
 use super::level::{BaseRel, LevelPlanner};
 use super::path::{self, Path};
 use super::pushdown::push_down;
-use crate::walk;
 use redoubt_analyze::query::Query;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -34,7 +34,7 @@ impl LevelPlanner<'_, '_> {
             && !self.builder.rechecks
             && self.query.row_marks.is_empty()
             && !base.restrictions.iter().any(|clause| inspect::is_volatile(&clause.expr))
-            && !walk::any_in_query(query, &mut |node, _| inspect::is_volatile(node))
+            && !visit::any_in_query(query, &mut |node, _| inspect::is_volatile(node))
     }
 
     pub(super) fn keep_unplanned(&self, query: &Query) -> Option<Box<Unplanned>> {

@@ -9,8 +9,8 @@ use super::inspect;
 use super::level::LevelPlanner;
 use super::path::{self, Path, PathKey, PathKind};
 use super::relset::RelSet;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use std::rc::Rc;
@@ -211,7 +211,7 @@ impl LevelPlanner<'_, '_> {
     /// Replaces each expression of `values` inside `expr` by the column of `range` that stands
     /// for it.
     pub(crate) fn replace_computed(&self, expr: &mut Expr, values: &[Expr], range: usize) {
-        walk::rewrite(expr, 0, &mut |node, _| match values
+        visit::rewrite(expr, 0, &mut |node, _| match values
             .iter()
             .position(|value| crate::equal::same(value, node))
         {
@@ -371,13 +371,13 @@ fn extend_order(wanted: &[PathKey], order: &[PathKey]) -> Vec<PathKey> {
 /// What returns a set must be called for every row.
 fn check_unconditional(expr: &Expr) -> PgResult<()> {
     let mut found = None;
-    walk::visit(expr, 0, &mut |node, depth| {
+    visit::visit(expr, 0, &mut |node, depth| {
         let what = match node {
             Expr::Case { .. } => "CASE",
             Expr::Coalesce { .. } => "COALESCE",
             _ => return depth == 0 && found.is_none(),
         };
-        walk::visit(node, depth, &mut |inner, depth| {
+        visit::visit(node, depth, &mut |inner, depth| {
             if let Expr::Call(call) = inner
                 && call.returns_set
                 && depth == 0
@@ -401,7 +401,7 @@ fn check_unconditional(expr: &Expr) -> PgResult<()> {
 
 /// Set-returning calls without a set-returning call among their arguments.
 fn innermost_sets(expr: &Expr, calls: &mut Vec<Expr>) {
-    walk::visit(expr, 0, &mut |node, depth| {
+    visit::visit(expr, 0, &mut |node, depth| {
         if depth > 0 {
             return false;
         }

@@ -7,8 +7,8 @@
 //! branch that remains is raised now.
 
 use crate::builder::Builder;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, builtin_type, io, types};
 use std::sync::Arc;
@@ -275,7 +275,7 @@ impl Builder<'_> {
 
     fn fold_children(&self, expr: &mut Expr) -> PgResult<()> {
         let mut result = Ok(());
-        walk::children_mut(expr, &mut |child| {
+        visit::children_mut(expr, &mut |child| {
             if result.is_ok() {
                 result = self.fold(child);
             }
@@ -473,7 +473,7 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
 
 /// Puts a constant in the place of a simple CASE's test value.
 fn replace_case_test(expr: &mut Expr, constant: &Expr) {
-    walk::rewrite(expr, 0, &mut |node, _| match node {
+    visit::rewrite(expr, 0, &mut |node, _| match node {
         Expr::CaseTest(_) => {
             *node = constant.clone();
             false

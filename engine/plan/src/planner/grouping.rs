@@ -6,8 +6,8 @@ use super::level::LevelPlanner;
 use super::path::{self, AggregateSpec, Path, PathKey, PathKind, SortItem};
 use super::relset::RelSet;
 use crate::aggregate::AggStrategy;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult, code};
 use std::rc::Rc;
 
@@ -166,7 +166,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     fn replace_grouped(&self, expr: &mut Expr, outputs: &[Expr], range: usize) {
-        walk::rewrite(expr, 0, &mut |node, depth| {
+        visit::rewrite(expr, 0, &mut |node, depth| {
             let found = match &*node {
                 // Inside a subquery an aggregate of this level counts its levels.
                 Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
@@ -197,7 +197,7 @@ impl LevelPlanner<'_, '_> {
         let mut carried: Vec<Expr> = Vec::new();
         let _ = calls;
         self.each_upper_expr(&mut |expr| {
-            walk::visit(expr, 0, &mut |node, depth| {
+            visit::visit(expr, 0, &mut |node, depth| {
                 if matches!(node, Expr::Aggregate(aggregate) if aggregate.levels_up == depth) {
                     return false;
                 }
@@ -447,7 +447,7 @@ fn restrict_distinct(mut distinct: f64, columns: usize, tuples: f64, rows: f64) 
 
 /// Gathers the aggregate calls and GROUPING()s of this level, each once.
 pub(super) fn collect_calls(expr: &Expr, calls: &mut Vec<Aggregate>, groupings: &mut Vec<Vec<usize>>) {
-    walk::visit(expr, 0, &mut |node, depth| match node {
+    visit::visit(expr, 0, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
             let mut own = (**aggregate).clone();
             own.levels_up = 0;

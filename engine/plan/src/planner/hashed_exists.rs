@@ -8,8 +8,8 @@ use super::sublink::{outer_ranges, simplify_exists};
 use crate::builder::Builder;
 use crate::facts::operator_call;
 use crate::range::RangeKind;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
 /// Kilobytes of a page.
@@ -77,7 +77,7 @@ impl Builder<'_> {
         let Some((call, operator)) = operator_of(condition) else { return Ok(None) };
         let is_outer = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if var.rt != range);
         let is_own =
-            |expr: &Expr| walk::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range));
+            |expr: &Expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range));
         let (outer, own, operator) = match &call.args[..] {
             [a, b] if is_outer(a) && is_own(b) => (a, b, operator),
             [a, b] if is_outer(b) && is_own(a) => {

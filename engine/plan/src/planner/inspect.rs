@@ -1,7 +1,7 @@
 //! Questions about expressions.
 
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_functions::{Datum, Oid};
 
 /// Whether evaluating it twice may give two answers. Aggregates and window functions are judged
@@ -11,32 +11,27 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
 }
 
 fn has_volatility(expr: &Expr, test: impl Fn(char) -> bool) -> bool {
-    walk::any(expr, &mut |node, _| match node {
-        Expr::Call(call) => test(call.volatility),
-        Expr::Distinct { equality: call, .. } | Expr::NullIf { equality: call, .. } => test(call.volatility),
-        Expr::ScalarArrayOp { call, .. } => test(call.volatility),
-        _ => false,
-    })
+    visit::any(expr, &mut |node, _| visit::own_calls(node).any(|call| test(call.volatility)))
 }
 
 /// Whether a set-returning call stands in it (not inside a subquery).
 pub(crate) fn returns_set(expr: &Expr) -> bool {
-    walk::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::Call(call) if call.returns_set))
+    visit::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::Call(call) if call.returns_set))
 }
 
 /// Whether it holds an aggregate of this level.
 pub(crate) fn has_aggregate(expr: &Expr) -> bool {
-    walk::any(expr, &mut |node, depth| matches!(node, Expr::Aggregate(agg) if agg.levels_up == depth))
+    visit::any(expr, &mut |node, depth| matches!(node, Expr::Aggregate(agg) if agg.levels_up == depth))
 }
 
 /// Whether it holds a window function of this level.
 pub(crate) fn has_window(expr: &Expr) -> bool {
-    walk::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::WindowFunc(_)))
+    visit::any(expr, &mut |node, depth| depth == 0 && matches!(node, Expr::WindowFunc(_)))
 }
 
 /// Calls `f` on every column reference, those in subqueries included.
 pub(crate) fn each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
-    walk::visit(expr, 0, &mut |node, _| {
+    visit::visit(expr, 0, &mut |node, _| {
         if let Expr::Var(var) = node {
             f(var);
         }
@@ -46,7 +41,7 @@ pub(crate) fn each_var(expr: &Expr, f: &mut dyn FnMut(&Var)) {
 
 /// Replaces column references by what `f` makes of them, in subqueries too.
 pub(crate) fn replace_vars(expr: &mut Expr, f: &mut dyn FnMut(&Var) -> Option<Expr>) {
-    walk::rewrite(expr, 0, &mut |node, _| {
+    visit::rewrite(expr, 0, &mut |node, _| {
         let Expr::Var(var) = node else { return true };
         match f(var) {
             Some(replacement) => {

@@ -16,8 +16,8 @@ use super::path::{self, JoinPath, Path, PathKey, PathKind, SortItem};
 use super::relset::RelSet;
 use crate::equal;
 use crate::join::JoinType;
-use crate::walk;
 use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -150,7 +150,7 @@ impl LevelPlanner<'_, '_> {
             |expr: &Expr| keys.iter().any(|key| equal::same(strip_relabel(key), strip_relabel(expr)));
         let mut columns: Vec<Expr> = Vec::new();
         let mut carry = |expr: &Expr| {
-            walk::visit(expr, 0, &mut |node, _| {
+            visit::visit(expr, 0, &mut |node, _| {
                 let is_own = matches!(node, Expr::Var(var) if ranges.contains(var.rt));
                 if is_own && !is_key(node) && !columns.iter().any(|known| equal::same(known, node)) {
                     columns.push(node.clone());

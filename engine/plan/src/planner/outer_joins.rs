@@ -8,8 +8,8 @@ use super::relset::RelSet;
 use crate::facts::IndexColumn;
 use crate::join::JoinType;
 use crate::range::RangeKind;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use std::rc::Rc;
@@ -94,7 +94,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let mut mentions = vec![0; self.builder.ranges.len()];
-        walk::visit_query(&self.query, 0, &mut |node, _| {
+        visit::visit_query(&self.query, 0, &mut |node, _| {
             if let Expr::Var(var) = node {
                 mentions[var.rt] += 1;
             }
@@ -185,7 +185,7 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<bool> {
         let gives = |key: &Expr, value: &Expr| {
             matches!(strip_relabel(key), Expr::Var(var) if var.rt == range && var.attno == column.attno && var.attno > 0)
-                && !walk::any(value, &mut |node, _| matches!(node, Expr::Var(var) if open.contains(var.rt)))
+                && !visit::any(value, &mut |node, _| matches!(node, Expr::Var(var) if open.contains(var.rt)))
         };
         for (call, operator) in conditions.iter().filter_map(operator_of) {
             if (gives(&call.args[0], &call.args[1]) || gives(&call.args[1], &call.args[0]))

@@ -12,8 +12,8 @@ use super::level::LevelPlanner;
 use crate::facts::{PartitionFacts, TreeTable};
 use crate::partition::PartitionStrategy;
 use crate::range::RangeKind;
-use crate::walk;
 use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::types::BPCHAR;
 use redoubt_functions::{Datum, Oid};
@@ -43,7 +43,7 @@ impl LevelPlanner<'_, '_> {
             let key = over_range(&key, range);
             let key = strip_relabel(&key);
             let awaits_value = |clause: &Rc<Clause>| {
-                has_parameter(&clause.expr) && walk::any(&clause.expr, &mut |node, _| node == key)
+                has_parameter(&clause.expr) && visit::any(&clause.expr, &mut |node, _| node == key)
             };
             if clauses.iter().any(awaits_value) {
                 self.builder.prunable_partitions.update(|count| count + facts.partitions.len());
@@ -132,5 +132,5 @@ fn search(facts: &PartitionFacts, comparisons: &[Comparison]) -> Candidates {
 }
 
 pub(super) fn has_parameter(expr: &Expr) -> bool {
-    walk::any(expr, &mut |node, _| matches!(node, Expr::Param { .. }))
+    visit::any(expr, &mut |node, _| matches!(node, Expr::Param { .. }))
 }

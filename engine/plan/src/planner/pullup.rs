@@ -16,8 +16,8 @@ use super::sublink::{outer_ranges, simplify_exists};
 use crate::builder::column_var;
 use crate::join::JoinType;
 use crate::range::{PlanRange, RangeKind};
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
 impl LevelPlanner<'_, '_> {
@@ -120,7 +120,7 @@ impl LevelPlanner<'_, '_> {
         for (index, test) in link.tests.iter().enumerate() {
             let mut expr = Expr::Call(Box::new(test.call.clone()));
             let column = column_var(range, index as i16 + 1, columns[index]);
-            walk::rewrite(&mut expr, 0, &mut |node, _| {
+            visit::rewrite(&mut expr, 0, &mut |node, _| {
                 if matches!(node, Expr::CaseTest(_)) {
                     *node = column.clone();
                     return false;
@@ -381,7 +381,7 @@ impl LevelPlanner<'_, '_> {
             }
             true
         };
-        walk::rewrite_query(&mut self.query, 0, &mut replace_node);
+        visit::rewrite_query(&mut self.query, 0, &mut replace_node);
         Ok(())
     }
 }
@@ -432,7 +432,7 @@ fn reads_changing_store(query: &Query) -> bool {
 
 /// Whether the expression holds an aggregate or GROUPING of the level above.
 pub(super) fn has_level_up(expr: &Expr) -> bool {
-    walk::any(expr, &mut |node, depth| match node {
+    visit::any(expr, &mut |node, depth| match node {
         Expr::Aggregate(aggregate) => aggregate.levels_up > depth,
         Expr::Grouping { levels_up, .. } => *levels_up > depth,
         _ => false,

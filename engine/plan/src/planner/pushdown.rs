@@ -3,8 +3,8 @@
 
 use super::clause::conjuncts;
 use super::inspect;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 
 /// Moves a condition over `range` into the subquery that `range` stands for; false if it has to stay outside.
 pub(super) fn push_down(query: &mut Query, range: usize, condition: &Expr) -> bool {
@@ -28,7 +28,7 @@ pub(super) fn having_to_where(query: &mut Query) {
     conjuncts(having, &mut conditions);
     for condition in conditions {
         let of_groups =
-            walk::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
+            visit::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
         let stays = of_groups || !is_repeatable(&condition);
         add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
@@ -38,7 +38,7 @@ pub(super) fn having_to_where(query: &mut Query) {
 fn is_repeatable(expr: &Expr) -> bool {
     !inspect::is_volatile(expr)
         && !inspect::returns_set(expr)
-        && !walk::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
+        && !visit::any(expr, &mut |node, _| matches!(node, Expr::SubLink(_)))
 }
 
 /// The place in the target list of an output column; none for the whole row.

@@ -95,7 +95,7 @@ impl Builder<'_> {
                 Expr::Const { value, .. } => key.push(value.clone()),
                 _ if super::pruning::has_parameter(value)
                     && redoubt_analyze::is_immutable(value)
-                    && !crate::walk::any(value, &mut |node, _| varies(node)) => {}
+                    && !redoubt_analyze::visit::any(value, &mut |node, _| varies(node)) => {}
                 _ => return None,
             }
         }

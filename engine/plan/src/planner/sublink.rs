@@ -10,8 +10,8 @@ use crate::node::NodeId;
 use crate::program::Value;
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{HashedKey, SubPlan, SubPlanId, SubPlanKind};
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 
 impl Builder<'_> {
@@ -150,7 +150,7 @@ impl Builder<'_> {
             let range = self.computed_range(vec![Expr::CaseTest(ty)]);
             self.columns.insert((range, 1), column);
             let var = self.computed_var(range, 0);
-            walk::rewrite(&mut expr, 0, &mut |node, _| {
+            visit::rewrite(&mut expr, 0, &mut |node, _| {
                 if matches!(node, Expr::CaseTest(_)) {
                     *node = var.clone();
                     return false;
@@ -248,7 +248,7 @@ pub(crate) fn outer_ranges(query: &Query) -> RelSet {
     let mut inside = RelSet::new();
     own_ranges(query, &mut inside);
     let mut outside = RelSet::new();
-    walk::visit_query(query, 0, &mut |expr, _| {
+    visit::visit_query(query, 0, &mut |expr, _| {
         if let Expr::Var(var) = expr
             && !inside.contains(var.rt)
         {
@@ -264,7 +264,7 @@ pub(crate) fn outer_columns(query: &Query) -> Vec<Expr> {
     let outside = outer_ranges(query);
     let mut known: Vec<(usize, i16)> = Vec::new();
     let mut columns = Vec::new();
-    walk::visit_query(query, 0, &mut |expr, _| {
+    visit::visit_query(query, 0, &mut |expr, _| {
         if let Expr::Var(var) = expr {
             let column = (var.rt, var.attno);
             if outside.contains(var.rt) && !known.contains(&column) {
@@ -308,7 +308,7 @@ fn own_ranges(query: &Query, into: &mut RelSet) {
             own_ranges(inner, into);
         }
     }
-    walk::visit_query(query, 0, &mut |expr, depth| {
+    visit::visit_query(query, 0, &mut |expr, depth| {
         if let Expr::SubLink(link) = expr
             && depth == 0
         {
@@ -320,7 +320,7 @@ fn own_ranges(query: &Query, into: &mut RelSet) {
 
 fn case_test_type(expr: &Expr) -> ColumnType {
     let mut found = BOOL_TYPE;
-    walk::visit(expr, 0, &mut |node, _| {
+    visit::visit(expr, 0, &mut |node, _| {
         if let Expr::CaseTest(ty) = node {
             found = *ty;
         }

@@ -5,8 +5,8 @@ use super::inspect;
 use super::level::LevelPlanner;
 use super::path::{self, Path, PathKind, SortItem, WindowSpec};
 use super::relset::RelSet;
-use crate::walk;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 use std::rc::Rc;
 
@@ -40,7 +40,7 @@ impl LevelPlanner<'_, '_> {
     fn active_windows(&self) -> Vec<usize> {
         let mut active: Vec<usize> = Vec::new();
         for entry in &self.query.target_list {
-            walk::visit(&entry.expr, 0, &mut |node, depth| {
+            visit::visit(&entry.expr, 0, &mut |node, depth| {
                 if let Expr::WindowFunc(function) = node
                     && depth == 0
                     && !active.contains(&function.window)
@@ -118,7 +118,7 @@ impl LevelPlanner<'_, '_> {
     fn window_calls(&self, window: usize) -> Vec<WindowFunc> {
         let mut calls: Vec<WindowFunc> = Vec::new();
         for entry in &self.query.target_list {
-            walk::visit(&entry.expr, 0, &mut |node, depth| {
+            visit::visit(&entry.expr, 0, &mut |node, depth| {
                 if let Expr::WindowFunc(function) = node {
                     let known = calls
                         .iter()

@@ -103,7 +103,7 @@ impl Builder<'_> {
         filter: Option<crate::node::Filter>,
     ) -> PgResult<NodeId> {
         let reads_row = filter.iter().flat_map(|filter| &filter.exprs).any(|expr| {
-            crate::walk::any(
+            redoubt_analyze::visit::any(
                 expr,
                 &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range && var.attno == 0),
             )
