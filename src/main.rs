@@ -29,7 +29,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A PostgreSQL-compatible database whose log is the database.
 #[derive(Parser)]
-#[command(name = "redoubt", version)]
+#[command(name = "redoubt", version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")"))]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
