@@ -300,7 +300,7 @@ pub fn check_execute(catalog: &CatalogView<'_>, role: Oid, function: Oid) -> PgR
 pub fn guarded_functions(catalog: &CatalogView<'_>, query: &Query) -> PgResult<Vec<Oid>> {
     let mut called = Vec::new();
     visit::visit_query(query, 0, &mut |node, _| {
-        called.extend(function_of(node));
+        called.extend(functions_of(node));
         true
     });
     called.sort_unstable();
@@ -319,7 +319,7 @@ pub(crate) fn functions_in<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Vec
     let mut called = Vec::new();
     for expr in exprs {
         visit::visit(expr, 0, &mut |node, _| {
-            called.extend(function_of(node));
+            called.extend(functions_of(node));
             true
         });
     }
@@ -331,16 +331,13 @@ pub fn index_expressions(index: &IndexFacts) -> impl Iterator<Item = &Expr> {
     index.columns.iter().filter_map(|column| column.expr.as_ref()).chain(&index.predicate)
 }
 
-fn function_of(node: &Expr) -> Option<Oid> {
-    match node {
-        Expr::Call(call)
-        | Expr::Distinct { equality: call, .. }
-        | Expr::NullIf { equality: call, .. }
-        | Expr::ScalarArrayOp { call, .. } => Some(call.proc_oid),
+fn functions_of(node: &Expr) -> impl Iterator<Item = Oid> {
+    let aggregate = match node {
         Expr::Aggregate(aggregate) => Some(aggregate.proc_oid),
         Expr::WindowFunc(function) => Some(function.proc_oid),
         _ => None,
-    }
+    };
+    visit::own_calls(node).map(|call| call.proc_oid).chain(aggregate)
 }
 
 fn denied(message: String) -> PgError {
