@@ -7,6 +7,7 @@ use std::process::Command;
 
 /// Each crate with the crates of ours it may import. A crate that is not listed fails the test, so
 /// that a new one states its place. (`docs` and `ARCHITECTURE.md` explain the order.)
+#[rustfmt::skip]
 const LAYERS: &[(&str, &[&str])] = &[
     ("page", &[]),
     ("protocol", &["page"]),
@@ -15,6 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["page", "protocol"]),
     ("embedded", &["page", "protocol", "io", "node", "client"]),
     ("quic", &["page", "protocol", "io", "node", "client"]),
+    ("archive", &["page", "io", "client"]),
     ("sim", &["page", "protocol", "io", "node"]),
     ("error", &[]),
     ("functions", &["error"]),
@@ -27,23 +29,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("plan", &["sql", "analyze", "catalog", "functions", "error"]),
     ("exec", &["page", "plan", "analyze", "catalog", "access", "txn", "buffer", "functions", "error"]),
     ("columnar", &["exec", "plan", "analyze", "access", "txn", "buffer", "functions", "error"]),
-    (
-        "session",
-        &[
-            "page",
-            "columnar",
-            "exec",
-            "plan",
-            "analyze",
-            "sql",
-            "catalog",
-            "access",
-            "txn",
-            "buffer",
-            "functions",
-            "error",
-        ],
-    ),
+    ("statement", &["columnar", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error"]),
+    ("routines", &["statement", "page", "exec", "plan", "analyze", "sql", "catalog", "txn", "functions", "error"]),
+    ("commands", &["routines", "statement", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error"]),
+    ("session", &["commands", "routines", "statement", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error"]),
     ("wire", &["session", "functions", "error", "page"]),
     ("conformance", &[]),
     ("bench", &["conformance"]),
@@ -51,6 +40,8 @@ const LAYERS: &[(&str, &[&str])] = &[
 
 /// Longest source file.
 const MAX_LINES: usize = 600;
+/// Longest function, apart from those named in `conformance/long_functions.txt`.
+const MAX_FUNCTION_LINES: usize = 80;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace root").to_path_buf()
@@ -166,19 +157,64 @@ fn files_are_short_and_finished() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Every path that ARCHITECTURE.md and README.md write in backquotes exists.
+/// The functions of a formatted file: name, first line, length. One ends at its own indentation.
+fn functions(text: &str) -> Vec<(&str, usize, usize)> {
+    let lines: Vec<&str> = text.lines().collect();
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let is_qualifier = |word: &&str| word.starts_with("pub") || ["const", "async", "unsafe"].contains(word);
+    let function_at = |at: usize| {
+        let mut words = lines[at].split_whitespace().skip_while(is_qualifier);
+        words.next().filter(|word| *word == "fn")?;
+        let name = words.next()?.split(['(', '<']).next()?;
+        let ends = |line: &&str| {
+            indent(line) == indent(lines[at])
+                && line.ends_with(['}', ';'])
+                && (*line == lines[at] || line.trim_start().starts_with(['}', ')']))
+        };
+        Some((name, at + 1, lines[at..].iter().position(ends)? + 1))
+    };
+    (0..lines.len()).filter_map(function_at).collect()
+}
+
+#[test]
+fn functions_fit_a_screen() {
+    assert_eq!(functions("fn a();\npub fn b(\n) {\n    {}\n}\n"), [("a", 1, 1), ("b", 2, 4)]);
+    let mut long: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for path in tracked("*.rs") {
+        for (name, line, length) in functions(&read(&path)) {
+            if length > MAX_FUNCTION_LINES {
+                long.entry(name.into()).or_default().push(format!("{}:{line}: {length}", path.display()));
+            }
+        }
+    }
+    let exempt = read(Path::new("conformance/long_functions.txt"));
+    long.retain(|name, places| places.len() > exempt.lines().filter(|line| line == name).count());
+    assert!(long.is_empty(), "longer than {MAX_FUNCTION_LINES} lines: {long:#?}");
+}
+
+/// Every path that a document writes in backquotes or links to exists: from the document's directory or one above it,
+/// or as the end of a path below it. Words in capitals stand for any name.
 #[test]
 fn documents_name_paths_that_exist() {
-    let mut missing = Vec::new();
-    for document in ["ARCHITECTURE.md", "README.md"] {
-        let text = read(Path::new(document));
-        for (index, quoted) in text.split('`').enumerate() {
-            let is_path = index % 2 == 1
-                && quoted.contains('/')
-                && quoted.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
-                && !quoted.starts_with(['/', '.']);
-            if is_path && !root().join(quoted.trim_end_matches('/')).exists() {
-                missing.push(format!("{document} names {quoted}, which does not exist"));
+    let (files, mut missing) = (tracked("*"), Vec::new());
+    for document in tracked("*.md") {
+        let home = document.parent().expect("a file has a directory");
+        let prose: String = read(&document).split("```").step_by(2).collect();
+        let links = prose.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        for named in prose.split('`').skip(1).step_by(2).chain(links) {
+            let begins_here =
+                |(first, _)| [root(), root().join(home)].iter().any(|base| base.join(first).is_dir());
+            let is_path = named.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
+                && (!named.starts_with(['/', '.']) || named.starts_with("../"))
+                && (named.ends_with(".md") || !named.contains(char::is_uppercase))
+                && (named.ends_with(".rs")
+                    || named.ends_with(".md")
+                    || named.split_once('/').is_some_and(begins_here));
+            if is_path
+                && !home.ancestors().any(|base| root().join(base).join(named).exists())
+                && !files.iter().any(|file| file.starts_with(home) && file.ends_with(named))
+            {
+                missing.push(format!("{} names {named}, which does not exist", document.display()));
             }
         }
     }
