@@ -14,6 +14,7 @@ use redoubt_protocol::{
 use crate::core::{Core, FETCH_REQUEST, Writing};
 use crate::error::VolumeError;
 use crate::metadata::MetadataStore;
+use crate::reads::Source;
 use crate::tail::Wants;
 
 /// A stretch ends with the mini-transactions that bring it to about this size.

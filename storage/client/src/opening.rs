@@ -16,6 +16,7 @@ use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{create_messages, name_group, plan_group, read_groups, read_volume};
 use crate::membership;
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
+use crate::read_only::ReadOnlyVolume;
 use crate::transport::{Load, Transport};
 use crate::volume::Volume;
 
@@ -65,11 +66,13 @@ pub struct Receiver {
 struct Shared {
     /// Set once the volume is open; from then on messages go there.
     core: OnceLock<Arc<Core>>,
+    /// On a reader: who gets the answers to its reads, also once it is promoted.
+    reader: OnceLock<Arc<ReadOnlyVolume>>,
     early: Mutex<VecDeque<Message>>,
     arrived: Condvar,
     failed: Mutex<Option<String>>,
     /// Nodes that the transport has no connection to.
-    unreachable: Mutex<HashSet<NodeId>>,
+    unreachable: Arc<Mutex<HashSet<NodeId>>>,
 }
 
 impl Receiver {
@@ -78,8 +81,18 @@ impl Receiver {
         Self::default()
     }
 
+    pub(crate) fn serve_reader(
+        &self,
+        make: impl FnOnce(Arc<Mutex<HashSet<NodeId>>>) -> ReadOnlyVolume,
+    ) -> Arc<ReadOnlyVolume> {
+        Arc::clone(self.shared.reader.get_or_init(|| Arc::new(make(Arc::clone(&self.shared.unreachable)))))
+    }
+
     /// Takes messages in, and leaves the vector empty. Does not block for long.
     pub fn deliver(&self, messages: &mut Vec<Message>) {
+        if let Some(reader) = self.shared.reader.get() {
+            messages.retain(|message| !reader.take(message));
+        }
         if let Some(core) = self.shared.core.get() {
             core.take(messages);
             messages.clear();

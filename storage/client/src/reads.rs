@@ -11,6 +11,7 @@ use redoubt_protocol::{Address, Epochs, Message, NodeId, ReadPage, Refusal, Requ
 
 use crate::core::{Core, READ_REQUEST};
 use crate::error::VolumeError;
+use crate::transport::Transport;
 
 /// A second segment is asked when the first takes this many times as long as usual,
 const HEDGE_FACTOR: u32 = 8;
@@ -19,7 +20,7 @@ const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
 /// So many neighbouring pages are asked of the same segment first: a scan's requests and answers share datagrams.
 const STRIPE_PAGES: u64 = 64;
 /// When nobody has answered for so long, the volume is not available.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
 /// Reads under way, and how long they usually take.
 #[derive(Debug)]
@@ -62,12 +63,17 @@ struct Answers {
 }
 
 /// Whom to ask, in this order, and with what.
-struct Question {
-    targets: Vec<(Address, NodeId, Epochs)>,
-    pg_tail: Lsn,
+pub(crate) struct Question {
+    pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
+    pub(crate) pg_tail: Lsn,
 }
 
 impl Reads {
+    /// Whose requests all have this bit in their numbers.
+    pub(crate) fn marked(bit: u64) -> Self {
+        Self { next: AtomicU64::new(bit), ..Self::default() }
+    }
+
     /// Takes an answer in.
     pub(crate) fn answer(&self, request: RequestId, message: &Message) {
         let Some(pending) = self.waiting.lock().remove(&request) else { return };
@@ -121,7 +127,7 @@ impl Reads {
 }
 
 /// A read that has begun: whom it has asked, and whom it may ask yet.
-struct Asking {
+pub(crate) struct Asking {
     page: PageId,
     at: Lsn,
     question: Question,
@@ -129,26 +135,36 @@ struct Asking {
     requests: Vec<RequestId>,
 }
 
-impl Core {
+/// A volume that pages are read from: the writer's, or a reader's.
+pub(crate) trait Source {
+    /// How long the last segment that can be asked is waited for.
+    const PATIENCE: Duration;
+
+    fn reads(&self) -> &Reads;
+    fn transport(&self) -> &dyn Transport;
+    fn ended(&self) -> Option<VolumeError>;
+    fn question(&self, page: PageId, at: Lsn) -> Result<Question, VolumeError>;
+
     /// The page as of `at`. Blocks.
-    pub(crate) fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
+    fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
         let mut asking = self.begin_read(page, at)?;
         self.ask_next(&mut asking);
-        let page = self.finish_read(asking, begun + self.reads.hedge_after())?;
-        self.reads.note_time(begun.elapsed());
+        let page = self.finish_read(asking, begun + self.reads().hedge_after())?;
+        self.reads().note_time(begun.elapsed());
         Ok(page)
     }
 
     /// Several pages as of `at`, in order. All are asked for before the first is waited for, so that nobody wakes
     /// another for each of them. Blocks.
-    pub(crate) fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
+    fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
         let mut begun: Vec<_> = pages.iter().map(|page| self.begin_read(*page, at)).collect();
-        self.transport
+        self.transport()
             .send_reads(begun.iter_mut().flatten().filter_map(|asking| self.next_request(asking)).collect());
         // The last answer may come when all others are made. Whoever is silent until then is waited for once, not for
         // each page that he was asked for.
-        let hedge_at = Instant::now() + self.reads.hedge_after() + self.reads.usual() * pages.len() as u32;
+        let hedge_at =
+            Instant::now() + self.reads().hedge_after() + self.reads().usual() * pages.len() as u32;
         // The last one first: by the time it has come the others are there, and nobody is woken for them.
         let mut read: Vec<_> =
             begun.into_iter().rev().map(|asking| self.finish_read(asking?, hedge_at)).collect();
@@ -167,7 +183,7 @@ impl Core {
     fn finish_read(&self, mut asking: Asking, hedge_at: Instant) -> Result<Page, VolumeError> {
         let result = self.wait_in_turn(&mut asking, hedge_at);
         if asking.requests.len() > 1 || result.is_err() {
-            let mut waiting = self.reads.waiting.lock();
+            let mut waiting = self.reads().waiting.lock();
             for request in &asking.requests {
                 waiting.remove(request);
             }
@@ -175,41 +191,15 @@ impl Core {
         result
     }
 
-    fn question(&self, page: PageId, at: Lsn) -> Result<Question, VolumeError> {
-        if let Some(error) = self.waiters.ended() {
-            return Err(error);
-        }
-        let writing = self.writing.lock();
-        let pg = redoubt_page::PgId::new((page.get() / self.segment_pages) as u32);
-        let writer = &writing.writer;
-        let Some(pg_tail) = writer.pg_tail(pg) else {
-            return Err(VolumeError::Unavailable(format!("page {page} lies beyond the volume's end")));
-        };
-        assert!(at <= writer.vdl(), "page {page} is read at {at}, which is not durable");
-        let needed = pg_tail.min(at);
-        let mut views: Vec<_> = writer.segments(pg).collect();
-        // Who is known to be complete goes first; the rest may still be asked. Among equals take turns.
-        let stripe = page.get() / (self.segment_pages / STRIPE_PAGES).clamp(1, STRIPE_PAGES);
-        let turn = (stripe as usize).checked_rem(views.len()).unwrap_or(0);
-        views.rotate_left(turn);
-        views.sort_by_key(|view| !(view.ready && view.scl >= needed));
-        let targets = views.iter().filter_map(|view| {
-            let address = Address { pg, segment: view.segment };
-            let node = *writing.nodes.get(&view.segment)?;
-            Some((address, node, writer.epochs(address)?))
-        });
-        Ok(Question { targets: targets.collect(), pg_tail })
-    }
-
     /// Asks the next segment, if there is one left.
     fn ask_next(&self, asking: &mut Asking) -> bool {
-        self.next_request(asking).map(|(node, request)| self.transport.send(node, request)).is_some()
+        self.next_request(asking).map(|(node, request)| self.transport().send(node, request)).is_some()
     }
 
     fn next_request(&self, asking: &mut Asking) -> Option<(NodeId, Message)> {
         let (address, node, epochs) = asking.question.targets.get(asking.requests.len())?;
-        let request = RequestId::new(READ_REQUEST | self.reads.next.fetch_add(1, Ordering::Relaxed));
-        self.reads.waiting.lock().insert(request, Arc::clone(&asking.pending));
+        let request = RequestId::new(READ_REQUEST | self.reads().next.fetch_add(1, Ordering::Relaxed));
+        self.reads().waiting.lock().insert(request, Arc::clone(&asking.pending));
         asking.requests.push(request);
         let read = ReadPage {
             to: *address,
@@ -226,25 +216,71 @@ impl Core {
     fn wait_in_turn(&self, asking: &mut Asking, mut hedge_at: Instant) -> Result<Page, VolumeError> {
         while !asking.requests.is_empty() {
             // Who ends the reads may have done so before this one was entered.
-            if let Some(error) = self.waiters.ended() {
+            if let Some(error) = self.ended() {
                 return Err(error);
             }
             let is_last = asking.requests.len() == asking.question.targets.len();
-            let until = if is_last { Instant::now() + GIVE_UP_AFTER } else { hedge_at };
+            let until = if is_last { Instant::now() + Self::PATIENCE } else { hedge_at };
             if let Some(page) = wait_for_one(&asking.pending, asking.requests.len(), until)? {
                 return Ok(page);
             }
             if asking.requests.len() == 1 && !is_last {
-                self.reads.hedged.fetch_add(1, Ordering::Relaxed);
+                self.reads().hedged.fetch_add(1, Ordering::Relaxed);
             }
             if !self.ask_next(asking) {
                 break;
             }
-            hedge_at = Instant::now() + self.reads.hedge_after();
+            hedge_at = Instant::now() + self.reads().hedge_after();
         }
         let refusals = std::mem::take(&mut asking.pending.state.lock().refusals);
         Err(why_not(&refusals, asking.page, asking.at))
     }
+}
+
+impl Source for Core {
+    const PATIENCE: Duration = GIVE_UP_AFTER;
+
+    fn reads(&self) -> &Reads {
+        &self.reads
+    }
+
+    fn transport(&self) -> &dyn Transport {
+        &*self.transport
+    }
+
+    fn ended(&self) -> Option<VolumeError> {
+        self.waiters.ended()
+    }
+
+    fn question(&self, page: PageId, at: Lsn) -> Result<Question, VolumeError> {
+        if let Some(error) = self.waiters.ended() {
+            return Err(error);
+        }
+        let writing = self.writing.lock();
+        let pg = redoubt_page::PgId::new((page.get() / self.segment_pages) as u32);
+        let writer = &writing.writer;
+        let Some(pg_tail) = writer.pg_tail(pg) else {
+            return Err(VolumeError::Unavailable(format!("page {page} lies beyond the volume's end")));
+        };
+        assert!(at <= writer.vdl(), "page {page} is read at {at}, which is not durable");
+        let needed = pg_tail.min(at);
+        let mut views: Vec<_> = writer.segments(pg).collect();
+        // Who is known to be complete goes first; the rest may still be asked. Among equals take turns.
+        take_turns(&mut views, page, self.segment_pages);
+        views.sort_by_key(|view| !(view.ready && view.scl >= needed));
+        let targets = views.iter().filter_map(|view| {
+            let address = Address { pg, segment: view.segment };
+            let node = *writing.nodes.get(&view.segment)?;
+            Some((address, node, writer.epochs(address)?))
+        });
+        Ok(Question { targets: targets.collect(), pg_tail })
+    }
+}
+
+/// Puts first the segment whose turn it is with this page.
+pub(crate) fn take_turns<T>(segments: &mut [T], page: PageId, segment_pages: u64) {
+    let stripe = page.get() / (segment_pages / STRIPE_PAGES).clamp(1, STRIPE_PAGES);
+    segments.rotate_left((stripe as usize).checked_rem(segments.len()).unwrap_or(0));
 }
 
 /// Waits until someone has answered well, or all who were asked have refused, or until then.

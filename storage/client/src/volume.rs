@@ -10,6 +10,7 @@ use crate::core::Core;
 use crate::error::VolumeError;
 use crate::following::Follower;
 use crate::membership::ChangeStatus;
+use crate::reads::Source;
 
 pub use redoubt_protocol::AppendedMtr;
 

@@ -42,6 +42,18 @@ pub enum Planted {
     ReadsBehind,
     /// The writer takes the newest VCL for the VDL, splitting mini-transactions.
     VdlIgnoresCpl,
+    /// A reader lets its pages be seen between the records of a mini-transaction.
+    HalfMtrShown,
+    /// A reader takes records that are not durable.
+    AppliedAboveVdl,
+    /// A reader drops the records of a page that it is fetching.
+    FetchedBesideStream,
+    /// The writer's floors do not wait for its readers.
+    FloorForgotten,
+    /// A writer is appointed while the lease of the one before still runs.
+    LeaseCutShort,
+    /// A deposed writer's lease is renewed.
+    DeposedRenewed,
 }
 
 /// Which wrong variant is in force.

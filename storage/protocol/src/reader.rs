@@ -1,0 +1,125 @@
+//! A reader's side of the writer's stream: which records it may apply, and to what.
+//!
+//! A reader applies records to the pages that it has in memory and drops the others. A page that is on its way from a
+//! node is neither: its records are kept until it has arrived.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use redoubt_page::{ApplyError, DecodeError, Lsn, Page, PageId, RecordRef, apply, records};
+
+use crate::planted::{Bugs, Planted};
+
+/// Why a reader cannot go on with a stream.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StreamError {
+    /// The bytes are not records.
+    #[error("damaged records: {0}")]
+    Damaged(#[from] DecodeError),
+    /// Records are missing.
+    #[error("the records after LSN {0} are missing")]
+    Gap(Lsn),
+    /// A record is above VDL, or the last one is not a consistency point.
+    #[error("LSN {0} is not durable")]
+    NotDurable(Lsn),
+    /// A record does not fit its page.
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+}
+
+/// Whole, durable mini-transactions that follow the reader's position without a gap.
+#[derive(Debug)]
+pub struct Accepted<'a> {
+    records: Vec<RecordRef<'a>>,
+    bugs: Bugs,
+}
+
+impl<'a> Accepted<'a> {
+    /// All records, in order.
+    pub fn records(&self) -> &[RecordRef<'a>] {
+        &self.records
+    }
+
+    /// The mini-transactions. Nobody may look at the pages of one between its first record and its last.
+    pub fn mtrs(&self) -> impl Iterator<Item = &[RecordRef<'a>]> {
+        self.records
+            .split_inclusive(|record| record.header().flags.is_cpl() || self.bugs.has(Planted::HalfMtrShown))
+    }
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct ReaderCore {
+    applied: Lsn,
+    /// Pages on their way, each with the records that came for it meanwhile.
+    loading: BTreeMap<PageId, Vec<u8>>,
+    bugs: Bugs,
+}
+
+impl ReaderCore {
+    /// A reader at a consistency point that the writer has granted.
+    pub fn new(applied: Lsn) -> Self {
+        Self { applied, ..Self::default() }
+    }
+
+    /// Plants a wrong variant, for the tests that must notice it.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, planted: Planted) {
+        self.bugs = Bugs::planted(planted);
+    }
+
+    /// The last record accepted: the read point of fetches that begin now.
+    pub fn applied(&self) -> Lsn {
+        self.applied
+    }
+
+    /// Takes the records from the reader's position up to `vdl`. The driver applies them to its pages before it calls
+    /// anything else here.
+    ///
+    /// # Errors
+    /// When they are not exactly those. Nothing has changed then.
+    pub fn accept<'a>(&mut self, bytes: &'a [u8], vdl: Lsn) -> Result<Accepted<'a>, StreamError> {
+        let records = records(bytes).collect::<Result<Vec<_>, _>>()?;
+        let mut last = self.applied;
+        for header in records.iter().map(RecordRef::header) {
+            if header.prev_volume_lsn != last {
+                return Err(StreamError::Gap(last));
+            }
+            last = header.lsn;
+        }
+        if last < vdl {
+            return Err(StreamError::Gap(last));
+        }
+        let is_whole = records.last().is_none_or(|record| record.header().flags.is_cpl());
+        if !is_whole || last > vdl && !self.bugs.has(Planted::AppliedAboveVdl) {
+            return Err(StreamError::NotDurable(last));
+        }
+        for record in records.iter().filter(|_| !self.bugs.has(Planted::FetchedBesideStream)) {
+            if let Some(kept) = self.loading.get_mut(&record.header().page_id) {
+                kept.extend_from_slice(record.bytes());
+            }
+        }
+        self.applied = last;
+        Ok(Accepted { records, bugs: self.bugs })
+    }
+
+    /// A page is about to be fetched, as of [`ReaderCore::applied`] now or later.
+    pub fn begin_fetch(&mut self, page: PageId) {
+        self.loading.entry(page).or_default();
+    }
+
+    /// Brings a fetched page up to the reader's position.
+    ///
+    /// # Errors
+    /// When a record does not fit the page.
+    pub fn finish_fetch(&mut self, page: &mut Page) -> Result<(), StreamError> {
+        for record in records(&self.loading.remove(&page.page_id()).unwrap_or_default()) {
+            apply(page, &record?)?;
+        }
+        Ok(())
+    }
+
+    /// A fetch has failed.
+    pub fn abandon_fetch(&mut self, page: PageId) {
+        self.loading.remove(&page);
+    }
+}

@@ -1,0 +1,127 @@
+//! The writer's list of its readers: what they still need, and when one is given up.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use redoubt_page::Lsn;
+
+use crate::planted::{Bugs, Planted};
+
+/// The oldest things that an instance may still ask for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Floors {
+    /// No page is read as of an earlier position. Holds the nodes' log.
+    pub read_point: Lsn,
+    /// No snapshot is older. With `xmin`, holds vacuum.
+    pub snapshot: Lsn,
+    /// Every transaction below is settled for every snapshot.
+    pub xmin: u64,
+}
+
+impl Floors {
+    fn lowest(self, other: Self) -> Self {
+        Self {
+            read_point: self.read_point.min(other.read_point),
+            snapshot: self.snapshot.min(other.snapshot),
+            xmin: self.xmin.min(other.xmin),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    floors: Floors,
+    heard_ms: u64,
+}
+
+/// See the module. Readers are named by a number that each start of a process draws anew.
+#[derive(Debug)]
+pub struct Roster {
+    timeout_ms: u64,
+    max_lag_bytes: u64,
+    /// The end of the stream: where the next reader will begin.
+    head: Floors,
+    streamed_bytes: u64,
+    /// Positions that some reader has not passed, with the bytes streamed before them.
+    marks: VecDeque<(Lsn, u64)>,
+    readers: BTreeMap<u64, Entry>,
+    bugs: Bugs,
+}
+
+impl Roster {
+    /// No readers, and a stream that begins at `head`.
+    pub fn new(head: Floors, timeout_ms: u64, max_lag_bytes: u64) -> Self {
+        let (marks, readers, bugs) = Default::default();
+        Self { timeout_ms, max_lag_bytes, head, streamed_bytes: 0, marks, readers, bugs }
+    }
+
+    /// Plants a wrong variant, for the tests that must notice it.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, planted: Planted) {
+        self.bugs = Bugs::planted(planted);
+    }
+
+    /// A new reader begins at the end of the stream.
+    pub fn attach(&mut self, reader: u64, now_ms: u64) {
+        self.readers.insert(reader, Entry { floors: self.head, heard_ms: now_ms });
+    }
+
+    /// A reader of the writer before may need anything, until it reports.
+    pub fn inherit(&mut self, reader: u64, now_ms: u64) {
+        self.readers.insert(reader, Entry { floors: Floors::default(), heard_ms: now_ms });
+    }
+
+    /// Whether a reader's floors count.
+    pub fn contains(&self, reader: u64) -> bool {
+        self.readers.contains_key(&reader)
+    }
+
+    /// Silence until now is not held against anybody.
+    pub fn excuse(&mut self, now_ms: u64) {
+        self.readers.values_mut().for_each(|entry| entry.heard_ms = now_ms);
+    }
+
+    /// A reader says what it needs.
+    pub fn on_report(&mut self, reader: u64, floors: Floors, now_ms: u64) {
+        if let Some(entry) = self.readers.get_mut(&reader) {
+            *entry = Entry { floors, heard_ms: now_ms };
+        }
+    }
+
+    /// The stream has grown by so many bytes of records.
+    pub fn on_streamed(&mut self, head: Floors, bytes: u64) {
+        if bytes > 0 {
+            self.marks.push_back((head.read_point, self.streamed_bytes));
+        }
+        (self.head, self.streamed_bytes) = (head, self.streamed_bytes + bytes);
+        self.marks.drain(..self.marks_up_to(self.floors().read_point));
+    }
+
+    /// Bytes of records above a position that some reader is at.
+    fn bytes_above(&self, lsn: Lsn) -> u64 {
+        self.marks.get(self.marks_up_to(lsn)).map_or(0, |(_, before)| self.streamed_bytes - before)
+    }
+
+    fn marks_up_to(&self, lsn: Lsn) -> usize {
+        self.marks.partition_point(|(mark, _)| *mark <= lsn)
+    }
+
+    /// Readers that are silent or too far behind. They count until [`Roster::remove`].
+    pub fn overdue(&self, now_ms: u64) -> Vec<u64> {
+        let is_overdue = |entry: &Entry| {
+            now_ms > entry.heard_ms + self.timeout_ms
+                || self.bytes_above(entry.floors.read_point) > self.max_lag_bytes
+        };
+        self.readers.iter().filter(|(_, entry)| is_overdue(entry)).map(|(reader, _)| *reader).collect()
+    }
+
+    /// A reader gets no further record, from this writer or a later one.
+    pub fn remove(&mut self, reader: u64) {
+        self.readers.remove(&reader);
+    }
+
+    /// What must be kept for the readers, present and to come.
+    pub fn floors(&self) -> Floors {
+        let counted = self.readers.values().filter(|_| !self.bugs.has(Planted::FloorForgotten));
+        counted.fold(self.head, |lowest, entry| lowest.lowest(entry.floors))
+    }
+}
