@@ -126,9 +126,10 @@ impl BTree {
     }
 
     /// Block and level of the root as the meta page has them.
-    fn reload_root(&self) -> PgResult<(BlockNo, u16)> {
+    pub(crate) fn reload_root(&self) -> PgResult<(BlockNo, u16)> {
         let meta = self.pin_meta()?;
-        let (block, level) = root_of(&meta.read())?;
+        let meta = meta.read();
+        let (block, level) = root_of(&meta)?;
         self.remember_root(block, level);
         Ok((block, level))
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use redoubt_buffer::{BufferPool, MemVolume, PageVolume, RelKey, RelNode, Space};
+use redoubt_buffer::{BufferPool, MemVolume, PageId, PageVolume, RelKey, RelNode, Space};
 use redoubt_error::PgResult;
-use redoubt_txn::{LockManager, TxnManager, Xid};
+use redoubt_txn::{LockManager, Outcomes, TxnManager, Xid};
 use rustc_hash::FxHashMap;
 
 use crate::access_method::{AccessMethod, IndexKind};
@@ -39,16 +39,58 @@ impl Engine {
         } else {
             Space::create(&pool, system_identifier)?
         };
-        let space = Arc::new(space);
-        let txns = TxnManager::open(space.clone())?;
-        Ok(Arc::new(Self {
-            pool,
-            space,
+        Ok(Self::over(TxnManager::open(Arc::new(space))?))
+    }
+
+    /// Opens a volume that another instance writes, at the position that `outcomes` describe.
+    ///
+    /// # Errors
+    /// As [`Engine::open`].
+    pub fn open_reader(
+        volume: Arc<dyn PageVolume>,
+        shared_buffers_pages: usize,
+        outcomes: &Outcomes,
+    ) -> PgResult<Arc<Self>> {
+        let pool = BufferPool::new(volume, shared_buffers_pages);
+        pool.begin_replay();
+        let txns = TxnManager::open_at(Arc::new(Space::open(&pool)?), Xid::new(outcomes.settled))?;
+        txns.replay(outcomes)?;
+        Ok(Self::over(txns))
+    }
+
+    /// On a reader: brings lengths and handles up to date after records were applied to these pages (sorted).
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn after_replay(&self, changed: &[PageId]) -> PgResult<()> {
+        if self.space.after_replay(changed)? {
+            self.close_freed();
+            let heaps: Vec<_> = self.heaps.read().values().cloned().collect();
+            heaps.iter().try_for_each(|heap| heap.reopen_visibility_map())?;
+        }
+        Ok(())
+    }
+
+    /// Makes a reader that has replayed the whole log the writer.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn promote(&self) -> PgResult<()> {
+        let trees: Vec<_> = self.btrees.read().values().cloned().collect();
+        trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
+        self.pool.end_replay();
+        Ok(())
+    }
+
+    fn over(txns: TxnManager) -> Arc<Self> {
+        Arc::new(Self {
+            pool: txns.space().pool().clone(),
+            space: txns.space().clone(),
             txns,
             heaps: RwLock::default(),
             btrees: RwLock::default(),
             gists: RwLock::default(),
-        }))
+        })
     }
 
     /// An engine over a new volume in memory, for tests; and that volume, which can check it and crash.
@@ -181,11 +223,15 @@ impl Engine {
     pub fn sweep_storage(&self) -> PgResult<usize> {
         let freed = self.txns.sweep_relations()?;
         if freed > 0 {
-            let exists = |node: &RelNode| matches!(self.space.relation(RelKey::main(*node)), Ok(Some(_)));
-            self.heaps.write().retain(|node, _| exists(node));
-            self.btrees.write().retain(|node, _| exists(node));
-            self.gists.write().retain(|node, _| exists(node));
+            self.close_freed();
         }
         Ok(freed)
+    }
+
+    fn close_freed(&self) {
+        let exists = |node: &RelNode| matches!(self.space.relation(RelKey::main(*node)), Ok(Some(_)));
+        self.heaps.write().retain(|node, _| exists(node));
+        self.btrees.write().retain(|node, _| exists(node));
+        self.gists.write().retain(|node, _| exists(node));
     }
 }

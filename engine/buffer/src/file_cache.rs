@@ -97,8 +97,17 @@ impl FileCache {
         None
     }
 
+    /// The page has changed outside the pool.
+    pub(crate) fn forget(&self, id: PageId) {
+        let index = &mut *self.index.lock();
+        if let Some(place) = index.places.get(&id) {
+            index.slots[*place].lsn = None;
+        }
+    }
+
     pub(crate) fn contains(&self, id: PageId) -> bool {
-        self.index.lock().places.contains_key(&id)
+        let index = self.index.lock();
+        index.places.get(&id).is_some_and(|place| index.slots[*place].lsn.is_some())
     }
 
     pub(crate) fn pages(&self) -> Vec<PageId> {

@@ -20,6 +20,8 @@ use crate::mtr::Mtr;
 use crate::reader::Reader;
 use crate::volume::PageVolume;
 
+mod replay;
+
 /// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.
 const MAX_USAGE: u8 = 4;
 /// Shards hold at least so many frames, so that a small pool is not split into useless parts.
@@ -56,6 +58,7 @@ pub(crate) struct PoolInner {
     checks_redo: AtomicBool,
     reader: Reader,
     file_cache: OnceLock<FileCache>,
+    replay: replay::Replay,
 }
 
 /// The read points of the fetches under way, and the floor announced to the volume.
@@ -139,6 +142,7 @@ impl BufferPool {
                 checks_redo: AtomicBool::new(true),
                 reader: Reader::default(),
                 file_cache: OnceLock::new(),
+                replay: replay::Replay::default(),
             }),
         }
     }
@@ -239,9 +243,10 @@ impl BufferPool {
             }
             let mut table = shard.table.write();
             let is_known = table.places.contains_key(id) || table.loading.contains_key(id);
-            (!is_known).then(|| {
+            (!is_known).then(move || {
                 table.loading.insert(*id, Arc::default());
-                Fetching { shard, id: *id }
+                drop(table);
+                self.begin_fetch(*id)
             })
         };
         let fetching: Vec<Fetching<'_>> = ids.iter().filter_map(begin).collect();
@@ -253,9 +258,7 @@ impl BufferPool {
         let pages = blocking(|| self.inner.volume.read_pages(&ids, at));
         self.end_read(at, pages.iter().flatten().count());
         for (fetching, page) in fetching.into_iter().zip(pages) {
-            if let Ok(page) = page {
-                self.take_in(fetching, page, access);
-            }
+            let _ = page.and_then(|page| self.take_in(fetching, page, access));
         }
     }
 
@@ -386,33 +389,43 @@ impl BufferPool {
 
     /// Fetches a page whose `loading` entry is ours.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
-        let fetching = Fetching { shard: self.shard(id), id };
         assert_no_latch_held("fetching a page");
+        let fetching = self.begin_fetch(id);
         if let Some(page) = self.inner.file_cache.get().and_then(|cache| cache.read(id)) {
-            return Ok(PinnedPage::new(id, self.take_in(fetching, page, access)));
+            return Ok(PinnedPage::new(id, self.take_in(fetching, page, access)?));
         }
         // The read point is taken after the entry was made: between the two, nobody else can have fetched
         // the page, changed it, and dropped it again.
         let at = self.begin_read();
         let fetched = self.inner.volume.read_page(id, at);
         self.end_read(at, usize::from(fetched.is_ok()));
-        Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)))
+        Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)?))
+    }
+
+    fn begin_fetch(&self, id: PageId) -> Fetching<'_> {
+        let replay = self.inner.replay.lock().map(|mut core| {
+            core.begin_fetch(id);
+            &self.inner.replay
+        });
+        Fetching { shard: self.shard(id), id, replay }
     }
 
     /// Installs a page that was fetched, and lets those go on who wait for it.
-    fn take_in(&self, fetching: Fetching<'_>, page: Page, access: Access) -> Frame {
-        let Fetching { shard, id } = fetching;
+    fn take_in(&self, mut fetching: Fetching<'_>, mut page: Page, access: Access) -> PgResult<Frame> {
+        let Fetching { shard, id, .. } = fetching;
+        let mut core = fetching.replay.take().map(|replay| replay.core.lock());
+        core.iter_mut().try_for_each(|core| core.finish_fetch(&mut page)).map_err(replay::broken)?;
         let table = shard.table.write();
         assert!(!table.places.contains_key(&id), "only the holder of the loading entry installs a page");
         let frame = new_frame(page);
         self.install(shard, table, id, frame.clone(), access);
         drop(fetching);
-        frame
+        Ok(frame)
     }
 
     fn begin_read(&self) -> Lsn {
         let mut points = self.inner.read_points.lock();
-        let at = self.vdl();
+        let at = self.vdl().max(self.inner.replay.applied());
         *points.in_flight.entry(at).or_insert(0) += 1;
         at
     }
@@ -557,10 +570,15 @@ impl Loading {
 struct Fetching<'a> {
     shard: &'a Shard,
     id: PageId,
+    /// On a reader: who keeps the page's records meanwhile.
+    replay: Option<&'a replay::Replay>,
 }
 
 impl Drop for Fetching<'_> {
     fn drop(&mut self) {
+        if let Some(replay) = self.replay {
+            replay.core.lock().abandon_fetch(self.id);
+        }
         if let Some(loading) = self.shard.table.write().loading.remove(&self.id) {
             *loading.done.lock() = true;
             loading.finished.notify_all();

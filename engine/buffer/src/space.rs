@@ -18,6 +18,7 @@ mod control;
 mod directory;
 mod extents;
 mod relation;
+mod replay;
 mod sweep;
 
 pub use control::{Ceiling, Register};
@@ -31,6 +32,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Op, PageId, PageKind, PatchTarget};
 
 use crate::latch::PinnedPage;
+use crate::mtr::Mtr;
 use crate::pool::{Access, BufferPool};
 use control::Control;
 use directory::Directory;
@@ -161,6 +163,16 @@ impl Space {
         self.control.set_register(&self.pool, which, value)
     }
 
+    /// Counts a commit that readers must take locks for, as the first change of its mini-transaction.
+    pub fn count_exclusive_commit(&self, mtr: &mut Mtr<'_>) {
+        self.control.count_exclusive_commit(mtr);
+    }
+
+    /// How many there were. A reader that has only their records learns from this that it has missed one.
+    pub fn exclusive_commits(&self) -> u64 {
+        self.control.exclusive_commits()
+    }
+
     /// Makes an empty relation fork that belongs to transaction `creator` (0: to everybody, for good).
     ///
     /// # Errors
@@ -181,7 +193,11 @@ impl Space {
         if let Some(relation) = cached {
             return Ok(Some(relation));
         }
-        let opened = Arc::new(Relation::open(&self.pool, key, root)?);
+        let root = self.pool.pin(root)?;
+        // Latched until the directory has the handle: replay either finds it there, or has changed the page before.
+        let root = root.read();
+        let opened = Arc::new(Relation::new(key, root.page_id()));
+        opened.load(&root)?;
         // Two may open it at once; all must use the same handle, for its length is kept there.
         Ok(self.directory.write().find_mut(key).map(|entry| entry.relation.get_or_insert(opened).clone()))
     }
@@ -223,6 +239,11 @@ impl Space {
     #[inline]
     pub fn page_of(&self, relation: &Relation, block: BlockNo) -> PgResult<PageId> {
         relation.page_of(&self.pool, block)
+    }
+
+    /// Pins a block if neither it nor the map that leads to it has to be fetched. Never blocks.
+    pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
+        self.pool.pin_cached(relation.known_page_of(block)?, Access::Normal)
     }
 
     /// Pins a block.

@@ -290,6 +290,16 @@ impl DatabaseCache {
         (last <= snapshot).then_some(last)
     }
 
+    /// Anything may have changed at `lsn`, which no snapshot includes yet: rules 2 and 3 for all keys at once.
+    pub(crate) fn invalidate(&self, lsn: Lsn) {
+        self.last_change.fetch_max(lsn.get(), Ordering::AcqRel);
+        for shard in &self.shards {
+            let mut shard = shard.write();
+            shard.floor = shard.floor.max(lsn);
+            shard.entries.clear();
+        }
+    }
+
     /// Forgets everything read so far; true answers are read again.
     pub fn clear(&self) {
         for shard in &self.shards {

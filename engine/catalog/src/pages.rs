@@ -95,6 +95,7 @@ impl<'a> PageStore<'a> {
 
     /// Notes what the change of these rows makes void, and lets the next call see it.
     fn changed(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
+        self.txn.note_catalog_change()?;
         self.txn.advance_command()?;
         for row in rows {
             self.session.note_change(keys_of_row(catalog.oid, row)?);
@@ -116,6 +117,7 @@ impl<'a> PageStore<'a> {
     pub fn overwrite(&self, catalog: &'static SystemCatalog, id: RowId, row: &[Datum]) -> PgResult<bool> {
         let mut tuple = Vec::new();
         form_tuple(&catalog.desc, row, &mut tuple)?;
+        self.txn.note_catalog_change()?;
         let pending = self.session.begin_overwrite(keys_of_row(catalog.oid, row)?);
         if !self.heap(catalog)?.update_in_place(Tid::new(id.block, id.slot), &tuple)? {
             return Ok(false);

@@ -30,6 +30,8 @@ pub struct Catalog {
     shared: Arc<DatabaseCache>,
     databases: RwLock<FxHashMap<Oid, Arc<DatabaseCache>>>,
     oids: OidAllocator,
+    /// The last [`Catalog::invalidate`], which holds for databases without a cache too.
+    invalidated: AtomicU64,
 }
 
 impl Catalog {
@@ -41,8 +43,19 @@ impl Catalog {
     /// A session's part, for sessions of this database.
     pub fn session(&self, database: Oid) -> SessionCatalog {
         let known = self.databases.read().get(&database).cloned();
-        let own = known.unwrap_or_else(|| self.databases.write().entry(database).or_default().clone());
+        let new = || {
+            let cache = Arc::<DatabaseCache>::default();
+            cache.invalidate(Lsn::new(self.invalidated.load(Ordering::Acquire)));
+            cache
+        };
+        let own = known.unwrap_or_else(|| self.databases.write().entry(database).or_insert_with(new).clone());
         SessionCatalog { database, own, shared: self.shared.clone(), local: LocalCatalog::default() }
+    }
+
+    /// On a reader: the writer has changed catalogs at or before `lsn`. Called before a snapshot can be taken there.
+    pub fn invalidate(&self, lsn: Lsn) {
+        self.invalidated.store(lsn.get(), Ordering::Release);
+        self.databases.read().values().chain([&self.shared]).for_each(|cache| cache.invalidate(lsn));
     }
 
     pub(crate) fn oids(&self) -> &OidAllocator {

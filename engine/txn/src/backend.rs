@@ -12,6 +12,7 @@ use redoubt_error::PgResult;
 
 use crate::combo::ComboCommands;
 use crate::interrupts::Interrupts;
+use crate::journal::Effects;
 use crate::locks::{HeldLocks, LockMode, LockTag};
 use crate::rowlocks::HeldRowLock;
 use crate::xid::Xid;
@@ -60,6 +61,8 @@ pub struct Backend {
     /// Changed only under the lock of the shard that has the tag.
     pub(crate) waiting_for: Mutex<Option<(LockTag, LockMode)>>,
     pub(crate) row_locks: Mutex<Vec<HeldRowLock>>,
+    /// What its next commit has to tell readers.
+    pub(crate) effects: Mutex<Effects>,
     pub(crate) wait_log: Mutex<Option<WaitLog>>,
 }
 
@@ -81,6 +84,7 @@ impl Backend {
             granted: AtomicBool::new(false),
             waiting_for: Mutex::new(None),
             row_locks: Mutex::default(),
+            effects: Mutex::default(),
             wait_log: Mutex::new(None),
         }
     }

@@ -22,6 +22,10 @@ pub enum Interrupt {
     IdleSessionTimeout = 16,
     /// The client has gone away.
     ClientGone = 32,
+    /// On a reader: it has kept replay waiting for a lock, or its database was dropped.
+    RecoveryConflict = 64,
+    /// On a reader: the writer no longer keeps what its snapshots need.
+    SnapshotTooOld = 128,
 }
 
 /// One connection's pending interrupts. Anyone may raise one; the connection's own thread checks.
@@ -66,6 +70,15 @@ impl Interrupts {
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
         if is(Interrupt::ClientGone) {
             return fatal(code::CONNECTION_FAILURE, "connection to client lost");
+        }
+        if is(Interrupt::RecoveryConflict) {
+            return fatal(
+                code::T_R_SERIALIZATION_FAILURE,
+                "terminating connection due to conflict with recovery",
+            );
+        }
+        if is(Interrupt::SnapshotTooOld) {
+            return fatal(code::SNAPSHOT_TOO_OLD, "snapshot too old");
         }
         if is(Interrupt::Terminate) {
             return fatal(code::ADMIN_SHUTDOWN, "terminating connection due to administrator command");

@@ -133,7 +133,7 @@ impl Modes {
 }
 
 /// What is locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum LockTag {
     /// A table, index, sequence or view; database 0 for shared ones.
     Relation {

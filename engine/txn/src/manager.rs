@@ -1,7 +1,7 @@
 //! The transaction manager: numbers, commits, snapshots, horizons.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId, Backends};
 use crate::exported::Exported;
+use crate::journal::{Commit, Journal};
 use crate::locks::LockManager;
 use crate::rowlocks::RowLocks;
 use crate::snapshot::{Horizon, Shared, Snapshot};
@@ -41,10 +42,11 @@ pub(crate) struct Inner {
     pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
     /// Held while a number is given out.
     assigning: Mutex<()>,
-    next_xid: AtomicU64,
+    pub(crate) next_xid: AtomicU64,
     /// All transactions below have failed, or committed at or below what VDL was at some time.
-    settled: AtomicU64,
+    pub(crate) settled: AtomicU64,
     settling: Mutex<()>,
+    pub(crate) journal: OnceLock<Journal>,
 }
 
 impl TxnManager {
@@ -53,8 +55,16 @@ impl TxnManager {
     /// # Errors
     /// What the volume says.
     pub fn open(space: Arc<Space>) -> PgResult<Self> {
+        Self::open_at(space, Xid::new(u64::MAX))
+    }
+
+    /// Opens them for a reader, which goes by the status pages below `settled` and by [`TxnManager::replay`] from there.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn open_at(space: Arc<Space>, settled: Xid) -> PgResult<Self> {
         let status = StatusLog::open(&space)?;
-        let next = Xid::new(space.ceiling(Ceiling::Xid));
+        let next = Xid::new(space.ceiling(Ceiling::Xid)).min(settled);
         let backends = Arc::<Backends>::default();
         Ok(Self {
             inner: Arc::new(Inner {
@@ -69,6 +79,7 @@ impl TxnManager {
                 next_xid: AtomicU64::new(next.get()),
                 settled: AtomicU64::new(next.get()),
                 settling: Mutex::new(()),
+                journal: OnceLock::new(),
             }),
         })
     }
@@ -154,8 +165,10 @@ impl TxnManager {
     /// What nobody needs any more. The answer stays right for ever; a later one may allow more.
     pub fn horizon(&self) -> Horizon {
         let inner = &self.inner;
-        let mut xmin = Xid::new(inner.settled.load(Ordering::Acquire));
-        let mut lsn = inner.space.pool().vdl();
+        let settled = Xid::new(inner.settled.load(Ordering::Acquire));
+        let (of_readers, xmin) =
+            inner.journal.get().map_or((Lsn::MAX, settled), |journal| *journal.held.lock());
+        let (mut lsn, mut xmin) = (inner.space.pool().vdl().min(of_readers), xmin.min(settled));
         let directory = inner.table.directory();
         // No exporter lets go meanwhile: its snapshot could have passed to a backend that was looked at before.
         let _exported = inner.exported.read();
@@ -165,7 +178,7 @@ impl TxnManager {
                 xmin = xmin.min(kept_xmin);
             }
         });
-        Horizon { txns: inner.clone(), lsn, xmin, directory }
+        Horizon { txns: inner.clone(), lsn, xmin, settled, of_readers, directory }
     }
 
     /// What has become of a transaction by now.
@@ -260,13 +273,19 @@ impl TxnManager {
 impl Inner {
     /// Gives out the next number to a transaction or subtransaction of `backend`.
     pub(crate) fn assign(&self, backend: BackendId) -> PgResult<Xid> {
+        if self.space.pool().is_replaying() {
+            let message = "cannot assign TransactionIds during recovery";
+            return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
+        }
         let _turn = self.assigning.lock();
         let xid = Xid::new(self.next_xid.load(Ordering::Relaxed));
         if xid.get() >= self.space.ceiling(Ceiling::Xid) {
             self.space.raise_ceiling(Ceiling::Xid, xid.get() + CEILING_STEP)?;
         }
         self.status.ensure_page(&self.space, xid)?;
-        self.table.make_room(xid, Xid::new(self.settled.load(Ordering::Acquire)));
+        let settled = Xid::new(self.settled.load(Ordering::Acquire));
+        self.table
+            .make_room(xid, self.journal.get().map_or(settled, |journal| journal.held.lock().1.min(settled)));
         self.table.set_running(xid, backend);
         // A snapshot that sees the number as given out finds its state in the table.
         self.next_xid.store(xid.get() + 1, Ordering::Release);
@@ -274,9 +293,17 @@ impl Inner {
     }
 
     /// Commits `xids` (sorted): their status bits, one record, and the table told before it can be durable.
-    pub(crate) fn commit(&self, xids: &[Xid]) -> PgResult<Lsn> {
-        let lsn = self.status.commit(&self.space, xids, now_us(), |lsn| {
+    pub(crate) fn commit(&self, backend: &Backend, xids: &[Xid]) -> PgResult<Lsn> {
+        let (time_us, journal) = (now_us(), self.journal.get());
+        let mut effects = std::mem::take(&mut *backend.effects.lock());
+        if journal.is_some() {
+            effects.locks.extend(backend.held.lock().exclusive());
+        }
+        let lsn = self.status.commit(&self.space, xids, time_us, !effects.locks.is_empty(), |lsn| {
             xids.iter().for_each(|&xid| self.table.set_committed(xid, lsn));
+            if let Some(journal) = journal {
+                journal.commits.lock().push_back(Commit { lsn, time_us, xids: xids.to_vec(), effects });
+            }
         })?;
         self.locks.note_commit(lsn);
         Ok(lsn)
@@ -284,9 +311,23 @@ impl Inner {
 
     /// Moves the settled mark over transactions that have failed, or committed at or below `vdl`.
     fn settle(&self, vdl: Lsn, next: Xid) {
-        let Some(_turn) = self.settling.try_lock() else { return };
+        if let Some(_turn) = self.settling.try_lock() {
+            self.settle_some(vdl, next, SETTLE_STEPS);
+        }
+    }
+
+    pub(crate) fn settle_all(&self) {
+        let _turn = self.settling.lock();
+        self.settle_some(
+            self.space.pool().vdl(),
+            Xid::new(self.next_xid.load(Ordering::Acquire)),
+            usize::MAX,
+        );
+    }
+
+    fn settle_some(&self, vdl: Lsn, next: Xid, steps: usize) {
         let mut settled = Xid::new(self.settled.load(Ordering::Relaxed));
-        for _ in 0..SETTLE_STEPS {
+        for _ in 0..steps {
             let is_settled = settled < next
                 && match self.table.state(settled) {
                     Some(XidState::Running(_)) => false,

@@ -211,6 +211,10 @@ pub struct Horizon {
     pub(crate) txns: Arc<Inner>,
     pub(crate) lsn: Lsn,
     pub(crate) xmin: Xid,
+    /// Every transaction below has ended, though not for every snapshot.
+    pub(crate) settled: Xid,
+    /// The oldest snapshot of any reader.
+    pub(crate) of_readers: Lsn,
     pub(crate) directory: Arc<Directory>,
 }
 
@@ -223,6 +227,11 @@ impl Horizon {
     /// Every transaction below is settled for every snapshot.
     pub fn xmin(&self) -> Xid {
         self.xmin
+    }
+
+    /// Whether nobody can be on the way to an index page that left its tree at `lsn`, when `next_xid` was next.
+    pub fn may_recycle(&self, next_xid: Xid, lsn: Lsn) -> bool {
+        next_xid < self.xmin && lsn <= self.of_readers
     }
 
     /// Whether every snapshot, now and later, sees `xid` as committed.
@@ -248,6 +257,9 @@ impl Horizon {
     pub fn has_committed(&self, xid: Xid) -> Result<bool, StatusMissing> {
         match self.directory.state(xid) {
             Some(state) => Ok(matches!(state, XidState::Committed(_))),
+            None if xid.is_normal() && xid < self.settled => {
+                self.txns.status.has_committed(&self.txns.space, xid)
+            }
             None => self.all_see(xid),
         }
     }
@@ -263,7 +275,7 @@ impl Horizon {
         match self.directory.state(xid) {
             Some(XidState::Aborted) => Ok(true),
             Some(_) => Ok(false),
-            None if xid < self.xmin => Ok(!self.txns.status.has_committed(&self.txns.space, xid)?),
+            None if xid < self.settled => Ok(!self.txns.status.has_committed(&self.txns.space, xid)?),
             None => Ok(false),
         }
     }

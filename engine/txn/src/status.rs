@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{
-    Access, BlockNo, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
+    BlockNo, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, TRANSACTION_STATUS_NODE, kinds,
 };
 use redoubt_error::PgResult;
 use redoubt_page::{MAX_MTR_PAGES, Op, PatchTarget};
@@ -60,8 +60,7 @@ impl StatusLog {
             // Below the ceiling, but none of its neighbours was ever used.
             return Ok(false);
         }
-        let page = space.page_of(&self.relation, block_of(xid)).map_err(|_| missing)?;
-        let pin = space.pool().pin_cached(page, Access::Normal).ok_or(missing)?;
+        let pin = space.pin_cached(&self.relation, block_of(xid)).ok_or(missing)?;
         let (byte, shift) = place_of(xid);
         let bits = pin.read().special().get(byte).copied().unwrap_or(0);
         Ok(bits >> shift & 0b11 == COMMITTED)
@@ -80,14 +79,19 @@ impl StatusLog {
         space: &Space,
         xids: &[Xid],
         time_us: i64,
+        is_exclusive: bool,
         on_cpl: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let mut groups = Vec::with_capacity(1);
         for group in xids.chunk_by(|a, b| block_of(*a) == block_of(*b)) {
             groups.push((space.pin(&self.relation, block_of(group[0]))?, group));
         }
-        let max_bytes = groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(BITS_BYTES + 64)).sum();
-        let mut mtr = space.pool().begin_mtr(groups.len(), max_bytes)?;
+        let max_bytes: usize =
+            groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(BITS_BYTES + 64)).sum();
+        let mut mtr = space.pool().begin_mtr(groups.len() + 1, max_bytes + 32)?;
+        if is_exclusive {
+            space.count_exclusive_commit(&mut mtr);
+        }
         for (pin, group) in &groups {
             mark_committed(&mut mtr, pin, group, time_us);
         }

@@ -259,6 +259,18 @@ impl Txn {
         self.txns.take_snapshot(&self.backend, self.command())
     }
 
+    /// Notes that readers' catalog caches must be invalidated when this transaction commits.
+    ///
+    /// # Errors
+    /// As [`Txn::xid`]: a change in place needs a commit record to travel with.
+    pub fn note_catalog_change(&self) -> PgResult<()> {
+        if self.txns.inner.journal.get().is_some() {
+            self.xid()?;
+            self.backend.effects.lock().changes_catalog = true;
+        }
+        Ok(())
+    }
+
     /// The innermost subtransaction.
     pub fn current_sub(&self) -> SubId {
         self.state.lock().levels.last().map_or(SubId::TOP, |level| level.sub)
@@ -380,7 +392,7 @@ impl Txn {
         let mut xids = top.committed;
         xids.push(xid);
         xids.sort_unstable();
-        match self.txns.inner.commit(&xids) {
+        match self.txns.inner.commit(&self.backend, &xids) {
             Ok(lsn) => {
                 self.backend.depend_on(lsn);
                 self.release(&xids, lsn);

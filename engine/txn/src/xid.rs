@@ -4,7 +4,9 @@ use std::fmt;
 
 /// A transaction's or subtransaction's number. 64 bits: never reused, never frozen.
 #[repr(transparent)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub struct Xid(u64);
 
 impl Xid {

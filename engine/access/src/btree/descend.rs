@@ -68,8 +68,10 @@ impl BTree {
 
     /// Where to start looking for a node at `level`.
     fn root_for(&self, level: u16) -> PgResult<BlockNo> {
+        // A reader is not told of a new root, and an old one may have been recycled.
+        let is_known = !self.pool().is_replaying();
         let (block, root_level) = self.cached_root();
-        if root_level >= level {
+        if is_known && root_level >= level {
             return Ok(block);
         }
         let (block, root_level) = self.reload_root()?;

@@ -55,6 +55,9 @@ impl BTree {
 
     /// Removes those of some entries of one leaf (keys with places) whose rows are dead; false if no row is.
     pub(super) fn remove_dead(&self, heap: &Heap, keys: &[&[u8]]) -> PgResult<bool> {
+        if self.pool().is_replaying() {
+            return Ok(false);
+        }
         let leaf = self.find(keys[0], 0)?;
         let judged_at = leaf.pin.read().lsn();
         let horizon = self.txns.horizon();
@@ -205,7 +208,7 @@ impl BTree {
             let mut free = self.free.hold();
             let page = pin.read();
             let node = Node::new(&page)?;
-            if (node.is_deleted() || node.is_free()) && node.deleted_by() < horizon.xmin() {
+            if (node.is_deleted() || node.is_free()) && horizon.may_recycle(node.deleted_by(), page.lsn()) {
                 free.found(block);
             }
         }

@@ -135,7 +135,7 @@ impl Gist {
             let mut free = self.free.hold();
             let page = pin.read();
             let node = Node::new(&page)?;
-            if node.is_deleted() && node.links().deleted_by < horizon.xmin() {
+            if node.is_deleted() && horizon.may_recycle(node.links().deleted_by, page.lsn()) {
                 free.found(block);
             }
         }

@@ -51,7 +51,9 @@ impl VisibilityMap {
             match &*relation {
                 Some(relation) => relation.clone(),
                 None => {
-                    let made = space.create_relation(RelKey { node, fork: Fork::Visibility }, 0)?;
+                    let key = RelKey { node, fork: Fork::Visibility };
+                    // A promoted reader may have opened the table while the writer before made the fork.
+                    let made = space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok)?;
                     relation.insert(made).clone()
                 }
             }
@@ -145,7 +147,14 @@ impl Heap {
     /// this did not change in between: otherwise vacuum may have removed the entry, its row, and marked the block
     /// since the entry was read.
     pub fn visibility_marks(&self) -> u64 {
-        self.map.marked.load(Ordering::SeqCst)
+        self.map.marked.load(Ordering::SeqCst) + self.pool().replayed_map_changes()
+    }
+
+    /// On a reader: the writer may have made the map's fork.
+    pub(crate) fn reopen_visibility_map(&self) -> PgResult<()> {
+        *self.map.relation.write() =
+            self.space.relation(RelKey { node: self.node(), fork: Fork::Visibility })?;
+        Ok(())
     }
 
     /// The map page for vacuum to set a bit in.

@@ -7,6 +7,7 @@ use redoubt_page::{Op, PageId, PatchTarget};
 use crate::fields::{u32_at, u64_at};
 use crate::kinds;
 use crate::latch::PinnedPage;
+use crate::mtr::Mtr;
 use crate::pool::BufferPool;
 use crate::space::{damaged, directory};
 
@@ -25,6 +26,8 @@ pub(super) const AT_FRONTIER: usize = 56;
 pub(super) const AT_FREE_HEAD: usize = 64;
 const AT_REGISTERS: usize = 72;
 const REGISTERS: usize = 8;
+/// In the place of register 1.
+const AT_EXCLUSIVE_COMMITS: usize = AT_REGISTERS + 8;
 const SPECIAL_BYTES: usize = AT_REGISTERS + REGISTERS * 8;
 
 /// A kind of id that is given out in order and must never be given out twice.
@@ -45,8 +48,6 @@ pub enum Ceiling {
 pub enum Register {
     /// Which version of the bootstrap facts the catalog was made from; 0 while it is not complete.
     CatalogVersion = 0,
-    /// Changes whenever cached plans and descriptors of other instances are out of date.
-    CatalogGeneration = 1,
     /// Free for the session layer.
     Session = 2,
     /// A checksum of the facts that the catalogs were last compared with; 0 if they never were.
@@ -60,6 +61,7 @@ pub(super) struct Control {
     numbers: Mutex<Numbers>,
 }
 
+#[derive(Default)]
 struct Numbers {
     ceilings: [u64; 4],
     registers: [u64; REGISTERS],
@@ -103,10 +105,27 @@ impl Control {
             return Err(damaged(CONTROL_PAGE, "unknown volume format"));
         }
         let system_identifier = u64_at(special, AT_SYSTEM_IDENTIFIER);
-        let ceilings = std::array::from_fn(|which| u64_at(special, AT_CEILINGS + which * 8));
-        let registers = std::array::from_fn(|which| u64_at(special, AT_REGISTERS + which * 8));
         drop(guard);
-        Ok(Self { page, system_identifier, numbers: Mutex::new(Numbers { ceilings, registers }) })
+        let control = Self { page, system_identifier, numbers: Mutex::default() };
+        control.reload();
+        Ok(control)
+    }
+
+    pub(super) fn reload(&self) {
+        let mut numbers = self.numbers.lock();
+        let page = self.page.read();
+        numbers.ceilings = std::array::from_fn(|which| u64_at(page.special(), AT_CEILINGS + which * 8));
+        numbers.registers = std::array::from_fn(|which| u64_at(page.special(), AT_REGISTERS + which * 8));
+    }
+
+    pub(super) fn count_exclusive_commit(&self, mtr: &mut Mtr<'_>) {
+        let page = mtr.latch(&self.page);
+        let count = u64_at(mtr.page(page).special(), AT_EXCLUSIVE_COMMITS) + 1;
+        mtr.change(page, &patch_u64(AT_EXCLUSIVE_COMMITS, &count.to_le_bytes()));
+    }
+
+    pub(super) fn exclusive_commits(&self) -> u64 {
+        u64_at(self.page.read().special(), AT_EXCLUSIVE_COMMITS)
     }
 
     pub(super) fn page(&self) -> &PinnedPage {

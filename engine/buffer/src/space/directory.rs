@@ -43,6 +43,8 @@ pub(super) struct Entry {
 #[derive(Default)]
 pub(super) struct Directory {
     entries: FxHashMap<RelKey, Entry>,
+    /// Whose roots pages were when the directory was read; only readers ask.
+    roots: FxHashMap<PageId, RelKey>,
     pages: Vec<PageId>,
     /// Pages below this index were full when last looked at.
     first_with_room: usize,
@@ -61,6 +63,7 @@ impl Directory {
             directory.pages.push(id);
             for (slot, item) in page.items() {
                 let (key, entry) = decode(&page, slot, item)?;
+                directory.roots.insert(entry.root, key);
                 if directory.entries.insert(key, entry).is_some() {
                     return Err(damaged(id, "a relation has two entries"));
                 }
@@ -71,6 +74,23 @@ impl Directory {
             };
         }
         Ok(directory)
+    }
+
+    /// Takes the entries of one that was read later. Open relations keep their handles.
+    pub(super) fn replace(&mut self, later: Self) {
+        for (key, old) in std::mem::replace(self, later).entries {
+            if let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.root == old.root) {
+                entry.relation = old.relation;
+            }
+        }
+    }
+
+    pub(super) fn lies_on_any(&self, sorted: &[PageId]) -> bool {
+        self.pages.iter().any(|page| sorted.binary_search(page).is_ok())
+    }
+
+    pub(super) fn open_with_roots(&self, pages: &[PageId]) -> Vec<Arc<Relation>> {
+        pages.iter().filter_map(|page| self.find(*self.roots.get(page)?)?.relation.clone()).collect()
     }
 
     pub(super) fn find(&self, key: RelKey) -> Option<&Entry> {

@@ -96,10 +96,13 @@ impl Relation {
         }
     }
 
-    pub(super) fn open(pool: &BufferPool, key: RelKey, root: PageId) -> PgResult<Self> {
-        let relation = Self::new(key, root);
-        let pin = pool.pin(root)?;
-        let page = pin.read();
+    pub(super) fn reload(&self, pool: &BufferPool) -> PgResult<()> {
+        self.load(&pool.pin(self.root)?.read())
+    }
+
+    /// Takes the length and the first extents from the root page, which is latched.
+    pub(super) fn load(&self, page: &Page) -> PgResult<()> {
+        let Self { key, root, .. } = *self;
         let special = page.special();
         if page.kind() != kinds::RELATION_ROOT || special.len() != ROOT_SPECIAL_BYTES {
             return Err(damaged(root, "it is not a relation's root"));
@@ -107,13 +110,12 @@ impl Relation {
         if u32_at(special, AT_NODE) != key.node.0 || special[AT_FORK] != key.fork as u8 {
             return Err(damaged(root, "it is another relation's root"));
         }
-        relation.nblocks.store(u32_at(special, usize::from(AT_NBLOCKS)), Ordering::Release);
-        relation.high_water.store(u32_at(special, AT_HIGH_WATER), Ordering::Release);
         for slot in 0..page.slot_count().min(DIRECT as u16) {
-            relation.extents.set(u64::from(slot), extent_entry(&page, slot)?);
+            self.extents.set(u64::from(slot), extent_entry(page, slot)?);
         }
-        drop(page);
-        Ok(relation)
+        self.high_water.store(u32_at(special, AT_HIGH_WATER), Ordering::Release);
+        self.nblocks.store(u32_at(special, usize::from(AT_NBLOCKS)), Ordering::Release);
+        Ok(())
     }
 
     /// Which relation fork this is.
@@ -152,9 +154,28 @@ impl Relation {
     #[inline]
     pub(super) fn page_of(&self, pool: &BufferPool, block: BlockNo) -> PgResult<PageId> {
         if block >= self.nblocks() {
-            return Err(self.no_such_block(block));
+            self.check_beyond_length(pool, block)?;
         }
         self.page_of_unchecked(pool, block)
+    }
+
+    /// On a reader, pages may lead to a block before the length has been read again; and vacuum cuts empty blocks off under
+    /// a scan, which may still read them, also once the reader has been promoted.
+    #[cold]
+    fn check_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
+        // The writer publishes lengths under this lock.
+        let _tail = self.tail.lock();
+        if pool.is_replaying() {
+            self.reload(pool)?;
+        }
+        let end = if pool.has_replayed() { self.high_water() } else { self.nblocks() };
+        if block < end { Ok(()) } else { Err(self.no_such_block(block)) }
+    }
+
+    pub(super) fn known_page_of(&self, block: BlockNo) -> Option<PageId> {
+        let position = u64::from(block) + 1;
+        let extent = self.extents.get(position / EXTENT_PAGES) & !FRESH;
+        (extent != 0).then(|| PageId::new(extent * EXTENT_PAGES + position % EXTENT_PAGES))
     }
 
     #[inline]

@@ -136,6 +136,13 @@ impl HeldLocks {
         self.by_tag.iter().flat_map(|(&tag, held)| fast(held).iter().map(move |mode| (tag, mode))).collect()
     }
 
+    /// Relations and other objects that are held in ACCESS EXCLUSIVE mode.
+    pub(crate) fn exclusive(&self) -> impl Iterator<Item = LockTag> {
+        let held = self.by_tag.iter().filter(|(_, held)| held.modes().has(LockMode::AccessExclusive));
+        held.map(|(tag, _)| *tag)
+            .filter(|tag| matches!(tag, LockTag::Relation { .. } | LockTag::Object { .. }))
+    }
+
     /// Whether a mode that conflicts with `mode` is held on `tag`.
     pub(super) fn is_in_the_way(&self, tag: LockTag, mode: LockMode) -> bool {
         self.by_tag.get(&tag).is_some_and(|held| held.modes().iter().any(|own| own.conflicts_with(mode)))

@@ -273,6 +273,10 @@ impl LockManager {
     /// # Errors
     /// As [`LockManager::acquire`].
     pub fn wait_for_holders(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) -> PgResult<()> {
+        if mode == LockMode::AccessExclusive {
+            // Holders on readers are waited for there, before the next commit is shown.
+            backend.effects.lock().locks.push(tag);
+        }
         let mut holders = Vec::new();
         self.backends.for_each(|other| {
             if other.id() != backend.id() && other.held.lock().is_in_the_way(tag, mode) {

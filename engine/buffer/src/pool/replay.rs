@@ -1,0 +1,118 @@
+//! A reader's pool: pages change by the writer's records instead of by mini-transactions.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+use redoubt_client::{ReaderCore, StreamError};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, RecordRef, apply};
+
+use super::BufferPool;
+use crate::kinds;
+use crate::latch::{PinnedPage, WriteLatch};
+
+#[derive(Default)]
+pub(super) struct Replay {
+    is_on: AtomicBool,
+    /// Held while records are applied and while a page is installed; README, rule 7.
+    pub(super) core: Mutex<ReaderCore>,
+    /// The position of the pages in memory. Snapshots may be behind it.
+    applied: AtomicU64,
+    map_changes: AtomicU64,
+}
+
+impl Replay {
+    /// The reader's machine, unless this is the writer.
+    pub(super) fn lock(&self) -> Option<MutexGuard<'_, ReaderCore>> {
+        self.is_on.load(Ordering::Acquire).then(|| self.core.lock())
+    }
+
+    pub(super) fn applied(&self) -> Lsn {
+        Lsn::new(self.applied.load(Ordering::Acquire))
+    }
+}
+
+impl BufferPool {
+    /// Makes a new pool a reader's, at its volume's position.
+    pub fn begin_replay(&self) {
+        *self.inner.replay.core.lock() = ReaderCore::new(self.vdl());
+        self.inner.replay.is_on.store(true, Ordering::Release);
+    }
+
+    /// The reader has become the writer.
+    pub fn end_replay(&self) {
+        self.inner.replay.is_on.store(false, Ordering::Release);
+    }
+
+    /// Whether this is a reader's pool.
+    #[inline]
+    pub fn is_replaying(&self) -> bool {
+        self.inner.replay.is_on.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn has_replayed(&self) -> bool {
+        self.inner.replay.applied() > Lsn::ZERO
+    }
+
+    /// A number that changes before replay changes any visibility map.
+    pub fn replayed_map_changes(&self) -> u64 {
+        self.inner.replay.map_changes.load(Ordering::SeqCst)
+    }
+
+    /// Applies the writer's records up to `vdl`. `observe` sees them before any page is read as of `vdl`.
+    ///
+    /// # Errors
+    /// `XX001` when they are not the next ones, or do not fit. The pool must not be used further.
+    pub fn replay(&self, records: &[u8], vdl: Lsn, observe: impl FnOnce(&[RecordRef<'_>])) -> PgResult<()> {
+        let mut core = self.inner.replay.lock().expect("only a reader replays");
+        let accepted = core.accept(records, vdl).map_err(broken)?;
+        observe(accepted.records());
+        accepted.mtrs().try_for_each(|mtr| self.replay_mtr(mtr)).map_err(broken)?;
+        self.inner.replay.applied.store(vdl.get(), Ordering::Release);
+        Ok(())
+    }
+
+    fn replay_mtr(&self, mtr: &[RecordRef<'_>]) -> Result<(), StreamError> {
+        let mut pins: Vec<PinnedPage> = Vec::new();
+        for id in mtr.iter().map(|record| record.header().page_id) {
+            let table = self.shard(id).table.read();
+            match (table.places.get(&id), self.inner.file_cache.get()) {
+                (Some(_), _) if pins.iter().any(|pin| pin.id() == id) => {}
+                (Some(place), _) => pins.push(PinnedPage::new(id, table.slots[*place].frame.clone())),
+                (None, Some(cache)) => cache.forget(id),
+                (None, None) => {}
+            }
+        }
+        let mut latches = latch_all(&mut pins);
+        // Of a page that is not here the kind is not known.
+        if latches.len() < mtr.len() || latches.iter().any(|page| page.guard.kind() == kinds::VISIBILITY_MAP)
+        {
+            self.inner.replay.map_changes.fetch_add(1, Ordering::SeqCst);
+        }
+        for record in mtr {
+            if let Some(page) =
+                latches.iter_mut().find(|page| page.guard.page_id() == record.header().page_id)
+            {
+                apply(&mut page.guard, record)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Records do not say in which order their pages are latched, so only the first latch is waited for.
+fn latch_all(pins: &mut [PinnedPage]) -> Vec<WriteLatch> {
+    loop {
+        let Some((first, others)) = pins.split_first() else { return Vec::new() };
+        let mut latches = vec![first.latch_exclusively()];
+        latches.extend(others.iter().map_while(PinnedPage::try_latch_exclusively));
+        if latches.len() == pins.len() {
+            return latches;
+        }
+        pins.swap(0, latches.len());
+    }
+}
+
+pub(super) fn broken(error: StreamError) -> PgError {
+    PgError::new(code::DATA_CORRUPTED, format!("the writer's records cannot be applied: {error}"))
+}

@@ -1,0 +1,106 @@
+//! Transactions on a reader: it has none that write, and learns of the writer's from the stream.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use redoubt_buffer::{Ceiling, Lsn};
+use redoubt_error::{PgError, PgResult, code};
+
+use crate::backend::{Backend, BackendId};
+use crate::journal::Outcomes;
+use crate::locks::{LockLife, LockMode, LockTag, LockWait};
+use crate::manager::TxnManager;
+use crate::table::XidState;
+use crate::xid::Xid;
+
+/// Stands for all of the writer's backends.
+const WRITER: BackendId = BackendId::new(u32::MAX - 1);
+
+impl TxnManager {
+    /// Enters what became of the writer's transactions, after their records were applied and before a snapshot includes them.
+    ///
+    /// # Errors
+    /// `XX001` when a transaction commits that was not running.
+    pub fn replay(&self, outcomes: &Outcomes) -> PgResult<()> {
+        let inner = &self.inner;
+        // Numbers above the durable ceiling would be given out again by the next writer.
+        let next_xid = outcomes.next_xid.min(inner.space.ceiling(Ceiling::Xid));
+        let settled = self.settled();
+        for xid in (self.next_xid().get()..next_xid).map(Xid::new) {
+            inner.table.make_room(xid, settled);
+            inner.table.set_running(xid, WRITER);
+        }
+        inner.next_xid.fetch_max(next_xid, Ordering::AcqRel);
+        let directory = inner.table.directory();
+        let is_running = |xid: &Xid| directory.state(*xid) == Some(XidState::Running(WRITER));
+        for (xid, lsn) in &outcomes.commits {
+            if !is_running(xid) || lsn.cast_signed() <= 0 {
+                let message = format!("transaction {xid} cannot commit at LSN {lsn}");
+                return Err(PgError::new(code::DATA_CORRUPTED, message));
+            }
+            inner.table.set_committed(*xid, Lsn::new(*lsn));
+        }
+        let ended = (settled.get()..outcomes.settled.min(next_xid)).map(Xid::new);
+        ended.filter(is_running).for_each(|xid| inner.table.set_aborted(xid));
+        Ok(())
+    }
+
+    /// The outcomes that a writer has not told before it ended, from the status pages at the end of its log, `vdl`.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn final_outcomes(&self, vdl: Lsn) -> PgResult<Outcomes> {
+        let inner = &self.inner;
+        let ceiling = inner.space.ceiling(Ceiling::Xid);
+        let mut outcomes = Outcomes { settled: ceiling, next_xid: ceiling, ..Outcomes::default() };
+        outcomes.effects.changes_catalog = true;
+        let is_open = |xid: &Xid| matches!(inner.table.state(*xid), None | Some(XidState::Running(_)));
+        for xid in (self.settled().get()..ceiling).map(Xid::new).filter(is_open) {
+            let has_committed = loop {
+                match inner.status.has_committed(&inner.space, xid) {
+                    Ok(has_committed) => break has_committed,
+                    Err(missing) => self.load_status(missing)?,
+                }
+            };
+            outcomes.commits.extend(has_committed.then_some((xid, vdl.get())));
+        }
+        Ok(outcomes)
+    }
+
+    /// Takes the ACCESS EXCLUSIVE locks of commits up to `vdl`. While one cannot be had, `waiting` is called every `interval`
+    /// with the process ids of its holders.
+    pub fn lock_for_replay(
+        &self,
+        tags: &[LockTag],
+        vdl: Lsn,
+        interval: Duration,
+        mut waiting: impl FnMut(&[i32]),
+    ) -> ReplayLocks {
+        let (backend, locks) = (self.connect(0), self.locks());
+        backend.set_lock_timeout(interval);
+        let life = LockLife::Transaction { depth: 1 };
+        for &tag in tags {
+            while locks.acquire(&backend, tag, LockMode::AccessExclusive, life, LockWait::Block).is_err() {
+                let holders =
+                    self.backends().into_iter().filter(|other| locks.strongest_held(other, tag).is_some());
+                waiting(&holders.map(|holder| holder.pid()).collect::<Vec<_>>());
+            }
+        }
+        ReplayLocks { txns: self.clone(), backend, vdl }
+    }
+}
+
+/// Locks that are released when snapshots see the commits that they stand for.
+pub struct ReplayLocks {
+    txns: TxnManager,
+    backend: Arc<Backend>,
+    vdl: Lsn,
+}
+
+impl Drop for ReplayLocks {
+    fn drop(&mut self) {
+        self.txns.locks().release_transaction(&self.backend, self.vdl);
+        self.txns.disconnect(&self.backend);
+    }
+}
