@@ -91,8 +91,8 @@ pub(crate) fn serve(
     let Storage { volume, zones, nodes, stop } = open(found, &settings)?;
     let engine = open_engine(&volume, &settings)?;
     let catalog = Catalog::new();
+    redoubt_catalog::bootstrap(&engine).map_err(|error| format!("initialisation failed: {error}"))?;
     if *found != Found::Cluster {
-        redoubt_catalog::bootstrap(&engine).map_err(|error| format!("initialisation failed: {error}"))?;
         volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
         directory::finish(&start.directory, mode).map_err(|error| {
             format!("could not finish directory \"{}\": {error}", start.directory.display())
@@ -135,7 +135,8 @@ pub(crate) fn serve(
         }
     };
     let reloads = runtime.spawn(reload_when_told(instance.clone()));
-    let workers = runtime.block_on(listeners.serve(instance.clone(), door, ended));
+    let host = listeners.host(instance.clone(), door);
+    let workers = runtime.block_on(listeners.serve(host, ended));
     reloads.abort();
 
     let fenced = volume.ended();

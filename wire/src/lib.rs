@@ -3,6 +3,7 @@
 //! The loop is our own, over pgwire's message types: one read, every whole message carried out,
 //! one write (`connection`). See the README beside this crate for what it guards against.
 
+mod bind;
 mod connection;
 mod door;
 mod encode;
@@ -16,9 +17,10 @@ mod startup;
 mod tls;
 mod workers;
 
+pub use bind::{SocketFile, bind_sockets};
 pub use door::{Door, Rules};
 pub use encode::{Drain, Output, Receive};
 pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
-pub use listener::Listeners;
+pub use listener::{Host, Listeners};
 pub use tls::Tls;
 pub use workers::Workers;
