@@ -2,7 +2,7 @@
 
 use crate::directory::{self, Found, Mode};
 use crate::members::Cluster;
-use crate::{control, inspect};
+use crate::{archiving, backup, control, inspect};
 use clap::{Args, Subcommand};
 use redoubt_client::{ChangeStep, Volume};
 use redoubt_protocol::NodeId;
@@ -31,6 +31,12 @@ enum What {
     },
     /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
     Inspect(inspect::Arguments),
+    /// The archive.
+    #[command(subcommand)]
+    Backup(backup::Arguments),
+    /// Moments that are kept until they are dropped. `backup list` shows them.
+    #[command(subcommand)]
+    Snapshot(backup::SnapshotArguments),
 }
 
 /// Does what was asked. The error is the one line that the user sees.
@@ -41,7 +47,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
             if *json { format!("{status:#}\n") } else { table(&status) }
         }
         What::Inspect(arguments) => inspect::run(arguments)?,
+        What::Backup(arguments) => return backup::run(arguments).map_err(|error| error.to_string()),
+        What::Snapshot(arguments) => return backup::snapshot(arguments).map_err(|error| error.to_string()),
     };
+    print(&text)
+}
+
+/// Writes to standard output.
+pub(crate) fn print(text: &str) -> Result<(), String> {
     // A reader that has seen enough closes its end; that is no panic.
     std::io::stdout().write_all(text.as_bytes()).map_err(|error| format!("standard output: {error}"))
 }
@@ -86,6 +99,7 @@ pub(crate) fn describe(volume: &Volume, zones: &[(NodeId, char)], port: i64) -> 
         "unacked_bytes": status.unacked_bytes,
         "hedged_reads": status.hedged_reads,
         "damaged_reads": status.damaged_reads,
+        "archiver": archiving::describe(),
         "groups": groups.collect::<Vec<_>>(),
     })
 }
@@ -100,7 +114,7 @@ fn word(step: ChangeStep) -> &'static str {
 }
 
 /// What all members that run say.
-fn status(directory: &Path) -> Result<Value, String> {
+pub(crate) fn status(directory: &Path) -> Result<Value, String> {
     let mode = Mode::of(directory).unwrap_or(Mode::Embedded);
     if directory::examine(directory, mode)? != Found::Cluster {
         return Err(format!("directory \"{}\" holds no cluster", directory.display()));

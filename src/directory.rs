@@ -6,6 +6,8 @@
 //! DIR/pg_hba.conf       who may connect
 //! DIR/pgsql_tmp/        what statements hold back: files without names, nothing of it durable
 //! DIR/prewarm           which pages were cached: a hint for the next start
+//! DIR/archive/          the archive, unless it is kept elsewhere
+//! DIR/archive_location  where it was last kept: a hint for ctl backup and restore
 //! DIR/volume/           embedded: the cluster's metadata and the nodes' files (storage)
 //! ```
 //!
@@ -131,6 +133,18 @@ pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
     write_durably(&dir.join(VERSION_FILE), &version_text(mode))?;
     fs::remove_file(dir.join(UNFINISHED_FILE))?;
     File::open(dir)?.sync_all()
+}
+
+/// Moves a finished cluster from a folder of `dir` into `dir`, which is one from the last step on.
+pub fn move_up(folder: &Path, dir: &Path) -> io::Result<()> {
+    let mut names =
+        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    names.sort_by_key(|name| name == VERSION_FILE);
+    for name in names {
+        fs::rename(folder.join(&name), dir.join(&name))?;
+        File::open(dir)?.sync_all()?;
+    }
+    fs::remove_dir(folder)
 }
 
 /// Marks a cluster of an older format as one of this, before anything is written that an older server would overlook.

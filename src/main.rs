@@ -1,5 +1,7 @@
 //! `redoubt`: the one binary.
 
+mod archiving;
+mod backup;
 mod caches;
 mod config;
 mod control;
@@ -11,6 +13,8 @@ mod members;
 mod metrics;
 mod node;
 mod processes;
+mod progress;
+mod restore;
 mod server;
 mod settings;
 mod signals;
@@ -45,6 +49,8 @@ enum Command {
     Writer(WriterArguments),
     /// Shows what a cluster is doing.
     Ctl(ctl::Arguments),
+    /// Makes a new data directory from an archive, as of any moment in it.
+    Restore(restore::Arguments),
 }
 
 /// Arguments of `redoubt start`.
@@ -128,6 +134,7 @@ fn main() -> ExitCode {
         Command::Node(arguments) => node::run(arguments),
         Command::Writer(arguments) => writer::run(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
+        Command::Restore(arguments) => restore::run(arguments),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -192,6 +192,7 @@ impl Sources {
                 gauge!("redoubt_segment_ready", &labels).set(if segment.view.ready { 1.0 } else { 0.0 });
             }
         }
+        crate::archiving::measure();
         self.handle.render()
     }
 }

@@ -1,13 +1,14 @@
 //! `redoubt node`: one storage node in a process of its own.
 
 use crate::control::Control;
-use crate::members::{Cluster, Endpoints, MemberLock};
+use crate::members::{Cluster, Endpoints, MemberLock, NodeEntry};
 use crate::{NodeArguments, directory, settings, signals};
 use redoubt_embedded::{ShardPlan, Shards};
 use redoubt_io::portable::PortableOptions;
 use redoubt_io::{DiskStorage, block_on};
 use redoubt_node::{Counters, ShardError, ShardHandle, ShardIdentity};
 use redoubt_quic::{MemberName, NodeServer};
+use redoubt_session::settings::Settings;
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -21,16 +22,43 @@ pub(crate) fn run(arguments: &NodeArguments) -> Result<(), String> {
         return Err(format!("node {} is in zone {}, not in {zone}", entry.id, entry.zone));
     }
     let settings = settings::load_for_node(&arguments.directory, &arguments.settings)?;
-    let (device, options) = (settings::device(&settings)?, settings::shard_options(&settings)?);
-    let (node, member) = (entry.node(), MemberName::Node(entry.node()));
+    let (device, member) = (settings::device(&settings)?, MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
     let _lock = MemberLock::exclusive(&home, member)?;
-    let storage_error = |error: &dyn std::fmt::Display| format!("node {}: {error}", entry.id);
     directory::upgrade(&arguments.directory)?;
-    let listen = arguments.listen.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let Running { shards, listen, is_new, executors, reader } =
+        start(&cluster, &entry, arguments.listen, &settings)?;
+    let (shown, id, zone) = (shards.handles().to_vec(), entry.id, entry.zone);
+    let _control = Control::serve(&home, move || describe(id, zone, listen, &shown));
+    tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
+    signals::wait(arguments.owned);
+    shards.stop().map_err(|error| format!("node {id}: {error}"))
+}
+
+/// A node whose threads run, and what the log says of it.
+pub(crate) struct Running {
+    pub(crate) shards: Shards,
+    listen: SocketAddr,
+    is_new: bool,
+    executors: usize,
+    reader: String,
+}
+
+/// Opens a node whose directory nobody else uses, and tells the cluster where it listens.
+pub(crate) fn start(
+    cluster: &Cluster,
+    entry: &NodeEntry,
+    listen: Option<SocketAddr>,
+    settings: &Settings,
+) -> Result<Running, String> {
+    let (device, options) = (settings::device(settings)?, settings::shard_options(settings)?);
+    let (node, member) = (entry.node(), MemberName::Node(entry.node()));
+    let home = cluster.member_dir(member);
+    let storage_error = |error: &dyn std::fmt::Display| format!("node {}: {error}", entry.id);
+    let listen = listen.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     // Nodes that are reached over the loopback interface are all on this machine.
     let is_alone = !listen.ip().is_loopback();
-    let executors = settings::shards(&settings, if is_alone { 1 } else { cluster.nodes.len() });
+    let executors = settings::shards(settings, if is_alone { 1 } else { cluster.nodes.len() });
     let storage =
         DiskStorage::open(&home.join("data"), device.device, PortableOptions::for_shards(executors))
             .map_err(|error| storage_error(&error))?;
@@ -46,12 +74,7 @@ pub(crate) fn run(arguments: &NodeArguments) -> Result<(), String> {
         Shards::start(&storage, &plan, connect, stop_when_failed).map_err(|error| storage_error(&error))?;
     let address = server.into_address(shards.placement());
     endpoints.publish(node, &address)?;
-    let (shown, zone, listen) = (shards.handles().to_vec(), entry.zone, address.shards[0]);
-    let _control = Control::serve(&home, move || describe(node.get(), zone, listen, &shown));
-    let reader = storage.reader_for_peers();
-    tracing::info!(node = entry.id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
-    signals::wait(arguments.owned);
-    shards.stop().map_err(|error| storage_error(&error))
+    Ok(Running { shards, listen: address.shards[0], is_new, executors, reader: storage.reader_for_peers() })
 }
 
 /// A failed flush or write: what is durable is known only from media, by whoever opens it next.

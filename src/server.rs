@@ -7,7 +7,7 @@ use crate::control::Control;
 use crate::directory::{self, Found, Mode};
 use crate::group_commit::GroupCommit;
 use crate::metrics::MetricsServer;
-use crate::{Start, caches, config, ctl, settings, signals};
+use crate::{Start, archiving, caches, config, ctl, settings, signals};
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
 use redoubt_catalog::Catalog;
@@ -117,6 +117,7 @@ pub(crate) fn serve(
     let directory = start.directory.clone();
     instance.on_alter_system(move |change| config::alter_system(&directory, change));
     instance.start_autovacuum().map_err(|error| format!("could not start threads: {error}"))?;
+    archiving::start(&volume, &instance, &start.directory)?;
     let shown = volume.clone();
     let control = Control::serve(home, move || ctl::describe(&shown, &zones, port));
     tracing::info!(
@@ -154,6 +155,7 @@ pub(crate) fn serve(
     drop(prewarm);
     // Commits that were answered without waiting are in the log when a clean stop ends.
     volume.send();
+    archiving::stop();
     stop()?;
     fenced.map_or(Ok(()), |error| Err(error.to_string()))
 }

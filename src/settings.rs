@@ -2,7 +2,7 @@
 
 use crate::config::Assignment;
 use crate::directory::{Found, Mode};
-use crate::{Start, config, directory};
+use crate::{Start, archiving, config, directory};
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::{Choice, IoMethod};
 use redoubt_node::{MAX_SHARDS, ShardOptions};
@@ -63,6 +63,7 @@ fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules), String> {
         settings.set_fact(fact, &start.directory.join(name).display().to_string());
     }
     settings.set_fact(Parameter::DebugAssertions, if cfg!(debug_assertions) { "on" } else { "off" });
+    archiving::location(&settings, &start.directory)?;
     let rules = load_rules(&start.directory, &settings, made)?;
     Ok((settings, rules))
 }

@@ -6,6 +6,7 @@ use crate::server::{self, Storage};
 use crate::{Start, WriterArguments};
 use redoubt_client::{OpenError, Receiver, Volume, VolumeShape, WriterOptions};
 use redoubt_embedded::random;
+use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, VolumeGeometry, VolumeId};
 use redoubt_quic::{MemberName, QuicTransport};
 use std::path::Path;
@@ -30,12 +31,17 @@ pub(crate) fn run(arguments: &WriterArguments) -> Result<(), String> {
     };
     let start: &Start = &arguments.start;
     server::serve(start, &found, Mode::Processes, arguments.owned, &home, |found, _| {
-        open(&cluster, found, start.segment_pages)
+        open(&cluster, found, start.segment_pages, Lsn::ZERO)
     })
 }
 
 /// Opens the volume, or makes it in a directory that is being initialised.
-fn open(cluster: &Cluster, found: &Found, segment_pages: Option<u64>) -> Result<Storage, String> {
+pub(crate) fn open(
+    cluster: &Cluster,
+    found: &Found,
+    segment_pages: Option<u64>,
+    base_lsn: Lsn,
+) -> Result<Storage, String> {
     let metadata = cluster.metadata()?;
     let receiver = Receiver::new();
     let addresses = Arc::new(Endpoints(Arc::clone(&metadata)));
@@ -50,7 +56,7 @@ fn open(cluster: &Cluster, found: &Found, segment_pages: Option<u64>) -> Result<
                 volume: VolumeId::new(random().map_err(|error| error.to_string())?),
                 segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                 allocation_limit: LSN_ALLOCATION_LIMIT,
-                base_lsn: redoubt_page::Lsn::ZERO,
+                base_lsn,
                 nodes: cluster.nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
             };
             Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, &receiver)

@@ -21,7 +21,7 @@ mod relation;
 mod replay;
 mod sweep;
 
-pub use control::{Ceiling, Register};
+pub use control::{Ceiling, Register, pages_in_use};
 pub use relation::Relation;
 pub use sweep::Fate;
 

@@ -13,6 +13,7 @@ use rustc_hash::FxHashMap;
 use std::sync::{Arc, LazyLock};
 
 mod activity;
+mod archive;
 mod clock;
 mod definitions;
 mod index_properties;
@@ -91,6 +92,7 @@ fn text_or_null(text: Option<impl Into<Arc<str>>>) -> Datum {
 static FAMILIES: &[Family] = &[
     SESSION_FUNCTIONS,
     activity::BUILTINS,
+    archive::BUILTINS,
     clock::BUILTINS,
     definitions::BUILTINS,
     index_properties::BUILTINS,

@@ -1,6 +1,7 @@
 //! What the sessions of one server share.
 
 use crate::activity::{Activity, SharedActivity};
+use crate::archive::Archiving;
 use crate::autovacuum::Autovacuum;
 use crate::configuration_files::ConfigurationFiles;
 use crate::lifeline::Lifeline;
@@ -18,8 +19,8 @@ use redoubt_statement::settings::{Parameter, Settings};
 use redoubt_txn::{Interrupt, Interrupts};
 use rustc_hash::FxHashMap;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// The durable end of the log, waited for without blocking a thread.
@@ -50,6 +51,7 @@ pub struct Instance {
     reloads: AtomicU32,
     reload: Mutex<Option<Reload>>,
     read_files: Mutex<Option<ReadFiles>>,
+    pub(crate) archiving: OnceLock<Box<dyn Archiving>>,
     keep_settings: Mutex<Option<KeepSettings>>,
     /// Parameters that the files have other values for than the running server.
     pending_restart: Mutex<Vec<&'static str>>,
@@ -125,6 +127,7 @@ impl Instance {
             reloads: AtomicU32::new(0),
             reload: Mutex::new(None),
             read_files: Mutex::new(None),
+            archiving: OnceLock::new(),
             keep_settings: Mutex::new(None),
             pending_restart: Mutex::default(),
         })

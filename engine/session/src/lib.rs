@@ -6,6 +6,7 @@
 
 mod activity;
 mod advisory;
+mod archive;
 mod autovacuum;
 mod configuration_files;
 mod cursor;
@@ -33,6 +34,7 @@ mod timekeeper;
 mod utility;
 mod waiting;
 
+pub use archive::{ArchiverStatistics, Archiving};
 pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, Unreadable};
 pub use instance::{Durability, Instance};
 pub use lifeline::Lifeline;

@@ -20,6 +20,7 @@
 
 mod backend;
 mod combo;
+mod commit_record;
 mod exported;
 mod interrupts;
 mod journal;
@@ -36,6 +37,7 @@ mod xid;
 
 pub use backend::{Backend, BackendId};
 pub use combo::RowCommand;
+pub use commit_record::commit_time_us;
 pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
 pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait};

@@ -169,6 +169,11 @@ impl Control {
     }
 }
 
+/// How many pages a volume has ever used, by its control page.
+pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
+    u64_at(control.special(), AT_FRONTIER) * super::EXTENT_PAGES
+}
+
 /// Overwrites eight bytes of a special area.
 pub(super) fn patch_u64(at: usize, bytes: &[u8; 8]) -> Op<'_> {
     let offset = u16::try_from(at).expect("special areas are shorter than a page");

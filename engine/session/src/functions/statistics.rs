@@ -1,6 +1,6 @@
 //! The cumulative statistics system's functions. Rows changed per table are counted (`vacuum/counters.rs`);
 //! the rest answers as PostgreSQL's do with `track_counts = off`: counters are 0, times are missing, what other
-//! parts of the server would list (archiver, replication, progress of commands) is empty.
+//! parts of the server would list (replication, progress of commands) is empty.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::PgResult;
@@ -63,7 +63,6 @@ pub(super) const BUILTINS: Family = answers! {
     dead: "pg_stat_get_dead_tuples";
     changed_since_analyze: "pg_stat_get_mod_since_analyze";
     inserted_since_vacuum: "pg_stat_get_ins_since_vacuum";
-    archiver: "pg_stat_get_archiver";
     wal: "pg_stat_get_wal";
     null_record: "pg_stat_get_wal_receiver";
 };
@@ -136,21 +135,6 @@ fn null_record(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 
 fn none(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(std::iter::empty()))
-}
-
-fn archiver(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    let desc = columns(&[
-        ("archived_count", types::INT8),
-        ("last_archived_wal", types::TEXT),
-        ("last_archived_time", types::TIMESTAMPTZ),
-        ("failed_count", types::INT8),
-        ("last_failed_wal", types::TEXT),
-        ("last_failed_time", types::TIMESTAMPTZ),
-        ("stats_reset", types::TIMESTAMPTZ),
-    ]);
-    let (zero, null) = (Datum::Int8(0), Datum::Null);
-    let fields = vec![zero.clone(), null.clone(), null.clone(), zero, null.clone(), null.clone(), null];
-    Ok(row(&desc, fields))
 }
 
 fn wal(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {

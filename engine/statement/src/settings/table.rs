@@ -46,8 +46,8 @@ parameters! {
     ArchiveCleanupCommand "archive_cleanup_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archive Recovery", NO_REPLICATION;
     ArchiveCommand "archive_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archiving", NO_REPLICATION;
     ArchiveLibrary "archive_library" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archiving", NO_REPLICATION;
-    ArchiveMode "archive_mode" Kind::Only(&Kind::Enum(&["always", "on", "off"]), &["off"]), "off", Postmaster, [], "Write-Ahead Log / Archiving", "Archiving of the log.";
-    ArchiveTimeout "archive_timeout" Kind::Int(0, 1_073_741_823, Unit::S), "0", Sighup, [Inert], "Write-Ahead Log / Archiving", NO_REPLICATION;
+    ArchiveMode "archive_mode" Kind::Only(&Kind::Enum(&["always", "on", "off"]), &["on", "off"]), "off", Postmaster, [], "Write-Ahead Log / Archiving", "Whether the writer keeps an archive, from which any recent moment can be restored.";
+    ArchiveTimeout "archive_timeout" Kind::Int(0, 1_073_741_823, Unit::S), "0", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived; 0 is one second.";
     ArrayNulls "array_nulls" Kind::Bool, "on", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Reads an unquoted NULL in array text as a null element.";
     AuthenticationTimeout "authentication_timeout" Kind::Int(1, 600, Unit::S), "60", Sighup, [], "Connections and Authentication / Authentication", "Longest time a client may take to authenticate.";
     Autovacuum "autovacuum" Kind::Bool, "on", Sighup, [], "Autovacuum", "Whether tables that changed much are vacuumed and analyzed automatically.";
@@ -293,6 +293,10 @@ parameters! {
     RecoveryTargetTimeline "recovery_target_timeline" Kind::Text, "latest", Postmaster, [Inert], "Write-Ahead Log / Recovery Target", NO_REPLICATION;
     RecoveryTargetXid "recovery_target_xid" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [], "Write-Ahead Log / Recovery Target", "Where recovery stops; it always goes to the end.";
     RecursiveWorktableFactor "recursive_worktable_factor" Kind::Real(0.001, 1000000.0, Unit::None), "10", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_PLAN;
+    ArchiveBuffers "redoubt.archive_buffers" Kind::Int(8192, MAX_INT, Unit::KB), "65536", Postmaster, [], "Write-Ahead Log / Archiving", "Memory for records that wait to be archived; older ones are fetched from storage nodes.";
+    ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory.";
+    ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
+    ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
     RedoubtDatafusionAboveCost "redoubt.datafusion_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "10000", User, [], "Query Tuning / Planner Cost Constants", "Estimated cost from which a query may run in DataFusion; -1 is never.";
     RedoubtDatafusionMem "redoubt.datafusion_mem" Kind::Int(1024, MAX_INT, Unit::KB), "262144", User, [], "Resource Usage / Memory", "The most memory that a query may take in DataFusion.";
     RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";

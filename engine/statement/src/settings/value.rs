@@ -254,7 +254,7 @@ mod tests {
         check("vacuum_cost_delay", "0.5", "500us");
         check("log_file_mode", "0640", "0640");
         check("archive_mode", "false", "off");
-        check("archive_mode", "on", "0A000 setting archive_mode to \"on\" is not supported yet");
+        check("archive_mode", "always", "0A000 setting archive_mode to \"always\" is not supported yet");
     }
 
     #[test]

@@ -1,0 +1,71 @@
+//! `pg_create_restore_point`, `pg_switch_wal` and `pg_stat_archiver`.
+
+use super::{Family, columns, row, session_functions};
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{CallContext, Datum, types};
+use redoubt_statement::env::StatementEnv;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "pg_create_restore_point": create_restore_point;
+    "pg_switch_wal": switch_wal;
+    "pg_stat_get_archiver": statistics;
+};
+
+const MAX_NAME_BYTES: usize = 63;
+
+fn create_restore_point(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let name = args[0].as_str()?;
+    if name.len() > MAX_NAME_BYTES {
+        let message = format!("value too long for restore point (maximum {MAX_NAME_BYTES} characters)");
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    archive_now(env, Some(name))?.ok_or_else(|| {
+        PgError::new(
+            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "this server keeps no archive for a restore point",
+        )
+        .hint("Set archive_mode to \"on\" and restart the writer.")
+    })
+}
+
+fn switch_wal(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(archive_now(env, None)?
+        .unwrap_or_else(|| Datum::Lsn(Session::of(env.tx).instance.durable_end().get())))
+}
+
+/// Nothing when there is no archive.
+fn archive_now(env: &StatementEnv<'_>, point: Option<&str>) -> PgResult<Option<Datum>> {
+    let Some(archiving) = Session::of(env.tx).instance.archiving.get() else { return Ok(None) };
+    let check = || env.facts.backend.check_for_interrupts();
+    redoubt_buffer::blocking(|| archiving.archive_now(point, &check)).map(|lsn| Some(Datum::Lsn(lsn.get())))
+}
+
+fn statistics(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let desc = columns(&[
+        ("archived_count", types::INT8),
+        ("last_archived_wal", types::TEXT),
+        ("last_archived_time", types::TIMESTAMPTZ),
+        ("failed_count", types::INT8),
+        ("last_failed_wal", types::TEXT),
+        ("last_failed_time", types::TIMESTAMPTZ),
+        ("stats_reset", types::TIMESTAMPTZ),
+    ]);
+    let done = Session::of(env.tx)
+        .instance
+        .archiving
+        .get()
+        .map(|archiving| archiving.statistics())
+        .unwrap_or_default();
+    let (name, archived_us) = done.last_archived.unzip();
+    let fields = vec![
+        Datum::Int8(done.archived_count as i64),
+        name.map_or(Datum::Null, Datum::text),
+        archived_us.map_or(Datum::Null, Datum::TimestampTz),
+        Datum::Int8(done.failed_count as i64),
+        Datum::Null,
+        done.last_failed_us.map_or(Datum::Null, Datum::TimestampTz),
+        Datum::Null,
+    ];
+    Ok(row(&desc, fields))
+}

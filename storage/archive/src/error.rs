@@ -1,0 +1,46 @@
+//! What can go wrong with an archive.
+
+use std::fmt::Display;
+
+use redoubt_client::{MetadataError, VolumeError};
+
+use crate::name::Name;
+
+/// Why an archive was not written or read.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// The store is away, full, or refuses.
+    #[error("archive \"{place}\": {reason}")]
+    Store {
+        /// Where the archive is.
+        place: String,
+        /// What the store said.
+        reason: String,
+    },
+    /// An object is not what was written.
+    #[error("archived object \"{name}\" is damaged: {reason}")]
+    Damaged {
+        /// The object.
+        name: Name,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// What was asked for cannot be done with what the archive holds.
+    #[error("{0}")]
+    Refused(String),
+    /// The file in which pages are put together failed.
+    #[error("temporary file for pages: {0}")]
+    Scratch(String),
+    /// The volume failed.
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    /// The metadata store failed.
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+}
+
+pub(crate) type Result<T> = std::result::Result<T, ArchiveError>;
+
+pub(crate) fn damaged(name: &Name, reason: impl Display) -> ArchiveError {
+    ArchiveError::Damaged { name: *name, reason: reason.to_string() }
+}

@@ -1,0 +1,30 @@
+//! A volume's past in an object store: its records, images of all its pages now and then, and the way back from these to
+//! the pages of any moment. See this crate's README.
+
+mod archiver;
+mod base;
+mod catalog;
+mod claim;
+mod error;
+mod moment;
+mod name;
+mod pages;
+mod restore;
+mod retention;
+mod snapshot;
+mod store;
+mod verify;
+
+pub use archiver::{Archiver, Host, Request, Status};
+pub use base::Manifest;
+pub use catalog::{Catalog, Window};
+pub use error::ArchiveError;
+pub use moment::{Moment, Position, Time};
+pub use name::{Kind, Name};
+pub use pages::Pages;
+pub use restore::{Archive, CommitTime, Plan, Progress, Restored, Target};
+pub use retention::Limits;
+pub use store::Location;
+
+/// Configuration files: their names and texts.
+pub type Files = std::collections::BTreeMap<String, String>;

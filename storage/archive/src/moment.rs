@@ -1,0 +1,84 @@
+//! Times and positions, written and read as PostgreSQL does.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use redoubt_page::Lsn;
+
+/// A time of the writer's clock, in microseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Time(pub i64);
+
+impl Time {
+    /// What the clock says.
+    pub fn now() -> Self {
+        Self(Utc::now().timestamp_micros())
+    }
+
+    /// How much later this is than `earlier`; zero when it is not.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_micros(self.0.saturating_sub(earlier.0).try_into().unwrap_or(0))
+    }
+}
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match DateTime::from_timestamp_micros(self.0) {
+            Some(time) => time.format("%F %T%.6f+00").fmt(f),
+            None => f.write_str("infinity"),
+        }
+    }
+}
+
+impl FromStr for Time {
+    type Err = &'static str;
+
+    /// A time without an offset is refused: a wrong guess at its zone would restore another hour's data.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim().replace("UTC", "Z").replace('T', " ");
+        let read = |format| DateTime::parse_from_str(&text, format).ok();
+        let time = ["%F %T%.f %#z", "%F %R %#z"].into_iter().find_map(read);
+        time.map(|time| Self(time.timestamp_micros()))
+            .ok_or("expected a time with its offset from UTC, such as \"2026-05-17 14:30:00+02\"")
+    }
+}
+
+/// An LSN in the form of `pg_lsn`. It is also read from the plain number that `ctl status` shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position(pub Lsn);
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:X}/{:X}", self.0.get() >> 32, self.0.get() as u32)
+    }
+}
+
+impl FromStr for Position {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
+        let number = match text.split_once('/') {
+            Some((high, low)) => half(high).zip(half(low)).map(|(high, low)| high << 32 | low),
+            None => text.parse().ok(),
+        };
+        number.map(|number| Self(Lsn::new(number))).ok_or("expected an LSN, such as \"0/98A6F1\"")
+    }
+}
+
+/// A consistency point, and when it was the durable end of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Moment {
+    /// The point.
+    pub lsn: Lsn,
+    /// The time.
+    pub time: Time,
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (LSN {})", self.time, Position(self.lsn))
+    }
+}

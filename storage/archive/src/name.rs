@@ -1,0 +1,90 @@
+//! Objects' names. They say all that is needed to plan a restore, so that a listing is the catalog.
+
+use std::fmt;
+
+use redoubt_page::{Lsn, VolumeEpoch};
+
+use crate::moment::{Moment, Time};
+
+/// What an object holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// The manifest of a base backup whose pages were read between `after` and `upto`, into `part` objects.
+    #[default]
+    Base,
+    /// Sealed pages of the base backup with the same `after`, `epoch` and `serial`.
+    Images,
+    /// The name of a restore point at `upto`.
+    Point,
+    /// The records in `(after, upto]`. No commit above `upto` was acknowledged before `time`.
+    Log,
+    /// Nothing: the records in `(after, upto]` were gone before they could be archived.
+    Gap,
+    /// The configuration files as they were at `upto`.
+    Files,
+}
+
+pub(crate) const FOLDERS: [(Kind, &str); 6] = [
+    (Kind::Base, "bases"),
+    (Kind::Images, "images"),
+    (Kind::Point, "points"),
+    (Kind::Log, "log"),
+    (Kind::Gap, "gaps"),
+    (Kind::Files, "files"),
+];
+
+/// An object's name. Within a kind, names are in the order of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Name {
+    /// What it holds, and what the other fields mean.
+    pub kind: Kind,
+    /// Where it begins.
+    pub after: Lsn,
+    /// Where it ends.
+    pub upto: Lsn,
+    /// Which writer wrote it.
+    pub epoch: VolumeEpoch,
+    /// Counts that writer's attempts, so that no name is used twice.
+    pub serial: u64,
+    /// See [`Kind::Base`].
+    pub part: u64,
+    /// When.
+    pub time: Time,
+}
+
+impl Name {
+    /// Where and when it ends.
+    pub fn end(&self) -> Moment {
+        Moment { lsn: self.upto, time: self.time }
+    }
+
+    /// One part of the pages of this base backup.
+    pub(crate) fn images(&self, part: u64) -> Self {
+        Self { kind: Kind::Images, upto: self.after, part, time: Time(0), ..*self }
+    }
+
+    /// Nothing for what is not ours.
+    pub(crate) fn parse(path: &str) -> Option<Self> {
+        let (folder, rest) = path.split_once('/')?;
+        let mut fields = rest.split('-');
+        let mut next = |radix| u64::from_str_radix(fields.next()?, radix).ok();
+        let name = Self {
+            kind: FOLDERS.iter().find(|(_, known)| *known == folder)?.0,
+            after: Lsn::new(next(16)?),
+            upto: Lsn::new(next(16)?),
+            epoch: VolumeEpoch::new(next(10)?),
+            serial: next(10)?,
+            part: next(10)?,
+            time: Time(next(10)?.try_into().ok()?),
+        };
+        (name.after <= name.upto && name.to_string() == path).then_some(name)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind, after, upto, epoch, serial, part, time } = *self;
+        let (folder, after, upto) = (FOLDERS[kind as usize].1, after.get(), upto.get());
+        write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)
+    }
+}

@@ -1,0 +1,283 @@
+//! From an archive to the pages of one moment.
+
+use std::fmt;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use redoubt_page::{Lsn, PAGE_BYTES, Page, RecordRef, apply, records};
+
+use crate::Files;
+use crate::base::Manifest;
+use crate::catalog::Catalog;
+use crate::error::{ArchiveError, Result, damaged};
+use crate::moment::{Position, Time};
+use crate::name::{Kind, Name};
+use crate::pages::Pages;
+use crate::store::{Location, Store};
+
+/// Is told how much of how much is done.
+pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
+
+/// When a transaction committed, if this record for this page says that one did. Only the engine can tell.
+pub type CommitTime = fn(&Page, &RecordRef<'_>) -> Option<Time>;
+
+/// Where a restore stops.
+#[derive(Clone, Debug)]
+pub enum Target {
+    /// At the end of the archive.
+    Latest,
+    /// Before the first commit that is later.
+    Time(Time),
+    /// At the last consistency point that is not above.
+    Lsn(Lsn),
+    /// At the newest restore point of this name.
+    Name(String),
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Latest => f.write_str("the end of the archive"),
+            Self::Time(time) => time.fmt(f),
+            Self::Lsn(lsn) => write!(f, "LSN {}", Position(*lsn)),
+            Self::Name(name) => write!(f, "restore point \"{name}\""),
+        }
+    }
+}
+
+/// How a target is reached.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The base backups from which it can be, the best one last.
+    pub(crate) bases: Vec<Name>,
+    /// No record above this is applied,
+    pub(crate) upto: Lsn,
+    /// and no commit after this.
+    pub(crate) until: Option<Time>,
+    /// Configuration files of a later time do not count.
+    pub(crate) files_until: Option<Time>,
+}
+
+/// A volume as it was.
+pub struct Restored {
+    /// Its shape.
+    pub manifest: Manifest,
+    /// Its pages,
+    pub pages: Pages,
+    /// as of this consistency point.
+    pub lsn: Lsn,
+    /// When the last transaction committed, if one did after the base backup.
+    pub last_commit: Option<Time>,
+}
+
+/// One volume's archive, to be read. Its writer may be running.
+pub struct Archive {
+    pub(crate) store: Store,
+    /// What it held when it was opened.
+    pub catalog: Catalog,
+}
+
+impl Archive {
+    /// Opens a volume's folder, or a location that has only one.
+    ///
+    /// # Errors
+    /// When the store fails, or has several.
+    pub fn open(location: &Location) -> Result<Self> {
+        let store = Store::open(location.only_volume()?)?;
+        let mut catalog = store.list()?;
+        // A listing may miss an object that is written meanwhile, and show a later one.
+        if !catalog.holes().is_empty() {
+            let (end, again) = (catalog.end(), store.list()?);
+            catalog = Catalog::default();
+            catalog.extend(
+                again.names().filter(|name| name.upto <= end).map(|name| (*name, again.bytes_of(name))),
+            );
+        }
+        Ok(Self { store, catalog })
+    }
+
+    /// Where it is.
+    pub fn location(&self) -> &Location {
+        &self.store.location
+    }
+
+    /// What a restore point is called.
+    ///
+    /// # Errors
+    /// When its object cannot be read.
+    pub fn point_name(&self, point: &Name) -> Result<String> {
+        String::from_utf8(self.store.get(point)?).map_err(|error| damaged(point, error))
+    }
+
+    /// Finds the way to a target.
+    ///
+    /// # Errors
+    /// When there is none. The message says what can be restored.
+    pub fn plan(&self, target: &Target) -> Result<Plan> {
+        let (upto, until, files_until) = match target {
+            Target::Latest => (Some(self.catalog.end()), None, None),
+            Target::Lsn(lsn) => (Some(*lsn), None, None),
+            Target::Name(name) => self.point(name).map(|point| (Some(point.upto), None, Some(point.time)))?,
+            Target::Time(time) => (self.lsn_past(*time), Some(*time), Some(*time)),
+        };
+        let upto = upto.ok_or_else(|| self.out_of_reach(target))?;
+        let leads_there = |base: &&Name| {
+            let window = self.catalog.window_of(base);
+            window.is_some_and(|window| (window.from.lsn..=window.to.lsn).contains(&upto))
+                && until.is_none_or(|until| base.time <= until)
+        };
+        let bases: Vec<_> = self.catalog.of(Kind::Base).filter(leads_there).copied().collect();
+        if bases.is_empty() {
+            Err(self.out_of_reach(target))
+        } else {
+            Ok(Plan { bases, upto, until, files_until })
+        }
+    }
+
+    /// The configuration files at a plan's target.
+    ///
+    /// # Errors
+    /// When their object cannot be read.
+    pub fn files(&self, plan: &Plan) -> Result<Files> {
+        self.files_name(plan).map_or(Ok(Files::new()), |name| self.store.get_json(name))
+    }
+
+    pub(crate) fn files_name(&self, plan: &Plan) -> Option<&Name> {
+        let was_there = |files: &&Name| {
+            files.upto <= plan.upto && plan.files_until.is_none_or(|until| files.time <= until)
+        };
+        let all = || self.catalog.of(Kind::Files);
+        all().rfind(was_there).or(all().next())
+    }
+
+    /// Puts the pages together, in a temporary file in `scratch`.
+    ///
+    /// # Errors
+    /// When an object is damaged that cannot be done without.
+    pub fn restore(
+        &self,
+        plan: &Plan,
+        commit_time: CommitTime,
+        scratch: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Restored> {
+        let mut bases = plan.bases.clone();
+        loop {
+            let base = bases.pop().expect("a plan has a base backup");
+            match self.replay(&base, plan, commit_time, scratch, progress) {
+                Err(error @ ArchiveError::Damaged { name, .. })
+                    if name.kind != Kind::Log && !bases.is_empty() =>
+                {
+                    tracing::warn!("{error}; trying an older base backup");
+                }
+                restored => return restored,
+            }
+        }
+    }
+
+    fn replay(
+        &self,
+        base: &Name,
+        plan: &Plan,
+        commit_time: CommitTime,
+        scratch: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Restored> {
+        let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
+        let log = || self.catalog.log_from(base.after).filter(is_needed).copied();
+        let total_bytes =
+            self.catalog.base_bytes(base) + log().map(|log| self.catalog.bytes_of(&log)).sum::<u64>();
+        let (manifest, pages) = (self.store.get_json(base)?, Pages::new(scratch)?);
+        let mut restored = Restored { manifest, pages, lsn: base.after, last_commit: None };
+        let mut done_bytes = 0;
+        for name in (0..base.part).map(|part| base.images(part)).chain(log()) {
+            let content = self.store.get(&name)?;
+            if name.kind == Kind::Images {
+                restored.take_images(&name, &content)?;
+            } else if restored.take_log(&name, &content, base, plan, commit_time)?.is_break() {
+                break;
+            }
+            done_bytes += self.catalog.bytes_of(&name);
+            progress(done_bytes, total_bytes);
+        }
+        Ok(restored)
+    }
+
+    /// A position that every commit is below which was acknowledged before this time.
+    fn lsn_past(&self, time: Time) -> Option<Lsn> {
+        let base = self.catalog.of(Kind::Base).rfind(|base| base.time <= time)?;
+        self.catalog
+            .log_from(base.after)
+            .find(|log| log.upto >= base.upto && log.time >= time)
+            .map(|log| log.upto)
+    }
+
+    fn point(&self, wanted: &str) -> Result<&Name> {
+        for point in self.catalog.of(Kind::Point).rev() {
+            if self.point_name(point)? == wanted {
+                return Ok(point);
+            }
+        }
+        Err(ArchiveError::Refused(format!("restore point \"{wanted}\" is not in the archive")))
+    }
+
+    pub(crate) fn out_of_reach(&self, target: &Target) -> ArchiveError {
+        let windows: Vec<_> = self.catalog.windows().iter().map(ToString::to_string).collect();
+        ArchiveError::Refused(match windows.is_empty() {
+            true => format!("\"{}\" holds no complete base backup", self.location()),
+            false => format!("{target} cannot be restored; the archive covers {}", windows.join(" and ")),
+        })
+    }
+}
+
+impl Restored {
+    fn take_images(&mut self, name: &Name, content: &[u8]) -> Result<()> {
+        content.chunks(PAGE_BYTES).try_for_each(|image| {
+            let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
+            page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
+            self.pages.write(&page)
+        })
+    }
+
+    /// Applies whole mini-transactions, and breaks at the target.
+    fn take_log(
+        &mut self,
+        name: &Name,
+        content: &[u8],
+        base: &Name,
+        plan: &Plan,
+        commit_time: CommitTime,
+    ) -> Result<ControlFlow<()>> {
+        let all = records(content)
+            .collect::<std::result::Result<Vec<_>, _>>()
+            .map_err(|error| damaged(name, error))?;
+        if all.last().is_none_or(|last| last.lsn() != name.upto || !last.header().flags.is_cpl()) {
+            return Err(damaged(name, "it does not end where its name says"));
+        }
+        let new = &all[all.partition_point(|record| record.lsn() <= self.lsn)..];
+        for mtr in new.split_inclusive(|record| record.header().flags.is_cpl()) {
+            let mut committed = None;
+            // Up to the base backup's end a page may be ahead of its record, and tells nothing about it.
+            for record in mtr.iter().filter(|record| record.lsn() > base.upto) {
+                committed = committed.or(commit_time(self.pages.page(record.page_id())?, record));
+            }
+            if mtr[mtr.len() - 1].lsn() > plan.upto
+                || committed.zip(plan.until).is_some_and(|(time, until)| time > until)
+            {
+                return Ok(ControlFlow::Break(()));
+            }
+            for record in mtr {
+                if record.header().prev_volume_lsn != self.lsn {
+                    return Err(damaged(
+                        name,
+                        format!("record {} does not follow {}", record.lsn(), self.lsn),
+                    ));
+                }
+                apply(self.pages.page(record.page_id())?, record).map_err(|error| damaged(name, error))?;
+                self.lsn = record.lsn();
+            }
+            self.last_commit = committed.or(self.last_commit);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
