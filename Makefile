@@ -5,12 +5,13 @@ SHELL := /bin/bash
 
 DATA ?= ./data
 PORT ?= 5432
+DIST ?= ./dist
 # Builds stay out of the checkout, so that a fresh clone can reuse them.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak package test-install advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=)"
@@ -26,6 +27,9 @@ help:
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
 	@echo "make build          the binary alone: $(BIN)"
+	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=, REDOUBT_BIN= packs that binary)"
+	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
+	@echo "make advisories     fetch the advisory database and check the dependencies against it"
 
 build:
 	@started=$$(date +%s); \
@@ -40,7 +44,20 @@ run:
 	@echo
 	@exec $(BIN) start -D $(DATA) -p $(PORT)
 
+package: $(if $(REDOUBT_BIN),,build)
+	@packaging/build $(or $(REDOUBT_BIN),$(BIN)) $(DIST)
+
+test-install:
+	@tools/install-client
+	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
+	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $$root/target redoubt; \
+	REDOUBT_BIN=$$root/bin/redoubt cargo test --release --package redoubt-conformance --test package
+
+advisories:
+	@tools/check-dependencies --fetch
+
 check:
+	@tools/install-lints
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo test --workspace --lib --bins
@@ -48,6 +65,7 @@ check:
 
 test:
 	@tools/install-client
+	@tools/install-lints
 	@tools/run-tests
 
 conformance: build

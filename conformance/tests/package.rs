@@ -1,0 +1,115 @@
+//! What `make package` makes of the binary under test is installed, started away from the checkout, and asked by psql.
+
+use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+static PACKAGES: LazyLock<PathBuf> = LazyLock::new(|| {
+    let out = scratch_dir("packages");
+    run(Command::new(checkout("packaging/build")).arg(redoubt_binary()).arg(&out));
+    out
+});
+
+/// Where the tarball is unpacked.
+static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
+    let prefix = scratch_dir("prefix");
+    run(Command::new("tar").current_dir(&prefix).args(["--strip-components=1", "-xf"]).arg(package("gz")));
+    prefix
+});
+
+#[test]
+fn the_version_names_the_commit() {
+    let commit = run(Command::new("git").current_dir(checkout("")).args(["rev-parse", "--short=12", "HEAD"]));
+    let version = run(Command::new(PREFIX.join("bin/redoubt")).arg("--version"));
+    assert_eq!(version, format!("redoubt {} ({commit})", env!("CARGO_PKG_VERSION")));
+}
+
+#[test]
+fn the_debian_package_serves_in_a_clean_root_and_leaves_its_data() {
+    if !Command::new("chroot").args(["/", "true"]).output().is_ok_and(|output| output.status.success()) {
+        return say_skipped("the Debian package in a clean root", "chroot needs root");
+    }
+    let (root, port) = (scratch_dir("clean").join("root"), unused_port());
+    run(Command::new(checkout("packaging/clean-root")).arg(package("deb")).arg(&root));
+    let unit = fs::read_to_string(root.join("usr/lib/systemd/system/redoubt.service")).expect("a unit");
+    let value = |key| unit.lines().find_map(|line| line.strip_prefix(key)).expect("the unit has the key");
+    let mut start = Command::new("chroot");
+    start.arg(format!("--userspec={}", value("User="))).arg(&root);
+    start.args(value("ExecStart=").replace("$REDOUBT_OPTIONS", &format!("-p {port}")).split(' '));
+    let server = Server::start_by(start, &root, port);
+    server.psql("CREATE TABLE t AS SELECT timestamptz '2020-06-01 12:00Z' AT TIME ZONE 'Asia/Tokyo'");
+    assert_eq!(server.psql("TABLE t"), "2020-06-01 21:00:00");
+    assert_eq!(server.stop(), Some(0));
+
+    let place = format!("--root={}", root.display());
+    run(Command::new("dpkg").args([&place, "--log=/dev/null", "--purge", "redoubt"]));
+    assert!(!root.join("usr/bin/redoubt").exists());
+    assert!(root.join("var/lib/redoubt/data/REDOUBT_VERSION").exists());
+}
+
+#[test]
+fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
+    let (scratch, port) = (scratch_dir("container"), unused_port());
+    let data = scratch.join("data");
+    let start = |password: &str| {
+        let mut command = Command::new(PACKAGES.join("container-start"));
+        let path = format!("{}/bin:{}", PREFIX.display(), std::env::var("PATH").expect("there is a PATH"));
+        command
+            .current_dir(&scratch)
+            .env("PATH", path)
+            .env("PGDATA", &data)
+            .env("POSTGRES_PASSWORD", password);
+        command.args([
+            "-p",
+            &port.to_string(),
+            "-c",
+            "unix_socket_directories=",
+            "-c",
+            "redoubt.metrics_address=",
+        ]);
+        command
+    };
+    assert!(!start("").output().expect("bash runs").status.success() && !data.exists());
+    assert_eq!(Server::start_by(start("it's $ecret"), &data, port).stop(), Some(0));
+
+    let sample = fs::read_to_string(PREFIX.join("share/redoubt/postgresql.conf.sample")).expect("a sample");
+    let settings = sample.replace("\n# ", "\n## ").replace("\n#", "\n");
+    fs::write(data.join("postgresql.conf"), settings).expect("written");
+    let rules = "host template1 all all scram-sha-256\nhost all all all trust\n";
+    fs::write(data.join("pg_hba.conf"), rules).expect("written");
+    let server = Server::start_by(start("another"), &data, port);
+    assert_eq!(server.psql("SHOW work_mem"), "16MB");
+    assert!(!Server::log(&data).contains("unrecognized"), "{}", server.log_tail());
+    let enters = |password| {
+        let mut psql = server.psql_command();
+        psql.args(["-d", "template1", "-c", "SELECT"]).env("PGPASSWORD", password);
+        psql.output().expect("psql runs").status.success()
+    };
+    assert!(enters("it's $ecret") && !enters("another"));
+}
+
+#[test]
+fn the_dockerfile_copies_files_that_lie_beside_it() {
+    let text = fs::read_to_string(PACKAGES.join("Dockerfile")).expect("a Dockerfile");
+    let sources: Vec<_> =
+        text.lines().filter_map(|line| line.strip_prefix("COPY ")?.split(' ').next()).collect();
+    assert!(!sources.is_empty());
+    run(Command::new("sh").current_dir(&*PACKAGES).args(["-c", &format!("ls {}", sources.join(" "))]));
+}
+
+fn checkout(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+fn package(extension: &str) -> PathBuf {
+    let mut paths = fs::read_dir(&*PACKAGES).expect("listed").map(|entry| entry.expect("listed").path());
+    paths.find(|path| path.extension().is_some_and(|found| found == extension)).expect("it was made")
+}
+
+fn run(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).trim().to_string()
+}

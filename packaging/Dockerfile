@@ -1,0 +1,14 @@
+# Build this in the directory that `make package` fills.
+FROM debian:bookworm-slim
+COPY redoubt_*.deb /tmp/
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends /tmp/redoubt_*.deb postgresql-client \
+    && rm -rf /tmp/redoubt_*.deb /var/lib/apt/lists/*
+COPY container-start /usr/local/bin/
+USER redoubt
+ENV PGDATA=/var/lib/redoubt/data
+VOLUME /var/lib/redoubt
+EXPOSE 5432
+HEALTHCHECK --interval=5s CMD ["pg_isready", "-h", "127.0.0.1", "-U", "postgres"]
+ENTRYPOINT ["container-start"]
+CMD ["--listen", "0.0.0.0"]
