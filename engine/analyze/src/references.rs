@@ -100,6 +100,8 @@ fn note(node: &Expr, found: &mut Vec<ObjectAddress>) {
 fn named_by(type_oid: Oid, value: &Datum) -> Option<ObjectAddress> {
     let class = match type_oid {
         types::REGCLASS => class::RELATION,
+        types::REGCONFIG => class::TS_CONFIG,
+        types::REGDICTIONARY => class::TS_DICT,
         types::REGTYPE => class::TYPE,
         types::REGPROC | types::REGPROCEDURE => class::PROC,
         types::REGOPER | types::REGOPERATOR => class::OPERATOR,

@@ -66,6 +66,8 @@ pub enum Lookup {
     TsConfigByName,
     TsDictByOid,
     TsDictByName,
+    TsDictionary,
+    TsMapping,
     RoleByOid,
     RoleByName,
     MembershipsByMember,

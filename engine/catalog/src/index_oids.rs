@@ -76,5 +76,6 @@ pub const TS_CONFIG_NAME: Oid = 3608;
 pub const TS_CONFIG_OID: Oid = 3712;
 pub const TS_DICT_NAME: Oid = 3604;
 pub const TS_DICT_OID: Oid = 3605;
+pub const TS_TEMPLATE_OID: Oid = 3767;
 pub const TYPE_NAME: Oid = 2704;
 pub const TYPE_OID: Oid = 2703;

@@ -171,6 +171,7 @@ impl Keys {
             }
             3602 => {
                 let row = PgTsConfig::from_datums(row)?;
+                self.oid(Lookup::TsMapping, row.oid);
                 self.named(
                     Lookup::TsConfigByOid,
                     row.oid,
@@ -179,8 +180,10 @@ impl Keys {
                     &row.cfgname,
                 );
             }
+            3603 => self.oid(Lookup::TsMapping, PgTsConfigMap::from_datums(row)?.mapcfg),
             3600 => {
                 let row = PgTsDict::from_datums(row)?;
+                self.oid(Lookup::TsDictionary, row.oid);
                 self.named(
                     Lookup::TsDictByOid,
                     row.oid,

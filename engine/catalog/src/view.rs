@@ -5,6 +5,7 @@ mod cluster;
 mod functions;
 mod privileges;
 mod relations;
+mod text_search;
 mod types;
 
 pub use access::{BTREE, GIST, HASH, SPGIST, SortOperators};

@@ -18,6 +18,8 @@ pub struct Fired<'a> {
     pub trigger: &'a Arc<PgTrigger>,
     /// What for.
     pub event: TriggerEvent,
+    /// Before a row is updated: the columns that the statement assigns.
+    pub assigned: &'a [i16],
     /// The row before, one value per attribute.
     pub old: Option<&'a [Datum]>,
     /// The row as it is to be, or has become.
@@ -170,7 +172,8 @@ impl<'a> Exec<'a> {
         for Done { event, assigned, .. } in &touched.done {
             for trigger in &node.rules.triggers {
                 if is_wanted(trigger, *event, TriggerTiming::Before, false, assigned) {
-                    let fired = Fired { trigger, event: *event, old: None, new: None, changed: None };
+                    let fired =
+                        Fired { trigger, event: *event, old: None, new: None, changed: None, assigned: &[] };
                     if fired.applies(self.ctx.storage.relations)? {
                         self.ctx.storage.relations.fire(&fired)?;
                     }
@@ -206,7 +209,14 @@ impl<'a> Exec<'a> {
             if !is_wanted(trigger, event, TriggerTiming::Before, true, &columns) {
                 continue;
             }
-            let fired = Fired { trigger, event, old: old.as_deref(), new: new.as_deref(), changed: None };
+            let fired = Fired {
+                trigger,
+                event,
+                old: old.as_deref(),
+                new: new.as_deref(),
+                changed: None,
+                assigned: &columns,
+            };
             if !fired.applies(self.ctx.storage.relations)? {
                 continue;
             }
@@ -250,7 +260,14 @@ impl<'a> Exec<'a> {
             return Ok(false);
         }
         let (old, new) = self.rows_of(node, event);
-        self.ctx.storage.relations.condition_holds(&Fired { trigger, event, old, new, changed: None })
+        self.ctx.storage.relations.condition_holds(&Fired {
+            trigger,
+            event,
+            old,
+            new,
+            changed: None,
+            assigned: &[],
+        })
     }
 
     /// Keeps a changed row if a trigger of the table that the statement names has asked for them.
@@ -314,7 +331,7 @@ impl Firing<'_> {
         };
         let relations = self.ctx.storage.relations;
         let changed = self.done_in(trigger.tgrelid, event).map(|done| &done.changed);
-        relations.fire(&Fired { trigger, event, old, new, changed }).map(drop)
+        relations.fire(&Fired { trigger, event, old, new, changed, assigned: &[] }).map(drop)
     }
 
     /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
@@ -326,8 +343,14 @@ impl Firing<'_> {
                     if !is_wanted(trigger, *event, TriggerTiming::After, false, assigned) {
                         continue;
                     }
-                    let fired =
-                        Fired { trigger, event: *event, old: None, new: None, changed: Some(changed) };
+                    let fired = Fired {
+                        trigger,
+                        event: *event,
+                        old: None,
+                        new: None,
+                        changed: Some(changed),
+                        assigned: &[],
+                    };
                     if fired.applies(self.ctx.storage.relations)? {
                         self.ctx.storage.relations.fire(&fired)?;
                     }

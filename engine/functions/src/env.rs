@@ -1,5 +1,6 @@
 //! What functions may ask of the session and the catalog.
 
+use crate::text_search::{TsDictionary, TsMapping};
 use crate::timezone::Zone;
 use crate::{Datum, Oid, RangeType, Rows, TupleDesc, TypeRef};
 use redoubt_error::{PgError, PgResult};
@@ -245,6 +246,22 @@ pub trait Env {
     fn select(&self, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
         let _ = text;
         Err(PgError::internal("a query was run outside a session"))
+    }
+
+    /// The dictionaries that a text search configuration has for each token type.
+    ///
+    /// # Errors
+    /// Those of reading the catalog; `XX000` where there is none.
+    fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
+        Err(PgError::internal(format!("text search configuration {config} was used outside of a session")))
+    }
+
+    /// A text search dictionary.
+    ///
+    /// # Errors
+    /// As [`Env::ts_mapping`].
+    fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
+        Err(PgError::internal(format!("text search dictionary {oid} was used outside of a session")))
     }
 
     /// Runs `draw` over the session's random generator (`random`, `setseed`).

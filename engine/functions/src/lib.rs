@@ -48,7 +48,7 @@ mod set_returning;
 mod snapshot_values;
 mod system_types;
 pub mod text;
-mod text_search;
+pub mod text_search;
 pub mod timezone;
 pub mod types;
 

@@ -28,6 +28,7 @@ static FAMILIES: &[Family] = &[
     crate::snapshot_values::SET_RETURNING,
     crate::datetime::timestamp_ops::SET_RETURNING,
     crate::text_search::ops::SET_RETURNING,
+    crate::text_search::text::SET_RETURNING,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =

@@ -1,9 +1,22 @@
 //! Text search: documents, queries, matching and ranking.
 
+pub(crate) mod dictionary;
+pub(crate) mod documents;
+pub(crate) mod headline;
 pub(crate) mod matching;
 pub(crate) mod ops;
+mod options;
+mod parser;
 pub(crate) mod rank;
+pub(crate) mod rewrite;
+mod snowball;
 pub(crate) mod text;
 pub(crate) mod tsquery;
 pub(crate) mod tsvector;
 pub(crate) mod words;
+
+pub use dictionary::TsDictionary;
+pub use options::TsOption;
+pub use parser::TOKEN_TYPES;
+pub use rewrite::rewrite_by_rules;
+pub use text::{DEFAULT_PARSER, TsMapping, vector_of_texts};

@@ -1,8 +1,10 @@
 //! Functions that users write: the way from a call to the language that the function is in.
 
+pub(crate) mod builtin_triggers;
 mod cache;
 mod check;
 mod procedure;
+mod query_text;
 mod result;
 pub mod sql;
 
@@ -12,6 +14,7 @@ pub use check::{check_sql_body, print_body};
 pub use procedure::{
     FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
 };
+pub use query_text::read_query;
 pub(crate) use result::{Shape, shape_of_result};
 pub use sql::argument_names;
 

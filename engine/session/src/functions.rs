@@ -120,6 +120,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     privileges::SETS,
     server::SETS,
     statistics::SETS,
+    text_search::SETS,
     languages::SET_HANDLERS,
     crate::configuration_files::SETS,
     crate::cursor::SETS,

@@ -200,6 +200,7 @@ impl Session {
             }
             UtilityStatement::CreateType(create) => ddl::create_type(self.tx(), create)?,
             UtilityStatement::CreateAggregate(create) => ddl::create_aggregate(self.tx(), create)?,
+            UtilityStatement::TextSearch(statement) => ddl::text_search(self.tx(), statement)?,
             UtilityStatement::CreateOperator(create) => ddl::create_operator(self.tx(), create)?,
             UtilityStatement::AlterOperator { target, options } => {
                 ddl::alter_operator(self.tx(), target, options)?

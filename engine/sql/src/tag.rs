@@ -62,6 +62,7 @@ impl UtilityStatement {
             U::AlterDefaultPrivileges(_) => "ALTER DEFAULT PRIVILEGES",
             U::Drop(d) => return format!("DROP {}", d.object.tag_words()),
             U::CreateAggregate(_) => "CREATE AGGREGATE",
+            U::TextSearch(statement) => statement.tag(),
             U::CreateOperator(_) => "CREATE OPERATOR",
             U::AlterOperator { .. } => "ALTER OPERATOR",
             U::CreateCast(_) => "CREATE CAST",

@@ -11,6 +11,7 @@ pub mod routine;
 pub mod session;
 pub mod statement;
 pub mod table;
+pub mod text_search;
 pub mod utility;
 
 pub use expr::*;
@@ -20,4 +21,5 @@ pub use routine::*;
 pub use session::*;
 pub use statement::*;
 pub use table::*;
+pub use text_search::*;
 pub use utility::*;

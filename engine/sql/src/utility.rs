@@ -19,5 +19,6 @@ mod routine;
 mod sequence;
 mod set;
 mod statement;
+mod text_search;
 mod transaction;
 mod trigger;

@@ -6,6 +6,7 @@ use crate::transaction::Transaction;
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
+use redoubt_functions::text_search::{TsDictionary, TsMapping};
 use redoubt_functions::{
     CallContext, Datum, EnumValue, Env, Oid, RangeType, RegKind, Rows, Settings as FormatSettings, TupleDesc,
     TypeRef,
@@ -55,6 +56,14 @@ impl Env for StatementEnv<'_> {
 
     fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         self.catalog.composite_desc(type_oid)
+    }
+
+    fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
+        self.catalog.ts_mapping(config)
+    }
+
+    fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
+        self.catalog.ts_dictionary(oid)
     }
 
     fn range_type(&self, oid: Oid) -> PgResult<Option<RangeType>> {

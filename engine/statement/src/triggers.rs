@@ -44,6 +44,8 @@ pub struct Occasion<'a> {
     pub schema: Arc<str>,
     /// `TG_OP`.
     pub event: TriggerEvent,
+    /// Before a row is updated: the columns that the statement assigns.
+    pub assigned: &'a [i16],
     /// `OLD`, or NULL.
     pub old: Datum,
     /// `NEW`, or NULL.
@@ -78,7 +80,16 @@ impl Transaction<'_> {
             }
         }
         drop(scope);
-        let occasion = Occasion { trigger, table: &table, schema, event: fired.event, old, new, tables };
+        let occasion = Occasion {
+            trigger,
+            table: &table,
+            schema,
+            event: fired.event,
+            assigned: fired.assigned,
+            old,
+            new,
+            tables,
+        };
         let depth = self.state.triggers.depth.replace(self.state.triggers.depth.get() + 1);
         let result = self.host.call_trigger(&occasion);
         self.state.triggers.depth.set(depth);

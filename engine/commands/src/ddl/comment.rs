@@ -102,8 +102,6 @@ fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef)
         O::Publication => commented_by_name(scope, class::PUBLICATION, name)?,
         O::Statistics => commented_by_name(scope, class::STATISTIC_EXT, name)?,
         O::Tablespace => commented_by_name(scope, class::TABLESPACE, name)?,
-        O::TextSearchConfiguration => commented_by_name(scope, class::TS_CONFIG, name)?,
-        O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, name)?,
         O::TextSearchParser => commented_by_name(scope, class::TS_PARSER, name)?,
         O::TextSearchTemplate => commented_by_name(scope, class::TS_TEMPLATE, name)?,
         other => find_object(scope, other, target)?,

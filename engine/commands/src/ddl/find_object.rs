@@ -34,6 +34,8 @@ pub(crate) fn find_object(
         O::Type | O::Domain => find_type_object(scope, object, &target.name),
         O::Function | O::Procedure | O::Routine | O::Aggregate => find_function_object(scope, object, target),
         O::Operator => operator_named(scope, target),
+        O::TextSearchConfiguration => commented_by_name(scope, class::TS_CONFIG, &target.name),
+        O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, &target.name),
         O::Trigger => find_trigger(scope, target),
         O::Extension => {
             commented_by_name(scope, class::EXTENSION, &target.name)?;

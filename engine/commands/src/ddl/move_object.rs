@@ -25,6 +25,9 @@ pub fn set_schema(
 ) -> PgResult<()> {
     use ObjectType as O;
     tx.ensure_transaction()?;
+    if matches!(object, O::TextSearchConfiguration | O::TextSearchDictionary) {
+        return super::text_search::set_schema(tx, object, target, new_schema);
+    }
     if !matches!(object, O::Table | O::View | O::MaterializedView | O::Sequence | O::Index) {
         return Err(PgError::unsupported(format!("ALTER {} SET SCHEMA", object.tag_words())));
     }
@@ -78,6 +81,9 @@ pub fn alter_owner(
     new_owner: &RoleSpec,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
+    if matches!(object, ObjectType::TextSearchConfiguration | ObjectType::TextSearchDictionary) {
+        return super::text_search::set_owner(tx, object, target, new_owner);
+    }
     if object != ObjectType::Schema {
         return Err(PgError::unsupported(format!("ALTER {} OWNER TO", object.tag_words())));
     }

@@ -64,6 +64,12 @@ pub(crate) fn owner_of(
         class::OPERATOR => catalog
             .operator_by_oid(oid)?
             .map(|row| (row.oprowner, row.oprnamespace, format!("operator {}", row.oprname))),
+        class::TS_CONFIG => catalog.ts_config_by_oid(oid)?.map(|row| {
+            (row.cfgowner, row.cfgnamespace, format!("text search configuration {}", row.cfgname))
+        }),
+        class::TS_DICT => catalog.ts_dict_by_oid(oid)?.map(|row| {
+            (row.dictowner, row.dictnamespace, format!("text search dictionary {}", row.dictname))
+        }),
         class::NAMESPACE => {
             catalog.namespace_by_oid(oid)?.map(|row| (row.nspowner, 0, format!("schema {}", row.nspname)))
         }

@@ -33,6 +33,9 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         O::Column if rename.relation_kind != O::Type => rename_column(tx, rename),
         O::TableConstraint => rename_constraint(tx, rename),
         O::Trigger => rename_trigger(tx, &rename.target, rename.new_name.as_str()),
+        O::TextSearchConfiguration | O::TextSearchDictionary => {
+            super::text_search::rename(tx, rename.object, &rename.target, rename.new_name.as_str())
+        }
         O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),
         other => Err(PgError::unsupported(format!("ALTER {} RENAME", other.tag_words()))),
     }

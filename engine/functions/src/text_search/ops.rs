@@ -3,7 +3,7 @@
 use crate::args::{CharArg, FromDatum, IntoDatum, arg, builtins};
 use crate::set_returning::{Family, Rows};
 use crate::text_search::matching::matches;
-use crate::text_search::tsquery::{Join, Node, TsQuery, bad_distance};
+use crate::text_search::tsquery::{Join, Node, TsQuery, above, bad_distance};
 use crate::text_search::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector, weight_of};
 use crate::{ArrayValue, Attribute, CallContext, Datum, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -204,32 +204,32 @@ fn node_count(query: &TsQuery) -> i32 {
 }
 
 /// Joins two queries; the empty one disappears.
-fn join(a: &TsQuery, b: &TsQuery, join: Join) -> TsQuery {
-    match (&a.0, &b.0) {
-        (Some(a), Some(b)) => TsQuery(Some(Node::Join(join, a.clone().into(), b.clone().into()))),
-        (a, b) => TsQuery(a.clone().or_else(|| b.clone())),
-    }
+fn join(a: &TsQuery, b: &TsQuery, join: Join) -> PgResult<TsQuery> {
+    let (Some(a), Some(b)) = (&a.0, &b.0) else { return Ok(TsQuery(a.0.clone().or_else(|| b.0.clone()))) };
+    above(a.height().max(b.height()))?;
+    Ok(TsQuery(Some(Node::Join(join, a.clone().into(), b.clone().into()))))
 }
 
-fn and(a: &TsQuery, b: &TsQuery) -> TsQuery {
+fn and(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
     join(a, b, Join::And)
 }
 
-fn or(a: &TsQuery, b: &TsQuery) -> TsQuery {
+fn or(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
     join(a, b, Join::Or)
 }
 
-fn not(query: &TsQuery) -> TsQuery {
-    TsQuery(query.0.as_ref().map(|node| Node::Not(node.clone().into())))
+fn not(query: &TsQuery) -> PgResult<TsQuery> {
+    above(query.0.as_ref().map_or(0, Node::height))?;
+    Ok(TsQuery(query.0.as_ref().map(|node| Node::Not(node.clone().into()))))
 }
 
-fn phrase(a: &TsQuery, b: &TsQuery) -> TsQuery {
+fn phrase(a: &TsQuery, b: &TsQuery) -> PgResult<TsQuery> {
     join(a, b, Join::Phrase(1))
 }
 
 fn phrase_at(a: &TsQuery, b: &TsQuery, distance: i32) -> PgResult<TsQuery> {
     let distance = u16::try_from(distance).ok().filter(|distance| *distance <= MAX_POSITION + 1);
-    Ok(join(a, b, Join::Phrase(distance.ok_or_else(bad_distance)?)))
+    join(a, b, Join::Phrase(distance.ok_or_else(bad_distance)?))
 }
 
 /// The words of a query, in the order of their bytes.

@@ -1,204 +1,185 @@
-//! `to_tsvector`: text to lexemes by a configuration, which is a parser and a dictionary per kind of token
-//! (PostgreSQL's `wparser_def.c`, `ts_parse.c`, `to_tsany.c` and `dict_snowball.c`).
-//!
-//! The parser knows words and unsigned numbers. Text in which PostgreSQL's may see something larger (a hyphenated
-//! word, a number with a sign or point, an address, a path, a tag) is refused with `0A000`: what it would make of
-//! that is not guessed. Of the built-in configurations `simple` and `english` are here.
+//! Text to lexemes by a configuration, which names the dictionaries for each kind of token.
 
-use crate::args::{OidArg, builtins};
+use super::dictionary::{TsDictionary, Verdict};
+use super::parser::{Kind, TOKEN_TYPES, Tokens};
+use super::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
+use crate::args::{OidArg, arg, builtins};
+use crate::set_returning::{Family, Rows};
 use crate::text::unicode::Letters;
-use crate::text_search::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
-use crate::{CallContext, Oid};
+use crate::{Attribute, CallContext, Datum, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use rust_stemmers::{Algorithm, Stemmer};
-use unicode_normalization::char::is_combining_mark;
+use rustc_hash::FxHashMap;
+use std::borrow::Cow;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
 
-/// Rows of `pg_ts_config`.
-const SIMPLE: Oid = 3748;
-const ENGLISH: Oid = 13164;
+/// `pg_ts_parser.oid` of `default`, the only parser.
+pub const DEFAULT_PARSER: Oid = 3722;
+/// Positions that a document gives one lexeme: one less than a `tsvector` can hold, as in PostgreSQL.
+const MAX_POSITIONS: usize = 255;
 
-/// Words that the English dictionary leaves out (PostgreSQL's `english.stop`), sorted.
-#[rustfmt::skip]
-const STOP_WORDS: &[&str] = &[
-    "a", "about", "above", "after", "again", "against", "all", "am", "an", "and", "any", "are", "as", "at", "be",
-    "because", "been", "before", "being", "below", "between", "both", "but", "by", "can", "did", "do", "does",
-    "doing", "don", "down", "during", "each", "few", "for", "from", "further", "had", "has", "have", "having", "he",
-    "her", "here", "hers", "herself", "him", "himself", "his", "how", "i", "if", "in", "into", "is", "it", "its",
-    "itself", "just", "me", "more", "most", "my", "myself", "no", "nor", "not", "now", "of", "off", "on", "once",
-    "only", "or", "other", "our", "ours", "ourselves", "out", "over", "own", "s", "same", "she", "should", "so",
-    "some", "such", "t", "than", "that", "the", "their", "theirs", "them", "themselves", "then", "there", "these",
-    "they", "this", "those", "through", "to", "too", "under", "until", "up", "very", "was", "we", "were", "what",
-    "when", "where", "which", "while", "who", "whom", "why", "will", "with", "you", "your", "yours", "yourself",
-    "yourselves",
-];
+/// A configuration's rows of `pg_ts_config_map`, in their order: token type and dictionary.
+pub type TsMapping = Vec<(i32, Oid)>;
 
-/// A token: letters, letters and digits, or digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Word,
-    Mixed,
-    Number,
+/// A token with what the dictionaries made of it.
+pub(crate) struct Analyzed<'t> {
+    pub(crate) kind: Kind,
+    pub(crate) text: &'t str,
+    pub(crate) lexeme: Option<String>,
+    pub(crate) at: u16,
 }
 
-/// In the locale `C` whatever is no ASCII counts as a letter.
-fn is_letter(c: char) -> bool {
-    c.is_ascii_alphabetic() || !c.is_ascii()
+/// Reads the texts of one document.
+pub(crate) struct Reader<'c> {
+    ctx: &'c CallContext<'c>,
+    letters: Letters,
+    mapping: Arc<TsMapping>,
+    dictionaries: FxHashMap<Oid, Arc<TsDictionary>>,
+    /// The last position given out. Stop words take one; tokens that no dictionary knows do not.
+    at: u16,
 }
 
-fn is_part(c: char) -> bool {
-    is_letter(c) || c.is_ascii_digit()
-}
-
-/// Characters that make more than a word together with what stands beside them.
-fn may_join(c: char) -> bool {
-    matches!(c, '-' | '+' | '.' | '@' | '/' | '_' | ':' | '~' | '&' | '<' | '?' | '=' | '%' | '#')
-}
-
-/// The next token of some text and what follows it.
-fn next_token(text: &str) -> PgResult<Option<(Kind, &str, &str)>> {
-    let refuse = || PgError::unsupported("text search parsing of anything but words and unsigned integers");
-    let mut rest = text;
-    while let Some(c) = rest.chars().next().filter(|c| !is_part(*c)) {
-        rest = &rest[c.len_utf8()..];
-        if may_join(c) && rest.chars().next().is_some_and(|next| is_part(next) || may_join(next)) {
-            return Err(refuse());
-        }
-    }
-    if rest.is_empty() {
-        return Ok(None);
-    }
-    let (token, rest) = rest.split_at(rest.find(|c| !is_part(c)).unwrap_or(rest.len()));
-    let kind = match (token.contains(is_letter), token.contains(|c: char| c.is_ascii_digit())) {
-        (true, false) => Kind::Word,
-        (false, _) => Kind::Number,
-        // `1e5` is a number of another kind.
-        (true, true) if token.starts_with(|c: char| c.is_ascii_digit()) => return Err(refuse()),
-        (true, true) => Kind::Mixed,
-    };
-    Ok(Some((kind, token, rest)))
-}
-
-/// What a configuration does with tokens.
-enum Config {
-    Simple,
-    English(Stemmer),
-}
-
-impl Config {
-    fn by_oid(oid: Oid) -> PgResult<Config> {
-        match oid {
-            SIMPLE => Ok(Config::Simple),
-            ENGLISH => Ok(Config::English(Stemmer::create(Algorithm::English))),
-            _ => Err(PgError::unsupported("a text search configuration other than simple and english")),
-        }
+impl<'c> Reader<'c> {
+    pub(crate) fn new(ctx: &'c CallContext<'c>, config: Oid) -> PgResult<Self> {
+        let (letters, mapping) = (Letters::of_database(ctx.env), ctx.env.ts_mapping(config)?);
+        Ok(Reader { ctx, letters, mapping, dictionaries: FxHashMap::default(), at: 0 })
     }
 
-    /// The lexeme of a token; `None` for one that is left out.
-    fn lexeme(&self, kind: Kind, token: &str, letters: Letters) -> Option<Box<str>> {
-        let lower = letters.lower_text(token);
-        match self {
-            Config::English(_) if kind == Kind::Word && STOP_WORDS.binary_search(&lower.as_str()).is_ok() => {
-                None
+    pub(crate) fn read<'t>(
+        &mut self,
+        text: &'t str,
+        mut each: impl FnMut(Analyzed<'t>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        for (kind, text) in Tokens::new(text, self.letters) {
+            self.ctx.env.check_interrupts()?;
+            if self.fits(text) {
+                // Lower case may take more bytes.
+                let lexeme = self.lexeme(kind, text)?.filter(|lexeme| self.fits(lexeme));
+                each(Analyzed { kind, text, lexeme, at: self.at })?;
             }
-            // PostgreSQL stems nothing that long either.
-            Config::English(stemmer) if kind == Kind::Word && lower.len() <= 1000 => {
-                Some(stemmer.stem(&lower).into())
-            }
-            _ => Some(lower.into()),
         }
+        Ok(())
     }
-}
 
-/// The lexemes of a text with their places; words that a dictionary leaves out have a place and no lexeme.
-///
-/// # Errors
-/// `0A000` for what the parser or the configurations here do not know.
-pub(crate) fn lexemes(
-    ctx: &CallContext<'_>,
-    config: Oid,
-    text: &str,
-) -> PgResult<Vec<(u16, Option<Box<str>>)>> {
-    let config = Config::by_oid(config)?;
-    let letters = Letters::of_database(ctx.env);
-    // Where the locale knows them, signs beyond ASCII part words as blanks do; combining accents do not.
-    let is_sign = |c: char| !c.is_ascii() && !letters.is_alphanumeric(c) && !is_combining_mark(c);
-    let spaced = (letters == Letters::Unicode && !text.is_ascii()).then(|| text.replace(is_sign, " "));
-    let text = spaced.as_deref().unwrap_or(text);
-    let (mut rest, mut found, mut at) = (text, Vec::new(), 0_u16);
-    while let Some((kind, token, after)) = next_token(rest)? {
-        rest = after;
-        ctx.env.check_interrupts()?;
-        if token.len() >= MAX_LEXEME_BYTES {
-            let detail = format!("Words longer than {} characters are ignored.", MAX_LEXEME_BYTES);
+    fn fits(&self, word: &str) -> bool {
+        if word.len() >= MAX_LEXEME_BYTES {
+            let detail = format!("Words longer than {MAX_LEXEME_BYTES} characters are ignored.");
             let message = "word is too long to be indexed";
             let notice = PgError::report(Severity::Notice, code::PROGRAM_LIMIT_EXCEEDED, message);
-            ctx.env.notice(notice.detail(detail));
-            continue;
+            self.ctx.env.notice(notice.detail(detail));
         }
-        at = (at + 1).min(MAX_POSITION);
-        found.push((at, config.lexeme(kind, token, letters)));
+        word.len() < MAX_LEXEME_BYTES
     }
-    Ok(found)
+
+    fn lexeme(&mut self, kind: Kind, token: &str) -> PgResult<Option<String>> {
+        let mut token = Cow::Borrowed(token);
+        for (_, oid) in self.mapping.iter().filter(|(mapped, _)| *mapped == kind as i32) {
+            let dictionary = match self.dictionaries.entry(*oid) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.ctx.env.ts_dictionary(*oid)?),
+            };
+            let lexeme = match dictionary.lexize(self.ctx, self.letters, &token)? {
+                Verdict::Unknown => continue,
+                Verdict::Changed(changed) => {
+                    token = changed.into();
+                    continue;
+                }
+                Verdict::Stop => None,
+                Verdict::Lexeme(lexeme) => Some(lexeme),
+            };
+            self.at = (self.at + 1).min(MAX_POSITION);
+            return Ok(lexeme);
+        }
+        Ok(None)
+    }
+}
+
+/// The `tsvector` of several texts. With `apart`, a position stays free behind each, so that no phrase spans two.
+///
+/// # Errors
+/// Those of reading the configuration; `54000` for too many lexemes.
+pub fn vector_of_texts(
+    ctx: &CallContext<'_>,
+    config: Oid,
+    texts: &[impl AsRef<str>],
+    apart: bool,
+) -> PgResult<TsVector> {
+    let mut reader = Reader::new(ctx, config)?;
+    let mut found: std::collections::HashMap<String, Vec<Position>> = Default::default();
+    for text in texts {
+        let mut has_lexemes = false;
+        reader.read(text.as_ref(), |token| {
+            let Some(lexeme) = token.lexeme else { return Ok(()) };
+            has_lexemes = true;
+            let positions = found.entry(lexeme).or_default();
+            if positions.len() < MAX_POSITIONS {
+                positions.push(Position { at: token.at, weight: 0 });
+            }
+            Ok(())
+        })?;
+        reader.at += u16::from(apart && has_lexemes);
+    }
+    TsVector::from_lexemes(
+        found.into_iter().map(|(text, positions)| Lexeme { text: text.into(), positions }).collect(),
+    )
 }
 
 fn to_tsvector(ctx: &CallContext<'_>, config: OidArg, text: &str) -> PgResult<TsVector> {
-    let found = lexemes(ctx, config.0, text)?.into_iter();
-    let kept = found
-        .filter_map(|(at, text)| Some(Lexeme { text: text?, positions: vec![Position { at, weight: 0 }] }));
-    TsVector::from_lexemes(kept.collect())
+    vector_of_texts(ctx, config.0, &[text], false)
+}
+
+/// Takes a parser's OID or name.
+fn check_parser(parser: &Datum) -> PgResult<()> {
+    let name = match parser {
+        Datum::Oid(DEFAULT_PARSER) => return Ok(()),
+        Datum::Oid(other) => format!("with OID {other}"),
+        name => {
+            let fold =
+                |part: &str| match part.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+                    Some(quoted) => quoted.to_string(),
+                    None => part.trim().to_ascii_lowercase(),
+                };
+            let parts: Vec<String> = name.as_str()?.split('.').map(fold).collect();
+            if parts == ["default"] || parts == ["pg_catalog", "default"] {
+                return Ok(());
+            }
+            format!("\"{}\"", parts.join("."))
+        }
+    };
+    Err(PgError::new(code::UNDEFINED_OBJECT, format!("text search parser {name} does not exist")))
+}
+
+/// Rows of a token type's number and some texts.
+fn token_rows<'t, const N: usize>(names: [&str; N], rows: impl Iterator<Item = (i32, [&'t str; N])>) -> Rows {
+    let columns = names.map(|name| Attribute::new(name, types::TEXT));
+    let desc =
+        TupleDesc::new([Attribute::new("tokid", types::INT4)].into_iter().chain(columns).collect::<Vec<_>>());
+    let rows: Vec<_> = rows.map(|(number, texts)| (number, texts.map(Datum::text))).collect();
+    Box::new(rows.into_iter().map(move |(number, texts)| {
+        let fields = [Datum::Int4(number)].into_iter().chain(texts).collect();
+        Ok(Datum::Record(RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields }.into()))
+    }))
+}
+
+fn ts_parse(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    check_parser(arg(args, 0)?)?;
+    let tokens = Tokens::new(arg(args, 1)?, Letters::of_database(ctx.env));
+    Ok(token_rows(["token"], tokens.map(|(kind, text)| (kind as i32, [text]))))
+}
+
+fn ts_token_type(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    check_parser(arg(args, 0)?)?;
+    let rows = TOKEN_TYPES.iter().map(|&(number, alias, description)| (number, [alias, description]));
+    Ok(token_rows(["alias", "description"], rows))
 }
 
 builtins! {
     "to_tsvector_byid" = to_tsvector: (ctx, 2);
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn tokens(mut text: &str) -> Option<Vec<&str>> {
-        let mut found = Vec::new();
-        while let Some((_, token, rest)) = next_token(text).ok()? {
-            found.push(token);
-            text = rest;
-        }
-        Some(found)
-    }
-
-    #[test]
-    fn tokens_are_words_and_numbers() {
-        for (text, expect) in [
-            ("Rebel spaceships, striking.", Some(vec!["Rebel", "spaceships", "striking"])),
-            ("a b12 12 (don't)", Some(vec!["a", "b12", "12", "don", "t"])),
-            ("x - y. é", Some(vec!["x", "y", "é"])),
-            ("", Some(vec![])),
-            ("foo-bar", None),
-            ("-1", None),
-            ("1.5", None),
-            ("12abc", None),
-            ("a@b.c", None),
-            ("/usr", None),
-            ("<b>x", None),
-        ] {
-            assert_eq!(tokens(text), expect, "{text}");
-        }
-    }
-
-    #[test]
-    fn dictionaries() {
-        let english = Config::by_oid(ENGLISH).expect("known");
-        let simple = Config::by_oid(SIMPLE).expect("known");
-        for (kind, token, stem, lower) in [
-            (Kind::Word, "Striking", Some("strike"), "striking"),
-            (Kind::Word, "The", None, "the"),
-            (Kind::Mixed, "Boxes1", Some("boxes1"), "boxes1"),
-            (Kind::Number, "12", Some("12"), "12"),
-            // Case is ASCII's alone, as in the locale C.
-            (Kind::Word, "É", Some("É"), "É"),
-        ] {
-            assert_eq!(english.lexeme(kind, token, Letters::Ascii).as_deref(), stem, "{token}");
-            assert_eq!(simple.lexeme(kind, token, Letters::Ascii).as_deref(), Some(lower), "{token}");
-        }
-        assert!(STOP_WORDS.is_sorted());
-    }
-}
+pub(crate) static SET_RETURNING: Family = &[
+    ("ts_parse_byid", ts_parse),
+    ("ts_parse_byname", ts_parse),
+    ("ts_token_type_byid", ts_token_type),
+    ("ts_token_type_byname", ts_token_type),
+];

@@ -10,6 +10,8 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 
 /// How deeply a query may nest.
 const MAX_DEPTH: usize = 1000;
+/// How many operators may stand above a word. A chain nests nothing in its text, but all that walks it recurses.
+const MAX_HEIGHT: usize = 10_000;
 
 /// A `tsquery`; `None` is the empty one.
 #[derive(Clone, Debug, Default)]
@@ -94,6 +96,8 @@ struct Parser<'a> {
     rest: &'a str,
     whole: &'a str,
     depth: usize,
+    /// The height of what was read last.
+    height: usize,
 }
 
 /// Reads a query.
@@ -101,7 +105,7 @@ struct Parser<'a> {
 /// # Errors
 /// `42601` for malformed text, `22023` for an impossible distance.
 pub(crate) fn parse(whole: &str, env: &dyn Env) -> PgResult<TsQuery> {
-    let mut parser = Parser { rest: whole.trim_start_matches(is_c_space), whole, depth: 0 };
+    let mut parser = Parser { rest: whole.trim_start_matches(is_c_space), whole, depth: 0, height: 0 };
     if parser.rest.is_empty() {
         let message = format!("text-search query doesn't contain lexemes: \"{whole}\"");
         env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, message));
@@ -133,6 +137,13 @@ impl Parser<'_> {
         }
     }
 
+    fn joined(&mut self, join: Join, left: Node, right: fn(&mut Self) -> PgResult<Node>) -> PgResult<Node> {
+        let left_height = self.height;
+        let right = right(self)?;
+        self.height = above(self.height.max(left_height))?;
+        Ok(Node::Join(join, left.into(), right.into()))
+    }
+
     fn disjunction(&mut self) -> PgResult<Node> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
@@ -140,7 +151,7 @@ impl Parser<'_> {
         }
         let mut left = self.conjunction()?;
         while self.take('|') {
-            left = Node::Join(Join::Or, left.into(), self.conjunction()?.into());
+            left = self.joined(Join::Or, left, Self::conjunction)?;
         }
         self.depth -= 1;
         Ok(left)
@@ -149,7 +160,7 @@ impl Parser<'_> {
     fn conjunction(&mut self) -> PgResult<Node> {
         let mut left = self.phrase()?;
         while self.take('&') {
-            left = Node::Join(Join::And, left.into(), self.phrase()?.into());
+            left = self.joined(Join::And, left, Self::phrase)?;
         }
         Ok(left)
     }
@@ -157,7 +168,7 @@ impl Parser<'_> {
     fn phrase(&mut self) -> PgResult<Node> {
         let mut left = self.operand()?;
         while let Some(distance) = self.distance()? {
-            left = Node::Join(Join::Phrase(distance), left.into(), self.operand()?.into());
+            left = self.joined(Join::Phrase(distance), left, Self::operand)?;
         }
         Ok(left)
     }
@@ -190,6 +201,7 @@ impl Parser<'_> {
             self.take('!');
             let operand = self.operand()?;
             self.depth -= 1;
+            self.height = above(self.height)?;
             return Ok(Node::Not(operand.into()));
         }
         if self.take('(') {
@@ -224,8 +236,14 @@ impl Parser<'_> {
             self.rest = &self.rest[1 + count..];
         }
         self.skip_blanks();
+        self.height = 0;
         Ok(Node::Word(found))
     }
+}
+
+/// The height of an operator over operands this high; `54001` past the limit.
+pub(crate) fn above(height: usize) -> PgResult<usize> {
+    if height < MAX_HEIGHT { Ok(height + 1) } else { Err(too_deep()) }
 }
 
 /// `22023`: a distance out of range.
@@ -272,7 +290,7 @@ fn write(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
 }
 
 /// PostgreSQL's "legacy" CRC-32: the table of the reflected polynomial, used as if it were not.
-fn legacy_crc(text: &str) -> u32 {
+pub(crate) fn legacy_crc(text: &str) -> u32 {
     let entry = |index: u32| {
         (0..8).fold(index, |crc, _| if crc & 1 == 1 { crc >> 1 ^ 0xEDB8_8320 } else { crc >> 1 })
     };
@@ -285,6 +303,14 @@ impl Node {
             Node::Word(_) => 1,
             Node::Not(operand) => 1 + operand.count(),
             Node::Join(_, left, right) => 1 + left.count() + right.count(),
+        }
+    }
+
+    pub(crate) fn height(&self) -> usize {
+        match self {
+            Node::Word(_) => 0,
+            Node::Not(operand) => 1 + operand.height(),
+            Node::Join(_, left, right) => 1 + left.height().max(right.height()),
         }
     }
 
@@ -345,7 +371,7 @@ impl Node {
         let malformed = |what: &str| {
             PgError::new(code::INVALID_BINARY_REPRESENTATION, format!("invalid tsquery: {what}"))
         };
-        if depth > MAX_DEPTH * 2 {
+        if depth > MAX_HEIGHT {
             return Err(malformed("nested too deeply"));
         }
         match reader.u8()? {

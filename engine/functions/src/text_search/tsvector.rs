@@ -89,7 +89,7 @@ fn syntax_error(of_query: bool, whole: &str) -> PgError {
 /// `42601` for malformed words.
 pub(crate) fn read_word<'a>(text: &'a str, of_query: bool, whole: &str) -> PgResult<Word<'a>> {
     let malformed = || syntax_error(of_query, whole);
-    let is_operator = |c: char| of_query && matches!(c, '!' | '&' | '|' | '(' | ')');
+    let is_operator = |c: char| of_query && matches!(c, '!' | '&' | '|' | '(' | ')' | '<');
     let mut word = String::new();
     let mut chars = text.char_indices().peekable();
     let quoted = text.starts_with('\'');

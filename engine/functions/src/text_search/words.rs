@@ -3,8 +3,8 @@
 
 use crate::args::{OidArg, builtins};
 use crate::text::is_c_space;
-use crate::text_search::text::lexemes;
-use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery};
+use crate::text_search::text::Reader;
+use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery, above};
 use crate::{CallContext, Oid};
 use redoubt_error::{PgError, PgResult, Severity, code};
 
@@ -12,43 +12,52 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 enum Draft {
     Stop,
     Word(QueryWord),
-    Not(Box<Draft>),
-    Join(Join, Box<Draft>, Box<Draft>),
+    /// Operators end with their height.
+    Not(Box<Draft>, usize),
+    Join(Join, Box<Draft>, Box<Draft>, usize),
 }
 
-fn join(join: Join, left: Draft, right: Draft) -> Draft {
-    Draft::Join(join, left.into(), right.into())
+impl Draft {
+    fn height(&self) -> usize {
+        if let Draft::Not(_, height) | Draft::Join(.., height) = self { *height } else { 0 }
+    }
+}
+
+fn join(join: Join, left: Draft, right: Draft) -> PgResult<Draft> {
+    let height = above(left.height().max(right.height()))?;
+    Ok(Draft::Join(join, left.into(), right.into(), height))
+}
+
+fn not(operand: Draft) -> PgResult<Draft> {
+    let height = above(operand.height())?;
+    Ok(Draft::Not(operand.into(), height))
 }
 
 /// What a piece of text means: its lexemes, joined in the order in which they stand.
 fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgResult<Draft> {
-    let mut made: Option<Draft> = None;
-    let mut last = 0;
-    for (at, text) in lexemes(ctx, config, &word.text)? {
-        let Some(text) = text else { continue };
-        if made.is_some() {
-            // Words that were left out between two others count for the distance.
-            for _ in last + 1..at {
-                made = made.map(|left| join(by, left, Draft::Stop));
-            }
-        }
-        last = at;
-        let found = Draft::Word(QueryWord { text, ..word.clone() });
-        made = Some(match made {
-            Some(left) => join(by, left, found),
+    let (mut made, mut last) = (None, 0);
+    Reader::new(ctx, config)?.read(&word.text, |token| {
+        let Some(text) = token.lexeme else { return Ok(()) };
+        let found = Draft::Word(QueryWord { text: text.into(), ..*word });
+        // Words that were left out between two others count for the distance.
+        let by = if by == Join::And { by } else { Join::Phrase(token.at - last) };
+        last = token.at;
+        made = Some(match made.take() {
+            Some(left) => join(by, left, found)?,
             None => found,
         });
-    }
+        Ok(())
+    })?;
     Ok(made.unwrap_or(Draft::Stop))
 }
 
 /// Replaces each word of a query by what it means.
 fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<Draft> {
-    Ok(match node {
-        Node::Word(word) => words(ctx, config, word, Join::Phrase(1))?,
-        Node::Not(operand) => Draft::Not(expand(ctx, config, operand)?.into()),
+    match node {
+        Node::Word(word) => words(ctx, config, word, Join::Phrase(1)),
+        Node::Not(operand) => not(expand(ctx, config, operand)?),
         Node::Join(by, left, right) => join(*by, expand(ctx, config, left)?, expand(ctx, config, right)?),
-    })
+    }
 }
 
 /// What is left of a part of a query without its stops, and by how much the places before and behind it have grown.
@@ -62,32 +71,33 @@ fn cleaned(draft: Draft) -> Cleaned {
     let (by, left, right) = match draft {
         Draft::Stop => return Cleaned { node: None, before: 0, behind: 0 },
         Draft::Word(word) => return Cleaned { node: Some(Node::Word(word)), before: 0, behind: 0 },
-        Draft::Not(operand) => {
+        Draft::Not(operand, _) => {
             let inner = cleaned(*operand);
             return Cleaned { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
         }
-        Draft::Join(by, left, right) => (by, cleaned(*left), cleaned(*right)),
+        Draft::Join(by, left, right, _) => (by, cleaned(*left), cleaned(*right)),
     };
     let distance = if let Join::Phrase(distance) = by { Some(distance) } else { None };
+    let sum = |a: u16, b, c| a.saturating_add(b).saturating_add(c);
     match (left.node, right.node) {
         (None, None) => {
             let grown = match distance {
-                Some(distance) => left.before + distance + right.before,
+                Some(distance) => sum(left.before, distance, right.before),
                 None => left.before.max(right.before),
             };
             Cleaned { node: None, before: grown, behind: grown }
         }
         (None, Some(node)) => {
-            let before = distance.map_or(right.before, |distance| left.before + distance + right.before);
+            let before = distance.map_or(right.before, |distance| sum(left.before, distance, right.before));
             Cleaned { node: Some(node), before, behind: right.behind }
         }
         (Some(node), None) => {
-            let behind = distance.map_or(left.behind, |distance| left.behind + distance + right.behind);
+            let behind = distance.map_or(left.behind, |distance| sum(left.behind, distance, right.behind));
             Cleaned { node: Some(node), before: left.before, behind }
         }
         (Some(a), Some(b)) => match distance {
             Some(distance) => {
-                let by = Join::Phrase(distance + left.behind + right.before);
+                let by = Join::Phrase(sum(distance, left.behind, right.before));
                 let node = Some(Node::Join(by, a.into(), b.into()));
                 Cleaned { node, before: left.before, behind: right.behind }
             }
@@ -140,7 +150,7 @@ struct WebSearch<'a, 'c> {
 }
 
 fn is_operator(c: char) -> bool {
-    matches!(c, '!' | '&' | '|' | '(' | ')')
+    matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
 }
 
 impl WebSearch<'_, '_> {
@@ -149,7 +159,7 @@ impl WebSearch<'_, '_> {
         while self.takes_or() {
             // There is something behind it, if only something that means nothing.
             let right = self.conjunction()?.unwrap_or(Draft::Stop);
-            left = join(Join::Or, left, right);
+            left = join(Join::Or, left, right)?;
         }
         Ok(Some(left))
     }
@@ -158,20 +168,20 @@ impl WebSearch<'_, '_> {
         let Some(mut left) = self.operand()? else { return Ok(None) };
         while !self.is_at_or() {
             let Some(right) = self.operand()? else { break };
-            left = join(Join::And, left, right);
+            left = join(Join::And, left, right)?;
         }
         Ok(Some(left))
     }
 
     /// A word or a phrase; nothing at the end.
     fn operand(&mut self) -> PgResult<Option<Draft>> {
-        let skipped = |c: char| is_c_space(c) || is_operator(c);
-        self.rest = self.rest.trim_start_matches(skipped);
-        if let Some(rest) = self.rest.strip_prefix('-') {
-            self.rest = rest;
-            let operand = self.operand()?.unwrap_or(Draft::Stop);
-            return Ok(Some(Draft::Not(operand.into())));
-        }
+        let rest = self.rest.trim_start_matches(|c: char| is_c_space(c) || is_operator(c) || c == '-');
+        let negations = self.rest[..self.rest.len() - rest.len()].matches('-').count();
+        self.rest = rest;
+        (0..negations).try_fold(self.positive()?, |operand, _| not(operand.unwrap_or(Draft::Stop)).map(Some))
+    }
+
+    fn positive(&mut self) -> PgResult<Option<Draft>> {
         let text;
         if let Some(rest) = self.rest.strip_prefix('"') {
             let end = rest.find('"');

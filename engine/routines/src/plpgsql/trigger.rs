@@ -21,6 +21,9 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
     let row = row.ok_or_else(|| PgError::internal("a trigger has a function"))?;
     let language = scope.catalog().language_by_oid(row.prolang)?;
     if language.as_ref().is_none_or(|language| &*language.lanname != PLPGSQL) {
+        if let Some(result) = crate::routine::builtin_triggers::call(&scope, &row.prosrc, occasion) {
+            return result;
+        }
         let name = language.map_or_else(String::new, |language| language.lanname.to_string());
         let message = format!("trigger functions in language {name}, as {} is,", row.proname);
         return Err(PgError::unsupported(message));

@@ -1,10 +1,13 @@
-//! Text search functions that are given no configuration: they use `default_text_search_config`.
+//! Text search functions that need the session: for `default_text_search_config`, or to run a query.
 
-use super::{Family, session_functions};
+use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{CallContext, Datum, Env, RegKind, builtin};
+use redoubt_functions::text_search::rewrite_by_rules;
+use redoubt_functions::{CallContext, Datum, Env, RegKind, Rows, builtin, types};
+use redoubt_routines::routine::read_query;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
+use std::collections::BTreeMap;
 
 pub(super) const BUILTINS: Family = session_functions! {
     "get_current_ts_config": |env, _, _| current(env);
@@ -13,6 +16,24 @@ pub(super) const BUILTINS: Family = session_functions! {
     "plainto_tsquery": |env, context, args| with_current("plainto_tsquery_byid", env, context, args);
     "phraseto_tsquery": |env, context, args| with_current("phraseto_tsquery_byid", env, context, args);
     "websearch_to_tsquery": |env, context, args| with_current("websearch_to_tsquery_byid", env, context, args);
+    "json_string_to_tsvector": |env, context, args| with_current("json_string_to_tsvector_byid", env, context, args);
+    "jsonb_string_to_tsvector": |env, context, args| with_current("jsonb_string_to_tsvector_byid", env, context, args);
+    "json_to_tsvector": |env, context, args| with_current("json_to_tsvector_byid", env, context, args);
+    "jsonb_to_tsvector": |env, context, args| with_current("jsonb_to_tsvector_byid", env, context, args);
+    "ts_headline": |env, context, args| with_current("ts_headline_byid", env, context, args);
+    "ts_headline_opt": |env, context, args| with_current("ts_headline_byid_opt", env, context, args);
+    "ts_headline_json": |env, context, args| with_current("ts_headline_json_byid", env, context, args);
+    "ts_headline_json_opt": |env, context, args| with_current("ts_headline_json_byid_opt", env, context, args);
+    "ts_headline_jsonb": |env, context, args| with_current("ts_headline_jsonb_byid", env, context, args);
+    "ts_headline_jsonb_opt": |env, context, args| with_current("ts_headline_jsonb_byid_opt", env, context, args);
+    "ts_match_tq": text_matches;
+    "ts_match_tt": text_matches;
+    "tsquery_rewrite_query": rewrite_by_query;
+};
+
+pub(super) const SETS: SetFamily = session_sets! {
+    "ts_stat1": statistics;
+    "ts_stat2": statistics;
 };
 
 fn current(env: &StatementEnv<'_>) -> PgResult<Datum> {
@@ -33,6 +54,75 @@ fn with_current(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Datum> {
-    let function = builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?;
-    function(context, &[&[current(env)?], args].concat())
+    call(function, context, &[&[current(env)?], args].concat())
+}
+
+fn call(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(context, args)
+}
+
+/// `text @@ tsquery` and `text @@ text`.
+fn text_matches(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (text, query) = args.split_at(args.len().min(1));
+    let vector = with_current("to_tsvector_byid", env, context, text)?;
+    let query = match query {
+        [query @ Datum::TsQuery(_)] => query.clone(),
+        words => with_current("plainto_tsquery_byid", env, context, words)?,
+    };
+    call("ts_match_vq", context, &[vector, query])
+}
+
+fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let [Datum::TsQuery(query), text] = args else {
+        return Err(PgError::internal("ts_rewrite takes a tsquery"));
+    };
+    let mut rules = Vec::new();
+    let fits = read_query(env, context, text.as_str()?, &[types::TSQUERY; 2], &mut |row| {
+        if let [Datum::TsQuery(target), Datum::TsQuery(substitute)] = row {
+            rules.push((target.clone(), substitute.clone()));
+        }
+        Ok(())
+    })?;
+    if !fits {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            "ts_rewrite query must return two tsquery columns",
+        ));
+    }
+    let rules = rules.iter().map(|(target, substitute)| (&**target, &**substitute));
+    Ok(Datum::TsQuery(rewrite_by_rules(context, query, rules)?.into()))
+}
+
+/// `ts_stat`: for each lexeme, in how many documents it stands and how often, perhaps with certain weights only.
+fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let letters = args.get(1).map_or(Ok(""), Datum::as_str)?.to_ascii_uppercase();
+    let wanted = ['D', 'C', 'B', 'A'].map(|letter| letters.contains(letter));
+    let mut counts: BTreeMap<Box<str>, (i32, i32)> = BTreeMap::new();
+    let fits = read_query(env, context, args[0].as_str()?, &[types::TSVECTOR], &mut |row| {
+        let [Datum::TsVector(vector)] = row else { return Ok(()) };
+        for lexeme in &vector.lexemes {
+            let found = match wanted.contains(&true) {
+                true => {
+                    lexeme.positions.iter().filter(|position| wanted[usize::from(position.weight)]).count()
+                }
+                false => lexeme.positions.len().max(1),
+            };
+            if found > 0 {
+                let count = counts.entry(lexeme.text.clone()).or_default();
+                *count = (count.0.saturating_add(1), count.1.saturating_add(found as i32));
+            }
+        }
+        Ok(())
+    })?;
+    if !fits {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            "ts_stat query must return one tsvector column",
+        ));
+    }
+    let desc = columns(&[("word", types::TEXT), ("ndoc", types::INT4), ("nentry", types::INT4)]);
+    let rows = counts.into_iter().rev().map(|(word, (documents, entries))| {
+        row(&desc, vec![Datum::text(word), Datum::Int4(documents), Datum::Int4(entries)])
+    });
+    Ok(all_rows(rows.collect()))
 }

@@ -92,6 +92,7 @@ pub enum UtilityStatement {
     Drop(Drop),
     CreateAggregate(CreateAggregate),
     CreateOperator(CreateOperator),
+    TextSearch(super::TextSearch),
     /// ALTER OPERATOR ... SET.
     AlterOperator {
         target: ObjectRef,

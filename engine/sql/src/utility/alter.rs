@@ -49,8 +49,15 @@ impl Cursor<'_> {
         }
         if let Some((object, what)) = self.object_words(NAMED)? {
             let target = ObjectRef::named(self.any_name()?);
-            return match self.alter_shared(object, target)? {
+            return match self.alter_shared(object, target.clone())? {
                 Some(statement) => Ok(statement),
+                None if matches!(
+                    object,
+                    ObjectType::TextSearchConfiguration | ObjectType::TextSearchDictionary
+                ) =>
+                {
+                    self.alter_text_search(object, target.name)
+                }
                 None => self.not_yet(what),
             };
         }

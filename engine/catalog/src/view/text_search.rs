@@ -1,0 +1,53 @@
+//! Text search configurations and dictionaries, ready for use.
+
+use super::CatalogView;
+use crate::cache::{KeyRef, Lookup};
+use crate::index_oids as index;
+use crate::rows::{PgProc, PgTsConfig, PgTsConfigMap, PgTsDict, PgTsTemplate};
+use crate::store::{Store, probe_list, probe_one};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::text_search::{TsDictionary, TsMapping, TsOption};
+use redoubt_functions::{Datum, Oid};
+use std::sync::Arc;
+
+impl CatalogView<'_> {
+    /// The dictionaries that a configuration has for each token type.
+    ///
+    /// # Errors
+    /// `42704` when there is no such configuration; those of reading pages.
+    pub fn ts_mapping(&self, config: Oid) -> PgResult<Arc<TsMapping>> {
+        let found = self.object(KeyRef::oid(Lookup::TsMapping, config), |store| {
+            let key = [Datum::Oid(config)];
+            let row: Option<PgTsConfig> = probe_one(store, index::TS_CONFIG_OID, &key)?;
+            let mut rows: Vec<PgTsConfigMap> = probe_list(store, index::TS_CONFIG_MAP, &key)?;
+            rows.sort_by_key(|row| (row.maptokentype, row.mapseqno));
+            Ok(row.map(|_| rows.iter().map(|row| (row.maptokentype, row.mapdict)).collect()))
+        })?;
+        found.ok_or_else(|| missing("configuration", config))
+    }
+
+    /// A dictionary.
+    ///
+    /// # Errors
+    /// `42704` when there is none; those of its options and of reading pages.
+    pub fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
+        let found = self.object(KeyRef::oid(Lookup::TsDictionary, oid), |store| {
+            let row: Option<PgTsDict> = probe_one(store, index::TS_DICT_OID, &[Datum::Oid(oid)])?;
+            row.map(|row| dictionary(store, &row)).transpose()
+        })?;
+        found.ok_or_else(|| missing("dictionary", oid))
+    }
+}
+
+fn dictionary(store: &dyn Store, row: &PgTsDict) -> PgResult<TsDictionary> {
+    let lost = || missing("template", row.dicttemplate);
+    let template: PgTsTemplate =
+        probe_one(store, index::TS_TEMPLATE_OID, &[Datum::Oid(row.dicttemplate)])?.ok_or_else(lost)?;
+    let lexize: PgProc =
+        probe_one(store, index::PROC_OID, &[Datum::Oid(template.tmpllexize)])?.ok_or_else(lost)?;
+    TsDictionary::new(&lexize.prosrc, &TsOption::parse_list(row.dictinitoption.as_deref().unwrap_or(""))?)
+}
+
+fn missing(what: &str, oid: Oid) -> PgError {
+    PgError::new(code::UNDEFINED_OBJECT, format!("text search {what} with OID {oid} does not exist"))
+}

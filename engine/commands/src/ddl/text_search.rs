@@ -1,0 +1,286 @@
+//! CREATE and ALTER TEXT SEARCH CONFIGURATION and DICTIONARY.
+
+use super::comment::commented_by_name;
+use super::definition::{function_name, needs};
+use super::dependent_texts::DependentTexts;
+use super::find_object::find_object;
+use super::move_object::check_may_become;
+use super::owner::{check_object_owner, owner_of};
+use super::place_for;
+use super::role::role_oid;
+use super::type_definition::check_owner_may_create;
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::rows::{PgTsConfig, PgTsConfigMap, PgTsDict};
+use redoubt_catalog::{WriteStore, index_oids};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::text_search::{DEFAULT_PARSER, TOKEN_TYPES, TsOption};
+use redoubt_functions::{Datum, Oid, quote_identifier, quote_literal};
+use redoubt_sql::tree::{
+    DefElem, DefValue, Ident, MappingChange, ObjectName, ObjectRef, ObjectType, Persistence, RoleSpec,
+    TextSearch, TextSearchCommand,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+/// Carries out a statement about a configuration or a dictionary.
+pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearch) -> PgResult<()> {
+    tx.ensure_transaction()?;
+    let target = ObjectRef::named(name.clone());
+    match command {
+        TextSearchCommand::CreateConfiguration(options) => {
+            create_configuration(&StatementScope::current(tx)?, name, options)
+        }
+        TextSearchCommand::CreateDictionary(options) => {
+            create_dictionary(&StatementScope::current(tx)?, name, options)
+        }
+        TextSearchCommand::AlterDictionary(options) => {
+            let (scope, address) = lock_own(tx, ObjectType::TextSearchDictionary, &target)?;
+            alter_dictionary(&scope, address.object, options)
+        }
+        TextSearchCommand::Mapping { token_types, change } => {
+            let (scope, address) = lock_own(tx, ObjectType::TextSearchConfiguration, &target)?;
+            alter_mapping(&scope, address.object, token_types, change)?;
+            record_dictionaries(&scope, address.object)
+        }
+    }
+}
+
+pub(super) fn rename(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    name: &str,
+) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, object, target)?;
+    scope.check_may_create_in(owner_and_schema(&scope, address)?.1)?;
+    let texts = DependentTexts::naming(&scope, &[address])?;
+    Ddl::new(scope.store(), &scope.path).rename_object(address, name)?;
+    texts.write(&scope, None)
+}
+
+pub(super) fn set_schema(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    schema: &str,
+) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, object, target)?;
+    let (old, new) = (owner_and_schema(&scope, address)?.1, scope.schema_named(schema)?);
+    scope.check_may_create_in(new)?;
+    if old == new {
+        return Ok(());
+    }
+    if scope.is_temporary_schema(old)? || scope.is_temporary_schema(new)? {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "cannot move objects into or out of temporary schemas",
+        ));
+    }
+    let texts = DependentTexts::naming(&scope, &[address])?;
+    Ddl::new(scope.store(), &scope.path).move_object(address, new)?;
+    texts.write(&scope, None)
+}
+
+pub(super) fn set_owner(
+    tx: Transaction<'_>,
+    object: ObjectType,
+    target: &ObjectRef,
+    owner: &RoleSpec,
+) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, object, target)?;
+    let ((old, schema), new) = (owner_and_schema(&scope, address)?, role_oid(&scope, owner)?);
+    if old == new {
+        return Ok(());
+    }
+    check_may_become(&scope, new)?;
+    check_owner_may_create(&scope, new, schema)?;
+    Ddl::new(scope.store(), &scope.path).change_object_owner(address, new)
+}
+
+/// The current role's object, locked, and the catalogs as they are once it is.
+fn lock_own<'s>(
+    tx: Transaction<'s>,
+    object: ObjectType,
+    target: &ObjectRef,
+) -> PgResult<(StatementScope<'s>, ObjectAddress)> {
+    let mut locked = None;
+    loop {
+        let scope = StatementScope::current(tx)?;
+        let address = find_object(&scope, object, target)?;
+        check_object_owner(&scope, address, false)?;
+        if locked.replace(address) == Some(address) {
+            return Ok((scope, address));
+        }
+        scope.store().lock_for_drop(address)?;
+    }
+}
+
+fn owner_and_schema(scope: &StatementScope<'_>, address: ObjectAddress) -> PgResult<(Oid, Oid)> {
+    let (owner, schema, _) =
+        owner_of(scope, address)?.ok_or_else(|| PgError::internal("a locked object is gone"))?;
+    Ok((owner, schema))
+}
+
+fn create_configuration(scope: &StatementScope<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
+    let place = place_for(scope, name, Persistence::Permanent)?;
+    let (mut parser, mut source) = (None, None);
+    for option in options {
+        match option.name.as_str() {
+            "parser" => parser = Some(commented_by_name(scope, class::TS_PARSER, &function_name(option)?)?),
+            "copy" => source = Some(commented_by_name(scope, class::TS_CONFIG, &function_name(option)?)?),
+            other => {
+                let message = format!("text search configuration parameter \"{other}\" not recognized");
+                return Err(PgError::new(code::SYNTAX_ERROR, message));
+            }
+        }
+    }
+    let mapping: Vec<PgTsConfigMap> = match (parser, source) {
+        (Some(_), Some(_)) => {
+            return Err(PgError::new(code::SYNTAX_ERROR, "cannot specify both PARSER and COPY options"));
+        }
+        (None, None) => {
+            return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, "text search parser is required"));
+        }
+        (Some(_), None) => Vec::new(),
+        (None, Some(source)) => {
+            scope.catalog().probe(index_oids::TS_CONFIG_MAP, &[Datum::Oid(source.object)])?
+        }
+    };
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.facts().user_oid());
+    let cfgname = place.name.as_str().into();
+    let row =
+        PgTsConfig { oid, cfgname, cfgnamespace: namespace, cfgowner: owner, cfgparser: DEFAULT_PARSER };
+    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, ..ObjectTies::default() })?;
+    for row in mapping {
+        ddl.insert(&PgTsConfigMap { mapcfg: oid, ..row })?;
+    }
+    record_dictionaries(scope, oid)
+}
+
+fn record_dictionaries(scope: &StatementScope<'_>, config: Oid) -> PgResult<()> {
+    let (ddl, address) = (Ddl::new(scope.store(), &scope.path), ObjectAddress::new(class::TS_CONFIG, config));
+    let mapping = scope.catalog().ts_mapping(config)?;
+    let used: Vec<_> = mapping.iter().map(|(_, oid)| ObjectAddress::new(class::TS_DICT, *oid)).collect();
+    ddl.forget_dependencies(address, None, Some(class::TS_DICT))?;
+    ddl.record_dependencies(address, &used, DependencyKind::Normal)
+}
+
+/// Numbers and names of token types, each once; all of them if none is named.
+fn token_types(names: &[Ident]) -> PgResult<Vec<(i32, &'static str)>> {
+    let all = TOKEN_TYPES.iter().map(|&(number, alias, _)| (number, alias));
+    let mut named = Vec::new();
+    for name in names {
+        let found = all.clone().find(|(_, alias)| *alias == name.as_str()).ok_or_else(|| {
+            PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("token type \"{}\" does not exist", name.name),
+            )
+        })?;
+        if !named.contains(&found) {
+            named.push(found);
+        }
+    }
+    Ok(if names.is_empty() { all.collect() } else { named })
+}
+
+fn alter_mapping(
+    scope: &StatementScope<'_>,
+    mapcfg: Oid,
+    names: &[Ident],
+    change: &MappingChange,
+) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let dictionary = |name| commented_by_name(scope, class::TS_DICT, name).map(|found| found.object);
+    for (maptokentype, alias) in token_types(names)? {
+        let rows = ddl.find::<PgTsConfigMap>(
+            index_oids::TS_CONFIG_MAP,
+            &[Datum::Oid(mapcfg), Datum::Int4(maptokentype)],
+        )?;
+        if matches!(change, MappingChange::Set(_) | MappingChange::Drop { .. }) {
+            rows.iter().try_for_each(|(id, row)| ddl.remove(*id, row))?;
+        }
+        match change {
+            MappingChange::Add(dictionaries) | MappingChange::Set(dictionaries) => {
+                for (mapseqno, name) in (1..).zip(dictionaries) {
+                    ddl.insert(&PgTsConfigMap {
+                        mapcfg,
+                        maptokentype,
+                        mapseqno,
+                        mapdict: dictionary(name)?,
+                    })?;
+                }
+            }
+            MappingChange::Replace { old, new } => {
+                let (old, mapdict) = (dictionary(old)?, dictionary(new)?);
+                for (id, row) in rows.iter().filter(|(_, row)| row.mapdict == old) {
+                    ddl.update(*id, row, &PgTsConfigMap { mapdict, ..*row })?;
+                }
+            }
+            MappingChange::Drop { if_exists } if rows.is_empty() => {
+                let message = format!("mapping for token type \"{alias}\" does not exist");
+                if !if_exists {
+                    return Err(PgError::new(code::UNDEFINED_OBJECT, message));
+                }
+                scope.tx.note(code::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+            }
+            MappingChange::Drop { .. } => {}
+        }
+    }
+    Ok(())
+}
+
+fn create_dictionary(scope: &StatementScope<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
+    let place = place_for(scope, name, Persistence::Permanent)?;
+    let (templates, options): (Vec<_>, Vec<_>) =
+        options.iter().partition(|option| option.name.as_str() == "template");
+    let template = templates
+        .last()
+        .ok_or_else(|| PgError::new(code::INVALID_OBJECT_DEFINITION, "text search template is required"))?;
+    let template = commented_by_name(scope, class::TS_TEMPLATE, &function_name(template)?)?;
+    let options =
+        options.into_iter().map(|option| option_of(option).ok_or_else(|| needs(option, "a parameter")));
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.facts().user_oid());
+    let row = PgTsDict {
+        oid,
+        dictname: place.name.as_str().into(),
+        dictnamespace: namespace,
+        dictowner: owner,
+        dicttemplate: template.object,
+        dictinitoption: options_text(&options.collect::<PgResult<Vec<_>>>()?),
+    };
+    ddl.create_object(
+        &row,
+        oid,
+        &ObjectTies { namespace, owner, needs: &[template], ..ObjectTies::default() },
+    )?;
+    // Loading it checks its options.
+    scope.catalog().ts_dictionary(oid).map(drop)
+}
+
+/// An option without a value is removed.
+fn alter_dictionary(scope: &StatementScope<'_>, oid: Oid, changes: &[DefElem]) -> PgResult<()> {
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let (id, old) = ddl.find_oid::<PgTsDict>(index_oids::TS_DICT_OID, oid)?;
+    let mut options = TsOption::parse_list(old.dictinitoption.as_deref().unwrap_or(""))?;
+    for change in changes {
+        options.retain(|option| option.name != change.name.as_str());
+        options.extend(option_of(change));
+    }
+    ddl.update(id, &old, &PgTsDict { dictinitoption: options_text(&options), ..old.clone() })?;
+    scope.catalog().ts_dictionary(oid).map(drop)
+}
+
+fn option_of(option: &DefElem) -> Option<TsOption> {
+    let quoted = !matches!(option.value, Some(DefValue::Integer(_) | DefValue::Number(_)));
+    Some(TsOption { name: option.name.as_str().into(), value: option.string()?, quoted })
+}
+
+/// `pg_dump` writes this text into CREATE TEXT SEARCH DICTIONARY as it is.
+fn options_text(options: &[TsOption]) -> Option<std::sync::Arc<str>> {
+    let item = |TsOption { name, value, quoted }: &TsOption| {
+        format!("{} = {}", quote_identifier(name), if *quoted { quote_literal(value) } else { value.clone() })
+    };
+    (!options.is_empty()).then(|| options.iter().map(item).collect::<Vec<_>>().join(", ").into())
+}

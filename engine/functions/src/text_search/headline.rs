@@ -1,0 +1,206 @@
+//! `ts_headline`: the stretches of a text that show best why it matches a query, with the query's words marked.
+
+mod excerpts;
+
+use super::dictionary::invalid;
+use super::matching::{Document, Found, Places, matches};
+use super::options::TsOption;
+use super::parser::Kind;
+use super::text::Reader;
+use super::tsquery::{Node, QueryWord, TsQuery};
+use crate::args::{IntoDatum, OidArg, arg, builtins};
+use crate::text::check_allocation;
+use crate::{CallContext, Datum, Oid, io, types};
+use excerpts::Excerpts;
+use redoubt_error::PgResult;
+use std::ops::Range;
+
+/// One call's configuration, query and options.
+pub(crate) struct Headliner<'a> {
+    ctx: &'a CallContext<'a>,
+    config: Oid,
+    query: Option<&'a Node>,
+    /// Nothing when the whole text is shown.
+    limits: Option<Limits>,
+    start_mark: String,
+    stop_mark: String,
+    delimiter: String,
+}
+
+#[derive(Clone, Copy)]
+struct Limits {
+    min_words: usize,
+    max_words: usize,
+    short_bytes: usize,
+    max_fragments: usize,
+}
+
+/// A token. One that several words of the query match stands there once for each, and counts as often towards the limits.
+#[derive(Clone, Copy)]
+struct Piece<'a> {
+    kind: Kind,
+    text: &'a str,
+    at: u16,
+    matched: Option<&'a QueryWord>,
+    is_repeat: bool,
+}
+
+impl Piece<'_> {
+    /// Its parts follow it and are shown in its place.
+    fn is_compound(&self) -> bool {
+        matches!(self.kind, Kind::Url | Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated)
+    }
+
+    fn is_word(&self) -> bool {
+        !self.is_compound() && !matches!(self.kind, Kind::Blank | Kind::Tag)
+    }
+
+    fn is_hit(&self) -> bool {
+        self.matched.is_some() && !self.is_repeat
+    }
+
+    fn is_match_of(&self, word: &QueryWord) -> bool {
+        self.matched.is_some_and(|matched| std::ptr::eq(matched, word))
+    }
+}
+
+impl Document for &[Piece<'_>] {
+    fn has(&self, word: &QueryWord) -> bool {
+        self.iter().any(|piece| piece.is_match_of(word))
+    }
+
+    fn find(&self, word: &QueryWord) -> Found {
+        let found: Vec<i32> =
+            self.iter().filter(|piece| piece.is_match_of(word)).map(|piece| piece.at.into()).collect();
+        if found.is_empty() { Found::No } else { Found::Yes(Places::of_word(found)) }
+    }
+}
+
+impl<'a> Headliner<'a> {
+    /// The arguments are configuration, document, query and perhaps options.
+    pub(crate) fn of_call(ctx: &'a CallContext<'a>, args: &'a [Datum]) -> PgResult<Self> {
+        let [mut start_mark, mut stop_mark, mut delimiter] = ["<b>", "</b>", " ... "].map(String::from);
+        let (mut min_words, mut max_words, mut short_bytes, mut max_fragments, mut whole) =
+            (15, 35, 3, 0, false);
+        for TsOption { name, value, .. } in TsOption::parse_list(args.get(3).map_or(Ok(""), Datum::as_str)?)?
+        {
+            let number = || arg::<i32>(&[io::input(types::INT4, -1, &value, ctx.env)?], 0);
+            match name.to_ascii_lowercase().as_str() {
+                "minwords" => min_words = number()?,
+                "maxwords" => max_words = number()?,
+                "shortword" => short_bytes = number()?,
+                "maxfragments" => max_fragments = number()?,
+                "startsel" => start_mark = value,
+                "stopsel" => stop_mark = value,
+                "fragmentdelimiter" => delimiter = value,
+                "highlightall" => {
+                    whole = matches!(
+                        value.to_ascii_lowercase().as_str(),
+                        "1" | "on" | "t" | "true" | "y" | "yes"
+                    );
+                }
+                _ => return Err(invalid(format!("unrecognized headline parameter: \"{name}\""))),
+            }
+        }
+        let count =
+            |value: i32, name| usize::try_from(value).map_err(|_| invalid(format!("{name} should be >= 0")));
+        let limits = match whole {
+            true => None,
+            false if min_words >= max_words => return Err(invalid("MinWords should be less than MaxWords")),
+            false if min_words <= 0 => return Err(invalid("MinWords should be positive")),
+            false => Some(Limits {
+                min_words: min_words as usize,
+                max_words: max_words as usize,
+                short_bytes: count(short_bytes, "ShortWord")?,
+                max_fragments: count(max_fragments, "MaxFragments")?,
+            }),
+        };
+        let (config, query) = (arg::<OidArg>(args, 0)?.0, arg::<&TsQuery>(args, 2)?.0.as_ref());
+        Ok(Headliner { ctx, config, query, limits, start_mark, stop_mark, delimiter })
+    }
+
+    pub(crate) fn headline(&self, text: &str) -> PgResult<String> {
+        let pieces = self.pieces(text)?;
+        let shown = match self.limits {
+            Some(limits) => Excerpts::new(&pieces, limits).choose(&self.covers(&pieces, limits)?),
+            None => vec![true; pieces.len()],
+        };
+        let (mut out, mut has_begun, mut after_gap) = (String::new(), false, false);
+        for (piece, is_shown) in pieces.iter().zip(shown).filter(|(piece, _)| !piece.is_repeat) {
+            if !is_shown {
+                after_gap = has_begun;
+                continue;
+            }
+            has_begun = true;
+            if std::mem::take(&mut after_gap) {
+                out.push_str(&self.delimiter);
+            }
+            match piece.kind {
+                Kind::Tag if self.limits.is_some() => out.push(' '),
+                _ if piece.is_compound() => {}
+                _ if piece.is_hit() => out.extend([&self.start_mark, piece.text, &self.stop_mark]),
+                _ => out.push_str(piece.text),
+            }
+            check_allocation(out.len())?;
+        }
+        Ok(out)
+    }
+
+    fn pieces<'t>(&'t self, text: &'t str) -> PgResult<Vec<Piece<'t>>> {
+        let (mut words, mut pending) = (Vec::new(), Vec::from_iter(self.query));
+        while let Some(node) = pending.pop() {
+            match node {
+                Node::Word(word) => words.push(word),
+                Node::Not(operand) => pending.push(operand),
+                Node::Join(_, left, right) => pending.extend([&**left, right]),
+            }
+        }
+        let mut pieces = Vec::new();
+        Reader::new(self.ctx, self.config)?.read(text, |token| {
+            let lexeme = token.lexeme.as_deref().unwrap_or("");
+            let fits = |word: &&QueryWord| {
+                if word.prefix { lexeme.starts_with(&*word.text) } else { *lexeme == *word.text }
+            };
+            let mut matched = words.iter().copied().filter(fits);
+            let piece = Piece {
+                kind: token.kind,
+                text: token.text,
+                at: token.at,
+                matched: matched.next(),
+                is_repeat: false,
+            };
+            pieces.push(piece);
+            pieces.extend(matched.map(|word| Piece { matched: Some(word), is_repeat: true, ..piece }));
+            check_allocation(size_of_val(pieces.as_slice()))
+        })?;
+        Ok(pieces)
+    }
+
+    /// From each matched piece, the shortest stretch that satisfies the query, unless it is far too long to be shown.
+    fn covers(&self, pieces: &[Piece<'_>], limits: Limits) -> PgResult<Vec<Range<usize>>> {
+        let Some(query) = self.query else { return Ok(Vec::new()) };
+        let reach = (limits.max_words * 10).max(100).saturating_mul(limits.max_fragments.max(1));
+        let (places, matched): (Vec<usize>, Vec<Piece<'_>>) =
+            pieces.iter().copied().enumerate().filter(|(_, piece)| piece.matched.is_some()).unzip();
+        let mut covers = Vec::new();
+        for (first, &start) in places.iter().enumerate() {
+            for last in (first..places.len()).take_while(|last| places[*last] - start < reach) {
+                self.ctx.env.check_interrupts()?;
+                if matches(&&matched[first..=last], query) {
+                    covers.push(start..places[last] + 1);
+                    break;
+                }
+            }
+        }
+        Ok(covers)
+    }
+}
+
+fn ts_headline(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Headliner::of_call(ctx, args)?.headline(arg(args, 1)?).into_datum()
+}
+
+builtins! {
+    "ts_headline_byid" = ts_headline;
+    "ts_headline_byid_opt" = ts_headline;
+}

@@ -1,0 +1,142 @@
+//! Which pieces a headline shows: covers, cut or widened to the limits, and of those the ones with most hits.
+
+use super::{Kind, Limits, Piece};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+pub(super) struct Excerpts<'a> {
+    pieces: &'a [Piece<'a>],
+    limits: Limits,
+    /// How many words, and hits, stand before each piece and before the end.
+    words_before: Vec<usize>,
+    hits_before: Vec<usize>,
+}
+
+impl<'a> Excerpts<'a> {
+    pub(super) fn new(pieces: &'a [Piece<'a>], limits: Limits) -> Self {
+        let sums = |counts: fn(&Piece<'a>) -> bool| {
+            let mut sums = vec![0];
+            pieces.iter().for_each(|piece| sums.push(sums[sums.len() - 1] + usize::from(counts(piece))));
+            sums
+        };
+        Excerpts { pieces, limits, words_before: sums(Piece::is_word), hits_before: sums(Piece::is_hit) }
+    }
+
+    /// For each piece, whether it is shown.
+    pub(super) fn choose(&self, covers: &[Range<usize>]) -> Vec<bool> {
+        let mut shown = vec![false; self.pieces.len()];
+        if self.limits.max_fragments > 0 && !covers.is_empty() {
+            self.show_fragments(covers, &mut shown);
+            return shown;
+        }
+        let best = covers.iter().map(|cover| (self.fitted(cover), cover)).min_by_key(|(excerpt, cover)| {
+            Reverse((excerpt.end >= cover.end, self.hits(excerpt), self.is_good_edge(excerpt.end - 1)))
+        });
+        shown[best.map_or(0..self.forward(0, self.limits.min_words), |(excerpt, _)| excerpt)].fill(true);
+        shown
+    }
+
+    /// A cover as the only excerpt. It grows at its end, and at its start only where the text ends too soon.
+    fn fitted(&self, cover: &Range<usize>) -> Range<usize> {
+        let Limits { min_words, max_words, .. } = self.limits;
+        let (least, most) = (self.forward(cover.start, min_words), self.forward(cover.start, max_words));
+        if self.words(cover) >= max_words {
+            // A cut is judged by the piece behind it, as in PostgreSQL.
+            let (mut end, mut judged, mut words) = (most, most.min(cover.end - 1), max_words);
+            while words > min_words && !self.is_good_edge(judged) {
+                words -= usize::from(self.pieces[judged].is_word());
+                (end, judged) = (judged, judged - 1);
+            }
+            return cover.start..end;
+        }
+        let end = (least.max(cover.end)..most).find(|end| self.is_good_edge(end - 1)).unwrap_or(most);
+        if self.words(&(cover.start..end)) >= min_words {
+            return cover.start..end;
+        }
+        let earliest = self.backward(end, max_words);
+        (earliest..=self.backward(end, min_words)).rfind(|at| self.is_good_edge(*at)).unwrap_or(earliest)..end
+    }
+
+    fn show_fragments(&self, covers: &[Range<usize>], shown: &mut [bool]) {
+        let (mut fragments, mut seen) = (Vec::new(), BTreeSet::new());
+        for cover in covers {
+            let mut start = cover.start;
+            while start < cover.end && seen.insert((start, cover.end)) {
+                let fragment = self.first_fragment(start..cover.end);
+                start = fragment.range.end;
+                fragments.push(fragment);
+            }
+        }
+        fragments.sort_by_key(|fragment| Reverse((fragment.hits, fragment.spare_words)));
+        let mut left = self.limits.max_fragments;
+        for fragment in fragments {
+            if left > 0 && !shown[fragment.range.clone()].contains(&true) {
+                let widened = self.widened(&fragment, shown);
+                shown[widened].fill(true);
+                left -= 1;
+            }
+        }
+    }
+
+    /// As much of a cover's rest as one fragment holds, from a hit to a hit.
+    fn first_fragment(&self, rest: Range<usize>) -> Fragment {
+        let is_hit = |at: &usize| self.pieces[*at].is_hit();
+        let start = rest.clone().find(is_hit).unwrap_or(rest.end - 1);
+        let counted = start..self.forward(start, self.limits.max_words).min(rest.end);
+        let (hits, spare_words) = (self.hits(&counted), self.limits.max_words - self.words(&counted));
+        if counted.end + 1 >= rest.end {
+            return Fragment { range: start..rest.end, hits, spare_words };
+        }
+        let end = (start..=counted.end).rfind(is_hit).unwrap_or(start) + 1;
+        Fragment { range: start..end, hits, spare_words: spare_words + self.words(&(end..counted.end + 1)) }
+    }
+
+    /// Up to half of the spare words go before a fragment, the others behind it.
+    fn widened(&self, fragment: &Fragment, shown: &[bool]) -> Range<usize> {
+        let (Range { start, end }, spare) = (fragment.range.clone(), fragment.spare_words);
+        let is_free = |at: &usize| !shown[*at] || self.pieces[*at].is_repeat;
+        let farthest = |outwards: &mut dyn Iterator<Item = usize>| {
+            outwards.take_while(is_free).filter(|at| self.is_good_edge(*at)).last()
+        };
+        let first = farthest(&mut (self.backward(start, spare / 2)..start).rev()).unwrap_or(start);
+        let last = farthest(&mut (end..self.forward(end, spare - self.words(&(first..start)))));
+        first..last.map_or(end, |last| last + 1)
+    }
+
+    /// An excerpt should not begin or end with a short word, a number or a sign, unless that is a hit.
+    fn is_good_edge(&self, at: usize) -> bool {
+        use Kind::*;
+        let piece = &self.pieces[at];
+        let says_little =
+            matches!(piece.kind, Scientific | Version | Decimal | Signed | Unsigned | Protocol | Entity);
+        piece.is_hit() || piece.is_word() && !says_little && piece.text.len() > self.limits.short_bytes
+    }
+
+    fn words(&self, range: &Range<usize>) -> usize {
+        self.words_before[range.end] - self.words_before[range.start]
+    }
+
+    fn hits(&self, range: &Range<usize>) -> usize {
+        self.hits_before[range.end] - self.hits_before[range.start]
+    }
+
+    /// The end of so many words from `start` on, or of the text.
+    fn forward(&self, start: usize, words: usize) -> usize {
+        let wanted = self.words_before[start] + words;
+        self.words_before.partition_point(|before| *before < wanted).clamp(start, self.pieces.len())
+    }
+
+    /// The start of so many words before `end`, or of the text.
+    fn backward(&self, end: usize, words: usize) -> usize {
+        self.words_before[..=end]
+            .partition_point(|before| before + words <= self.words_before[end])
+            .saturating_sub(1)
+    }
+}
+
+struct Fragment {
+    range: Range<usize>,
+    hits: usize,
+    spare_words: usize,
+}

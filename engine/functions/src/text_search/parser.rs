@@ -1,0 +1,242 @@
+//! The parser `default`: text to tokens of 23 kinds.
+//!
+//! At each place the kinds that can begin there are tried in a fixed order, and the first that fits is taken at its
+//! greatest length. A URL and a hyphenated word are followed by their parts. A try that reads far and fails notes how
+//! far, so that the time is linear in the text.
+
+mod addresses;
+mod markup;
+
+use crate::text::unicode::Letters;
+use std::collections::VecDeque;
+
+macro_rules! kinds {
+    ($($kind:ident = $number:literal, $alias:literal, $description:literal;)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Kind {
+            $($kind = $number,)*
+        }
+
+        /// The rows of `ts_token_type`: number, alias, description.
+        pub const TOKEN_TYPES: &[(i32, &str, &str)] = &[$(($number, $alias, $description),)*];
+    };
+}
+
+kinds! {
+    AsciiWord = 1, "asciiword", "Word, all ASCII";
+    Word = 2, "word", "Word, all letters";
+    NumWord = 3, "numword", "Word, letters and digits";
+    Email = 4, "email", "Email address";
+    Url = 5, "url", "URL";
+    Host = 6, "host", "Host";
+    Scientific = 7, "sfloat", "Scientific notation";
+    Version = 8, "version", "Version number";
+    NumPart = 9, "hword_numpart", "Hyphenated word part, letters and digits";
+    Part = 10, "hword_part", "Hyphenated word part, all letters";
+    AsciiPart = 11, "hword_asciipart", "Hyphenated word part, all ASCII";
+    Blank = 12, "blank", "Space symbols";
+    Tag = 13, "tag", "XML tag";
+    Protocol = 14, "protocol", "Protocol head";
+    NumHyphenated = 15, "numhword", "Hyphenated word, letters and digits";
+    AsciiHyphenated = 16, "asciihword", "Hyphenated word, all ASCII";
+    Hyphenated = 17, "hword", "Hyphenated word, all letters";
+    UrlPath = 18, "url_path", "URL path";
+    File = 19, "file", "File or path name";
+    Decimal = 20, "float", "Decimal notation";
+    Signed = 21, "int", "Signed integer";
+    Unsigned = 22, "uint", "Unsigned integer";
+    Entity = 23, "entity", "XML entity";
+}
+
+/// A token's kind and the offset at which it ends.
+type Found = (Kind, usize);
+
+/// The tokens of a text.
+pub(crate) struct Tokens<'a> {
+    text: &'a str,
+    letters: Letters,
+    at: usize,
+    /// The parts of the URL that was given last.
+    parts: VecDeque<Found>,
+    in_hyphenated: bool,
+    /// In a `script` or `style` element all but tags is blank.
+    in_script: bool,
+    no_host_before: usize,
+    no_file_before: usize,
+    no_comment_ends: bool,
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = (Kind, &'a str);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (start, first) = (self.at, self.char(self.at)?);
+        let part = self.parts.pop_front().or_else(|| self.hyphenated_part());
+        let (kind, end) = part.or_else(|| self.token(first)).unwrap_or_else(|| self.blank(first));
+        match kind {
+            Kind::Url => {}
+            Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated => self.in_hyphenated = true,
+            _ => self.at = end,
+        }
+        Some((kind, &self.text[start..end]))
+    }
+}
+
+impl<'a> Tokens<'a> {
+    pub(crate) fn new(text: &'a str, letters: Letters) -> Self {
+        Tokens {
+            text,
+            letters,
+            at: 0,
+            parts: VecDeque::new(),
+            in_hyphenated: false,
+            in_script: false,
+            no_host_before: 0,
+            no_file_before: 0,
+            no_comment_ends: false,
+        }
+    }
+
+    fn token(&mut self, first: char) -> Option<Found> {
+        match first {
+            '<' => self.tag().map(|end| (Kind::Tag, end)),
+            _ if self.in_script => None,
+            '&' => self.entity().map(|end| (Kind::Entity, end)),
+            '/' | '~' | '.' => self.file(self.at),
+            '+' | '-' => self.number(self.at + 1).map(|found| match found {
+                (Kind::Unsigned, end) => (Kind::Signed, end),
+                (Kind::Version, _) => (Kind::Blank, self.at + 1),
+                found => found,
+            }),
+            _ if self.is_alphanumeric(first) => self.address().or_else(|| Some(self.number_or_word())),
+            _ => None,
+        }
+    }
+
+    fn blank(&self, first: char) -> Found {
+        let may_begin = |c| "+-&/".contains(c) || self.is_alphanumeric(c);
+        (
+            Kind::Blank,
+            self.end_of(self.at + first.len_utf8(), |c| c != '<' && (self.in_script || !may_begin(c))),
+        )
+    }
+
+    fn number(&self, start: usize) -> Option<Found> {
+        let (mut end, mut points) = (self.digits(start)?, 0);
+        while let Some(further) = self.behind(end, ".").and_then(|at| self.digits(at)) {
+            (end, points) = (further, points + 1);
+        }
+        Some(match (points, self.exponent(end)) {
+            (2.., _) => (Kind::Version, end),
+            (_, Some(end)) => (Kind::Scientific, end),
+            (1, None) => (Kind::Decimal, end),
+            _ => (Kind::Unsigned, end),
+        })
+    }
+
+    fn exponent(&self, at: usize) -> Option<usize> {
+        let signed = matches!(self.byte(at + 1), b'+' | b'-');
+        matches!(self.byte(at), b'e' | b'E').then(|| self.digits(at + 1 + usize::from(signed)))?
+    }
+
+    fn number_or_word(&mut self) -> Found {
+        match self.number(self.at) {
+            Some((Kind::Unsigned, end)) if self.byte(end) == b'/' => {
+                self.file(end).unwrap_or((Kind::Unsigned, end))
+            }
+            Some((Kind::Unsigned, end)) if self.char(end).is_some_and(|c| self.is_in_word(c)) => self.word(),
+            Some(number) => number,
+            None => self.word(),
+        }
+    }
+
+    fn word(&mut self) -> Found {
+        let end = self.end_of(self.at, |c| self.is_in_word(c));
+        let word = self.by_characters(end, [Kind::AsciiWord, Kind::Word, Kind::NumWord]);
+        let longer = match (word.0, self.byte(end)) {
+            (_, b'-') => self.hyphenated(end),
+            (Kind::AsciiWord, b':') => self.behind(end, "://").map(|end| (Kind::Protocol, end)),
+            (Kind::NumWord, b'@') => self.email(end),
+            (Kind::AsciiWord | Kind::NumWord, b'.' | b'/') => self.file(end),
+            _ => None,
+        };
+        longer.unwrap_or(word)
+    }
+
+    fn hyphenated(&self, first_end: usize) -> Option<Found> {
+        let next = |end: &usize| self.part_end(self.behind(*end, "-")?);
+        let end = std::iter::successors(next(&first_end), next).last()?;
+        Some(self.by_characters(end, [Kind::AsciiHyphenated, Kind::Hyphenated, Kind::NumHyphenated]))
+    }
+
+    /// Digits alone are no part of a hyphenated word.
+    fn part_end(&self, start: usize) -> Option<usize> {
+        self.char(start).filter(|c| self.is_alphanumeric(*c))?;
+        Some(self.end_of(start, |c| self.is_in_word(c))).filter(|end| self.digits(start) != Some(*end))
+    }
+
+    fn hyphenated_part(&mut self) -> Option<Found> {
+        if !std::mem::take(&mut self.in_hyphenated) {
+            return None;
+        }
+        let found = match self.behind(self.at, "-") {
+            // The hyphen behind the last part is no sign either.
+            Some(end) => self.char(end).filter(|c| self.is_in_word(*c)).map(|_| (Kind::Blank, end))?,
+            None => self.by_characters(self.part_end(self.at)?, [Kind::AsciiPart, Kind::Part, Kind::NumPart]),
+        };
+        self.in_hyphenated = true;
+        Some(found)
+    }
+
+    fn by_characters(&self, end: usize, [ascii, letters, with_digits]: [Kind; 3]) -> Found {
+        match &self.text.as_bytes()[self.at..end] {
+            token if token.iter().any(u8::is_ascii_digit) => (with_digits, end),
+            token if token.is_ascii() => (ascii, end),
+            _ => (letters, end),
+        }
+    }
+
+    /// In the locale `C` whatever is no ASCII counts as a letter.
+    fn is_alphanumeric(&self, c: char) -> bool {
+        if c.is_ascii() {
+            return c.is_ascii_alphanumeric();
+        }
+        self.letters == Letters::Ascii || self.letters.is_alphanumeric(c)
+    }
+
+    /// A combining mark continues a word but begins none.
+    fn is_in_word(&self, c: char) -> bool {
+        self.is_alphanumeric(c) || !c.is_ascii() && unicode_normalization::char::is_combining_mark(c)
+    }
+
+    fn is_space(&self, c: char) -> bool {
+        let breaks = !matches!(c, '\u{85}' | '\u{A0}' | '\u{2007}' | '\u{202F}');
+        c.is_whitespace() && (c.is_ascii() || self.letters == Letters::Unicode && breaks)
+    }
+
+    /// Zero at the end; text holds no such byte.
+    fn byte(&self, at: usize) -> u8 {
+        self.text.as_bytes().get(at).copied().unwrap_or(0)
+    }
+
+    fn char(&self, at: usize) -> Option<char> {
+        self.text[at..].chars().next()
+    }
+
+    fn behind(&self, at: usize, expected: &str) -> Option<usize> {
+        self.text[at..].starts_with(expected).then_some(at + expected.len())
+    }
+
+    fn end_of(&self, at: usize, belongs: impl Fn(char) -> bool) -> usize {
+        self.text.len() - self.text[at..].trim_start_matches(belongs).len()
+    }
+
+    /// As `end_of`, over one character at least.
+    fn some(&self, at: usize, belongs: impl Fn(char) -> bool) -> Option<usize> {
+        Some(self.end_of(at, belongs)).filter(|end| *end > at)
+    }
+
+    fn digits(&self, at: usize) -> Option<usize> {
+        self.some(at, |c| c.is_ascii_digit())
+    }
+}

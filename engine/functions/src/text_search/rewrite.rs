@@ -1,0 +1,211 @@
+//! `ts_rewrite`, which replaces parts of a query, and `querytree`.
+//!
+//! `&` and `|` match whatever the order and nesting of their operands, so chains of them become sorted lists first.
+//! The order is PostgreSQL's, because it shows in the result.
+
+use super::tsquery::{Join, Node, QueryWord, TsQuery, legacy_crc};
+use crate::args::builtins;
+use crate::{CallContext, io, types};
+use redoubt_error::{PgError, PgResult, code};
+use std::cmp::{Ordering, Reverse};
+
+/// The most words and operators of a rewritten query: each rule may multiply them.
+const MAX_NODES: usize = 1 << 20;
+
+/// Operands stand from right to left.
+#[derive(Clone)]
+enum Term {
+    Word(QueryWord),
+    /// No `Join` is `!`.
+    Operator(Option<Join>, Vec<Term>),
+}
+
+impl Term {
+    fn of(node: &Node) -> Term {
+        match node {
+            Node::Word(word) => Term::Word(word.clone()),
+            Node::Not(operand) => Term::Operator(None, vec![Term::of(operand)]),
+            Node::Join(join, left, right) => {
+                Term::Operator(Some(*join), vec![Term::of(right), Term::of(left)])
+            }
+        }
+    }
+
+    fn into_node(self) -> Option<Node> {
+        match self {
+            Term::Word(word) => Some(Node::Word(word)),
+            Term::Operator(None, mut operands) => Some(Node::Not(operands.pop()?.into_node()?.into())),
+            Term::Operator(Some(join), mut operands) => {
+                operands[2..].reverse();
+                let nodes = operands.into_iter().filter_map(Term::into_node);
+                nodes.reduce(|right, left| Node::Join(join, left.into(), right.into()))
+            }
+        }
+    }
+
+    /// No less than the height of its node.
+    fn height(&self) -> usize {
+        let Term::Operator(_, operands) = self else { return 0 };
+        operands.iter().map(Term::height).max().unwrap_or(0) + operands.len().max(2) - 1
+    }
+
+    fn flattened(self) -> Term {
+        let Term::Operator(join, mut pending) = self else { return self };
+        let mut operands = Vec::new();
+        while let Some(operand) = pending.pop() {
+            match operand {
+                Term::Operator(inner, more) if inner == join && commutes(join) => pending.extend(more),
+                other => operands.push(other.flattened()),
+            }
+        }
+        operands.reverse();
+        Term::Operator(join, operands)
+    }
+
+    fn sorted(self) -> Term {
+        let Term::Operator(join, operands) = self else { return self };
+        let mut operands: Vec<Term> = operands.into_iter().map(Term::sorted).collect();
+        if commutes(join) {
+            operands.sort_by(Term::order);
+        }
+        Term::Operator(join, operands)
+    }
+
+    /// Weights and prefixes do not count.
+    fn order(&self, other: &Term) -> Ordering {
+        let rank = |join: &Option<Join>| match join {
+            Some(Join::Phrase(distance)) => (0, Reverse(*distance)),
+            Some(Join::Or) => (1, Reverse(0)),
+            Some(Join::And) => (2, Reverse(0)),
+            None => (3, Reverse(0)),
+        };
+        match (self, other) {
+            (Term::Word(a), Term::Word(b)) => {
+                (legacy_crc(&b.text) as i32, &a.text).cmp(&(legacy_crc(&a.text) as i32, &b.text))
+            }
+            (Term::Word(_), _) => Ordering::Greater,
+            (_, Term::Word(_)) => Ordering::Less,
+            (Term::Operator(x, a), Term::Operator(y, b)) => {
+                (rank(x).0, b.len()).cmp(&(rank(y).0, a.len())).then_with(|| {
+                    let unequal = a.iter().zip(b).map(|(a, b)| a.order(b)).find(|order| order.is_ne());
+                    unequal.unwrap_or(rank(x).cmp(&rank(y)))
+                })
+            }
+        }
+    }
+}
+
+fn commutes(join: Option<Join>) -> bool {
+    matches!(join, Some(Join::And | Join::Or))
+}
+
+struct Rule<'a> {
+    target: Term,
+    substitute: &'a TsQuery,
+    /// How many more nodes substitutes may bring.
+    room: &'a mut usize,
+}
+
+impl Rule<'_> {
+    fn substitute(&mut self) -> PgResult<Option<Term>> {
+        let left = self.room.checked_sub(self.substitute.count());
+        *self.room =
+            left.ok_or_else(|| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large"))?;
+        Ok(self.substitute.0.as_ref().map(Term::of))
+    }
+
+    /// What has been put in is not searched again. An operator goes with its last operand.
+    fn apply(&mut self, term: Term) -> PgResult<Option<Term>> {
+        if term.order(&self.target).is_eq() {
+            return self.substitute();
+        }
+        let Term::Operator(join, mut operands) = term else { return Ok(Some(term)) };
+        let new =
+            if self.take_target(join, &mut operands) { self.substitute()?.map(Term::sorted) } else { None };
+        let place =
+            new.as_ref().map_or(0, |new| operands.partition_point(|operand| operand.order(new).is_le()));
+        let mut results =
+            operands.into_iter().map(|operand| self.apply(operand)).collect::<PgResult<Vec<_>>>()?;
+        results.insert(place, new);
+        let mut operands: Vec<Term> = results.into_iter().flatten().collect();
+        Ok(if operands.len() > usize::from(join.is_some()) {
+            Some(Term::Operator(join, operands))
+        } else {
+            operands.pop()
+        })
+    }
+
+    /// Takes the target's operands out of a longer list of the same operator, if all are there.
+    fn take_target(&self, join: Option<Join>, operands: &mut Vec<Term>) -> bool {
+        let Term::Operator(own, wanted) = &self.target else { return false };
+        let mut rest = operands.iter();
+        if *own != join || !wanted.iter().all(|wanted| rest.any(|operand| operand.order(wanted).is_eq())) {
+            return false;
+        }
+        let mut wanted = wanted.iter().peekable();
+        operands.retain(|operand| wanted.next_if(|wanted| operand.order(wanted).is_eq()).is_none());
+        true
+    }
+}
+
+/// Applies rules, pairs of a target and its substitute, one after the other.
+///
+/// # Errors
+/// `54000` and `54001` when the query grows too large or too deep.
+pub fn rewrite_by_rules<'r>(
+    ctx: &CallContext<'_>,
+    query: &TsQuery,
+    rules: impl IntoIterator<Item = (&'r TsQuery, &'r TsQuery)>,
+) -> PgResult<TsQuery> {
+    let (mut term, mut room) = (query.0.as_ref().map(normal), MAX_NODES);
+    for (target, substitute) in rules {
+        ctx.env.check_interrupts()?;
+        let Some(target) = target.0.as_ref().map(normal) else { continue };
+        let Some(before) = term.take() else { break };
+        term =
+            Rule { target, substitute, room: &mut room }.apply(before)?.map(|term| term.flattened().sorted());
+        check_height(term.as_ref())?;
+    }
+    check_height(term.as_ref())?;
+    Ok(TsQuery(term.and_then(Term::into_node)))
+}
+
+fn normal(node: &Node) -> Term {
+    Term::of(node).flattened().sorted()
+}
+
+fn check_height(term: Option<&Term>) -> PgResult<()> {
+    super::tsquery::above(term.map_or(0, Term::height).saturating_sub(1)).map(drop)
+}
+
+fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResult<TsQuery> {
+    let (Some(node), Some(target)) = (&query.0, &target.0) else { return Ok(query.clone()) };
+    let mut room = MAX_NODES;
+    let term = Rule { target: normal(target), substitute, room: &mut room }.apply(normal(node))?;
+    check_height(term.as_ref())?;
+    Ok(TsQuery(term.and_then(Term::into_node)))
+}
+
+/// The part of a query that names words which must be there.
+fn required(node: &Node) -> Option<Node> {
+    match node {
+        Node::Word(_) => Some(node.clone()),
+        Node::Not(_) => None,
+        Node::Join(join, left, right) => match (required(left), required(right)) {
+            (Some(left), Some(right)) => Some(Node::Join(*join, left.into(), right.into())),
+            (left, right) => left.or(right).filter(|_| *join != Join::Or),
+        },
+    }
+}
+
+fn querytree(ctx: &CallContext<'_>, query: &TsQuery) -> PgResult<String> {
+    match query.0.as_ref().map(required) {
+        Some(None) => Ok("T".into()),
+        node => io::output_string(&TsQuery(node.flatten()).into_datum(), types::TSQUERY, ctx.env),
+    }
+}
+
+builtins! {
+    "tsquery_rewrite" = ts_rewrite: 3;
+    "tsquerytree" = querytree: (ctx, 1);
+}

@@ -1,0 +1,102 @@
+//! Trigger functions in language `internal`.
+
+use redoubt_analyze::equal::same_datum;
+use redoubt_catalog::{TriggerEvent, TriggerTiming};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::text_search::vector_of_texts;
+use redoubt_functions::{CallContext, Datum, Oid, RecordValue, io, types};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::triggers::Occasion;
+
+/// Runs the trigger function with this C symbol, if there is one.
+pub(crate) fn call(
+    scope: &StatementScope<'_>,
+    symbol: &str,
+    occasion: &Occasion<'_>,
+) -> Option<PgResult<Datum>> {
+    match symbol {
+        "tsvector_update_trigger_byid" => Some(update_tsvector(scope, occasion, false)),
+        "tsvector_update_trigger_bycolumn" => Some(update_tsvector(scope, occasion, true)),
+        "suppress_redundant_updates_trigger" => Some(suppress_redundant_update(occasion)),
+        _ => None,
+    }
+}
+
+fn misuse(message: String) -> PgError {
+    PgError::new(code::E_R_I_E_TRIGGER_PROTOCOL_VIOLATED, message)
+}
+
+fn suppress_redundant_update(occasion: &Occasion<'_>) -> PgResult<Datum> {
+    let when = match occasion.trigger {
+        _ if occasion.event != TriggerEvent::Update => "on update",
+        trigger if trigger.timing() != TriggerTiming::Before => "before update",
+        trigger if !trigger.is_row() => "for each row",
+        _ if same_datum(types::RECORD, &occasion.old, &occasion.new) => return Ok(Datum::Null),
+        _ => return Ok(occasion.new.clone()),
+    };
+    Err(misuse(format!("suppress_redundant_updates_trigger: must be called {when}")))
+}
+
+/// The arguments name the `tsvector` column, the configuration or its column, and the columns of text.
+fn update_tsvector(scope: &StatementScope<'_>, occasion: &Occasion<'_>, by_column: bool) -> PgResult<Datum> {
+    let refuse = |what| Err(misuse(format!("tsvector_update_trigger: {what}")));
+    let row = match &occasion.new {
+        _ if !occasion.trigger.is_row() => return refuse("must be fired for row"),
+        _ if occasion.trigger.timing() != TriggerTiming::Before => {
+            return refuse("must be fired BEFORE event");
+        }
+        Datum::Record(row) => row,
+        _ => return refuse("must be fired for INSERT or UPDATE"),
+    };
+    let arguments = occasion.trigger.arguments();
+    let Some(([target, config], sources @ [_, ..])) = arguments.split_first_chunk() else {
+        return refuse("arguments must be tsvector_field, ts_config, text_field1, ...)");
+    };
+    let target = column(scope, row, target, types::TSVECTOR)?;
+    let env = scope.env();
+    let oid = if by_column {
+        row.fields[column(scope, row, config, types::REGCONFIG)?].clone()
+    } else if config.contains('.') {
+        io::input(types::REGCONFIG, -1, config, &env)?
+    } else {
+        let message = format!("text search configuration name \"{config}\" must be schema-qualified");
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    };
+    if oid.is_null() {
+        return Err(PgError::new(
+            code::NULL_VALUE_NOT_ALLOWED,
+            format!("configuration column \"{config}\" must not be null"),
+        ));
+    }
+    let (mut texts, mut is_stale) = (Vec::new(), occasion.event == TriggerEvent::Insert);
+    for name in sources {
+        let at = column(scope, row, name, types::TEXT)?;
+        is_stale |= occasion.assigned.contains(&(at as i16 + 1));
+        if !row.fields[at].is_null() {
+            texts.push(io::output_string(&row.fields[at], row.desc.attrs[at].type_oid, &env)?);
+        }
+    }
+    let mut fields = row.fields.clone();
+    if is_stale {
+        fields[target] =
+            Datum::TsVector(vector_of_texts(&CallContext::new(&env), oid.as_oid()?, &texts, false)?.into());
+    }
+    Ok(Datum::Record(RecordValue { type_oid: row.type_oid, desc: row.desc.clone(), fields }.into()))
+}
+
+/// Where a column is whose values pass for those of a type without conversion.
+fn column(scope: &StatementScope<'_>, row: &RecordValue, name: &str, wanted: Oid) -> PgResult<usize> {
+    let (role, type_words) = match wanted {
+        types::TSVECTOR => ("tsvector ", "tsvector"),
+        types::REGCONFIG => ("configuration ", "regconfig"),
+        _ => ("", "a character"),
+    };
+    let at = row.desc.attrs.iter().position(|column| !column.dropped && *column.name == *name);
+    let at = at.ok_or_else(|| {
+        PgError::new(code::UNDEFINED_COLUMN, format!("{role}column \"{name}\" does not exist"))
+    })?;
+    if scope.catalog().is_binary_coercible(row.desc.attrs[at].type_oid, wanted)? {
+        return Ok(at);
+    }
+    Err(PgError::new(code::DATATYPE_MISMATCH, format!("column \"{name}\" is not of {type_words} type")))
+}

@@ -1,0 +1,55 @@
+//! Queries that built-in functions are given as text.
+
+use super::{called, deeper};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::{CallContext, Datum, Oid};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::StatementScope;
+
+/// Runs a query that changes nothing under the caller's snapshot. Says whether its columns are of these types; if they are
+/// not, it is not run.
+///
+/// # Errors
+/// Those of the query and of `each`.
+pub fn read_query(
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    text: &str,
+    types: &[Oid],
+    each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+) -> PgResult<bool> {
+    let placed = |error: PgError| {
+        if error.fields().position.is_some() { error.in_internal_query(text) } else { error }
+    };
+    let refused =
+        |what: &str| PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"));
+    let statements = redoubt_sql::parse(text).map_err(placed)?;
+    let [statement] = statements.as_slice() else { return Err(refused("multi-query plan")) };
+    let no_query = || refused(&format!("{} query", statement.kind.tag()));
+    let dml = statement.kind.as_dml().ok_or_else(no_query)?;
+    let tx = env.tx;
+    let look = || StatementScope::new(tx, env.scope.snapshot.clone());
+    deeper(tx, &*called(env, context)?, || {
+        let planned = tx.plan_locked(look, |scope| {
+            let (env, params) = (scope.env(), Params::fixed(Vec::new()));
+            let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
+            let (query, params) = analyze_statement(&dml, context).map_err(placed)?;
+            tx.plan_by_rows(scope, query, &params)
+        })?;
+        if !planned.plan.read_only {
+            return Err(no_query());
+        }
+        if !planned.columns.iter().map(|column| &column.type_oid).eq(types) {
+            return Ok(false);
+        }
+        let mut execution = Execution::new(planned.plan.clone(), &[]);
+        look()?.with_executor(|context| {
+            while execution.next(context)? {
+                each(execution.row())?;
+            }
+            Ok(true)
+        })
+    })
+}
