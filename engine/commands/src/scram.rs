@@ -3,8 +3,12 @@
 //!
 //! The primitives are public for the front end, which exchanges proofs with clients.
 
+use base64::Engine;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use redoubt_error::{PgError, PgResult};
+use ring::pbkdf2;
 use sha2::{Digest, Sha256};
+use std::num::NonZeroU32;
 
 /// Bytes of a SHA-256 value, and of each key.
 pub const KEY_BYTES: usize = 32;
@@ -12,8 +16,9 @@ pub const KEY_BYTES: usize = 32;
 pub const ITERATIONS: u32 = 4096;
 /// Bytes of salt for new passwords.
 pub const SALT_BYTES: usize = 16;
-/// SHA-256 works on blocks of this many bytes.
-const BLOCK_BYTES: usize = 64;
+/// PostgreSQL ignores the unused bits of the last digit too.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 const PREFIX: &str = "SCRAM-SHA-256$";
 
 /// What a verifier says.
@@ -97,68 +102,27 @@ pub fn is_md5(text: &str) -> bool {
 
 /// HMAC-SHA-256 of the parts one after the other (RFC 2104).
 pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; KEY_BYTES] {
-    let mut block = [0; BLOCK_BYTES];
-    if key.len() > BLOCK_BYTES {
-        block[..KEY_BYTES].copy_from_slice(&Sha256::digest(key));
-    } else {
-        block[..key.len()].copy_from_slice(key);
-    }
-    let mut inner = Sha256::new();
-    inner.update(block.map(|byte| byte ^ 0x36));
-    parts.iter().for_each(|part| inner.update(part));
-    let mut outer = Sha256::new();
-    outer.update(block.map(|byte| byte ^ 0x5c));
-    outer.update(inner.finalize());
-    outer.finalize().into()
+    let mut context = ring::hmac::Context::with_key(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key));
+    parts.iter().for_each(|part| context.update(part));
+    context.sign().as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 /// PBKDF2 with HMAC-SHA-256 and one block of output (RFC 8018): RFC 5802's `Hi`.
 pub fn derive(password: &[u8], salt: &[u8], iterations: u32) -> [u8; KEY_BYTES] {
-    let mut last = hmac(password, &[salt, &1u32.to_be_bytes()]);
-    let mut sum = last;
-    for _ in 1..iterations {
-        last = hmac(password, &[&last]);
-        sum.iter_mut().zip(last).for_each(|(sum, byte)| *sum ^= byte);
-    }
-    sum
+    let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+    let mut key = [0; KEY_BYTES];
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, password, &mut key);
+    key
 }
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Base64 with padding (RFC 4648).
 pub fn to_base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let word = chunk.iter().fold(0u32, |word, byte| word << 8 | u32::from(*byte));
-        let word = word << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let digit = (word >> (18 - 6 * place)) & 63;
-            text.push(if place <= chunk.len() { char::from(ALPHABET[digit as usize]) } else { '=' });
-        }
-    }
-    text
+    BASE64.encode(bytes)
 }
 
 /// Reads base64 with padding; `None` for anything else.
 pub fn from_base64(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(4) {
-        return None;
-    }
-    let digits = text.trim_end_matches('=');
-    if text.len() - digits.len() > 2 {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    for chunk in digits.as_bytes().chunks(4) {
-        let mut word = 0u32;
-        for byte in chunk {
-            let digit = ALPHABET.iter().position(|known| known == byte)?;
-            word = word << 6 | digit as u32;
-        }
-        word <<= 6 * (4 - chunk.len());
-        bytes.extend_from_slice(&word.to_be_bytes()[1..chunk.len()]);
-    }
-    Some(bytes)
+    BASE64.decode(text).ok()
 }
 
 #[cfg(test)]

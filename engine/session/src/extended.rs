@@ -199,11 +199,11 @@ impl Session {
     ///
     /// # Errors
     /// `0A000` when its columns are no longer those that the client was told.
-    pub(crate) fn planned_again(&self, prepared: &Prepared) -> PgResult<Planned> {
+    pub(crate) fn planned_again(&self, scope: StatementScope<'_>, prepared: &Prepared) -> PgResult<Planned> {
         if let Some(cached) = &*prepared.planned.lock()
-            && let Some(planned) = self.tx().reuse(cached)?
+            && self.tx().revalidate(cached, scope, || StatementScope::current(self.tx()))?.is_some()
         {
-            return Ok(planned);
+            return Ok(cached.planned.clone());
         }
         // When the text is parsed again, its parameters may get other types.
         self.unnamed.borrow_mut().forget(&prepared.text);
@@ -289,9 +289,13 @@ impl Session {
         if prepared.dml.is_some() || !values.is_empty() {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
-            bound.params = self.read_params(&prepared.param_types, formats, values)?;
-            bound.planned =
-                prepared.dml.as_ref().map(|_| self.plan_to_bind(&prepared, &bound.params)).transpose()?;
+            let scope = StatementScope::current(self.tx())?;
+            bound.params = self.read_params(&scope, &prepared.param_types, formats, values)?;
+            bound.planned = prepared
+                .dml
+                .as_ref()
+                .map(|_| self.plan_to_bind(scope, &prepared, &bound.params))
+                .transpose()?;
         }
         if self.may_log_statements() {
             let name = if statement.is_empty() { "<unnamed>" } else { statement };
@@ -309,11 +313,11 @@ impl Session {
 
     fn read_params<B: AsRef<[u8]>>(
         &self,
+        scope: &StatementScope<'_>,
         types: &[Oid],
         formats: &[i16],
         values: &[Option<B>],
     ) -> PgResult<Vec<Datum>> {
-        let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let mut params = Vec::with_capacity(values.len());
         for (index, (value, type_oid)) in values.iter().zip(types).enumerate() {

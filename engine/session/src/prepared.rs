@@ -74,7 +74,8 @@ impl Session {
         let columns =
             if prepared.returns_rows() { self.announce(&planned.columns, client)? } else { Arc::from([]) };
         prepared.runs.fetch_add(1, Ordering::Relaxed);
-        let tag = self.tx().run_plan(&planned, &params, &columns, client)?;
+        let tag =
+            self.tx().run_plan(&StatementScope::current(self.tx())?, &planned, &params, &columns, client)?;
         Ok(tag)
     }
 
@@ -89,9 +90,11 @@ impl Session {
         let params = self.execute_params(name, &prepared, &execute.params)?;
         // Positions in another statement's text say nothing about this one.
         let planned =
-            self.plan_to_bind(&prepared, &params).map_err(|error| match error.fields().position {
-                Some(_) => without_position(error),
-                None => error,
+            self.plan_to_bind(StatementScope::current(self.tx())?, &prepared, &params).map_err(|error| {
+                match error.fields().position {
+                    Some(_) => without_position(error),
+                    None => error,
+                }
             })?;
         Ok((prepared, planned, params))
     }
@@ -156,12 +159,17 @@ impl Session {
     }
 
     /// The plan to run a prepared statement by with these values: its own, or one made for them.
-    pub(crate) fn plan_to_bind(&self, prepared: &Prepared, values: &[Datum]) -> PgResult<Planned> {
+    pub(crate) fn plan_to_bind(
+        &self,
+        scope: StatementScope<'_>,
+        prepared: &Prepared,
+        values: &[Datum],
+    ) -> PgResult<Planned> {
         let needs_values = match &*prepared.planned.lock() {
             Some(cached)
                 if !values.is_empty() && self.tx().plans_for_values(cached.planned.needs_values()) =>
             {
-                cached.is_good(&StatementScope::current(self.tx())?)
+                cached.is_good(&scope)
             }
             _ => false,
         };
@@ -174,7 +182,7 @@ impl Session {
                 return Ok(planned);
             }
         }
-        self.planned_again(prepared)
+        self.planned_again(scope, prepared)
     }
 
     /// As [`Session::bind_execute`], where only a query will do.

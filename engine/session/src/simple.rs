@@ -9,6 +9,7 @@ use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
 use redoubt_statement::block::State;
 use redoubt_statement::client::Client;
 use redoubt_statement::run::{Bound, Planned};
+use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::Interrupt;
 use std::borrow::Cow;
@@ -164,13 +165,14 @@ impl Session {
         }
         let Some(normalised) = redoubt_sql::normalise(text) else { return Ok(None) };
         self.tx().ensure_transaction()?;
-        let Some((planned, params)) = self.tx().plan_of_text(normalised)? else { return Ok(None) };
-        self.run_planned(&planned, &params, client).map(Some)
+        let Some((planned, scope, params)) = self.tx().plan_of_text(normalised)? else { return Ok(None) };
+        self.run_planned(&scope, &planned, &params, client).map(Some)
     }
 
     /// Runs a plan, its columns told first.
     fn run_planned(
-        &mut self,
+        &self,
+        scope: &StatementScope<'_>,
         planned: &Planned,
         params: &[Datum],
         client: &mut dyn Client,
@@ -179,7 +181,7 @@ impl Session {
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.row_description(&columns);
         }
-        let tag = self.tx().run_plan(planned, params, &columns, client)?;
+        let tag = self.tx().run_plan(scope, planned, params, &columns, client)?;
         self.tx().txn().advance_command()?;
         Ok(tag)
     }
@@ -211,6 +213,6 @@ impl Session {
             .ok_or_else(|| PgError::internal("a statement is either planned or a utility"))?;
         self.tx().ensure_transaction()?;
         let planned = self.tx().plan(&dml, &Params::fixed(Vec::new()))?;
-        self.run_planned(&planned, &[], client)
+        self.run_planned(&StatementScope::current(self.tx())?, &planned, &[], client)
     }
 }

@@ -38,7 +38,7 @@ pub struct SessionFacts {
 }
 
 /// Whom the session acts for. Functions that run as their owners change it while their callers run.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Users {
     /// Who connected, or what SET SESSION AUTHORIZATION has made of it.
     pub session_user: Arc<str>,

@@ -120,7 +120,17 @@ impl<'s> Transaction<'s> {
         cached: &CachedPlan,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
     ) -> PgResult<Option<Planned>> {
-        let scope = look()?;
+        Ok(self.revalidate(cached, look()?, look)?.map(|_| cached.planned.clone()))
+    }
+
+    /// Checks a plan under `scope` and locks its tables; gives the scope to run it in, if it is still good. That is
+    /// a new one only if a lock is new: whoever held it may have changed the table.
+    pub fn revalidate(
+        self,
+        cached: &CachedPlan,
+        scope: StatementScope<'s>,
+        look: impl Fn() -> PgResult<StatementScope<'s>>,
+    ) -> PgResult<Option<StatementScope<'s>>> {
         if !cached.made_under.hold(&scope) {
             return Ok(None);
         }
@@ -130,14 +140,11 @@ impl<'s> Transaction<'s> {
             cached.allowed_to.store(self.facts.user_oid(), Ordering::Relaxed);
         }
         self.check_read_only(&cached.planned.plan)?;
-        if self.lock_tables(&scope, &cached.planned.plan)? {
-            // Some lock was new, and what it was waited for may have changed the table.
-            let scope = look()?;
-            if !cached.made_under.hold(&scope) {
-                return Ok(None);
-            }
+        if !self.lock_tables(&scope, &cached.planned.plan)? {
+            return Ok(Some(scope));
         }
-        Ok(Some(cached.planned.clone()))
+        drop(scope);
+        Ok(Some(look()?).filter(|scope| cached.made_under.hold(scope)))
     }
 
     /// Whether to make a custom plan: `plan_cache_mode` may overrule what seems to pay.
@@ -169,9 +176,12 @@ impl<'s> Transaction<'s> {
         })
     }
 
-    /// A plan for a statement that came as text, and the values of its parameters; `None` when it has to be
-    /// planned as it stands. The session must be in a transaction.
-    pub fn plan_of_text(self, normalised: Normalised) -> PgResult<Option<(Planned, Vec<Datum>)>> {
+    /// A plan for a statement that came as text, the scope to run it in, and the values of its parameters; `None` when
+    /// it has to be planned as it stands. The session must be in a transaction.
+    pub fn plan_of_text(
+        self,
+        normalised: Normalised,
+    ) -> PgResult<Option<(Planned, StatementScope<'s>, Vec<Datum>)>> {
         if self.datafusion_only() {
             // A plan of unknown values might be one that DataFusion cannot run; and there only few are cheap.
             return Ok(None);
@@ -180,9 +190,9 @@ impl<'s> Transaction<'s> {
         let mut cache = self.state.statements.borrow().texts.take();
         let found = self.find_or_plan(&mut cache, key, &normalised.literals);
         self.state.statements.borrow().texts.replace(cache);
-        let Some(planned) = found? else { return Ok(None) };
-        let params = self.values(&planned.param_types, normalised.literals);
-        Ok(params.map(|params| (planned, params)))
+        let Some((planned, scope)) = found? else { return Ok(None) };
+        let params = values(&scope, &planned.param_types, normalised.literals);
+        Ok(params.map(|params| (planned, scope, params)))
     }
 
     fn find_or_plan(
@@ -190,15 +200,19 @@ impl<'s> Transaction<'s> {
         cache: &mut Remembered<State>,
         key: String,
         literals: &[Lifted],
-    ) -> PgResult<Option<Planned>> {
+    ) -> PgResult<Option<(Planned, StatementScope<'s>)>> {
+        let look = || StatementScope::current(self);
+        let reuse = |cached: &CachedPlan| {
+            Ok(self.revalidate(cached, look()?, look)?.map(|scope| (cached.planned.clone(), scope)))
+        };
         let Some(state) = cache.get_mut(&key) else {
             cache.insert(key, State::Met);
             return Ok(None);
         };
         match state {
             State::Planned(cached) => {
-                if let Some(planned) = self.reuse(cached)? {
-                    return Ok(Some(planned));
+                if let Some(found) = reuse(cached)? {
+                    return Ok(Some(found));
                 }
             }
             State::Refused(circumstances) if circumstances.hold(&StatementScope::current(self)?) => {
@@ -218,7 +232,7 @@ impl<'s> Transaction<'s> {
             None => State::Refused(made_under),
         };
         match state {
-            State::Planned(cached) => self.reuse(cached),
+            State::Planned(cached) => reuse(cached),
             _ => Ok(None),
         }
     }
@@ -244,29 +258,25 @@ impl<'s> Transaction<'s> {
         let params = Params::fixed(planned.param_types.to_vec());
         let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
         let (mut query, params) = analyze_statement(&statement, context).ok()?;
-        visit::params_to_constants(&mut query, &self.values(&planned.param_types, literals.to_vec())?);
+        visit::params_to_constants(&mut query, &values(&scope, &planned.param_types, literals.to_vec())?);
         let custom = self.plan_by_rows(&scope, query, &params).ok()?;
         (planned.cost() <= 2.0 * custom.cost() + SMALL_COST).then_some(planned)
     }
+}
 
-    /// The literals as values of the parameters' types; `None` if one is no such value.
-    fn values(self, types: &[Oid], literals: Vec<Lifted>) -> Option<Vec<Datum>> {
-        let mut scope = None;
-        let mut values = Vec::with_capacity(literals.len());
-        for (literal, type_oid) in literals.into_iter().zip(types) {
-            values.push(match literal {
-                Lifted::Int4(value) => Datum::Int4(value),
-                Lifted::Int8(value) => Datum::Int8(value),
-                Lifted::Numeric(text) | Lifted::String(text) => {
-                    if scope.is_none() {
-                        scope = StatementScope::current(self).ok();
-                    }
-                    io::input(*type_oid, -1, &text, &scope.as_ref()?.env()).ok()?
-                }
-            });
-        }
-        Some(values)
+/// The literals as values of the parameters' types; `None` if one is no such value.
+fn values(scope: &StatementScope<'_>, types: &[Oid], literals: Vec<Lifted>) -> Option<Vec<Datum>> {
+    let mut values = Vec::with_capacity(literals.len());
+    for (literal, type_oid) in literals.into_iter().zip(types) {
+        values.push(match literal {
+            Lifted::Int4(value) => Datum::Int4(value),
+            Lifted::Int8(value) => Datum::Int8(value),
+            Lifted::Numeric(text) | Lifted::String(text) => {
+                io::input(*type_oid, -1, &text, &scope.env()).ok()?
+            }
+        });
     }
+    Some(values)
 }
 
 fn declared_type(literal: &Lifted) -> Oid {

@@ -255,14 +255,14 @@ impl<'s> Transaction<'s> {
     /// Runs a plan to its end, sending its rows, and gives the command tag.
     pub fn run_plan(
         self,
+        scope: &StatementScope<'_>,
         planned: &Planned,
         params: &[Datum],
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<String> {
         let mut execution = Execution::new(planned.plan.clone(), params);
-        let scope = StatementScope::current(self)?;
-        let rows = fetch(self, &scope, &mut execution, Some(columns), u64::MAX, client)?;
+        let rows = fetch(self, scope, &mut execution, Some(columns), u64::MAX, client)?;
         self.count_changes(&planned.plan, execution.processed());
         Ok(tag(&planned.plan, rows.0, execution.processed()))
     }

@@ -1,14 +1,14 @@
 //! One statement's way to catalogs and tables: a snapshot, the catalogs under it, the environment.
 
 use crate::env::StatementEnv;
-use crate::facts::SessionFacts;
+use crate::facts::{SessionFacts, Users};
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
 use redoubt_access::TableId;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObject, Privileges};
-use redoubt_catalog::{CatalogView, PageStore};
+use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{DeferredEvents, ExecContext, Fired, OpenTable, Relations, RowEvaluator, Storage};
 use redoubt_functions::{Env, Oid, TupleDesc};
@@ -50,6 +50,23 @@ enum Creation {
     Temporary,
 }
 
+/// The search path as it was last worked out. It holds while what it was made of does.
+pub(crate) struct KnownPath {
+    made_of: PathInputs,
+    path: Vec<Oid>,
+    creation: Creation,
+    temporary_schema: Option<Oid>,
+}
+
+#[derive(PartialEq)]
+struct PathInputs {
+    catalogs: CatalogState,
+    setting: Arc<[String]>,
+    users: Users,
+    temporary_name: Option<Arc<str>>,
+    schema_in_making: Option<Oid>,
+}
+
 impl<'a> StatementScope<'a> {
     /// As of a snapshot. The session must be in a transaction.
     pub fn new(tx: Transaction<'a>, snapshot: Snapshot) -> PgResult<StatementScope<'a>> {
@@ -78,7 +95,7 @@ impl<'a> StatementScope<'a> {
             creation: Creation::Nowhere,
             temporary_schema: None,
         };
-        scope.find_schemas()?;
+        scope.set_path()?;
         Ok(scope)
     }
 
@@ -179,6 +196,28 @@ impl<'a> StatementScope<'a> {
         let rows: Vec<redoubt_catalog::rows::PgIndex> =
             view.probe(redoubt_catalog::index_oids::INDEX_INDEXRELID, &key)?;
         Ok(!rows.is_empty())
+    }
+
+    /// Takes over the session's last search path, or works out a new one.
+    fn set_path(&mut self) -> PgResult<()> {
+        let Some(catalogs) = self.catalog().state() else { return self.find_schemas() };
+        let state = self.tx.state;
+        let made_of = PathInputs {
+            catalogs,
+            setting: self.tx.settings.search_path(),
+            users: self.tx.facts.users.borrow().clone(),
+            temporary_name: state.temporary.schema_name(),
+            schema_in_making: state.schema_in_making.get(),
+        };
+        if let Some(known) = state.path.borrow().as_ref().filter(|known| known.made_of == made_of) {
+            self.path.clone_from(&known.path);
+            (self.creation, self.temporary_schema) = (known.creation, known.temporary_schema);
+            return Ok(());
+        }
+        self.find_schemas()?;
+        let StatementScope { creation, temporary_schema, .. } = *self;
+        state.path.replace(Some(KnownPath { made_of, path: self.path.clone(), creation, temporary_schema }));
+        Ok(())
     }
 
     /// Makes the search path of the schemas of `search_path` that exist, `pg_catalog` first unless it is named, and

@@ -7,6 +7,7 @@ use crate::facts::SessionFacts;
 use crate::host::Host;
 use crate::internal_plan::InternalPlans;
 use crate::plan_cache::StatementCache;
+use crate::scope::KnownPath;
 use crate::settings::{Parameter, SessionSettings, Settings};
 use crate::temporary::Temporary;
 use crate::triggers::TriggerState;
@@ -49,6 +50,7 @@ pub struct StatementState {
     /// Plans of foreign keys' actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
+    pub(crate) path: RefCell<Option<KnownPath>>,
     pub(crate) roles: RefCell<ChosenRoles>,
     /// Where statements keep what they hold back.
     pub(crate) work_space: WorkSpace,
@@ -75,6 +77,7 @@ impl StatementState {
             statements: RefCell::default(),
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
+            path: RefCell::default(),
             roles: RefCell::default(),
             work_space: crate::work::space(settings, process_id),
             definers: Cell::new(0),

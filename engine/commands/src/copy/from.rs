@@ -53,7 +53,7 @@ pub(super) fn copy_from(
                 CopyFormat::Text | CopyFormat::Csv => Format::Text,
             };
             client.copy_in(format, columns.len())?;
-            Input::new(Source::Client { client, facts: &tx.facts })
+            Input::new(Source::Client { client, facts: tx.facts })
         }
     };
     if options.format != CopyFormat::Binary {
