@@ -4,6 +4,7 @@
 use serde_json::Value;
 use std::fs;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Answers while it lives.
 pub(crate) struct Control {
-    path: Option<PathBuf>,
+    /// With its inode: a newer writer may have put its own socket there.
+    path: Option<(PathBuf, u64)>,
 }
 
 impl Control {
@@ -34,7 +36,7 @@ impl Control {
             std::thread::Builder::new().name("redoubt-control".into()).spawn(answer)
         });
         match started {
-            Ok(_) => Self { path: Some(path) },
+            Ok(_) => Self { path: inode(&path).map(|own| (path, own)) },
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "no control socket: ctl status will not see this member");
                 Self { path: None }
@@ -45,10 +47,16 @@ impl Control {
 
 impl Drop for Control {
     fn drop(&mut self) {
-        if let Some(path) = &self.path {
+        if let Some((path, own)) = &self.path
+            && inode(path) == Some(*own)
+        {
             let _ = fs::remove_file(path);
         }
     }
+}
+
+fn inode(path: &Path) -> Option<u64> {
+    fs::metadata(path).ok().map(|file| file.ino())
 }
 
 fn say(mut stream: UnixStream, document: &Value) -> io::Result<()> {

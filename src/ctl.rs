@@ -2,7 +2,7 @@
 
 use crate::directory::{self, Found, Mode};
 use crate::members::Cluster;
-use crate::{archiving, backup, control, inspect};
+use crate::{archiving, backup, cluster, control, inspect};
 use clap::{Args, Subcommand};
 use redoubt_client::{ChangeStep, Volume};
 use redoubt_protocol::NodeId;
@@ -29,6 +29,15 @@ enum What {
         #[arg(long)]
         json: bool,
     },
+    /// Makes a reader the writer. Sessions that are between transactions move with the role.
+    Failover {
+        /// The cluster's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+        /// The reader; by default the one that is furthest.
+        #[arg(long, value_name = "INSTANCE", value_parser = cluster::parse_instance)]
+        to: Option<u16>,
+    },
     /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
     Inspect(inspect::Arguments),
     /// The archive.
@@ -45,6 +54,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
         What::Status { directory, json } => {
             let status = status(directory)?;
             if *json { format!("{status:#}\n") } else { table(&status) }
+        }
+        What::Failover { directory, to } => {
+            format!("{} is the writer\n", cluster::failover(directory, *to)?.name())
         }
         What::Inspect(arguments) => inspect::run(arguments)?,
         What::Backup(arguments) => return backup::run(arguments).map_err(|error| error.to_string()),
@@ -135,7 +147,9 @@ pub(crate) fn status(directory: &Path) -> Result<Value, String> {
                     || json!({ "node": entry.id, "zone": entry.zone.to_string(), "running": false }),
                 )
             });
-            Ok(json!({ "mode": "processes", "writer": writer, "nodes": nodes.collect::<Vec<_>>() }))
+            let (nodes, instances): (Vec<_>, _) =
+                (nodes.collect(), cluster::members(directory).unwrap_or_default());
+            Ok(json!({ "mode": "processes", "writer": writer, "instances": instances, "nodes": nodes }))
         }
     }
 }
@@ -170,6 +184,19 @@ fn word_of(value: &Value) -> &str {
     value.as_str().unwrap_or("-")
 }
 
+fn instance_table(instances: &[Value]) -> String {
+    let head = instances
+        .first()
+        .map(|_| "\ninstance     role          pid   port          LSN   lag ms  connections\n".to_owned());
+    let rows = instances.iter().map(|instance| {
+        let [id, pid, port, lsn, lag_us, connections] = ["id", "pid", "port", "lsn", "lag_us", "connections"]
+            .map(|key| instance[key].as_u64().unwrap_or(0));
+        let (role, lag_ms) = (word_of(&instance["role"]), lag_us as f64 / 1e3);
+        format!("instance-{id:<3} {role:<8} {pid:>8} {port:>6} {lsn:>12} {lag_ms:>8.1} {connections:>12}\n")
+    });
+    head.into_iter().chain(rows).collect()
+}
+
 fn table(status: &Value) -> String {
     let mut out = String::new();
     let text = |value: &Value| match value {
@@ -194,6 +221,7 @@ fn table(status: &Value) -> String {
         }
     }
     let each = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    out.push_str(&instance_table(&each(&status["instances"])));
     for group in each(&writer["groups"]) {
         out.push_str(&format!(
             "\ngroup {}: PGCL {}, tail {}, membership epoch {}\n",

@@ -3,6 +3,7 @@
 mod archiving;
 mod backup;
 mod caches;
+mod cluster;
 mod config;
 mod control;
 mod ctl;
@@ -47,6 +48,8 @@ enum Command {
     Node(NodeArguments),
     /// Runs the engine of a cluster of processes. A second one fences the first.
     Writer(WriterArguments),
+    /// Adds a reader to a cluster that was started with --readers.
+    Reader(cluster::ReaderArguments),
     /// Shows what a cluster is doing.
     Ctl(ctl::Arguments),
     /// Makes a new data directory from an archive, as of any moment in it.
@@ -54,7 +57,7 @@ enum Command {
 }
 
 /// Arguments of `redoubt start`.
-#[derive(Args, Clone)]
+#[derive(Args, Clone, Default)]
 struct Start {
     /// The data directory; made and initialised if it is missing or empty.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
@@ -78,6 +81,13 @@ struct Start {
     /// Runs engine and storage nodes as processes of their own, which this one owns.
     #[arg(long)]
     processes: bool,
+    /// With --processes: runs so many readers, of which one takes over when the writer fails. They answer at the next port.
+    #[arg(long, value_name = "N", default_value_t = 0, requires = "processes", conflicts_with_all = ["node", "writer"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(..i64::from(cluster::MAX_INSTANCES)))]
+    readers: u16,
+    /// With --readers: a further port, which leads to these instances; may be given several times.
+    #[arg(long, value_name = "NAME:PORT=INSTANCE,...", requires = "readers")]
+    endpoint: Vec<cluster::CustomEndpoint>,
     /// With --processes: starts this storage node again, in the foreground.
     #[arg(long, value_name = "N", requires = "processes", conflicts_with = "writer")]
     node: Option<u16>,
@@ -133,6 +143,7 @@ fn main() -> ExitCode {
         Command::Start(start) => server::run(start),
         Command::Node(arguments) => node::run(arguments),
         Command::Writer(arguments) => writer::run(arguments),
+        Command::Reader(arguments) => cluster::run_instance(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
         Command::Restore(arguments) => restore::run(arguments),
     };

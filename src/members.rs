@@ -7,6 +7,8 @@
 //! DIR/meta/             the metadata store: the volume, its groups' members, where nodes listen
 //! DIR/node-N/           a node: pid, control (a socket), data/ (its log and page images)
 //! DIR/writer/           the writer: pid, control
+//! DIR/instance-N/       with readers, an instance: pid, its temporary files, prewarm
+//! DIR/router            with readers: the socket at which instances join
 //! ```
 
 use redoubt_client::MetadataStore;
@@ -175,7 +177,7 @@ impl MemberLock {
     }
 
     /// Takes a member's directory. Refuses while the member is alive.
-    pub fn exclusive(directory: &Path, member: MemberName) -> Result<Self, String> {
+    pub fn exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self, String> {
         Self::acquire(directory).map_err(|held| match held {
             Ok(pid) => format!("{member} is running already{pid}"),
             Err(error) => error,

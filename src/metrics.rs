@@ -1,4 +1,4 @@
-//! `/metrics` in Prometheus' text format, `/healthz` and `/readyz`.
+//! `/metrics` in Prometheus' text format, and the probes of load balancers.
 //!
 //! Sessions count as they go; what the volume and the buffer pool know is asked for when somebody asks. Without
 //! the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
@@ -15,10 +15,11 @@ use redoubt_access::Engine;
 use redoubt_client::Volume;
 use redoubt_node::{Counters, ShardHandle};
 use redoubt_session::Instance;
+use redoubt_session::cluster::Role;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpListener;
 
@@ -37,7 +38,7 @@ pub(crate) struct MetricsServer {
 /// What is asked when somebody asks.
 struct Sources {
     handle: PrometheusHandle,
-    volume: Volume,
+    volume: Arc<OnceLock<Volume>>,
     nodes: Option<Vec<ShardHandle>>,
     engine: Arc<Engine>,
     instance: Arc<Instance>,
@@ -46,10 +47,11 @@ struct Sources {
 
 impl MetricsServer {
     /// Takes the address and installs the recorder. Called before anything is counted.
-    pub(crate) async fn bind(address: &str) -> Result<MetricsServer, String> {
-        let address: SocketAddr = address
+    pub(crate) async fn bind(address: &str, port_offset: u16) -> Result<MetricsServer, String> {
+        let mut address: SocketAddr = address
             .parse()
             .map_err(|_| format!("redoubt.metrics_address: \"{address}\" is not an address with a port"))?;
+        address.set_port(address.port().saturating_add(port_offset));
         let listener = TcpListener::bind(address)
             .await
             .map_err(|error| format!("could not listen for metrics on {address}: {error}"))?;
@@ -64,7 +66,7 @@ impl MetricsServer {
     /// Answers until the runtime ends.
     pub(crate) fn serve(
         self,
-        volume: Volume,
+        volume: Arc<OnceLock<Volume>>,
         nodes: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
@@ -121,12 +123,16 @@ async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>
 fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics") => (StatusCode::OK, sources.render()),
-        (&Method::GET, "/healthz") => (StatusCode::OK, "ok\n".to_string()),
-        (&Method::GET, "/readyz") if sources.stopping.load(Ordering::Relaxed) => {
+        (&Method::GET, "/healthz" | "/health") => (StatusCode::OK, "ok\n".to_string()),
+        (&Method::GET, "/readyz" | "/primary" | "/replica") if sources.stopping.load(Ordering::Relaxed) => {
             (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
         }
         (&Method::GET, "/readyz") => (StatusCode::OK, "ready\n".to_string()),
-        (&Method::GET, _) => (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz\n".to_string()),
+        (&Method::GET, "/primary") => sources.probe(Role::Writer, None),
+        (&Method::GET, "/replica") => sources.probe(Role::Reader, request.uri().query()),
+        (&Method::GET, _) => {
+            (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz, /primary, /replica\n".to_string())
+        }
         _ => (StatusCode::METHOD_NOT_ALLOWED, "GET only\n".to_string()),
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
@@ -137,6 +143,11 @@ fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes
 }
 
 fn describe() {
+    describe_gauge!("redoubt_is_writer", "Whether this instance is the writer: 1 or 0.");
+    describe_gauge!(
+        "redoubt_reader_lag_seconds",
+        "How long the writer's records take to show on this reader."
+    );
     describe_gauge!("redoubt_sessions", "Sessions now.");
     describe_counter!("redoubt_redo_bytes_total", "Bytes of changes written to each copy.");
     describe_counter!("redoubt_mtrs_total", "Mini-transactions appended to the log.");
@@ -163,6 +174,22 @@ fn describe() {
 }
 
 impl Sources {
+    /// Whether this instance has a role now, and a lag of at most `lag=` milliseconds.
+    fn probe(&self, wanted: Role, query: Option<&str>) -> (StatusCode, String) {
+        let Some(most_ms) = query
+            .map_or(Some(u64::MAX), |query| query.strip_prefix("lag=")?.trim_end_matches("ms").parse().ok())
+        else {
+            return (StatusCode::BAD_REQUEST, "expected lag=MILLISECONDS\n".to_string());
+        };
+        let own = self.instance.cluster().map(|cluster| cluster.status().own);
+        let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
+        let fits = role == wanted && lag_us.div_ceil(1000) <= most_ms && self.instance.may_answer();
+        (
+            if fits { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE },
+            format!("{role:?}\n").to_lowercase(),
+        )
+    }
+
     fn render(&self) -> String {
         gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
         let pool = self.engine.pool().stats();
@@ -179,7 +206,11 @@ impl Sources {
             counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
             counter!("redoubt_images_written_total").absolute(nodes.images_written);
         }
-        let status = self.volume.status();
+        if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().own) {
+            gauge!("redoubt_is_writer").set(u8::from(own.role == Role::Writer));
+            gauge!("redoubt_reader_lag_seconds").set(own.lag_us as f64 / 1e6);
+        }
+        let Some(status) = self.volume.get().map(Volume::status) else { return self.handle.render() };
         counter!("redoubt_redo_bytes_total").absolute(status.redo_bytes);
         counter!("redoubt_hedged_reads_total").absolute(status.hedged_reads);
         gauge!("redoubt_vdl").set(status.vdl.get() as f64);

@@ -1,23 +1,27 @@
-//! `redoubt start --processes`: a cluster of real processes on this machine, six storage nodes and a writer, owned
-//! by this one.
+//! `redoubt start --processes`: a cluster of real processes on this machine, six storage nodes and a writer or several
+//! instances, owned by this one.
 //!
-//! It stays in the foreground, restarts nobody, and stops everybody when it is told to stop. A member may be killed
-//! and started again by hand; the log says how.
+//! It stays in the foreground, and stops everybody when it is told to stop. With readers it starts an instance again that has
+//! failed. Any other member may be killed and started again by hand; the log says how.
 
+use crate::cluster::{Router, RouterHandle};
 use crate::directory::{self, Found, Mode};
 use crate::members::{Cluster, NodeEntry};
 use crate::server;
 use crate::{NodeArguments, Start, WriterArguments, node, signals, writer};
 use redoubt_io::{DirectoryLock, LockError};
 use redoubt_quic::MemberName;
+use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long members have to stop by themselves.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
+/// Before an instance that has failed is started again: the promotion has the processors first.
+const RESTART_AFTER: Duration = Duration::from_millis(300);
 /// How often it is looked whether the writer is ready, or somebody has ended.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -33,10 +37,15 @@ pub(crate) fn run(start: &Start) -> Result<(), String> {
         return writer::run(&arguments);
     }
     let found = directory::examine(&start.directory, Mode::Processes)?;
-    server::check_start(start, &found)?;
+    let settings = server::check_start(start, &found)?;
+    if start.readers == 0 && !start.endpoint.is_empty() {
+        return Err("--endpoint needs at least one reader".into());
+    }
+    let router = (start.readers > 0).then(|| Router::bind(start, &settings)).transpose()?;
     let (cluster, _lock) = prepare(&start.directory, &found)?;
-    let members = Members::start(start, &cluster)?;
-    members.attend(&cluster)
+    let router = router.map(|router| router.spawn(&start.directory)).transpose();
+    let router = router.map_err(|error| format!("could not start the router: {error}"))?;
+    Members::start(start, &cluster, router)?.attend(start, &cluster)
 }
 
 /// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
@@ -58,24 +67,49 @@ fn prepare(directory: &Path, found: &Found) -> Result<(Cluster, DirectoryLock), 
     Ok((cluster, lock))
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Owned {
+    Member(MemberName),
+    Instance(u16),
+}
+
+impl std::fmt::Display for Owned {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Member(member) => member.fmt(f),
+            Self::Instance(id) => write!(f, "instance-{id}"),
+        }
+    }
+}
+
 /// The processes this one owns.
 struct Members {
-    running: Vec<(MemberName, Child)>,
+    binary: PathBuf,
+    running: Vec<(Owned, Child)>,
+    router: Option<RouterHandle>,
 }
 
 impl Members {
-    fn start(start: &Start, cluster: &Cluster) -> Result<Self, String> {
+    fn start(start: &Start, cluster: &Cluster, router: Option<RouterHandle>) -> Result<Self, String> {
         let binary =
             std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
-        let mut members = Self { running: Vec::new() };
-        for entry in &cluster.nodes {
-            members.spawn(MemberName::Node(entry.node()), &binary, &node_line(start, entry))?;
+        let first = match router {
+            Some(_) => (Owned::Instance(1), instance_line(start, 1)),
+            None => (Owned::Member(MemberName::Writer), writer_line(start)),
+        };
+        let mut members = Self { binary, running: Vec::new(), router };
+        let nodes = cluster
+            .nodes
+            .iter()
+            .map(|entry| (Owned::Member(MemberName::Node(entry.node())), node_line(start, entry)));
+        for (member, line) in nodes.chain([first]) {
+            members.spawn(member, &line).inspect_err(|_| members.stop())?;
         }
-        members.spawn(MemberName::Writer, &binary, &writer_line(start))?;
         Ok(members)
     }
 
-    fn spawn(&mut self, member: MemberName, binary: &Path, arguments: &[String]) -> Result<(), String> {
+    fn spawn(&mut self, member: Owned, arguments: &[String]) -> Result<(), String> {
+        let binary = &self.binary;
         let shown: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
         tracing::info!("{member}: {} {}", quoted(&binary.display().to_string()), shown.join(" "));
         let spawned = Command::new(binary)
@@ -86,52 +120,68 @@ impl Members {
             // A Ctrl-C is for this process, which stops the members in their order.
             .process_group(0)
             .spawn();
-        match spawned {
-            Ok(child) => {
-                self.running.push((member, child));
-                Ok(())
-            }
-            Err(error) => {
-                self.stop();
-                Err(format!("{member} could not be started: {error}"))
-            }
-        }
+        self.running
+            .push((member, spawned.map_err(|error| format!("{member} could not be started: {error}"))?));
+        Ok(())
     }
 
     /// Waits for the end of this process's time, and says who has ended before.
-    fn attend(mut self, cluster: &Cluster) -> Result<(), String> {
-        let (tell, told) = mpsc::channel();
-        std::thread::Builder::new()
-            .name("redoubt-signals".into())
-            .spawn(move || {
-                signals::wait(false);
-                // The receiver lives as long as this process attends to anything.
-                let _ = tell.send(());
-            })
-            .map_err(|error| format!("could not start threads: {error}"))?;
+    fn attend(mut self, start: &Start, cluster: &Cluster) -> Result<(), String> {
+        let reloads =
+            signals::reloads_until_stop().map_err(|error| format!("could not start threads: {error}"))?;
         let writer_home = cluster.member_dir(MemberName::Writer);
+        // Readers come when there is a volume.
+        let mut due: Vec<_> = (2..=start.readers + 1).map(|id| (id, Instant::now())).collect();
         let mut was_ready = false;
         loop {
-            let is_over = told.recv_timeout(LOOK) != Err(mpsc::RecvTimeoutError::Timeout);
-            if is_over {
-                break;
+            match reloads.recv_timeout(LOOK) {
+                Ok(()) if was_ready => self.reload(),
+                Ok(()) | Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Disconnected) => break,
             }
             was_ready = was_ready || writer::is_ready(&writer_home);
             for (member, status) in self.reap() {
+                if let Owned::Instance(id) = member
+                    && was_ready
+                    && !status.success()
+                {
+                    tracing::warn!("{member} has ended: {}; it is started again", describe(status));
+                    due.push((id, Instant::now() + RESTART_AFTER));
+                    continue;
+                }
                 tracing::warn!("{member} has ended: {}; it is not started again", describe(status));
                 if !was_ready && !status.success() {
                     self.stop();
                     return Err(format!("{member} ended while the cluster was starting"));
                 }
             }
+            due.retain_mut(|(id, at)| {
+                if !was_ready || Instant::now() < *at {
+                    return true;
+                }
+                *at = Instant::now() + RESTART_AFTER;
+                self.spawn(Owned::Instance(*id), &instance_line(start, *id))
+                    .inspect_err(|error| tracing::error!("{error}"))
+                    .is_err()
+            });
         }
         tracing::info!("stopping the cluster");
         self.stop();
         Ok(())
     }
 
+    /// Passes SIGHUP on.
+    fn reload(&self) {
+        self.router.iter().for_each(RouterHandle::reload);
+        for (_, child) in
+            self.running.iter().filter(|(member, _)| *member == Owned::Member(MemberName::Writer))
+        {
+            let _ended = kill_process(Pid::from_child(child), Signal::HUP);
+        }
+    }
+
     /// Takes those who have ended off the list.
-    fn reap(&mut self) -> Vec<(MemberName, ExitStatus)> {
+    fn reap(&mut self) -> Vec<(Owned, ExitStatus)> {
         let mut ended = Vec::new();
         self.running.retain_mut(|(member, child)| match child.try_wait() {
             Ok(Some(status)) => {
@@ -145,11 +195,12 @@ impl Members {
 
     /// Stops the writer, then the nodes: what it still has to say is heard.
     fn stop(&mut self) {
-        self.stop_those(|member| member == MemberName::Writer);
+        self.router.iter().for_each(RouterHandle::wind_down);
+        self.stop_those(|member| !matches!(member, Owned::Member(MemberName::Node(_))));
         self.stop_those(|_| true);
     }
 
-    fn stop_those(&mut self, wanted: impl Fn(MemberName) -> bool) {
+    fn stop_those(&mut self, wanted: impl Fn(Owned) -> bool) {
         for (_, child) in self.running.iter_mut().filter(|(member, _)| wanted(*member)) {
             // Closing its standard input tells it to stop.
             drop(child.stdin.take());
@@ -200,6 +251,13 @@ fn writer_line(start: &Start) -> Vec<String> {
     }
     add_settings(&mut line, start);
     line
+}
+
+/// An instance has its settings from the router.
+fn instance_line(start: &Start, id: u16) -> Vec<String> {
+    ["reader", "-D", &start.directory.display().to_string(), "--id", &id.to_string()]
+        .map(String::from)
+        .to_vec()
 }
 
 fn add_settings(line: &mut Vec<String>, start: &Start) {

@@ -134,8 +134,7 @@ fn fill_processes(dir: &Path, restored: Restored) -> Result<(), Box<dyn Error>> 
     let (cluster, settings) = (Cluster::make(dir)?, Settings::default());
     let nodes = cluster.nodes.iter().map(|entry| node::start(&cluster, entry, None, &settings));
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-    let storage = writer::open(
-        &cluster,
+    let storage = writer::Nodes::dial(&cluster)?.open(
         &directory::Found::Unfinished,
         Some(restored.manifest.segment_pages),
         restored.lsn,

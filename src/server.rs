@@ -16,13 +16,15 @@ use redoubt_embedded::EmbeddedCluster;
 use redoubt_node::ShardHandle;
 use redoubt_page::Lsn;
 use redoubt_protocol::NodeId;
-use redoubt_session::Instance;
+use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
-use redoubt_wire::{DEFAULT_HBA_FILE, Door, Listeners};
+use redoubt_session::{Durability, Instance};
+use redoubt_wire::{DEFAULT_HBA_FILE, Door, Host, Listeners};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+use tokio::runtime::Runtime;
 
 /// What a new data directory's `postgresql.conf` says: everything is at its default.
 pub(crate) const DEFAULT_CONFIGURATION: &str = "\
@@ -38,7 +40,7 @@ pub(crate) struct Storage {
     /// What the nodes have done, where they run in this process.
     pub(crate) nodes: Option<Vec<ShardHandle>>,
     /// Stops what runs in this process, once the engine has stopped.
-    pub(crate) stop: Box<dyn FnOnce() -> Result<(), String>>,
+    pub(crate) stop: Box<dyn FnOnce() -> Result<(), String> + Send>,
 }
 
 /// Runs an embedded server until it is told to stop. The error is the one line that the user sees.
@@ -51,7 +53,7 @@ pub(crate) fn run(start: &Start) -> Result<(), String> {
 }
 
 /// Looks whether a server could be started so, without touching anything.
-pub(crate) fn check_start(start: &Start, found: &Found) -> Result<(), String> {
+pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings, String> {
     let (settings, _) = settings::load(start, found)?;
     settings::shard_options(&settings)?;
     settings::device(&settings)?;
@@ -60,7 +62,7 @@ pub(crate) fn check_start(start: &Start, found: &Found) -> Result<(), String> {
         std::net::TcpListener::bind((address, port))
             .map_err(|error| format!("could not bind {address}:{port}: {error}"))?;
     }
-    Ok(())
+    Ok(settings)
 }
 
 /// Runs an engine on the storage that `open` gives, until it is told to stop or is fenced.
@@ -72,92 +74,176 @@ pub(crate) fn serve(
     home: &Path,
     open: impl FnOnce(&Found, &Settings) -> Result<Storage, String>,
 ) -> Result<(), String> {
-    let started = Instant::now();
-    let (settings, rules) = settings::load(start, found)?;
-    settings::warn_of_unknown(&settings);
-    // For accepting, signals and metrics. Connections have threads of their own, which come with the listeners.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .map_err(|error| format!("could not start threads: {error}"))?;
-    let listeners = runtime.block_on(bind(&settings)).map_err(|error| error.to_string())?;
-    let metrics_address = settings.text(Parameter::MetricsAddress);
-    let metrics = match metrics_address {
-        "" => None,
-        address => Some(runtime.block_on(MetricsServer::bind(address))?),
-    };
-
-    let Storage { volume, zones, nodes, stop } = open(found, &settings)?;
-    let engine = open_engine(&volume, &settings)?;
-    let catalog = Catalog::new();
-    redoubt_catalog::bootstrap(&engine).map_err(|error| format!("initialisation failed: {error}"))?;
-    if *found != Found::Cluster {
-        volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
-        directory::finish(&start.directory, mode).map_err(|error| {
-            format!("could not finish directory \"{}\": {error}", start.directory.display())
-        })?;
-    }
-    engine.sweep_storage().map_err(|error| format!("storage could not be freed: {}", error.message()))?;
-    let prewarm = caches::start(engine.pool(), &start.directory, &settings)
-        .map_err(|error| format!("could not start threads: {error}"))?;
-    let port = settings.int(Parameter::Port);
-    let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
-    let instance =
-        Instance::new(engine.clone(), catalog, settings, Box::new(GroupCommit::new(volume.clone())));
-    if let Err(error) = instance.sweep_temporary() {
-        tracing::warn!(error = error.message(), "temporary tables that a crash has left were not dropped");
-    }
-    // Snapshots see a commit once it is durable, and the first session must see the sweep's.
-    volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
-    let (again, entrance) = (start.clone(), door.clone());
-    instance.on_reload(move |instance| reload(&again, instance, &entrance));
-    let directory = start.directory.clone();
-    instance.on_files_asked(move || settings::describe_files(&directory));
-    let directory = start.directory.clone();
-    instance.on_alter_system(move |change| config::alter_system(&directory, change));
-    instance.start_autovacuum().map_err(|error| format!("could not start threads: {error}"))?;
-    archiving::start(&volume, &instance, &start.directory)?;
-    let shown = volume.clone();
-    let control = Control::serve(home, move || ctl::describe(&shown, &zones, port));
-    tracing::info!(
-        port,
-        ready_after_ms = started.elapsed().as_millis() as u64,
-        "ready to accept connections"
-    );
-    let serving = runtime.enter();
-    let metrics = metrics.map(|metrics| metrics.serve(volume.clone(), nodes, engine, instance.clone()));
-    drop(serving);
-    let ended = async {
+    let front = Front::bind(start, found, None)?;
+    let storage = open(found, &front.settings)?;
+    let (volume, nodes) = (storage.volume.clone(), storage.nodes.clone());
+    let engine = open_engine(&volume, &front.settings)?;
+    prepare_catalogs(start, found, mode, &engine)?;
+    let durability = Box::new(GroupCommit::new(volume.clone()));
+    let server = front.assemble(start, &start.directory, &engine, Catalog::new(), durability)?;
+    let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
+    let mut fenced = None;
+    server.run(Arc::new(volume.clone().into()), nodes, async {
         tokio::select! {
-            () = signals::told_to_stop(owned) => {}
+            () = signals::told_to_stop(owned) => tracing::info!("stopping"),
             // The last of all numbers is never reached: this ends when the volume does.
-            _ = volume.watch_durable(Lsn::MAX) => {}
+            Err(error) = volume.watch_durable(Lsn::MAX) => tracing::error!(%error, "stopping"),
         }
-    };
-    let reloads = runtime.spawn(reload_when_told(instance.clone()));
-    let host = listeners.host(instance.clone(), door);
-    let workers = runtime.block_on(listeners.serve(host, ended));
-    reloads.abort();
-
-    let fenced = volume.ended();
-    match &fenced {
-        Some(error) => tracing::error!(%error, "stopping"),
-        None => tracing::info!("stopping"),
-    }
-    drop(metrics);
-    drop(control);
-    instance.shut_down();
-    // Sessions end at their next check; what they had not committed is undone.
-    drop(workers);
-    runtime.shutdown_timeout(std::time::Duration::from_secs(10));
-    drop(instance);
-    drop(prewarm);
-    // Commits that were answered without waiting are in the log when a clean stop ends.
-    volume.send();
-    archiving::stop();
-    stop()?;
+        fenced = volume.ended();
+    });
+    writing.stop()?;
     fenced.map_or(Ok(()), |error| Err(error.to_string()))
+}
+
+/// A server's settings and sockets, before it has storage.
+pub(crate) struct Front {
+    pub(crate) settings: Settings,
+    started: Instant,
+    door: Arc<Door>,
+    listeners: Listeners,
+    metrics: Option<MetricsServer>,
+    /// For accepting, signals and metrics. Connections have threads of their own, which come with the listeners.
+    runtime: Runtime,
+}
+
+/// A server that has everything it needs.
+pub(crate) struct Server {
+    pub(crate) instance: Arc<Instance>,
+    pub(crate) host: Host,
+    engine: Arc<Engine>,
+    front: Front,
+    _prewarm: caches::Prewarm,
+}
+
+fn no_threads(error: std::io::Error) -> String {
+    format!("could not start threads: {error}")
+}
+
+impl Front {
+    /// `member` is the instance, in a cluster with readers.
+    pub(crate) fn bind(start: &Start, found: &Found, member: Option<&Member>) -> Result<Self, String> {
+        let started = Instant::now();
+        let (mut settings, rules) = settings::load(start, found)?;
+        settings.set_fact(Parameter::InstanceName, &member.map(Member::name).unwrap_or_default());
+        settings::warn_of_unknown(&settings);
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .map_err(no_threads)?;
+        let listeners = runtime.block_on(bind(&settings))?;
+        let metrics = match settings.text(Parameter::MetricsAddress) {
+            "" => None,
+            address => Some(
+                runtime.block_on(MetricsServer::bind(address, member.map_or(0, |member| member.id - 1)))?,
+            ),
+        };
+        let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
+        Ok(Self { settings, started, door, listeners, metrics, runtime })
+    }
+
+    /// Puts sessions over an engine, whose local files are in `caches`.
+    pub(crate) fn assemble(
+        self,
+        start: &Start,
+        caches: &Path,
+        engine: &Arc<Engine>,
+        catalog: Arc<Catalog>,
+        durability: Box<dyn Durability>,
+    ) -> Result<Server, String> {
+        engine.pool().check_redo(checks_redo(&self.settings));
+        let _prewarm = caches::start(engine.pool(), caches, &self.settings).map_err(no_threads)?;
+        let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
+        let (again, door) = (start.clone(), self.door.clone());
+        instance.on_reload(move |instance| reload(&again, instance, &door));
+        let directory = start.directory.clone();
+        instance.on_files_asked(move || settings::describe_files(&directory));
+        let directory = start.directory.clone();
+        instance.on_alter_system(move |change| config::alter_system(&directory, change));
+        let host = self.listeners.host(instance.clone(), self.door.clone());
+        Ok(Server { instance, host, engine: engine.clone(), front: self, _prewarm })
+    }
+}
+
+impl Server {
+    /// Serves clients until `ended`, then ends their sessions. `volume` is there once this is the writer.
+    pub(crate) fn run(
+        self,
+        volume: Arc<OnceLock<Volume>>,
+        nodes: Option<Vec<ShardHandle>>,
+        ended: impl Future<Output = ()>,
+    ) {
+        let Front { settings, started, runtime, listeners, metrics, .. } = self.front;
+        let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
+        tracing::info!(port, ready_after_ms, "ready to accept connections");
+        let serving = runtime.enter();
+        let metrics = metrics.map(|metrics| metrics.serve(volume, nodes, self.engine, self.instance.clone()));
+        drop(serving);
+        let reloads = runtime.spawn(reload_when_told(self.instance.clone()));
+        let workers = runtime.block_on(listeners.serve(self.host, ended));
+        reloads.abort();
+        drop(metrics);
+        self.instance.shut_down();
+        // Sessions end at their next check; what they had not committed is undone.
+        drop(workers);
+        runtime.shutdown_timeout(std::time::Duration::from_secs(10));
+    }
+}
+
+/// Makes the catalogs of a new volume, or brings an old one's up to date.
+pub(crate) fn prepare_catalogs(
+    start: &Start,
+    found: &Found,
+    mode: Mode,
+    engine: &Engine,
+) -> Result<(), String> {
+    redoubt_catalog::bootstrap(engine).map_err(|error| format!("initialisation failed: {error}"))?;
+    if *found == Found::Cluster {
+        return Ok(());
+    }
+    directory::finish(&start.directory, mode)
+        .map_err(|error| format!("could not finish directory \"{}\": {error}", start.directory.display()))
+}
+
+/// What runs on the writer alone.
+pub(crate) struct Writing {
+    storage: Storage,
+    control: Control,
+}
+
+impl Writing {
+    /// Clears up after the writer before. No session writes yet.
+    pub(crate) fn begin(
+        storage: Storage,
+        engine: &Engine,
+        instance: &Arc<Instance>,
+        start: &Start,
+        home: &Path,
+    ) -> Result<Self, String> {
+        let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
+        engine.sweep_storage().map_err(|error| format!("storage could not be freed: {}", error.message()))?;
+        if let Err(error) = instance.sweep_temporary() {
+            tracing::warn!(
+                error = error.message(),
+                "temporary tables that a crash has left were not dropped"
+            );
+        }
+        // Snapshots see a commit once it is durable, and the first session must see the sweep's.
+        volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
+        instance.start_autovacuum().map_err(no_threads)?;
+        archiving::start(&volume, instance, &start.directory)?;
+        let port = instance.settings().int(Parameter::Port);
+        Ok(Self { storage, control: Control::serve(home, move || ctl::describe(&volume, &zones, port)) })
+    }
+
+    /// For when the sessions have ended.
+    pub(crate) fn stop(self) -> Result<(), String> {
+        drop(self.control);
+        // Commits that were answered without waiting are in the log when a clean stop ends.
+        self.storage.volume.send();
+        archiving::stop();
+        (self.storage.stop)()
+    }
 }
 
 /// Reads settings and rules again. What cannot be read leaves everything as it was.
@@ -183,7 +269,7 @@ async fn reload_when_told(instance: Arc<Instance>) {
     }
 }
 
-fn listen_addresses(settings: &Settings) -> Result<Vec<IpAddr>, String> {
+pub(crate) fn listen_addresses(settings: &Settings) -> Result<Vec<IpAddr>, String> {
     let mut addresses = Vec::new();
     for word in
         settings.text(Parameter::ListenAddresses).split(',').map(str::trim).filter(|word| !word.is_empty())
@@ -199,15 +285,17 @@ fn listen_addresses(settings: &Settings) -> Result<Vec<IpAddr>, String> {
     Ok(addresses)
 }
 
+pub(crate) fn socket_directories(settings: &Settings) -> Vec<PathBuf> {
+    let listed = settings.text(Parameter::UnixSocketDirectories).split(',').map(str::trim);
+    listed.filter(|directory| !directory.is_empty()).map(PathBuf::from).collect()
+}
+
+fn checks_redo(settings: &Settings) -> bool {
+    settings.text(Parameter::WalConsistencyChecking) == "all"
+}
+
 async fn bind(settings: &Settings) -> Result<Listeners, String> {
-    let addresses = listen_addresses(settings)?;
-    let directories: Vec<PathBuf> = settings
-        .text(Parameter::UnixSocketDirectories)
-        .split(',')
-        .map(str::trim)
-        .filter(|directory| !directory.is_empty())
-        .map(PathBuf::from)
-        .collect();
+    let (addresses, directories) = (listen_addresses(settings)?, socket_directories(settings));
     let port = settings.int(Parameter::Port) as u16;
     Listeners::bind(&addresses, &directories, port).await.map_err(|error| error.to_string())
 }
@@ -239,12 +327,12 @@ fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<St
     Ok(Storage { volume, zones, nodes, stop })
 }
 
-fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<Engine>, String> {
+pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<Engine>, String> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers: {error}"))?;
     let pages = settings.int(Parameter::SharedBuffers) as usize;
     let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
     let engine = Engine::open(volume, pages, u64::from_le_bytes(bytes)).map_err(|error| error.to_string())?;
-    engine.pool().check_redo(settings.text(Parameter::WalConsistencyChecking) == "all");
+    engine.pool().check_redo(checks_redo(settings));
     Ok(engine)
 }

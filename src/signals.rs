@@ -57,3 +57,21 @@ pub(crate) fn wait(owned: bool) {
         Err(error) => tracing::error!(%error, "signals cannot be received; stopping"),
     }
 }
+
+/// A message for each SIGHUP. The channel is closed when the process is told to stop.
+pub(crate) fn reloads_until_stop() -> std::io::Result<std::sync::mpsc::Receiver<()>> {
+    let (tell, told) = std::sync::mpsc::channel();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.spawn({
+        let tell = tell.clone();
+        async move {
+            let Some(mut reloads) = told_to_reload() else { return };
+            while reloads.recv().await.is_some() && tell.send(()).is_ok() {}
+        }
+    });
+    std::thread::Builder::new().name("redoubt-signals".into()).spawn(move || {
+        runtime.block_on(told_to_stop(false));
+        drop(tell);
+    })?;
+    Ok(told)
+}

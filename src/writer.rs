@@ -4,7 +4,9 @@ use crate::directory::{self, Found, Mode};
 use crate::members::{Cluster, Endpoints, MemberLock};
 use crate::server::{self, Storage};
 use crate::{Start, WriterArguments};
-use redoubt_client::{OpenError, Receiver, Volume, VolumeShape, WriterOptions};
+use redoubt_client::{
+    MetadataStore, OpenError, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
+};
 use redoubt_embedded::random;
 use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, VolumeGeometry, VolumeId};
@@ -23,6 +25,11 @@ pub(crate) fn run(arguments: &WriterArguments) -> Result<(), String> {
         let dir = arguments.start.directory.display();
         return Err(format!("directory \"{dir}\" holds no cluster; make one with redoubt start --processes"));
     }
+    if crate::cluster::members(&arguments.start.directory).is_some() {
+        return Err(
+            "this cluster runs with readers and chooses its writer itself; see redoubt ctl failover".into()
+        );
+    }
     let cluster = Cluster::read(&arguments.start.directory)?;
     let home = cluster.member_dir(MemberName::Writer);
     let _lock = match arguments.exclusive {
@@ -31,51 +38,74 @@ pub(crate) fn run(arguments: &WriterArguments) -> Result<(), String> {
     };
     let start: &Start = &arguments.start;
     server::serve(start, &found, Mode::Processes, arguments.owned, &home, |found, _| {
-        open(&cluster, found, start.segment_pages, Lsn::ZERO)
+        Nodes::dial(&cluster)?.open(found, start.segment_pages, Lsn::ZERO)
     })
 }
 
-/// Opens the volume, or makes it in a directory that is being initialised.
-pub(crate) fn open(
-    cluster: &Cluster,
-    found: &Found,
-    segment_pages: Option<u64>,
-    base_lsn: Lsn,
-) -> Result<Storage, String> {
-    let metadata = cluster.metadata()?;
-    let receiver = Receiver::new();
-    let addresses = Arc::new(Endpoints(Arc::clone(&metadata)));
-    let identity = cluster.identity(MemberName::Writer)?;
-    let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)
-        .map_err(|error| error.to_string())?;
-    let options = WriterOptions::default();
-    let volume = match found {
-        Found::Cluster => Volume::open(options, metadata, Arc::clone(&transport) as _, &receiver),
-        Found::Empty | Found::Unfinished => {
-            let shape = VolumeShape {
-                volume: VolumeId::new(random().map_err(|error| error.to_string())?),
-                segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
-                allocation_limit: LSN_ALLOCATION_LIMIT,
-                base_lsn,
-                nodes: cluster.nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
-            };
-            Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, &receiver)
-        }
-    };
-    let volume = volume.map_err(|error: OpenError| error.to_string())?;
-    let zones = cluster.nodes.iter().map(|node| (node.node(), node.zone)).collect();
-    let written = volume.clone();
-    let stop = Box::new(move || {
-        // Commits that were answered without waiting may still be behind a batch that is under way.
-        let begun = Instant::now();
-        while written.status().unacked_bytes > 0 && written.ended().is_none() && begun.elapsed() < DRAIN_LIMIT
-        {
-            std::thread::park_timeout(DRAIN_LIMIT / 200);
-        }
-        transport.stop();
-        Ok(())
-    });
-    Ok(Storage { volume, zones, nodes: None, stop })
+/// An instance's connections to the storage nodes.
+pub(crate) struct Nodes {
+    cluster: Cluster,
+    metadata: Arc<dyn MetadataStore>,
+    transport: Arc<QuicTransport>,
+    receiver: Receiver,
+}
+
+impl Nodes {
+    /// Every instance has the writer's certificate, for any may become the writer.
+    pub(crate) fn dial(cluster: &Cluster) -> Result<Self, String> {
+        let (metadata, receiver) = (cluster.metadata()?, Receiver::new());
+        let addresses = Arc::new(Endpoints(Arc::clone(&metadata)));
+        let identity = cluster.identity(MemberName::Writer)?;
+        let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)
+            .map_err(|error| error.to_string())?;
+        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver })
+    }
+
+    pub(crate) fn read_only(&self) -> Result<Arc<ReadOnlyVolume>, String> {
+        ReadOnlyVolume::open(self.metadata.clone(), self.transport.clone(), &self.receiver)
+            .map_err(|error| error.to_string())
+    }
+
+    /// Opens the volume, or makes it in a directory that is being initialised.
+    pub(crate) fn open(
+        &self,
+        found: &Found,
+        segment_pages: Option<u64>,
+        base_lsn: Lsn,
+    ) -> Result<Storage, String> {
+        let Self { cluster, receiver, .. } = self;
+        let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
+        let options = WriterOptions::default();
+        let volume = match found {
+            Found::Cluster => Volume::open(options, metadata, Arc::clone(&transport) as _, receiver),
+            Found::Empty | Found::Unfinished => {
+                let shape = VolumeShape {
+                    volume: VolumeId::new(random().map_err(|error| error.to_string())?),
+                    segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
+                    allocation_limit: LSN_ALLOCATION_LIMIT,
+                    base_lsn,
+                    nodes: cluster.nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
+                };
+                Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, receiver)
+            }
+        };
+        let volume = volume.map_err(|error: OpenError| error.to_string())?;
+        let zones = cluster.nodes.iter().map(|node| (node.node(), node.zone)).collect();
+        let written = volume.clone();
+        let stop = Box::new(move || {
+            // Commits that were answered without waiting may still be behind a batch that is under way.
+            let begun = Instant::now();
+            while written.status().unacked_bytes > 0
+                && written.ended().is_none()
+                && begun.elapsed() < DRAIN_LIMIT
+            {
+                std::thread::park_timeout(DRAIN_LIMIT / 200);
+            }
+            transport.stop();
+            Ok(())
+        });
+        Ok(Storage { volume, zones, nodes: None, stop })
+    }
 }
 
 /// Whether a writer runs and is ready in this cluster.

@@ -7,6 +7,8 @@
 
 use crate::encode::{Drain, Output, Receive};
 use crate::frame::{next_copy_data, next_message};
+use crate::handover::{Luggage, Ticket};
+use crate::socket::Socket;
 use crate::startup::connection_lost;
 use crate::workers::wait_for;
 use bytes::{BufMut, BytesMut};
@@ -104,6 +106,7 @@ pub struct Connection<S> {
     decode: DecodeContext,
     /// After an error in the extended protocol everything up to Sync is skipped.
     skip_to_sync: bool,
+    ticket: Ticket,
 }
 
 /// Whether what the session has built on must be durable first. To end a transaction it need not be: one flush then
@@ -119,6 +122,8 @@ enum Next {
     /// The client waits for the answers so far, whatever it has sent behind.
     Answer,
     Close,
+    /// The writer steps down.
+    Move,
 }
 
 impl<S> Connection<S>
@@ -126,7 +131,13 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     /// A connection whose client has said `input` already.
-    pub fn new(stream: S, input: BytesMut, session: Session, instance: Arc<Instance>) -> Self {
+    pub fn new(
+        stream: S,
+        input: BytesMut,
+        session: Session,
+        instance: Arc<Instance>,
+        ticket: Ticket,
+    ) -> Self {
         let (reader, half) = tokio::io::split(stream);
         let mut decode = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
         decode.awaiting_frontend_ssl = false;
@@ -136,17 +147,23 @@ where
         session.on_interrupt(move || notify.notify_one());
         let outgoing = Outgoing { half, lifeline: session.lifeline(), instance: instance.clone() };
         let incoming = Incoming { half: reader, bytes: input, woken };
-        Connection { output: Output::new(outgoing, incoming), session, instance, decode, skip_to_sync: false }
+        Connection {
+            output: Output::new(outgoing, incoming),
+            session,
+            instance,
+            decode,
+            skip_to_sync: false,
+            ticket,
+        }
     }
 
-    /// Serves it until it ends.
-    pub async fn run(mut self) {
-        self.session.log_connection();
-        self.greet();
+    /// Serves it until it ends. `movable` is its socket, unless that is encrypted.
+    pub async fn run(mut self, movable: Option<&Socket>) {
         loop {
             match self.round().await {
                 Ok(Next::Continue | Next::Answer) => {}
                 Ok(Next::Close) => break,
+                Ok(Next::Move) => break Box::pin(self.leave(movable)).await,
                 Err(error) => {
                     self.farewell(&error).await;
                     break;
@@ -158,18 +175,38 @@ where
         drop(self.session);
     }
 
-    /// Writes what is due, reads, and carries out every whole message that has arrived.
+    fn has_to_move(&self) -> bool {
+        self.ticket.is_called() && !self.skip_to_sync && self.session.is_between_transactions()
+    }
+
+    /// Leaves for the next writer, or tells the client that it cannot.
+    async fn leave(&mut self, movable: Option<&Socket>) {
+        let Some((socket, session)) =
+            movable.and_then(|socket| socket.duplicate().ok()).zip(self.session.describe_for_move())
+        else {
+            return self
+                .farewell(&PgError::new(code::ADMIN_SHUTDOWN, "terminating connection due to switchover"))
+                .await;
+        };
+        self.ticket.stop().await;
+        self.session.deliver_notifications(&mut self.output);
+        let input = self.output.input().bytes.to_vec();
+        let is_told = self.flush().await.is_ok();
+        self.ticket.leave(is_told.then_some((socket, Luggage { session, input })));
+    }
+
+    /// Carries out every whole message that has arrived, writes what is due, and reads.
     async fn round(&mut self) -> PgResult<Next> {
-        self.flush().await?;
-        self.read().await?;
-        while let Some(message) = self.next_message()? {
+        while !self.has_to_move()
+            && let Some(message) = self.next_message()?
+        {
             if begins_statement(&message)
                 && let Some(lsn) = self.session.dependency()
             {
                 self.instance.wait_durable(lsn).await?;
             }
             match self.session.lifeline().attend(|| self.handle(message))? {
-                Next::Continue => {}
+                Next::Continue | Next::Move => {}
                 Next::Answer => self.flush().await?,
                 Next::Close => {
                     self.flush().await?;
@@ -181,6 +218,11 @@ where
         if input.is_empty() && input.capacity() > KEEP_BYTES {
             *input = BytesMut::with_capacity(8192);
         }
+        self.flush().await?;
+        if self.has_to_move() {
+            return Ok(Next::Move);
+        }
+        self.read().await?;
         Ok(Next::Continue)
     }
 
@@ -227,6 +269,9 @@ where
                     };
                 }
                 () = woken.notified() => {
+                    if self.has_to_move() {
+                        return Ok(());
+                    }
                     self.session.check_while_idle()?;
                     // Behind half a message there is a client that is about to say more.
                     if self.output.input().bytes.is_empty() && self.session.deliver_notifications(&mut self.output) {
@@ -238,13 +283,21 @@ where
         }
     }
 
-    fn greet(&mut self) {
+    /// From now on notices go to the client.
+    pub fn connect_notices(&mut self) {
+        self.output.set_encoding(self.session.client_encoding());
+        self.session.on_notice(self.output.notices());
+    }
+
+    /// Tells a new client that it is in.
+    pub fn greet(&mut self) {
+        self.session.log_connection();
         self.output.set_encoding(self.session.client_encoding());
         self.output.message(b'R', |body| body.put_i32(0));
         for (name, value) in self.session.reports() {
             self.output.parameter_status(name, &value);
         }
-        self.session.on_notice(self.output.notices());
+        self.connect_notices();
         let (pid, secret) = (self.session.process_id(), self.session.secret());
         self.output.message(b'K', |body| {
             body.put_i32(pid);

@@ -4,6 +4,7 @@ use crate::connection::Connection;
 use crate::door::{Door, Rules};
 use crate::encode::{message, put_report};
 use crate::frame::violation;
+use crate::handover::Ticket;
 use crate::hba::{Method, Origin};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
 use crate::socket::Socket;
@@ -42,7 +43,13 @@ enum Entered<S> {
 
 /// Serves one accepted stream until it ends. Errors are told to the client, not to the caller: nobody else can
 /// do anything about them.
-pub(crate) async fn serve(socket: Socket, origin: Origin, instance: Arc<Instance>, door: Arc<Door>) {
+pub(crate) async fn serve(
+    socket: Socket,
+    origin: Origin,
+    instance: Arc<Instance>,
+    door: Arc<Door>,
+    ticket: Ticket,
+) {
     let limit = Duration::from_secs(instance.authentication_timeout_s());
     instance.log_arrival(origin.peer());
     let rules = door.rules();
@@ -56,17 +63,19 @@ pub(crate) async fn serve(socket: Socket, origin: Origin, instance: Arc<Instance
     };
     drop(visit);
     match entered {
-        Ok(Some(Entered::Plain(guest))) => guest.stay(socket, instance).await,
-        Ok(Some(Entered::Encrypted(guest))) => guest.stay(socket, instance).await,
+        Ok(Some(Entered::Plain(guest))) => guest.stay(&socket, instance, ticket, Some(&socket)).await,
+        Ok(Some(Entered::Encrypted(guest))) => guest.stay(&socket, instance, ticket, None).await,
         // PostgreSQL closes without a word when the time is over: the client has not said who it is.
         Ok(None) | Err(_) => {}
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Guest<S> {
-    async fn stay(self, socket: Socket, instance: Arc<Instance>) {
+    async fn stay(self, socket: &Socket, instance: Arc<Instance>, ticket: Ticket, movable: Option<&Socket>) {
         socket.serves(&self.session);
-        Connection::new(self.stream, self.input, self.session, instance).run().await;
+        let mut connection = Connection::new(self.stream, self.input, self.session, instance, ticket);
+        connection.greet();
+        connection.run(movable).await;
     }
 }
 
@@ -274,12 +283,21 @@ fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
 
 /// Says why and closes. The client may be gone already, which is its own affair.
 async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, error: &PgError) {
+    if stream.write_all(&refusal(error)).await.is_ok() {
+        let _closed = stream.shutdown().await;
+    }
+}
+
+fn refusal(error: &PgError) -> BytesMut {
     let mut buffer = BytesMut::new();
     let fatal = error.clone().with_severity(Severity::Fatal);
     message(&mut buffer, b'E', |body| put_report(body, &fatal, "", Encoding::UTF8));
-    if stream.write_all(&buffer).await.is_ok() {
-        let _closed = stream.shutdown().await;
-    }
+    buffer
+}
+
+/// What a client is sent that no instance can take: `57P03`.
+pub fn unavailable(reason: &str) -> Vec<u8> {
+    refusal(&PgError::new(code::CANNOT_CONNECT_NOW, reason)).to_vec()
 }
 
 /// An authentication request.

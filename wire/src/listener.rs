@@ -1,17 +1,20 @@
 //! Sockets: TCP and Unix-domain, accepted until the server is told to stop.
 
 use crate::bind::{SocketFile, bind_sockets};
+use crate::connection::Connection;
 use crate::door::Door;
 use crate::entry::serve;
+use crate::handover::{Handover, Luggage};
 use crate::hba::Origin;
 use crate::socket::Socket;
 use crate::workers::{Spawner, Workers};
-use redoubt_session::Instance;
+use redoubt_session::{Instance, Session};
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 /// The sockets of one server, bound but not served yet.
@@ -34,7 +37,7 @@ impl Listeners {
 
     /// Who serves the connections, also those that another process has accepted.
     pub fn host(&self, instance: Arc<Instance>, door: Arc<Door>) -> Host {
-        Host { instance, door, spawner: self.workers.spawner() }
+        Host { instance, door, spawner: self.workers.spawner(), handover: Arc::default() }
     }
 
     /// Accepts connections, each served by a task of its own, until `stop` completes. The socket
@@ -61,16 +64,39 @@ pub struct Host {
     instance: Arc<Instance>,
     door: Arc<Door>,
     spawner: Spawner,
+    handover: Arc<Handover>,
 }
 
 impl Host {
+    /// Ends all sessions. Returns the sockets and descriptions of those that can go on elsewhere, in the order to resume them.
+    pub async fn hand_over(&self, patience: Duration) -> Vec<(OwnedFd, Vec<u8>)> {
+        self.handover.run(&self.instance, patience).await
+    }
+
+    /// Continues a session that another instance has handed over. Blocks until it listens to its channels.
+    pub fn resume(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
+        let (Luggage { session, input }, ticket) = (Luggage::decode(description)?, self.handover.ticket());
+        let session = Session::resume(&self.instance, session).map_err(io::Error::other)?;
+        let _context = self.spawner.enter();
+        let (socket, _) = register(socket)?;
+        socket.serves(&session);
+        let (lookout, instance) = (socket.lookout(), self.instance.clone());
+        let mut connection = Connection::new(socket.clone(), input[..].into(), session, instance, ticket);
+        connection.connect_notices();
+        self.spawner.spawn(async move { connection.run(Some(&socket)).await }, lookout);
+        Ok(())
+    }
+
     /// Serves a socket on the workers.
     pub fn receive(&self, accepted: io::Result<OwnedFd>) {
         let _context = self.spawner.enter();
         match accepted.and_then(register) {
             Ok((socket, origin)) => {
                 let lookout = socket.lookout();
-                self.spawner.spawn(serve(socket, origin, self.instance.clone(), self.door.clone()), lookout);
+                self.spawner.spawn(
+                    serve(socket, origin, self.instance.clone(), self.door.clone(), self.handover.ticket()),
+                    lookout,
+                );
             }
             // The client has gone already.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}

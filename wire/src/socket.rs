@@ -6,6 +6,7 @@ use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Lifeline, Session};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
+use std::os::fd::{AsFd, OwnedFd};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -14,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::{TcpStream, UnixStream};
 
 /// TCP or a Unix-domain socket.
-pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send {
+pub(crate) trait Transport: AsyncRead + AsyncWrite + AsFd + Unpin + Send {
     /// What the reactor has last heard of the way in. Reads nothing.
     fn readiness(&self) -> Option<io::Result<Ready>>;
 
@@ -67,6 +68,11 @@ struct Shared<T: ?Sized> {
 impl Socket {
     pub(crate) fn new(transport: impl Transport + 'static) -> Socket {
         Socket(Arc::new(Shared { session: OnceLock::new(), transport: Mutex::new(transport) }))
+    }
+
+    /// Another descriptor of it, which keeps the connection open.
+    pub(crate) fn duplicate(&self) -> io::Result<OwnedFd> {
+        self.0.transport.lock().as_fd().try_clone_to_owned()
     }
 
     /// Names the session that is to end when the client goes.

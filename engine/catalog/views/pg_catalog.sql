@@ -319,11 +319,10 @@ FROM pg_stat_get_activity(CAST(NULL AS integer)) s
      LEFT JOIN pg_database d ON d.oid = s.datid LEFT JOIN pg_authid u ON u.oid = s.usesysid;
 
 CREATE VIEW pg_stat_replication AS
-SELECT s.pid, s.usesysid, u.rolname, s.application_name, s.client_addr, s.client_hostname, s.client_port,
-       s.backend_start, s.backend_xmin, w.state, w.sent_lsn, w.write_lsn, w.flush_lsn, w.replay_lsn, w.write_lag,
+SELECT w.pid, CAST(NULL AS oid), CAST(NULL AS name), r.server_id, CAST(NULL AS inet), CAST(NULL AS text), -1,
+       r.stream_start, r.feedback_xmin, w.state, w.sent_lsn, w.write_lsn, w.flush_lsn, w.replay_lsn, w.write_lag,
        w.flush_lag, w.replay_lag, w.sync_priority, w.sync_state, w.reply_time
-FROM pg_stat_get_activity(CAST(NULL AS integer)) s JOIN pg_stat_get_wal_senders() w ON w.pid = s.pid
-     LEFT JOIN pg_authid u ON u.oid = s.usesysid;
+FROM pg_stat_get_wal_senders() w JOIN aurora_replica_status() r ON r.pid = w.pid;
 
 CREATE VIEW pg_stat_slru AS
 SELECT s.name, s.blks_zeroed, s.blks_hit, s.blks_read, s.blks_written, s.blks_exists, s.flushes, s.truncates, s.stats_reset

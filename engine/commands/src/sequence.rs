@@ -187,6 +187,11 @@ impl UsedSequences {
         known
     }
 
+    /// Each sequence that has a `currval`, its storage, and that value.
+    pub fn current_values(&self) -> impl Iterator<Item = (Oid, RelNode, i64)> {
+        self.known.iter().filter_map(|(sequence, known)| Some((*sequence, known.node, known.current?)))
+    }
+
     /// Forgets everything: DISCARD SEQUENCES.
     pub fn discard(&mut self) {
         self.known.clear();

@@ -25,7 +25,7 @@ pub(crate) struct Prepared {
     pub(crate) statement: Option<Statement>,
     pub(crate) dml: Option<DmlStatement>,
     /// Types that the client declared; 0 leaves one to be found out.
-    declared: Vec<Oid>,
+    pub(crate) declared: Vec<Oid>,
     /// The plan, and when it is good.
     pub(crate) planned: parking_lot::Mutex<Option<CachedPlan>>,
     /// What Describe tells: fixed when the statement is prepared.

@@ -21,6 +21,7 @@ mod languages;
 mod parameters;
 mod partitions;
 mod privileges;
+mod replication;
 mod routines;
 mod server;
 mod sizes;
@@ -99,6 +100,7 @@ static FAMILIES: &[Family] = &[
     parameters::BUILTINS,
     partitions::BUILTINS,
     privileges::BUILTINS,
+    replication::BUILTINS,
     routines::BUILTINS,
     server::BUILTINS,
     sizes::BUILTINS,
@@ -118,6 +120,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     parameters::SETS,
     partitions::SETS,
     privileges::SETS,
+    replication::SETS,
     server::SETS,
     statistics::SETS,
     text_search::SETS,

@@ -23,10 +23,16 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+mod member;
+
 /// The durable end of the log, waited for without blocking a thread.
 pub trait Durability: Send + Sync {
     /// The durable end now.
     fn vdl(&self) -> Lsn;
+    /// Whether answers may leave now; if not, `wait` completes when they may.
+    fn may_answer(&self) -> bool {
+        true
+    }
     /// Completes when the durable end has reached `lsn`, or fails when this writer is over.
     fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>>;
 }
@@ -35,6 +41,7 @@ pub trait Durability: Send + Sync {
 pub struct Instance {
     pub(crate) shared: Arc<Shared>,
     durability: Box<dyn Durability>,
+    cluster: std::sync::OnceLock<Arc<dyn crate::cluster::Cluster>>,
     settings: RwLock<Arc<Settings>>,
     sessions: Mutex<FxHashMap<i32, Registered>>,
     /// Some session has left the register.
@@ -114,6 +121,7 @@ impl Instance {
         Arc::new(Instance {
             shared: Shared::new(engine, catalog),
             durability,
+            cluster: std::sync::OnceLock::new(),
             settings: RwLock::new(Arc::new(settings)),
             sessions: Mutex::default(),
             session_left: Condvar::new(),
@@ -206,7 +214,7 @@ impl Instance {
     /// # Errors
     /// When this writer is fenced or failed; what was to be told is then in doubt.
     pub async fn wait_durable(&self, lsn: Lsn) -> PgResult<()> {
-        if self.durability.vdl() >= lsn {
+        if self.durability.vdl() >= lsn && self.durability.may_answer() {
             return Ok(());
         }
         let began = Instant::now();
@@ -236,7 +244,12 @@ impl Instance {
 
     /// Cancels the statement that a session runs, if the secret is the session's own.
     pub fn cancel(&self, process_id: i32, secret: i32) {
-        self.interrupt(process_id, Interrupt::Cancel, Some(secret));
+        if !self.interrupt(process_id, Interrupt::Cancel, Some(secret))
+            && let Some(cluster) = self.cluster()
+        {
+            // At the reader address the request and its session may have gone to different instances.
+            cluster.forward_cancel(process_id, secret);
+        }
     }
 
     /// Raises an interrupt; says whether there is such a session (with this secret, if one is asked for).
@@ -328,6 +341,7 @@ impl Instance {
     pub(crate) fn register(
         self: &Arc<Self>,
         superuser: bool,
+        cancel_key: Option<(i32, i32)>,
         backend: impl FnOnce(i32) -> Arc<Interrupts>,
     ) -> PgResult<Registration> {
         let fatal = |code, message: &str| Err(PgError::report(Severity::Fatal, code, message));
@@ -355,7 +369,8 @@ impl Instance {
         let mut bytes = [0; 4];
         getrandom::fill(&mut bytes)
             .map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
-        let secret = i32::from_be_bytes(bytes);
+        let cancel_key = cancel_key.filter(|(known, _)| !sessions.contains_key(known));
+        let (process_id, secret) = cancel_key.unwrap_or((process_id, i32::from_be_bytes(bytes)));
         let waker = Arc::default();
         let activity = SharedActivity::default();
         let lifeline = Lifeline::new(backend(process_id));

@@ -53,6 +53,10 @@ impl Connection for Session {
         Session::apply_timeouts(self);
     }
 
+    fn catch_up(&self) -> PgResult<()> {
+        Session::catch_up(self)
+    }
+
     fn has_portal_on(&self, relation: Oid) -> bool {
         Session::has_portal_on(self, relation)
     }

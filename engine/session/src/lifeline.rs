@@ -39,7 +39,8 @@ impl Lifeline {
     }
 
     pub(crate) fn raise(&self, interrupt: Interrupt) {
-        self.0.terminated.fetch_or(interrupt == Interrupt::Terminate, Ordering::SeqCst);
+        let is_end = matches!(interrupt, Interrupt::Terminate | Interrupt::RecoveryConflict);
+        self.0.terminated.fetch_or(is_end, Ordering::SeqCst);
         self.0.interrupts.raise(interrupt);
     }
 

@@ -269,7 +269,7 @@ impl Notifications {
     }
 
     /// The channels that a session listens to.
-    fn channels(&self, process_id: i32) -> Vec<Arc<str>> {
+    pub(crate) fn channels(&self, process_id: i32) -> Vec<Arc<str>> {
         let state = self.state.lock();
         let listened = state.listeners.iter().filter(|(_, listeners)| listeners.contains(&process_id));
         let mut names: Vec<Arc<str>> = listened.map(|((_, channel), _)| channel.clone()).collect();
@@ -312,6 +312,7 @@ fn pg_notify(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgR
         Datum::Null => Ok(Arc::from("")),
         arg => arg.as_str().map(Arc::<str>::from),
     };
+    Session::of(env.tx).check_not_in_recovery("NOTIFY")?;
     Session::of(env.tx).said.borrow_mut().notify(&text(&args[0])?, &text(&args[1])?)?;
     Ok(Datum::Void)
 }

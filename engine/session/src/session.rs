@@ -49,6 +49,8 @@ pub struct EncryptionFacts {
 /// what it writes to its [`Client`] is held there until they are durable.
 pub struct Session {
     pub(crate) instance: Arc<Instance>,
+    /// Those of the startup packet.
+    pub(crate) parameters: Vec<(String, String)>,
     pub(crate) facts: SessionFacts,
     pub(crate) state: StatementState,
     /// What the transaction has said to be heard when it commits.
@@ -88,8 +90,17 @@ impl Session {
     /// `28000`, `3D000` for an unknown user or database, `53300` when there are too many sessions, those of
     /// settings in the startup packet. All are fatal.
     pub fn start(instance: &Arc<Instance>, start: SessionStart) -> PgResult<Session> {
+        Session::start_as(instance, start, None)
+    }
+
+    /// With the process id and the secret that its client knows already, if they are given.
+    pub(crate) fn start_as(
+        instance: &Arc<Instance>,
+        start: SessionStart,
+        cancel_key: Option<(i32, i32)>,
+    ) -> PgResult<Session> {
         let mut backend = None;
-        let registration = instance.register(true, |process_id| {
+        let registration = instance.register(true, cancel_key, |process_id| {
             let connected = instance.shared.engine.txns().connect(process_id);
             let interrupts = connected.interrupts().clone();
             backend = Some(connected);
@@ -125,6 +136,7 @@ impl Session {
         settings.set_fact(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
         let session = Session {
             instance: instance.clone(),
+            parameters: start.parameters,
             state: StatementState::new(&settings, registration.process_id),
             said: RefCell::default(),
             subject: crate::log::Subject::new(
@@ -270,7 +282,12 @@ impl Session {
 
     /// Commits the transaction, if one runs. The answer is held until the commit is durable.
     pub(crate) fn commit(&mut self, client: &mut dyn Client) -> PgResult<()> {
-        if let Some(lsn) = self.commit_unanswered()?
+        // Read first: SET LOCAL ends with the commit.
+        let is_for_readers = self.facts.backend.top_xid().is_some()
+            && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply";
+        let committed = self.commit_unanswered()?;
+        committed.filter(|_| is_for_readers).into_iter().for_each(|lsn| self.wait_for_readers(lsn));
+        if let Some(lsn) = committed
             && &*self.settings.text(Parameter::SynchronousCommit) != "off"
         {
             client.hold_until(lsn);
@@ -372,6 +389,12 @@ impl Session {
             self.seen_reloads = reloads;
             let settings = self.instance.settings();
             self.settings.adopt(&settings);
+            if self.in_recovery() && !settings.bool(Parameter::InHotStandby) {
+                self.settings.set_fact(Parameter::InHotStandby, "off");
+                if self.txn.get().is_none() {
+                    self.tx().reset_access_mode();
+                }
+            }
             self.apply_timeouts();
         }
     }

@@ -4,7 +4,6 @@
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_statement::host::TransactionControl;
-use redoubt_statement::settings::Parameter;
 
 impl Session {
     /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
@@ -65,8 +64,7 @@ impl TransactionControl for Session {
         self.facts.transaction_timestamp_us.set(redoubt_functions::timestamp::now_us());
         self.tx().txn().begin_next();
         if !chain {
-            let read_only = self.settings.bool(Parameter::DefaultTransactionReadOnly);
-            self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
+            self.tx().reset_access_mode();
         }
         ended
     }

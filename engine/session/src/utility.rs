@@ -72,7 +72,7 @@ impl Session {
     /// `25006`.
     fn check_utility_read_only(&self, utility: &UtilityStatement) -> PgResult<()> {
         if defines_nothing(utility) {
-            return Ok(());
+            return self.check_utility_in_recovery(utility);
         }
         self.tx().ensure_transaction()?;
         if !self.settings.bool(Parameter::TransactionReadOnly) {
@@ -166,6 +166,7 @@ impl Session {
             UtilityStatement::CreateSequence(create) => ddl::create_sequence(self.tx(), create)?,
             UtilityStatement::AlterSequence(alter) => ddl::alter_sequence(self.tx(), alter)?,
             UtilityStatement::Drop(drop) => ddl::drop_objects(self.tx(), drop)?,
+            UtilityStatement::WaitForLsn { lsn, timeout_ms } => self.wait_for_lsn(lsn, *timeout_ms)?,
             UtilityStatement::Checkpoint => self.checkpoint()?,
             UtilityStatement::Vacuum(vacuum) => vacuum::analyze_tables(self.tx(), vacuum)?,
             UtilityStatement::Cluster { verbose, relation: Some(name), index } => {
@@ -452,6 +453,7 @@ impl Session {
             return Err(too_late_for_isolation());
         }
         if let Some(read_only) = modes.read_only {
+            self.check_access_mode(read_only)?;
             self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
         }
         if let Some(deferrable) = modes.deferrable {
@@ -518,6 +520,7 @@ impl Session {
         }
         let level = self.tx().setting_level();
         self.settings.set(name, text, local, level, self.facts.superuser())?;
+        self.check_access_mode(self.settings.bool(Parameter::TransactionReadOnly))?;
         if text.is_some() && Parameter::by_name(name) == Some(Parameter::Seed) {
             self.seed_random();
         }
@@ -550,6 +553,7 @@ pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
             // These are the session's own affair, or leave what tables say as it is.
             | U::Transaction(_) | U::Set(_) | U::Show { .. } | U::Prepare { .. } | U::Deallocate { .. }
             | U::Fetch(_) | U::ClosePortal { .. } | U::Lock { .. } | U::Discard(_) | U::Checkpoint
+            | U::WaitForLsn { .. }
             | U::AlterSystem(_) | U::Load { .. } | U::Listen { .. } | U::Unlisten { .. } | U::Notify { .. }
             | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotYet { .. }
     )

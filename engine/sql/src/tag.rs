@@ -116,6 +116,7 @@ impl UtilityStatement {
                 DiscardTarget::Sequences => "DISCARD SEQUENCES",
                 DiscardTarget::Temp => "DISCARD TEMP",
             },
+            U::WaitForLsn { .. } => "WAIT",
             U::Checkpoint => "CHECKPOINT",
             U::Load { .. } => "LOAD",
             U::Listen { .. } => "LISTEN",

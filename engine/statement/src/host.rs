@@ -14,6 +14,8 @@ pub trait Connection {
     fn notice(&self, report: PgError);
     /// Settings have changed: puts the timeouts among them into effect.
     fn apply_timeouts(&self);
+    /// A transaction begins on a reader: waits for the writer's commits, if the session wants that.
+    fn catch_up(&self) -> PgResult<()>;
     /// Whether a cursor or a portal has rows of a relation still to give.
     fn has_portal_on(&self, relation: Oid) -> bool;
 }

@@ -115,15 +115,21 @@ impl<'s> Transaction<'s> {
         };
         self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
         self.settings.set_fact(Parameter::TransactionIsolation, isolation);
-        let read_only = if self.settings.bool(Parameter::DefaultTransactionReadOnly) { "on" } else { "off" };
-        self.settings.set_fact(Parameter::TransactionReadOnly, read_only);
+        self.reset_access_mode();
         let deferrable = self.settings.bool(Parameter::DefaultTransactionDeferrable);
         if deferrable != self.settings.bool(Parameter::TransactionDeferrable) {
             self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
         }
         let txn = self.facts.shared.engine.txns().begin(&self.facts.backend, level);
         assert!(self.txn.set(txn).is_ok(), "a transaction ends before the next begins");
-        Ok(())
+        if self.settings.bool(Parameter::InHotStandby) { self.host.catch_up() } else { Ok(()) }
+    }
+
+    /// Gives `transaction_read_only` the value that a transaction begins with.
+    pub fn reset_access_mode(self) {
+        let read_only = self.settings.bool(Parameter::DefaultTransactionReadOnly)
+            || self.settings.bool(Parameter::InHotStandby);
+        self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
     }
 
     /// The transaction layer's part. It must have begun.

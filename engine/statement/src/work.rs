@@ -9,7 +9,7 @@ use std::path::PathBuf;
 pub(crate) fn directory(settings: &Settings) -> PathBuf {
     match settings.text(Parameter::DataDirectory) {
         "" => std::env::temp_dir(),
-        directory => PathBuf::from(directory).join("pgsql_tmp"),
+        directory => PathBuf::from(directory).join(settings.text(Parameter::InstanceName)).join("pgsql_tmp"),
     }
 }
 

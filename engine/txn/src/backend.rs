@@ -118,6 +118,11 @@ impl Backend {
         *self.wait_log.lock() = log;
     }
 
+    /// Whether it holds locks that outlast transactions.
+    pub fn has_session_locks(&self) -> bool {
+        !self.held.lock().session_locks().is_empty()
+    }
+
     /// The lock that it waits for, if it waits for one.
     pub fn waits_for(&self) -> Option<LockTag> {
         self.waiting_for.lock().map(|(tag, _)| tag)

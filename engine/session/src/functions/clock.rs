@@ -1,5 +1,4 @@
-//! The server's own times and transactions: `pg_postmaster_start_time`, `pg_current_xact_id`,
-//! `pg_current_wal_lsn`, `pg_sleep`.
+//! The server's own times and transactions: `pg_postmaster_start_time`, `pg_current_xact_id`, `pg_sleep`.
 
 use super::{Family, session_functions};
 use crate::session::Session;
@@ -15,16 +14,6 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_current_xact_id_if_assigned": xact_id_if_assigned;
     "pg_export_snapshot": export_snapshot;
     "pg_xact_status": xact_status;
-    "pg_current_wal_lsn": durable_position;
-    "pg_current_wal_flush_lsn": durable_position;
-    "pg_current_wal_insert_lsn": durable_position;
-    "pg_is_in_recovery": no;
-    "pg_is_wal_replay_paused": not_in_recovery;
-    "pg_wal_replay_pause": not_in_recovery;
-    "pg_wal_replay_resume": not_in_recovery;
-    "pg_last_wal_receive_lsn": null;
-    "pg_last_wal_replay_lsn": null;
-    "pg_last_xact_replay_timestamp": null;
     "pg_sleep": sleep;
     "pg_jit_available": no;
     "pg_trigger_depth": trigger_depth;
@@ -85,21 +74,8 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     }))
 }
 
-fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Lsn(Session::of(env.tx).instance.durable_end().get()))
-}
-
 fn no(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(false))
-}
-
-fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Null)
-}
-
-fn not_in_recovery(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
-        .hint("Recovery control functions can only be executed during recovery."))
 }
 
 /// Sleeps on the session's interrupts, so that a cancel ends it at once.

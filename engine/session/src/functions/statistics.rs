@@ -64,12 +64,10 @@ pub(super) const BUILTINS: Family = answers! {
     changed_since_analyze: "pg_stat_get_mod_since_analyze";
     inserted_since_vacuum: "pg_stat_get_ins_since_vacuum";
     wal: "pg_stat_get_wal";
-    null_record: "pg_stat_get_wal_receiver";
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
     "pg_stat_get_progress_info": none;
-    "pg_stat_get_wal_senders": none;
     "pg_stat_get_subscription": none;
     "pg_get_replication_slots": none;
     "pg_show_replication_origin_status": none;
@@ -127,10 +125,6 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 /// There are no counters to reset.
 fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
-}
-
-fn null_record(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Null)
 }
 
 fn none(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {

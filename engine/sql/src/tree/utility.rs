@@ -171,6 +171,11 @@ pub enum UtilityStatement {
     },
     Discard(DiscardTarget),
     Checkpoint,
+    /// WAIT FOR LSN; a timeout of 0 is none.
+    WaitForLsn {
+        lsn: String,
+        timeout_ms: u32,
+    },
     Load {
         file: String,
     },

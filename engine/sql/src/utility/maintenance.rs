@@ -186,6 +186,15 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Load { file: self.string()? })
     }
 
+    pub(super) fn wait_for_lsn(&mut self) -> PgResult<UtilityStatement> {
+        for word in ["wait", "for", "lsn"] {
+            self.expect(word)?;
+        }
+        let lsn = self.string()?;
+        let timeout_ms = if self.eat("timeout") { self.integer()?.unsigned_abs() } else { 0 };
+        Ok(UtilityStatement::WaitForLsn { lsn, timeout_ms })
+    }
+
     pub(super) fn listen(&mut self) -> PgResult<UtilityStatement> {
         self.expect("listen")?;
         Ok(UtilityStatement::Listen { channel: self.col_id()? })

@@ -54,6 +54,7 @@ const RULES: &[(&str, Rule)] = &[
     ("truncate", |c| c.truncate()),
     ("unlisten", |c| c.unlisten()),
     ("vacuum", |c| c.vacuum()),
+    ("wait", |c| c.wait_for_lsn()),
 ];
 
 impl Cursor<'_> {

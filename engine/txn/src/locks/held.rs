@@ -117,7 +117,7 @@ impl HeldLocks {
     }
 
     /// Everything that the session holds beyond transactions.
-    pub(super) fn session_locks(&self) -> Vec<(LockTag, LockMode, u32)> {
+    pub(crate) fn session_locks(&self) -> Vec<(LockTag, LockMode, u32)> {
         let all = self.by_tag.iter().flat_map(|(&tag, held)| {
             LockMode::ALL.into_iter().map(move |mode| (tag, mode, held.session[mode as usize]))
         });

@@ -1,0 +1,116 @@
+//! Changes of the writer: by its death, by its silence, and on request.
+
+use crate::{Cluster, WHO};
+use redoubt_conformance::members;
+use redoubt_conformance::raw_client::packet;
+
+#[test]
+fn a_reader_takes_over_with_its_sessions() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster
+        .writer()
+        .after("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
+    let _open = cluster.writer().after("BEGIN; INSERT INTO t VALUES (-1)");
+    let mut stays = cluster.reader().after("SELECT FROM t WHERE id = 1");
+    // More than a stream holds: the rest has to come from the nodes.
+    let paused = cluster.pause("instance-2");
+    writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
+    cluster.kill("writer");
+    drop(paused);
+    cluster.writer().check(WHO, "instance-2|f");
+    assert_eq!(members::pid(&cluster.server.dir, "writer"), members::pid(&cluster.server.dir, "instance-2"));
+    stays.check("SHOW in_hot_standby; SHOW transaction_read_only", "off\noff");
+    stays.check("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
+    stays.check("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
+    cluster.wait_until_whole();
+    let mut back = cluster.reader();
+    back.check(&format!("{WHO}, count(*) FROM t"), "instance-1|t|3002");
+    back.check("SELECT pg_promote()", "t");
+    back.check("DELETE FROM t WHERE id < 0 RETURNING id", "-1");
+}
+
+#[test]
+fn a_reader_that_has_missed_a_lock_starts_again() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after("CREATE TABLE t AS SELECT 'old' AS a");
+    let mut holder = cluster.reader().after("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let paused = cluster.pause("instance-2");
+    writer.run("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 3000)");
+    writer.run("TRUNCATE t; INSERT INTO t VALUES ('new')");
+    cluster.kill("writer");
+    drop(paused);
+    cluster.writer().check("TABLE t", "new");
+    holder.check("TABLE t", "72000 snapshot too old");
+    cluster.wait_until_whole();
+}
+
+#[test]
+fn a_deposed_writer_answers_nothing() {
+    let cluster = Cluster::start(1, &["redoubt.writer_lease_ms=5s"]);
+    cluster.writer().run("CREATE TABLE t AS SELECT 1 AS n");
+    let mut stale: Vec<_> = (0..20).map(|_| cluster.writer().after("TABLE t")).collect();
+    let paused = cluster.pause("instance-1");
+    cluster.wait("its lease runs out", || cluster.instance(2).run(WHO) == "instance-2|f");
+    cluster.writer().run("UPDATE t SET n = 2");
+    stale.iter_mut().for_each(|client| client.send("TABLE t"));
+    drop(paused);
+    stale.iter_mut().for_each(|client| assert_eq!(client.answer(), Err("closed".into())));
+    cluster.wait_until_whole();
+    cluster.reader().check(&format!("{WHO}, n FROM t"), "instance-1|t|2");
+    assert_eq!(members::status(&cluster.server.dir)["writer"]["pid"], cluster.with_role("writer")[0]["pid"]);
+}
+
+#[test]
+fn sessions_move_in_a_switchover() {
+    let cluster = Cluster::start(1, &[]);
+    let mut moving = cluster.writer().after(
+        "CREATE SEQUENCE s; CREATE ROLE app; GRANT ALL ON s TO app; SELECT nextval('s'); LISTEN news; SET ROLE app;
+         SET timezone = 'Asia/Tokyo'; SET my.own = 'it''s'; PREPARE one AS SELECT 1; PREPARE twice (int) AS SELECT $1 * 2",
+    );
+    moving.raw.send(b'P', b"named\0SELECT 'parsed'\0\0\0");
+    let facts = "SELECT pg_backend_pid(), current_user, session_user, lastval(), current_setting('my.own'), to_timestamp(0)";
+    let before = moving.run(facts);
+    let ties =
+        ["CREATE TEMP TABLE t ()", "SELECT pg_advisory_lock(1)", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
+    let tied = ties.map(|tie| cluster.writer().after(tie));
+    let mut busy = cluster.writer().after("BEGIN; NOTIFY news, 'before'");
+    std::thread::scope(|scope| {
+        let switchover = scope.spawn(|| cluster.run("ctl failover"));
+        for mut client in tied {
+            assert_eq!(client.answer(), Err("57P01 terminating connection due to switchover".into()));
+        }
+        assert_eq!(cluster.run("ctl failover"), "redoubt: a failover is under way");
+        busy.check(&format!("{WHO}; COMMIT"), "instance-1|f");
+        busy.check(&format!("{WHO}; NOTIFY news, 'after'"), "instance-2|f");
+        assert_eq!(switchover.join().expect("no panic"), "instance-2 is the writer");
+    });
+    for payload in ["before\0", "after\0"] {
+        assert!(
+            moving.raw.receive().is_some_and(|message| message.body.ends_with(payload.as_bytes())),
+            "{payload}"
+        );
+    }
+    moving.check(facts, &before);
+    moving.check("EXECUTE twice (21); EXECUTE named", "42\nparsed");
+    moving.check(
+        "RESET ROLE; RESET timezone; SELECT current_user, current_setting('timezone') = 'Asia/Tokyo'",
+        "postgres|f",
+    );
+    moving.send("SELECT pg_sleep(100)");
+    cluster.wait("it sleeps", || {
+        busy.run("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'") == "1"
+    });
+    crate::RawClient::connect(cluster.server.port).send_bytes(&packet(80_877_102, &moving.cancel_key));
+    assert_eq!(moving.answer(), Err("57014 canceling statement due to user request".into()));
+}
+
+#[test]
+fn a_switchover_does_not_wait_for_ever() {
+    let cluster = Cluster::start(1, &["redoubt.switchover_wait_ms=10"]);
+    let mut open = cluster.writer().after("BEGIN; CREATE TABLE t ()");
+    assert_eq!(cluster.run("ctl failover --to instance-1"), "redoubt: instance-1 is not a running reader");
+    assert!(cluster.run("writer").contains("chooses its writer itself"));
+    assert_eq!(cluster.run("ctl failover --to instance-2"), "instance-2 is the writer");
+    open.check("COMMIT", "57P01 terminating connection due to administrator command");
+    cluster.writer().check("SELECT to_regclass('t')", "");
+}

@@ -1,0 +1,174 @@
+//! Clients append to lists and count in a register while instances are killed, paused and switched. Every snapshot that
+//! anybody saw, on any instance, must be a prefix of one history that holds all acknowledged commits.
+//!
+//! `REDOUBT_FAILOVERS` is how often each accident happens (`make failover`).
+
+use crate::{Client, Cluster};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+
+const LISTS: usize = 4;
+/// Lists are cut to so many elements, so that vacuum has work and a look stays short.
+const KEPT: u64 = 300;
+const SCHEMA: &str =
+    "CREATE TABLE lists (list int, n bigint, pad text DEFAULT repeat('x', 900), PRIMARY KEY (list, n));
+                      CREATE TABLE register AS SELECT 0::bigint AS total";
+const LOOK: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
+                    SELECT coalesce(max(n), 0), count(n) FROM generate_series(0, 3) l LEFT JOIN lists ON list = l GROUP BY l ORDER BY l;
+                    SELECT total, (SELECT coalesce(max(n), 0) FROM lists WHERE list = 0) FROM register; COMMIT";
+
+/// The lengths of the lists.
+type Lengths = [u64; LISTS];
+
+#[derive(Default)]
+struct History {
+    acknowledged: [AtomicU64; LISTS],
+    seen: Mutex<Vec<Lengths>>,
+    /// The last acknowledgement, and the longest time without one since this was last taken.
+    silence: Mutex<(Option<Instant>, Duration)>,
+    is_over: AtomicBool,
+}
+
+/// Ends the other clients when one fails.
+struct Ending<'a>(&'a History);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, SeqCst);
+    }
+}
+
+impl History {
+    fn acknowledged(&self) -> Lengths {
+        self.acknowledged.each_ref().map(|length| length.load(SeqCst))
+    }
+
+    /// Repeats a step, with a new session whenever an accident has ended the last.
+    fn repeat(&self, port: u16, step: impl Fn(&mut Client) -> Result<(), String>) {
+        let _ending = Ending(self);
+        while !self.is_over.load(SeqCst) {
+            let session = Client::connect_to(port, "postgres").and_then(|mut client| {
+                (0..500).take_while(|_| !self.is_over.load(SeqCst)).try_for_each(|_| step(&mut client))
+            });
+            if let Err(error) = session {
+                assert!(
+                    ["closed", "57P0", "72000"].iter().any(|accident| error.starts_with(accident)),
+                    "{error}"
+                );
+            }
+        }
+    }
+
+    fn append(&self, list: usize, client: &mut Client) -> Result<(), String> {
+        let length = client.attempt(&format!(
+            "INSERT INTO lists SELECT {list}, coalesce(max(n), 0) + 1 FROM lists WHERE list = {list} RETURNING n;
+             DELETE FROM lists WHERE list = {list} AND n = (SELECT max(n) - {KEPT} FROM lists WHERE list = {list});
+             UPDATE register SET total = total + 1"
+        ))?;
+        let length = length.parse().expect("a number");
+        assert!(self.acknowledged[list].swap(length, SeqCst) < length, "an acknowledged commit is lost");
+        let (last, longest) = &mut *self.silence.lock().expect("no panic");
+        *longest = last.replace(Instant::now()).map_or(*longest, |last| last.elapsed().max(*longest));
+        Ok(())
+    }
+
+    fn look(&self, client: &mut Client, consistency: &str) -> Result<(), String> {
+        client.attempt(&format!("SET redoubt.read_consistency = {consistency}"))?;
+        let before = self.acknowledged();
+        let numbers: Vec<u64> =
+            client.attempt(LOOK)?.split(['|', '\n']).map(|n| n.parse().expect("a number")).collect();
+        let lengths: Lengths = std::array::from_fn(|list| numbers[2 * list]);
+        let whole = lengths
+            .iter()
+            .flat_map(|length| [*length, KEPT.min(*length)])
+            .chain([lengths.iter().sum(), lengths[0]]);
+        assert_eq!(numbers, whole.collect::<Vec<_>>(), "read skew, or a lost update");
+        assert!(
+            consistency == "eventual" || is_prefix(&before, &lengths),
+            "a stale read: {lengths:?} after {before:?}"
+        );
+        self.seen.lock().expect("no panic").push(lengths);
+        Ok(())
+    }
+
+    fn wait_for_progress(&self, cluster: &Cluster) {
+        let goal = self.acknowledged().map(|length| length + 20);
+        cluster.wait("all clients go on", || {
+            self.is_over.load(SeqCst) || is_prefix(&goal, &self.acknowledged())
+        });
+        assert!(!self.is_over.load(SeqCst), "a client has failed");
+    }
+
+    fn take_silence(&self) -> Duration {
+        std::mem::take(&mut self.silence.lock().expect("no panic").1)
+    }
+}
+
+fn is_prefix(earlier: &Lengths, later: &Lengths) -> bool {
+    earlier.iter().zip(later).all(|(earlier, later)| earlier <= later)
+}
+
+type Accident = (&'static str, fn(&Cluster));
+
+const ACCIDENTS: [Accident; 4] = [
+    ("writer killed", |cluster| cluster.kill("writer")),
+    ("switchover", |cluster| {
+        cluster.wait("a switchover", || cluster.run("ctl failover").contains("the writer"))
+    }),
+    ("reader killed", |cluster| cluster.kill(&format!("instance-{}", cluster.with_role("reader")[0]["id"]))),
+    ("writer paused", |cluster| {
+        let paused = cluster.pause("writer");
+        let pid_file = cluster.server.dir.join("writer/pid");
+        cluster.wait("it is deposed", || {
+            std::fs::read_to_string(&pid_file).is_ok_and(|pid| pid.trim() != paused.0)
+        });
+    }),
+];
+
+#[test]
+fn everybody_sees_one_history() {
+    let rounds = std::env::var("REDOUBT_FAILOVERS").map_or(3, |rounds| rounds.parse().expect("a number"));
+    let defaults = ["redoubt.writer_lease_ms=1500", "redoubt.switchover_wait_ms=250"];
+    let cluster =
+        Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
+    let (history, port) = (&History::default(), cluster.server.port);
+    cluster.writer().run(SCHEMA);
+    cluster.server.psql("SET synchronous_commit = remote_apply; UPDATE register SET total = 0");
+    let mut silences = ACCIDENTS.map(|_| Vec::new());
+    std::thread::scope(|scope| {
+        let _ending = Ending(history);
+        for list in 0..LISTS {
+            scope.spawn(move || history.repeat(port, |client| history.append(list, client)));
+        }
+        for (port, consistency) in
+            [(port, "session"), (port + 1, "session"), (port + 1, "eventual"), (port + 1, "eventual")]
+        {
+            scope.spawn(move || history.repeat(port, |client| history.look(client, consistency)));
+        }
+        for at in (0..rounds).flat_map(|_| 0..ACCIDENTS.len()) {
+            cluster.wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
+            history.wait_for_progress(&cluster);
+            history.take_silence();
+            ACCIDENTS[at].1(&cluster);
+            history.wait_for_progress(&cluster);
+            silences[at].push(history.take_silence());
+            cluster.wait_until_whole();
+        }
+    });
+    (1..=3).for_each(|id| history.look(&mut cluster.instance(id), "session").expect("a last look"));
+    let mut seen = history.seen.lock().expect("no panic");
+    seen.sort_unstable();
+    assert_eq!(seen.windows(2).find(|pair| !is_prefix(&pair[0], &pair[1])), None, "a long fork");
+    println!(
+        "{} commits, {} snapshots. Longest time without a commit:",
+        history.acknowledged().iter().sum::<u64>(),
+        seen.len()
+    );
+    for ((accident, _), mut times) in ACCIDENTS.into_iter().zip(silences) {
+        times.sort_unstable();
+        let [p50, p99, most] =
+            [50, 99, 100].map(|percent| times[(times.len() * percent).div_ceil(100) - 1].as_millis());
+        println!("{accident:<14} {rounds} times: p50 {p50} ms, p99 {p99} ms, at most {most} ms");
+    }
+}

@@ -1,0 +1,211 @@
+//! A writer and readers on one volume: what readers show, failover, and the addresses.
+
+mod addresses;
+mod failover;
+mod histories;
+mod readers;
+
+use redoubt_conformance::raw_client::{Message, RawClient, startup};
+use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
+use serde_json::Value;
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// A cluster's own ports, then those that tests give to endpoints and metrics, then the one that reserves them.
+const PORTS: u16 = 40;
+
+struct Cluster {
+    server: Server,
+    readers: usize,
+    _reserved: TcpListener,
+}
+
+/// Consecutive ports, below those that the kernel gives to clients.
+fn reserve_ports() -> (u16, TcpListener) {
+    let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
+    let reserve = |first: u16| {
+        let reserved = bind(first + PORTS - 1)?;
+        (first..first + PORTS - 1).all(|port| bind(port).is_some()).then_some((first, reserved))
+    };
+    (20_000..30_000).step_by(PORTS.into()).find_map(reserve).expect("free ports")
+}
+
+impl Cluster {
+    fn start(readers: usize, settings: &[&str]) -> Self {
+        Self::start_with(readers, |_| settings.iter().map(|setting| format!("-c{setting}")).collect())
+    }
+
+    /// Unless a test says otherwise, nobody is given up for being slow.
+    fn start_with(readers: usize, arguments: impl FnOnce(u16) -> Vec<String>) -> Self {
+        let ((port, _reserved), dir) = (reserve_ports(), scratch_dir("cluster").join("data"));
+        let mut command = Server::command(&dir, port, &["--processes", "--readers", &readers.to_string()]);
+        command.args([
+            "-credoubt.writer_lease_ms=60s",
+            "-credoubt.reader_timeout_s=120",
+            "-credoubt.switchover_wait_ms=60s",
+        ]);
+        command.args(arguments(port));
+        let cluster = Self { server: Server::start_by(command, &dir, port), readers, _reserved };
+        cluster.wait_until_whole();
+        cluster
+    }
+
+    fn writer(&self) -> Client {
+        Client::connect(self.server.port)
+    }
+
+    /// A session at the reader address that sees every commit before its transactions.
+    fn reader(&self) -> Client {
+        Client::connect(self.server.port + 1).after("SET redoubt.read_consistency = session")
+    }
+
+    fn instance(&self, id: u16) -> Client {
+        Client::connect(self.server.port + 1 + id)
+    }
+
+    fn with_role(&self, role: &str) -> Vec<Value> {
+        let status = members::status(&self.server.dir);
+        status["instances"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter(|instance| instance["role"] == role)
+            .cloned()
+            .collect()
+    }
+
+    fn wait_until_whole(&self) {
+        let streams = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
+        self.wait("all readers follow", || self.server.try_psql(streams) == Ok(self.readers.to_string()));
+    }
+
+    fn wait(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        let begun = Instant::now();
+        while !is_so() {
+            assert!(
+                begun.elapsed() < Duration::from_secs(120),
+                "not in time: {what}\n{}",
+                self.server.log_tail()
+            );
+            std::thread::park_timeout(Duration::from_millis(10));
+        }
+    }
+
+    fn kill(&self, member: &str) {
+        members::kill_9(&self.server.dir, member);
+    }
+
+    /// Stops a member until what is returned is dropped.
+    fn pause(&self, member: &str) -> Paused {
+        let paused = Paused(members::pid(&self.server.dir, member));
+        members::signal(&self.server.dir, member, "-STOP");
+        paused
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(redoubt_binary());
+        command.args(words.split(' ')).arg("-D").arg(&self.server.dir);
+        command
+    }
+
+    /// What `redoubt WORDS -D DIR` prints.
+    fn run(&self, words: &str) -> String {
+        let output = self.command(words).output().expect("the binary starts");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let _ended = Command::new("kill").arg(self.server.pid().to_string()).status();
+        if std::thread::panicking() {
+            return eprintln!("{}", self.server.log_tail());
+        }
+        self.wait("it stops", || !members::is_running(self.server.pid()));
+        let log = Server::log(&self.server.dir);
+        assert!(
+            !["panicked", "did not stop in time", "cannot be applied"].iter().any(|bad| log.contains(bad)),
+            "{log}"
+        );
+        std::fs::remove_dir_all(&self.server.dir).expect("removed");
+    }
+}
+
+struct Paused(String);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        let _ended = Command::new("kill").args(["-CONT", &self.0]).status();
+    }
+}
+
+struct Client {
+    raw: RawClient,
+    cancel_key: Vec<u8>,
+}
+
+impl Client {
+    fn connect(port: u16) -> Self {
+        Self::connect_to(port, "postgres").expect("a session")
+    }
+
+    fn connect_to(port: u16, database: &str) -> Result<Self, String> {
+        let mut raw = RawClient::connect(port);
+        raw.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
+        let greeting = raw.until_ready();
+        text_of(&greeting)?;
+        Ok(Self {
+            raw,
+            cancel_key: greeting.into_iter().find(|message| message.kind == b'K').expect("a key").body,
+        })
+    }
+
+    fn send(&mut self, sql: &str) {
+        self.raw.send(b'Q', &[sql.as_bytes(), b"\0"].concat());
+    }
+
+    fn answer(&mut self) -> Result<String, String> {
+        text_of(&self.raw.until_ready())
+    }
+
+    fn attempt(&mut self, sql: &str) -> Result<String, String> {
+        self.send(sql);
+        self.answer()
+    }
+
+    #[track_caller]
+    fn run(&mut self, sql: &str) -> String {
+        self.attempt(sql).expect(sql)
+    }
+
+    #[track_caller]
+    fn after(mut self, sql: &str) -> Self {
+        self.run(sql);
+        self
+    }
+
+    /// Compares the rows, or the error.
+    #[track_caller]
+    fn check(&mut self, sql: &str, expect: &str) {
+        assert_eq!(self.attempt(sql).unwrap_or_else(|error| error), expect, "{sql}");
+    }
+}
+
+/// Rows as `psql -At` prints them, or SQLSTATE and message, or `closed`.
+fn text_of(messages: &[Message]) -> Result<String, String> {
+    if let Some(error) = messages.iter().find(|message| message.kind == b'E') {
+        return Err(error.error());
+    }
+    messages.last().filter(|message| message.kind == b'Z').ok_or("closed")?;
+    let rows = messages.iter().filter(|message| message.kind == b'D').map(|row| {
+        row.values()
+            .iter()
+            .map(|value| String::from_utf8_lossy(value.unwrap_or_default()))
+            .collect::<Vec<_>>()
+            .join("|")
+    });
+    Ok(rows.collect::<Vec<_>>().join("\n"))
+}
+
+const WHO: &str = "SELECT aurora_db_instance_identifier(), pg_is_in_recovery()";

@@ -1,0 +1,164 @@
+//! What a reader shows, and what it refuses.
+
+use crate::{Client, Cluster, WHO};
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int, pad text DEFAULT repeat('x', 500));
+                     INSERT INTO t SELECT g, 1 FROM generate_series(1, 4000) g";
+const CONFLICT: &str = "40001 terminating connection due to conflict with recovery";
+
+#[test]
+fn a_reader_is_a_hot_standby() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
+    let mut reader = cluster.reader();
+    let read_write = "0A000 cannot set transaction read-write mode during recovery";
+    for (sql, expect) in [
+        (WHO, "instance-2|t"),
+        (
+            "SHOW transaction_read_only; SHOW in_hot_standby; SHOW default_transaction_read_only",
+            "on\non\noff",
+        ),
+        ("TABLE t", "1"),
+        ("DELETE FROM t", "25006 cannot execute DELETE in a read-only transaction"),
+        ("SELECT FROM t FOR UPDATE", "25006 cannot execute SELECT FOR UPDATE in a read-only transaction"),
+        ("CREATE TEMP TABLE u ()", "25006 cannot execute CREATE TABLE in a read-only transaction"),
+        ("SELECT nextval('t_id_seq')", "25006 cannot execute nextval() in a read-only transaction"),
+        ("DO 'BEGIN COMMIT; DELETE FROM t; END'", "25006 cannot execute DELETE in a read-only transaction"),
+        ("SELECT txid_current()", "25006 cannot assign TransactionIds during recovery"),
+        ("VACUUM t", "25006 cannot execute VACUUM during recovery"),
+        ("LISTEN a", "25006 cannot execute LISTEN during recovery"),
+        ("SELECT pg_notify('a', '')", "25006 cannot execute NOTIFY during recovery"),
+        ("BEGIN; LOCK t", "25006 cannot execute LOCK TABLE during recovery"),
+        ("ROLLBACK; BEGIN; LOCK t IN ACCESS SHARE MODE; COMMIT; SELECT pg_try_advisory_lock(1)", "t"),
+        ("SET transaction_read_only = off", read_write),
+        ("BEGIN READ WRITE", read_write),
+        ("ROLLBACK; SELECT pg_current_wal_lsn()", "55000 recovery is in progress"),
+        ("SELECT status, sender_host FROM pg_stat_wal_receiver", "streaming|instance-1"),
+        ("SELECT pg_last_xact_replay_timestamp() > now() - interval '1 hour'", "t"),
+        ("WAIT FOR LSN 'F/0' TIMEOUT 10", "57014 timed out while waiting for LSN F/0"),
+        ("WAIT FOR LSN 'x'", "22P02 invalid input syntax for type pg_lsn: \"x\""),
+        ("DISCARD ALL", ""),
+    ] {
+        reader.check(sql, expect);
+    }
+    writer.check("SELECT application_name, replay_lsn <= sent_lsn FROM pg_stat_replication", "instance-2|t");
+    writer.check(
+        "SELECT server_id FROM aurora_replica_status() WHERE session_id = 'MASTER_SESSION_ID'",
+        "instance-1",
+    );
+    writer.check("SELECT pg_promote()", "55000 recovery is not in progress");
+    for round in 0..50 {
+        writer.run(&format!("UPDATE t SET id = {round}"));
+        let lsn = writer.run("SELECT pg_current_wal_lsn()");
+        reader.check(
+            &format!("WAIT FOR LSN '{lsn}'; SELECT id, pg_last_wal_replay_lsn() >= '{lsn}' FROM t"),
+            &format!("{round}|t"),
+        );
+        writer.run("BEGIN; SET LOCAL synchronous_commit = remote_apply; UPDATE t SET id = -1; COMMIT");
+        reader.check("TABLE t", "-1");
+    }
+}
+
+/// With more data than cache, over several protection groups, and through kept plans.
+#[test]
+fn a_reader_shows_what_the_writer_does() {
+    let cluster =
+        Cluster::start_with(1, |_| vec!["-cshared_buffers=1MB".into(), "--segment-pages=1024".into()]);
+    let prepare = "PREPARE whole AS SELECT count(*), md5(string_agg(t::text, '' ORDER BY id)) FROM t;
+                   PREPARE part AS SELECT sum(id) FROM t WHERE id BETWEEN 3900 AND 4100";
+    let (mut writer, mut reader) =
+        (cluster.writer().after(TABLE).after(prepare), cluster.reader().after(prepare));
+    for change in [
+        "UPDATE t SET n = id WHERE id % 3 = 0",
+        "INSERT INTO t SELECT g, 2 FROM generate_series(4001, 14000) g",
+        "VACUUM t",
+        "DELETE FROM t WHERE id > 3950 OR id < 3000",
+        "VACUUM ANALYZE t",
+        "UPDATE t SET pad = repeat('long', 9000) WHERE id = 3901",
+        "BEGIN; DELETE FROM t WHERE id = 3902; SAVEPOINT a; DELETE FROM t; ROLLBACK TO a; COMMIT",
+        "BEGIN; DROP TABLE t; ROLLBACK",
+        "ALTER TABLE t ADD m int DEFAULT 7",
+        "ALTER TABLE t ALTER n TYPE numeric USING n + 0.5",
+        "CREATE INDEX CONCURRENTLY i ON t (id, n)",
+        "DROP INDEX CONCURRENTLY i",
+        "VACUUM FULL t",
+        "TRUNCATE t",
+        "DROP TABLE t",
+        TABLE,
+    ] {
+        writer.run(change);
+        for query in ["EXECUTE whole", "EXECUTE part"] {
+            assert_eq!(reader.attempt(query), writer.attempt(query), "{query} after {change}");
+        }
+    }
+    assert_eq!(cluster.with_role("reader").len(), 1);
+}
+
+#[test]
+fn vacuum_waits_for_readers_under_every_writer() {
+    let cluster = Cluster::start(2, &["redoubt.read_consistency=session"]);
+    let mut writer = cluster.writer().after(TABLE);
+    let mut old = cluster.instance(3).after("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    for next in [2, 1] {
+        writer.run("UPDATE t SET n = n + 1");
+        assert_eq!(
+            cluster.run(&format!("ctl failover --to {next}")),
+            format!("instance-{next} is the writer")
+        );
+        writer.run("VACUUM t");
+        cluster.instance(3).run("SELECT 1");
+        old.check("SELECT count(*), sum(n) FROM t", "4000|4000");
+        cluster.wait_until_whole();
+    }
+    old.check("COMMIT; SELECT sum(n) FROM t", "12000");
+    writer.run("DELETE FROM t");
+    cluster
+        .wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
+}
+
+#[test]
+fn a_reader_that_attaches_late_knows_who_had_committed() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after("CREATE TABLE t (id int)");
+    let mut slow = cluster.writer().after("BEGIN; INSERT INTO t VALUES (1)");
+    writer.run("INSERT INTO t VALUES (10)");
+    cluster.kill("instance-2");
+    cluster.wait("it is back", || cluster.reader().run(WHO) == "instance-2|t");
+    let mut reader = cluster.reader().after("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    slow.run("COMMIT");
+    cluster.reader().check("SELECT sum(id) FROM t", "11");
+    reader.check("SELECT sum(id) FROM t", "10");
+}
+
+#[test]
+fn exclusive_locks_wait_for_readers_and_then_end_them() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after(TABLE).after("CREATE DATABASE other");
+    let mut holder = cluster.reader().after("BEGIN; SELECT FROM t LIMIT 1");
+    let mut observer = cluster.instance(2);
+    writer.run("TRUNCATE t");
+    cluster.wait("replay waits", || observer.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    holder.check("SELECT count(*) FROM t", "4000");
+    observer.after("ALTER SYSTEM SET max_standby_streaming_delay = 0").run("SELECT pg_reload_conf()");
+    assert_eq!(holder.answer(), Err(CONFLICT.into()));
+    cluster.reader().check("SELECT count(*) FROM t", "0");
+    let mut inside = Client::connect_to(cluster.server.port + 1, "other").expect("a session");
+    writer.run("DROP DATABASE other");
+    assert_eq!(inside.answer(), Err(CONFLICT.into()));
+}
+
+#[test]
+fn a_silent_reader_expires_and_comes_back() {
+    let cluster = Cluster::start(1, &["redoubt.reader_timeout_s=5"]);
+    let mut writer = cluster.writer().after(TABLE);
+    let mut old = cluster.reader().after("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    let paused = cluster.pause("instance-2");
+    writer.run("DELETE FROM t");
+    cluster
+        .wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
+    cluster.reader().check(WHO, "instance-1|f");
+    drop(paused);
+    assert_eq!(old.answer(), Err("72000 snapshot too old".into()));
+    cluster.wait_until_whole();
+    cluster.instance(2).check("SELECT count(*) FROM t", "0");
+}

@@ -1,0 +1,176 @@
+//! Positions in the log, roles and streams: PostgreSQL's functions of a hot standby, and Aurora's.
+
+use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use crate::cluster::{ClusterStatus, Goal, Member, Role, now_us};
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types::{FLOAT4, INT4, INT8, INTERVAL, PG_LSN, TEXT, TIMESTAMPTZ, XID};
+use redoubt_functions::{CallContext, Datum, Interval, Oid, Rows};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
+use std::time::Duration;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "pg_current_wal_lsn": durable_position;
+    "pg_current_wal_flush_lsn": durable_position;
+    "pg_current_wal_insert_lsn": durable_position;
+    "pg_is_in_recovery": |env, _, _| Ok(Datum::Bool(status(env).own.role == Role::Reader));
+    "pg_is_wal_replay_paused": |env, _, _| on_reader(env).map(|()| Datum::Bool(false));
+    "pg_wal_replay_pause": |env, _, _| on_reader(env).and(Err(PgError::unsupported("pausing a reader")));
+    "pg_wal_replay_resume": |env, _, _| on_reader(env).map(|()| Datum::Void);
+    "pg_last_wal_receive_lsn": |env, _, _| Ok(position(env, |status| status.receiver.map(|at| at.received_lsn)));
+    "pg_last_wal_replay_lsn": |env, _, _| Ok(position(env, |_| None));
+    "pg_last_xact_replay_timestamp": |env, _, _| Ok(status(env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
+    "pg_promote": promote;
+    "pg_stat_get_wal_receiver": receiver;
+    "aurora_db_instance_identifier": |env, _, _| Ok(Datum::text(status(env).own.name()));
+};
+
+pub(super) const SETS: SetFamily = session_sets! {
+    "pg_stat_get_wal_senders": senders;
+    "aurora_replica_status": replica_status;
+};
+
+type Env<'a> = StatementEnv<'a>;
+type Context<'a> = CallContext<'a>;
+
+/// A server without readers is a cluster of one.
+fn status(env: &Env<'_>) -> ClusterStatus {
+    let instance = &Session::of(env.tx).instance;
+    if let Some(cluster) = instance.cluster() {
+        return cluster.status();
+    }
+    let own = Member {
+        id: 1,
+        pid: std::process::id(),
+        port: env.tx.settings.int(Parameter::Port) as u16,
+        role: Role::Writer,
+        lsn: instance.durable_end().get(),
+        connections: instance.session_count(),
+        at_us: now_us(),
+        ..Member::default()
+    };
+    ClusterStatus { members: vec![own.clone()], own, ..ClusterStatus::default() }
+}
+
+fn on_reader(env: &Env<'_>) -> PgResult<()> {
+    if Session::of(env.tx).in_recovery() {
+        return Ok(());
+    }
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
+        .hint("Recovery control functions can only be executed during recovery."))
+}
+
+fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let session = Session::of(env.tx);
+    if session.in_recovery() {
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
+            .hint("WAL control functions cannot be executed during recovery."));
+    }
+    Ok(Datum::Lsn(session.instance.durable_end().get()))
+}
+
+/// On a reader: what snapshots see, unless `ahead` knows of more.
+fn position(env: &Env<'_>, ahead: fn(&ClusterStatus) -> Option<u64>) -> Datum {
+    let status = status(env);
+    if status.own.role == Role::Reader {
+        Datum::Lsn(ahead(&status).unwrap_or(status.own.lsn))
+    } else {
+        Datum::Null
+    }
+}
+
+fn promote(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    on_reader(env)?;
+    let (session, waits, wait_s) = (Session::of(env.tx), args[0].as_bool()?, args[1].as_int4()?);
+    if wait_s <= 0 {
+        return Err(PgError::new(
+            code::NUMERIC_VALUE_OUT_OF_RANGE,
+            "\"wait_seconds\" must not be negative or zero",
+        ));
+    }
+    session.instance.cluster().expect("a reader is in a cluster").ask_for_promotion();
+    Ok(Datum::Bool(!waits || session.wait_for_goal(Goal::Promoted, Duration::from_secs(wait_s as u64))?))
+}
+
+fn record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Datum {
+    let desc = columns(&fields.each_ref().map(|(name, type_oid, _)| (*name, *type_oid)));
+    row(&desc, fields.map(|(_, _, value)| value).into())
+}
+
+fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let status = status(env);
+    let rows = status.members.iter().filter_map(|member| {
+        let sender = status.senders.get(&member.run)?;
+        let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
+        let lsn = reported(Datum::Lsn(sender.applied_lsn));
+        let lag = reported(Datum::Interval(Interval { months: 0, days: 0, usecs: member.lag_us as i64 }));
+        Some(record([
+            ("pid", INT4, Datum::Int4(member.pid as i32)),
+            ("state", TEXT, Datum::text(if lsn.is_null() { "startup" } else { "streaming" })),
+            ("sent_lsn", PG_LSN, Datum::Lsn(status.sent_lsn)),
+            ("write_lsn", PG_LSN, lsn.clone()),
+            ("flush_lsn", PG_LSN, lsn.clone()),
+            ("replay_lsn", PG_LSN, lsn),
+            ("write_lag", INTERVAL, lag.clone()),
+            ("flush_lag", INTERVAL, lag.clone()),
+            ("replay_lag", INTERVAL, lag),
+            ("sync_priority", INT4, Datum::Int4(0)),
+            ("sync_state", TEXT, Datum::text("async")),
+            ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.replied_us))),
+        ]))
+    });
+    Ok(all_rows(rows.collect()))
+}
+
+/// A volume has one timeline, and the stream no slot and no connection string.
+fn receiver(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let status = status(env);
+    let Some(receiver) = status.receiver else { return Ok(Datum::Null) };
+    let writer = status.members.iter().find(|member| member.role == Role::Writer);
+    Ok(record([
+        ("pid", INT4, Datum::Int4(status.own.pid as i32)),
+        ("status", TEXT, Datum::text("streaming")),
+        ("receive_start_lsn", PG_LSN, Datum::Lsn(receiver.start_lsn)),
+        ("receive_start_tli", INT4, Datum::Int4(1)),
+        ("written_lsn", PG_LSN, Datum::Lsn(receiver.received_lsn)),
+        ("flushed_lsn", PG_LSN, Datum::Lsn(receiver.received_lsn)),
+        ("received_tli", INT4, Datum::Int4(1)),
+        ("last_msg_send_time", TIMESTAMPTZ, Datum::TimestampTz(receiver.sent_us)),
+        ("last_msg_receipt_time", TIMESTAMPTZ, Datum::TimestampTz(receiver.received_us)),
+        ("latest_end_lsn", PG_LSN, Datum::Lsn(receiver.received_lsn)),
+        ("latest_end_time", TIMESTAMPTZ, Datum::TimestampTz(receiver.sent_us)),
+        ("slot_name", TEXT, Datum::Null),
+        ("sender_host", TEXT, super::text_or_null(writer.map(Member::name))),
+        ("sender_port", INT4, writer.map_or(Datum::Null, |writer| Datum::Int4(writer.port.into()))),
+        ("conninfo", TEXT, Datum::Null),
+    ]))
+}
+
+fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let status = status(env);
+    let rows = status.members.iter().filter(|member| member.role != Role::Starting).map(|member| {
+        let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
+        let (session_id, lag) = match member.role {
+            Role::Writer => ("MASTER_SESSION_ID".to_owned(), Datum::Null),
+            _ => (member.run.to_string(), Datum::Float4(member.lag_us as f32 / 1000.0)),
+        };
+        record([
+            ("server_id", TEXT, Datum::text(member.name())),
+            ("session_id", TEXT, Datum::text(session_id)),
+            ("durable_lsn", INT8, Datum::Int8(member.lsn as i64)),
+            ("replica_lag_in_msec", FLOAT4, lag),
+            ("last_update_timestamp", TIMESTAMPTZ, Datum::TimestampTz(member.at_us)),
+            ("feedback_xmin", XID, sender.map_or(Datum::Null, |sender| Datum::Oid(sender.xmin as u32))),
+            (
+                "stream_start",
+                TIMESTAMPTZ,
+                sender.map_or(Datum::Null, |sender| Datum::TimestampTz(sender.started_us)),
+            ),
+            ("pid", INT4, Datum::Int4(member.pid as i32)),
+            ("port", INT4, Datum::Int4(member.port.into())),
+            ("connections", INT4, Datum::Int4(member.connections as i32)),
+        ])
+    });
+    Ok(all_rows(rows.collect()))
+}

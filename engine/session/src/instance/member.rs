@@ -1,0 +1,80 @@
+//! What its cluster does to an instance's sessions.
+
+use super::{Instance, raise};
+use crate::cluster::Cluster;
+use redoubt_commands::ddl::database_lock;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::{Interrupt, LockTag};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Instance {
+    /// Makes it one of several, before it has sessions. They only read until [`Instance::end_recovery`].
+    pub fn join_cluster(&self, cluster: Arc<dyn Cluster>) {
+        // Sessions keep their process ids when they move, so each run of an instance counts from somewhere else.
+        self.next_process_id.store((cluster.status().own.run % 2000) as i32 * 1_000_000, Ordering::Relaxed);
+        self.cluster.get_or_init(|| cluster);
+        self.set_recovery("on");
+    }
+
+    /// Its way to the other instances, if there can be any.
+    pub fn cluster(&self) -> Option<&dyn Cluster> {
+        self.cluster.get().map(Arc::as_ref)
+    }
+
+    /// False while it is a writer whose lease has run out.
+    pub fn may_answer(&self) -> bool {
+        self.durability.may_answer()
+    }
+
+    /// It is the writer now. Sessions may write from their next transaction on.
+    pub fn end_recovery(&self) {
+        self.set_recovery("off");
+    }
+
+    fn set_recovery(&self, value: &str) {
+        let mut settings = self.settings.write();
+        for fact in [Parameter::InHotStandby, Parameter::TransactionReadOnly] {
+            Arc::make_mut(&mut settings).set_fact(fact, value);
+        }
+        self.reloads.fetch_add(1, Ordering::Release);
+    }
+
+    /// Cancels a statement of one of this instance's sessions, if the secret is the session's own.
+    pub fn cancel_here(&self, process_id: i32, secret: i32) {
+        self.interrupt(process_id, Interrupt::Cancel, Some(secret));
+    }
+
+    /// Ends sessions whose locks keep replay waiting.
+    pub fn end_conflicting(&self, process_ids: &[i32]) {
+        for process_id in process_ids {
+            self.interrupt(*process_id, Interrupt::RecoveryConflict, None);
+        }
+    }
+
+    /// Ends the sessions in the databases among `locked`: the writer has dropped or renamed those.
+    pub fn vacate_databases(&self, locked: &[LockTag]) {
+        for session in self.sessions.lock().values() {
+            if locked.contains(&database_lock(session.activity.lock().database)) {
+                raise(session, Interrupt::RecoveryConflict);
+            }
+        }
+    }
+
+    /// On a reader that has lost its stream for good: ends the sessions that have snapshots.
+    pub fn expire_snapshots(&self) {
+        let engine = &self.shared.engine;
+        for backend in engine.txns().backends() {
+            if engine.pool().is_replaying() && backend.xmin().is_some() {
+                self.interrupt(backend.pid(), Interrupt::SnapshotTooOld, None);
+            }
+        }
+    }
+
+    /// Makes all sessions that wait for their clients look around.
+    pub fn wake_all(&self) {
+        for session in self.sessions.lock().values() {
+            session.waker.lock().iter().for_each(|wake| wake());
+        }
+    }
+}

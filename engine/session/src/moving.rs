@@ -1,0 +1,203 @@
+//! A session between two transactions, written down by a writer that steps down and continued by the next.
+
+use crate::extended::Prepared;
+use crate::instance::Instance;
+use crate::session::{Session, SessionStart};
+use redoubt_buffer::RelNode;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_statement::block::State;
+use redoubt_statement::client::{Format, OutputColumn};
+use redoubt_statement::settings::{Context, Flag, Parameter, Source};
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// All of a session that its client can tell.
+#[derive(Serialize, Deserialize)]
+pub struct MovedSession {
+    parameters: Vec<(String, String)>,
+    client_address: Option<(IpAddr, u16)>,
+    server_address: Option<(IpAddr, u16)>,
+    cancel_key: (i32, i32),
+    /// The database, the user who logged in, and the current one: names may have passed to others since.
+    identity: [Oid; 3],
+    /// Name, value, and whether SET gave it.
+    settings: Vec<(String, String, bool)>,
+    session_user: String,
+    role: String,
+    statements: Vec<MovedStatement>,
+    channels: Vec<String>,
+    /// Sequence, its storage, `currval`.
+    sequences: Vec<(Oid, u32, i64)>,
+    last_sequence: Option<Oid>,
+}
+
+/// It is planned again when it is used, and must then have the columns that the client was told.
+#[derive(Serialize, Deserialize)]
+struct MovedStatement {
+    name: String,
+    text: String,
+    /// Where in the text it is; nothing if that is empty.
+    range: Option<Range<usize>>,
+    param_types: Vec<Oid>,
+    /// Name, table, attribute, type, its length and its modifier.
+    columns: Vec<(String, Oid, i16, Oid, i16, i32)>,
+    prepared_us: i64,
+    from_sql: bool,
+}
+
+impl MovedSession {
+    /// Whether it has to arrive before the sessions that might notify it.
+    pub fn listens(&self) -> bool {
+        !self.channels.is_empty()
+    }
+}
+
+impl MovedStatement {
+    fn of(name: &str, prepared: &Prepared) -> Self {
+        let column = |c: &OutputColumn| {
+            (c.name.to_string(), c.table_oid, c.attribute, c.type_oid, c.type_length, c.typmod)
+        };
+        Self {
+            name: name.to_owned(),
+            text: prepared.text.to_string(),
+            range: prepared.statement.as_ref().map(|statement| statement.text_range.clone()),
+            param_types: prepared.param_types.to_vec(),
+            columns: prepared.columns.iter().map(column).collect(),
+            prepared_us: prepared.prepared_us,
+            from_sql: prepared.from_sql,
+        }
+    }
+
+    fn parse(self) -> PgResult<(String, Arc<Prepared>)> {
+        let inner = |outer: Statement| match &outer.kind {
+            StatementKind::Utility(utility) if self.from_sql => match &**utility {
+                UtilityStatement::Prepare { statement, .. } => Statement::clone(statement),
+                _ => outer,
+            },
+            _ => outer,
+        };
+        let mut statements = redoubt_sql::parse(&self.text)?.into_iter().map(inner);
+        let statement = statements.find(|statement| Some(&statement.text_range) == self.range.as_ref());
+        if statement.is_some() != self.range.is_some() {
+            return Err(PgError::unsupported(format!("moving prepared statement \"{}\"", self.name)));
+        }
+        let columns =
+            self.columns.into_iter().map(|(name, table_oid, attribute, type_oid, type_length, typmod)| {
+                OutputColumn {
+                    name: name.into(),
+                    table_oid,
+                    attribute,
+                    type_oid,
+                    type_length,
+                    typmod,
+                    format: Format::Text,
+                }
+            });
+        let prepared = Prepared {
+            text: self.text.into(),
+            dml: statement.as_ref().and_then(|statement| statement.kind.as_dml()),
+            statement,
+            declared: self.param_types.clone(),
+            planned: parking_lot::Mutex::default(),
+            param_types: self.param_types.into(),
+            columns: columns.collect(),
+            prepared_us: self.prepared_us,
+            from_sql: self.from_sql,
+            runs: 0.into(),
+        };
+        Ok((self.name, Arc::new(prepared)))
+    }
+}
+
+impl Session {
+    /// Whether no transaction and no statement has begun.
+    pub fn is_between_transactions(&self) -> bool {
+        self.txn.get().is_none() && self.block.state() == State::Idle && self.portals.is_empty()
+    }
+
+    /// Describes a session that is between transactions; nothing if it has temporary objects, cursors or advisory locks.
+    pub fn describe_for_move(&self) -> Option<MovedSession> {
+        let is_tied = self.state.temporary.schema_name().is_some() || !self.cursors.borrow().is_empty();
+        if is_tied || self.facts.backend.has_session_locks() {
+            return None;
+        }
+        let (settings, sequences) = (self.settings.borrow(), self.sequences.borrow());
+        let settable = Parameter::listed().into_iter().filter(|parameter| {
+            matches!(parameter.definition().context, Context::User | Context::Superuser)
+                && !parameter.is(Flag::NoResetAll)
+        });
+        let known = settable.map(|parameter| {
+            let was_set = settings.row(parameter).2 == Source::Session;
+            (parameter.definition().name.to_owned(), settings.show_parameter(parameter), was_set)
+        });
+        let custom = settings
+            .custom_names()
+            .filter_map(|name| Some((name.to_owned(), settings.show(name).ok()?, true)));
+        Some(MovedSession {
+            parameters: self.parameters.clone(),
+            client_address: self.facts.client_address,
+            server_address: self.facts.server_address,
+            cancel_key: (self.process_id(), self.secret()),
+            identity: self.identity(),
+            settings: known.chain(custom).collect(),
+            session_user: settings.text(Parameter::SessionAuthorization).to_owned(),
+            role: settings.text(Parameter::Role).to_owned(),
+            statements: self
+                .prepared
+                .borrow()
+                .iter()
+                .map(|(name, prepared)| MovedStatement::of(name, prepared))
+                .collect(),
+            channels: self
+                .instance
+                .notifications
+                .channels(self.process_id())
+                .iter()
+                .map(Arc::to_string)
+                .collect(),
+            sequences: sequences
+                .current_values()
+                .map(|(sequence, node, value)| (sequence, node.0, value))
+                .collect(),
+            last_sequence: sequences.last,
+        })
+    }
+
+    /// Continues a session. Its user must still be allowed to connect, and to take its role.
+    ///
+    /// # Errors
+    /// Those of [`Session::start`] and of SET ROLE.
+    pub fn resume(instance: &Arc<Instance>, moved: MovedSession) -> PgResult<Session> {
+        let MovedSession { parameters, client_address, server_address, .. } = moved;
+        let start = SessionStart { parameters, client_address, server_address, encryption: None };
+        let mut session = Session::start_as(instance, start, Some(moved.cancel_key))?;
+        for (name, value, was_set) in &moved.settings {
+            if *was_set || session.settings.show(name)? != *value {
+                session.settings.set(name, Some(value), false, 0, true)?;
+            }
+        }
+        session.apply_timeouts();
+        session.tx().set_session_authorization(Some(&moved.session_user), false)?;
+        session.tx().set_role(Some(&moved.role), false)?;
+        if session.identity() != moved.identity {
+            return Err(PgError::unsupported("moving a session whose role has been replaced"));
+        }
+        moved.channels.iter().try_for_each(|channel| session.listen(channel))?;
+        session.commit_unanswered()?;
+        *session.prepared.get_mut() =
+            moved.statements.into_iter().map(MovedStatement::parse).collect::<PgResult<_>>()?;
+        for (sequence, node, value) in moved.sequences {
+            session.sequences.get_mut().of(sequence, RelNode(node)).current = Some(value);
+        }
+        session.sequences.get_mut().last = moved.last_sequence;
+        Ok(session)
+    }
+
+    fn identity(&self) -> [Oid; 3] {
+        [self.facts.database, self.facts.login_oid, self.facts.user_oid()]
+    }
+}

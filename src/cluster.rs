@@ -1,0 +1,47 @@
+//! A writer and readers on one volume, behind addresses that stay. `src/cluster/README.md` says how they work together.
+
+mod addresses;
+mod feed;
+mod instance;
+mod link;
+mod orders;
+mod replay;
+mod router;
+mod state;
+mod stream;
+mod volume;
+
+pub(crate) use addresses::CustomEndpoint;
+pub(crate) use instance::{Arguments as ReaderArguments, run as run_instance};
+pub(crate) use router::{Router, RouterHandle};
+
+use link::{Link, Order, Request};
+use redoubt_session::cluster::Member;
+use std::path::Path;
+
+/// A writer and fifteen readers.
+pub(crate) const MAX_INSTANCES: u16 = 16;
+
+/// The number in `instance-N`, or in `N`.
+pub(crate) fn parse_instance(name: &str) -> Result<u16, String> {
+    let number = name.strip_prefix("instance-").unwrap_or(name).parse().ok();
+    let number = number.filter(|number| (1..=MAX_INSTANCES).contains(number));
+    number.ok_or_else(|| format!("\"{name}\" is not one of instance-1 to instance-{MAX_INSTANCES}"))
+}
+
+/// The instances of a cluster that runs with readers.
+pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
+    match Link::ask(directory, &Request::Status) {
+        Ok((_, Order::Members(members))) => Some(members),
+        _ => None,
+    }
+}
+
+/// Makes a reader the writer. Returns the new writer when it serves.
+pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member, String> {
+    match Link::ask(directory, &Request::Failover { to })?.1 {
+        Order::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
+        Order::Promoted(writer) => Err(format!("{} has become the writer instead", writer.name())),
+        _ => Err("the router gave an unexpected answer".into()),
+    }
+}

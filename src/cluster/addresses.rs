@@ -1,0 +1,145 @@
+//! The ports that stay, and the clients that wait there for an instance.
+
+use crate::server;
+use redoubt_session::cluster::{Member, Role};
+use redoubt_session::settings::Settings;
+use redoubt_wire::{SocketFile, bind_sockets};
+use rustix::net::{RecvFlags, SendFlags, SocketFlags};
+use std::collections::VecDeque;
+use std::os::fd::OwnedFd;
+use std::str::FromStr;
+
+/// Beyond so many at one address, clients wait in the kernel's backlog.
+const MAX_WAITING: usize = 256;
+/// The reader address passes over a reader that is further behind.
+const MAX_LAG_US: u64 = 5_000_000;
+
+/// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CustomEndpoint {
+    pub(super) name: String,
+    pub(super) port: u16,
+    pub(super) instances: Vec<u16>,
+}
+
+impl FromStr for CustomEndpoint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts = text.split_once('=').and_then(|(address, list)| Some((address.split_once(':')?, list)));
+        let ((name, port), instances) = parts.ok_or("expected NAME:PORT=INSTANCE,...")?;
+        Ok(Self {
+            name: name.to_owned(),
+            port: port.parse().ok().filter(|port| *port > 0).ok_or(format!("\"{port}\" is not a port"))?,
+            instances: instances.split(',').map(super::parse_instance).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+/// Where an address leads.
+pub(super) enum Target {
+    Writer,
+    Readers,
+    Chosen(Vec<u16>),
+}
+
+impl Target {
+    fn among(&self, serving: &[&Member]) -> Vec<u16> {
+        let is_wanted = |member: &Member| match self {
+            Self::Writer => member.role == Role::Writer,
+            Self::Readers => member.role == Role::Reader && member.lag_us <= MAX_LAG_US,
+            Self::Chosen(instances) => instances.contains(&member.id),
+        };
+        let found: Vec<u16> =
+            serving.iter().filter(|member| is_wanted(member)).map(|member| member.id).collect();
+        if found.is_empty() && matches!(self, Self::Readers) { Self::Writer.among(serving) } else { found }
+    }
+}
+
+/// A client that no instance has taken yet.
+pub(super) struct Waiting {
+    /// Its socket; then the description of its session, if it comes from a writer that stepped down.
+    pub(super) files: Vec<OwnedFd>,
+    pub(super) since_ms: u64,
+    pub(super) instance: Option<u16>,
+}
+
+pub(super) struct Address {
+    name: String,
+    target: Target,
+    listeners: Vec<OwnedFd>,
+    _files: Vec<SocketFile>,
+    pub(super) waiting: VecDeque<Waiting>,
+    turn: usize,
+}
+
+impl Address {
+    pub(super) fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self, String> {
+        let (tcp, unix) =
+            bind_sockets(&server::listen_addresses(settings)?, &server::socket_directories(settings), port)
+                .map_err(|error| format!("{name} address: {error}"))?;
+        let (unix, _files): (Vec<_>, _) = unix.into_iter().unzip();
+        let listeners =
+            tcp.into_iter().map(OwnedFd::from).chain(unix.into_iter().map(OwnedFd::from)).collect();
+        Ok(Self { name: name.to_owned(), target, listeners, _files, waiting: VecDeque::new(), turn: 0 })
+    }
+
+    /// The sockets at which it accepts clients now.
+    pub(super) fn listeners(&self) -> &[OwnedFd] {
+        if self.waiting.len() < MAX_WAITING { &self.listeners } else { &[] }
+    }
+
+    pub(super) fn accept(&mut self, now_ms: u64) {
+        for listener in &self.listeners {
+            while self.waiting.len() < MAX_WAITING
+                && let Ok(socket) = rustix::net::accept_with(listener, SocketFlags::CLOEXEC)
+            {
+                self.waiting.push_back(Waiting { files: vec![socket], since_ms: now_ms, instance: None });
+            }
+        }
+    }
+
+    /// Gives each waiting client an instance in turn, or another if its own no longer fits.
+    pub(super) fn assign(&mut self, serving: &[&Member]) {
+        let fitting = self.target.among(serving);
+        for client in
+            self.waiting.iter_mut().filter(|client| client.instance.is_none_or(|id| !fitting.contains(&id)))
+        {
+            self.turn += 1;
+            client.instance = self.turn.checked_rem(fitting.len()).map(|turn| fitting[turn]);
+        }
+    }
+
+    /// Sends away the clients that came before `came_ms` and have nowhere to go.
+    pub(super) fn refuse_before(&mut self, came_ms: u64) {
+        while let Some(client) =
+            self.waiting.pop_front_if(|client| client.since_ms < came_ms && client.instance.is_none())
+        {
+            let refusal =
+                redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name));
+            // Closing a socket with unread bytes would reset it. A client that cannot be told has gone.
+            let _ = rustix::net::recv(&client.files[0], &mut [0; 8192], RecvFlags::DONTWAIT);
+            let _ = rustix::net::send(&client.files[0], &refusal, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn where_addresses_lead() {
+        let member = |id, role, lag_us| Member { id, role, lag_us, ..Member::default() };
+        let (writer, reader) = (member(1, Role::Writer, 0), member(2, Role::Reader, 900));
+        let late = member(3, Role::Reader, MAX_LAG_US + 1);
+        let check =
+            |target: Target, serving: &[&Member], expect: &[u16]| assert_eq!(target.among(serving), expect);
+        check(Target::Writer, &[&writer, &reader], &[1]);
+        check(Target::Writer, &[&reader], &[]);
+        check(Target::Readers, &[&writer, &reader, &late], &[2]);
+        check(Target::Readers, &[&writer, &late], &[1]);
+        check(Target::Chosen(vec![1, 3]), &[&writer, &reader, &late], &[1, 3]);
+        check(Target::Chosen(vec![3]), &[&writer, &reader], &[]);
+    }
+}

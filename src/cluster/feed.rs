@@ -1,0 +1,280 @@
+//! The writer's side of the streams. One thread encodes what has become durable, once for all readers, and holds the
+//! floors for them. Nothing here is on the way of a commit.
+
+use super::link::Request;
+use super::state::State;
+use super::stream::{self, ToReader, ToWriter};
+use redoubt_client::{Follower, Volume};
+use redoubt_page::Lsn;
+use redoubt_protocol::{Floors, Roster};
+use redoubt_session::cluster::{Sender, now_us};
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_txn::{TxnManager, Xid};
+use std::collections::BTreeMap;
+use std::io::{BufReader, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Wake, Waker};
+use std::time::{Duration, Instant};
+
+/// The least time between frames that nobody has asked for: each one wakes every reader.
+const PACE: Duration = Duration::from_millis(4);
+/// The most: readers answer each frame, and so show that they are alive.
+const IDLE: Duration = Duration::from_millis(100);
+/// Records kept in memory for this thread; older ones come from the nodes.
+const KEPT_BYTES: usize = 64 << 20;
+/// A reader may hold an eighth of the nodes' log, and no more than this of the writer's memory.
+const MAX_LAG_BYTES: u64 = 256 << 20;
+
+/// What the thread waits for. Readers are named by their runs.
+pub(super) enum Event {
+    Durable,
+    Connected(u64, UnixStream),
+    Said(u64, ToWriter),
+    Closed(u64),
+    Released(u64),
+}
+
+pub(super) type Events = (mpsc::Sender<Event>, mpsc::Receiver<Event>);
+
+struct Bell(mpsc::Sender<Event>);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        let _ended = self.0.send(Event::Durable);
+    }
+}
+
+/// The log of a volume that has just been opened. The nodes keep all that they have until the feed runs.
+pub(super) struct Log {
+    pub(super) volume: Volume,
+    follower: Follower,
+    /// Where the writers before have ended.
+    pub(super) opened_at: Lsn,
+}
+
+impl Log {
+    pub(super) fn of(volume: &Volume) -> Self {
+        let follower = volume.follow(KEPT_BYTES, || ());
+        Self { volume: volume.clone(), opened_at: follower.hold_read_floor(Lsn::ZERO), follower }
+    }
+
+    pub(super) fn records(&self, mut after: Lsn, upto: Lsn) -> Result<Vec<u8>, String> {
+        let mut records = Vec::new();
+        while after < upto {
+            let stretch = self.follower.records(after, upto).map_err(|error| error.to_string())?;
+            let stretch =
+                stretch.ok_or_else(|| format!("the records after LSN {after} are no longer kept"))?;
+            records.extend(stretch.records);
+            after = stretch.upto;
+        }
+        Ok(records)
+    }
+}
+
+/// One reader's stream. Frames gather in the queue until it has said where it is.
+struct Outlet {
+    queue: mpsc::Sender<Arc<Vec<u8>>>,
+    unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
+    socket: Option<Arc<UnixStream>>,
+    question: Option<u64>,
+}
+
+impl Default for Outlet {
+    fn default() -> Self {
+        let (queue, unsent) = mpsc::channel();
+        Self { queue, unsent: Some(unsent), socket: None, question: None }
+    }
+}
+
+impl Drop for Outlet {
+    fn drop(&mut self) {
+        let _closed_already = self.socket.as_ref().map(|socket| socket.shutdown(Shutdown::Both));
+    }
+}
+
+struct Feed {
+    state: Arc<State>,
+    log: Arc<Log>,
+    txns: TxnManager,
+    events: mpsc::Sender<Event>,
+    roster: Roster,
+    outlets: BTreeMap<u64, Outlet>,
+    /// The last frame.
+    head: Floors,
+    shipped: Instant,
+}
+
+/// Feeds readers from now on. Called before any transaction commits; `readers` have followed the writer before.
+pub(super) fn start(
+    state: &Arc<State>,
+    log: Log,
+    txns: &TxnManager,
+    readers: &[u64],
+    events: Events,
+    settings: &Settings,
+) {
+    txns.begin_journal();
+    let head = Floors { read_point: log.opened_at, snapshot: log.opened_at, xmin: txns.settled().get() };
+    let max_lag_bytes = (settings.int(Parameter::LogSize) as u64 * 1024 / 8).min(MAX_LAG_BYTES);
+    let mut roster = Roster::new(head, settings.int(Parameter::ReaderTimeout) as u64 * 1000, max_lag_bytes);
+    readers.iter().for_each(|reader| roster.inherit(*reader, state.now_ms()));
+    let sender = Sender { started_us: now_us(), ..Sender::default() };
+    state.update(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
+    let mut feed = Feed {
+        state: state.clone(),
+        log: Arc::new(log),
+        txns: txns.clone(),
+        events: events.0,
+        roster,
+        outlets: readers.iter().map(|reader| (*reader, Outlet::default())).collect(),
+        head,
+        shipped: Instant::now(),
+    };
+    // If this thread fails, its holds must outlive it: the readers may go on with the next writer.
+    std::mem::forget(feed.log.clone());
+    state.spawn("redoubt-feed", move || feed.run(&events.1));
+}
+
+impl Feed {
+    fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<(), String> {
+        let (bell, volume) = (Waker::from(Arc::new(Bell(self.events.clone()))), self.log.volume.clone());
+        loop {
+            let mut durable = Box::pin(volume.watch_durable(self.head.read_point.next()));
+            let has_news = durable.as_mut().poll(&mut Context::from_waker(&bell)).is_ready();
+            let due = self.shipped + if has_news { PACE } else { IDLE };
+            let first = events.recv_timeout(due.saturating_duration_since(Instant::now()));
+            first.into_iter().chain(events.try_iter()).try_for_each(|event| self.handle(event))?;
+            if let Some(error) = volume.ended() {
+                return Err(error.to_string());
+            }
+            if Instant::now() >= due || self.outlets.values().any(|outlet| outlet.question.is_some()) {
+                self.ship()?;
+            }
+            let floors = self.roster.floors();
+            self.txns.hold_for_readers(floors.snapshot, Xid::new(floors.xmin));
+        }
+    }
+
+    fn handle(&mut self, event: Event) -> Result<(), String> {
+        match event {
+            Event::Durable => {}
+            Event::Connected(reader, socket) => self.listen_to(reader, Arc::new(socket)),
+            Event::Said(reader, ToWriter::Hello { applied }) => self.greet(reader, applied.map(Lsn::new))?,
+            Event::Said(reader, ToWriter::Report { applied, read_point, snapshot, xmin }) => {
+                let floors = Floors { read_point: Lsn::new(read_point), snapshot: Lsn::new(snapshot), xmin };
+                self.roster.on_report(reader, floors, self.state.now_ms());
+                let report = |sender: &mut Sender| {
+                    (sender.applied_lsn, sender.xmin, sender.replied_us) = (applied, xmin, now_us())
+                };
+                self.state.update(|status| status.senders.get_mut(&reader).into_iter().for_each(report));
+            }
+            Event::Said(reader, ToWriter::Question(question)) => {
+                self.outlets
+                    .entry(reader)
+                    .and_modify(|outlet| outlet.question = outlet.question.max(Some(question)));
+            }
+            Event::Closed(reader) => self.evict(reader),
+            Event::Released(reader) => {
+                self.outlets.remove(&reader);
+                self.roster.remove(reader);
+                self.state.update(|status| status.senders.retain(|run, _| *run != reader));
+            }
+        }
+        Ok(())
+    }
+
+    /// Its floors count until the router has taken it out, and so will not give it to the next writer.
+    fn evict(&mut self, reader: u64) {
+        self.outlets.remove(&reader);
+        self.state.tell_router(&Request::Evict { reader });
+    }
+
+    fn listen_to(&mut self, reader: u64, socket: Arc<UnixStream>) {
+        if !self.roster.contains(reader) {
+            self.roster.attach(reader, self.state.now_ms());
+            self.outlets.insert(reader, Outlet::default());
+        }
+        let Some(outlet) = self.outlets.get_mut(&reader) else { return };
+        outlet.socket = Some(socket.clone());
+        let events = self.events.clone();
+        self.state.spawn("redoubt-reports", move || {
+            let mut input = BufReader::new(&*socket);
+            let said = std::iter::from_fn(|| Some(Event::Said(reader, stream::read(&mut input).ok()?.0)));
+            let _ended = said.chain([Event::Closed(reader)]).try_for_each(|event| events.send(event));
+            Ok(())
+        });
+    }
+
+    /// Begins to send: to a new reader from the end of the stream, to another from where it is.
+    fn greet(&mut self, reader: u64, applied: Option<Lsn>) -> Result<(), String> {
+        self.ship()?;
+        let Some(outlet) = self.outlets.get_mut(&reader) else { return Ok(()) };
+        let (Some(queue), Some(socket)) = (outlet.unsent.take(), outlet.socket.clone()) else {
+            return Ok(());
+        };
+        let (log, vdl) = (self.log.clone(), self.head.read_point);
+        let (first, after) = match applied {
+            Some(applied) => (ToReader::Bridge { vdl: log.opened_at.get() }, applied),
+            None => {
+                queue.try_iter().for_each(drop);
+                let sender = Sender { started_us: now_us(), ..Sender::default() };
+                self.state.update(|status| status.senders.extend([(reader, sender)]));
+                let tails = log.volume.status().groups.iter().map(|group| group.tail.get()).collect();
+                let outcomes = self.txns.outcomes_at(Xid::new(self.head.xmin), vdl);
+                (ToReader::Begin { vdl: vdl.get(), outcomes, tails }, vdl)
+            }
+        };
+        self.state.spawn("redoubt-sender", move || {
+            match log.records(after, log.opened_at) {
+                Ok(records) => {
+                    let mut messages = [Arc::new(stream::encode(&first, &records))].into_iter().chain(queue);
+                    let _reader_has_gone = messages.try_for_each(|message| (&*socket).write_all(&message));
+                }
+                Err(error) => tracing::warn!(error, "a reader cannot go on from where it is"),
+            }
+            let _closed_already = socket.shutdown(Shutdown::Both);
+            Ok(())
+        });
+        Ok(())
+    }
+
+    /// Sends a frame with all that is durable, and answers the questions that came before.
+    fn ship(&mut self) -> Result<(), String> {
+        // A deposed writer does not know of all commits.
+        let may_answer = self.state.has_lease();
+        let (settled, vdl, sent_us) = (self.txns.settled(), self.log.volume.vdl(), now_us());
+        let records = self.log.records(self.head.read_point, vdl)?;
+        let outcomes = self.txns.take_outcomes(settled, vdl);
+        let frame =
+            Arc::new(stream::encode(&ToReader::Frame { vdl: vdl.get(), outcomes, sent_us }, &records));
+        for outlet in self.outlets.values_mut() {
+            let answer = outlet
+                .question
+                .take_if(|_| may_answer)
+                .map(|question| stream::encode(&ToReader::Answer(question), &[]));
+            let _reader_has_gone = [frame.clone()]
+                .into_iter()
+                .chain(answer.map(Arc::new))
+                .try_for_each(|message| outlet.queue.send(message));
+        }
+        if self.shipped.elapsed() > IDLE * 5 {
+            // This process has stood still. Readers had nothing to answer.
+            self.roster.excuse(self.state.now_ms());
+        }
+        (self.head, self.shipped) =
+            (Floors { read_point: vdl, snapshot: vdl, xmin: settled.get() }, Instant::now());
+        self.state.update(|status| status.sent_lsn = vdl.get());
+        self.roster.on_streamed(self.head, records.len() as u64);
+        self.log.follower.forget(vdl);
+        self.log.follower.hold_read_floor(self.roster.floors().read_point);
+        for reader in self.roster.overdue(self.state.now_ms()) {
+            if self.outlets.contains_key(&reader) {
+                tracing::warn!("a reader is silent or too far behind, and is dropped");
+            }
+            self.evict(reader);
+        }
+        Ok(())
+    }
+}

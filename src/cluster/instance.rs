@@ -1,0 +1,230 @@
+//! `redoubt reader`: an instance of a cluster with readers, in the role that the router gives it.
+//!
+//! A reader becomes the writer as it runs. Every other change of role is a new start of the same process.
+
+use super::feed::{self, Events, Log};
+use super::link::{Link, Order, Request};
+use super::orders::{self, Assignment};
+use super::replay::{self, Replay};
+use super::state::{End, State};
+use super::stream;
+use super::volume::Leased;
+use crate::directory::{self, Found, Mode};
+use crate::members::{Cluster, MemberLock};
+use crate::server::{self, Front, Server, Storage, Writing};
+use crate::writer::Nodes;
+use crate::{Start, signals};
+use parking_lot::Mutex;
+use redoubt_access::Engine;
+use redoubt_catalog::Catalog;
+use redoubt_error::PgError;
+use redoubt_page::Lsn;
+use redoubt_quic::MemberName;
+use redoubt_session::Instance;
+use redoubt_session::cluster::{Cluster as _, Role};
+use redoubt_session::settings::Parameter;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock, mpsc};
+use std::time::Duration;
+
+/// Arguments of `redoubt reader`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// The instance's number; the first unused one by default.
+    #[arg(long, value_parser = super::parse_instance)]
+    id: Option<u16>,
+    /// A setting for this instance, over those given to `redoubt start`; may be given several times.
+    #[arg(short = 'c', value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+    /// Stops when standard input ends.
+    #[arg(long, hide = true)]
+    owned: bool,
+}
+
+/// One run of an instance.
+struct Run {
+    state: Arc<State>,
+    start: Start,
+    cluster: Cluster,
+    home: PathBuf,
+    nodes: Nodes,
+    /// What has to be stopped once it is the writer.
+    writing: Mutex<Option<(Writing, MemberLock)>>,
+}
+
+/// Runs an instance until it is told to stop. The error is the one line that the user sees.
+pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
+    // Asked now: later the file may have been replaced.
+    let binary = std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
+    let (link, Order::Admitted(admission)) =
+        Link::ask(&arguments.directory, &Request::Join { id: arguments.id })?
+    else {
+        return Err("the router gave an unexpected answer".into());
+    };
+    let state = State::new(link, admission);
+    let (assignments, own) = (orders::obey(&state), state.status().own);
+    let home = arguments.directory.join(own.name());
+    let _lock = MemberLock::exclusive(&home, own.name())?;
+    let start = Start {
+        directory: arguments.directory.clone(),
+        port: Some(own.port),
+        listen: state.admission.listen.clone(),
+        settings: [&state.admission.settings[..], &arguments.settings].concat(),
+        ..Start::default()
+    };
+    let found = directory::examine(&start.directory, Mode::Processes)?;
+    let front = Front::bind(&start, &found, Some(&own))?;
+    let cluster = Cluster::read(&start.directory)?;
+    let nodes = Nodes::dial(&cluster)?;
+    let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
+    let server = run.take_first_role(front, &found, assignments)?;
+    if run.serve(server, arguments.owned)?.is_none() {
+        return Ok(());
+    }
+    let mut again = std::process::Command::new(binary);
+    again.args(std::env::args_os().skip(1)).args(arguments.id.is_none().then(|| format!("--id={}", own.id)));
+    Err(format!("could not start again: {}", again.exec()))
+}
+
+fn plain(error: PgError) -> String {
+    error.message().to_owned()
+}
+
+impl Run {
+    fn take_first_role(
+        self: &Arc<Self>,
+        front: Front,
+        found: &Found,
+        assignments: mpsc::Receiver<Assignment>,
+    ) -> Result<Server, String> {
+        loop {
+            let stream = match assignments.recv().map_err(|_| "the router has closed its link")? {
+                Assignment::Lead { readers, events } => {
+                    return self.start_as_writer(front, found, &readers, events);
+                }
+                Assignment::Follow(stream) => stream,
+            };
+            // A writer that ends before it has answered is followed by another assignment.
+            if replay::hello(&stream, None)
+                && let Ok((first, _)) = stream::read(&mut &*stream)
+            {
+                let pages = front.settings.int(Parameter::SharedBuffers) as usize;
+                let replay =
+                    Replay::attach(&self.state, first, self.nodes.read_only()?, pages).map_err(plain)?;
+                let server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
+                self.state.take_role(Role::Reader);
+                let (run, instance) = (self.clone(), server.instance.clone());
+                self.state
+                    .spawn("redoubt-replay", move || run.read(&replay, stream, &instance, &assignments));
+                return Ok(server);
+            }
+        }
+    }
+
+    fn assemble(&self, front: Front, engine: &Arc<Engine>, catalog: Arc<Catalog>) -> Result<Server, String> {
+        let durability = Box::new(Leased { state: self.state.clone(), commits: OnceLock::new() });
+        let server = front.assemble(&self.start, &self.home, engine, catalog, durability)?;
+        server.instance.join_cluster(self.state.clone());
+        self.state.server.get_or_init(|| (server.instance.clone(), server.host.clone()));
+        Ok(server)
+    }
+
+    fn start_as_writer(
+        &self,
+        front: Front,
+        found: &Found,
+        readers: &[u64],
+        events: Events,
+    ) -> Result<Server, String> {
+        let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO)?;
+        let log = Log::of(&storage.volume);
+        self.state.written.get_or_init(|| storage.volume.clone());
+        let engine = server::open_engine(&storage.volume, &front.settings)?;
+        feed::start(&self.state, log, engine.txns(), readers, events, &front.settings);
+        server::prepare_catalogs(&self.start, found, Mode::Processes, &engine)?;
+        let server = self.assemble(front, &engine, Catalog::new())?;
+        self.write(storage, &engine, &server.instance)?;
+        Ok(server)
+    }
+
+    /// Follows one writer after another, until it is promoted.
+    fn read(
+        &self,
+        replay: &Replay,
+        mut stream: Arc<UnixStream>,
+        instance: &Arc<Instance>,
+        assignments: &mpsc::Receiver<Assignment>,
+    ) -> Result<(), String> {
+        let (readers, events) = loop {
+            replay.follow(&stream, instance).map_err(plain)?;
+            stream = match assignments.recv().map_err(|_| "the writer has dropped this reader")? {
+                Assignment::Follow(stream) => stream,
+                Assignment::Lead { readers, events } => break (readers, events),
+            };
+            replay::hello(&stream, Some(self.state.vdl()));
+        };
+        let begun_ms = self.state.now_ms();
+        let storage = self.nodes.open(&Found::Cluster, None, Lsn::ZERO)?;
+        let log = Log::of(&storage.volume);
+        replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at).map_err(plain)?;
+        feed::start(&self.state, log, replay.engine.txns(), &readers, events, &instance.settings());
+        self.state.written.get_or_init(|| storage.volume.clone());
+        replay.engine.promote().map_err(plain)?;
+        self.write(storage, &replay.engine, instance)?;
+        tracing::info!(after_ms = self.state.now_ms() - begun_ms, "promoted");
+        Ok(())
+    }
+
+    fn write(&self, storage: Storage, engine: &Engine, instance: &Arc<Instance>) -> Result<(), String> {
+        let home = self.cluster.member_dir(MemberName::Writer);
+        let lock = MemberLock::shared(&home)?;
+        let writing = Writing::begin(storage, engine, instance, &self.start, &home)?;
+        *self.writing.lock() = Some((writing, lock));
+        instance.end_recovery();
+        self.state.take_role(Role::Writer);
+        Ok(())
+    }
+
+    /// Serves clients. Returns why the instance is to start again, if it is.
+    fn serve(&self, server: Server, owned: bool) -> Result<Option<End>, String> {
+        let (instance, host, mut watched) =
+            (server.instance.clone(), server.host.clone(), self.state.end.subscribe());
+        let mut end = None;
+        server.run(self.state.written.clone(), None, async {
+            end = tokio::select! {
+                biased;
+                () = signals::told_to_stop(owned) => None,
+                end = watched.wait_for(Option::is_some) => end.ok().and_then(|end| end.clone()),
+            };
+            match &end {
+                None => tracing::info!("stopping"),
+                Some(End::Failed(reason)) => {
+                    tracing::warn!(reason, "starting again");
+                    instance.expire_snapshots();
+                }
+                Some(End::StepDown) => {
+                    let patience =
+                        Duration::from_millis(instance.settings().int(Parameter::SwitchoverWait) as u64);
+                    let sessions = host.hand_over(patience).await.into_iter();
+                    let moved = sessions
+                        .flat_map(|(socket, session)| orders::give_client(&self.state, socket, &session));
+                    let sessions_moved = moved.count();
+                    tracing::info!(sessions_moved, "stepping down");
+                }
+            }
+        });
+        if let Some((writing, _lock)) = self.writing.lock().take() {
+            match end {
+                // Its records and its archive are the next writer's affair.
+                Some(End::Failed(_)) => drop(writing),
+                _ => writing.stop()?,
+            }
+        }
+        Ok(end)
+    }
+}

@@ -1,0 +1,179 @@
+//! What instances and the router say to each other: JSON in the packets of a Unix-domain socket, with open files attached.
+
+use redoubt_session::cluster::Member;
+use rustix::io::retry_on_intr;
+use rustix::net::{
+    self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+const SOCKET_NAME: &str = "router";
+const MAX_PACKET_BYTES: usize = 32 << 10;
+const MAX_FILES: usize = 2;
+
+/// To the router.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// An instance has started; without a number it is given one.
+    Join {
+        id: Option<u16>,
+    },
+    /// `sent_ms` is of the instance's own clock.
+    Heartbeat {
+        sent_ms: u64,
+        member: Member,
+    },
+    /// The answer to [`Order::Offer`].
+    Ready,
+    /// From the writer: it gives a reader up.
+    Evict {
+        reader: u64,
+    },
+    /// A client's request that may be for another instance's session.
+    Cancel {
+        pid: i32,
+        secret: i32,
+    },
+    /// From a writer that steps down, with a client's socket and a file that describes its session.
+    Session,
+    Failover {
+        to: Option<u16>,
+    },
+    Status,
+}
+
+/// From the router. An instance whose link the router closes is out of the cluster, and starts again.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    Admitted(Admission),
+    Refused(String),
+    /// The lease runs from the heartbeat that was sent then.
+    Renewed {
+        sent_ms: u64,
+    },
+    Members(Vec<Member>),
+    /// Become the writer of these readers.
+    Lead {
+        readers: Vec<u64>,
+    },
+    /// With the reader's end of a new stream.
+    Follow,
+    /// With the writer's end.
+    Feed {
+        reader: u64,
+    },
+    /// The reader is out of the cluster: nothing has to be kept for it.
+    Release {
+        reader: u64,
+    },
+    StepDown,
+    /// There are clients. They are handed over only after the answer, so that an instance that hangs gets none.
+    Offer,
+    /// With a client's socket, and the description of its session if it has one.
+    Client,
+    Cancel {
+        pid: i32,
+        secret: i32,
+    },
+    Reload,
+    Promoted(Member),
+}
+
+/// An instance's number, and what `redoubt start` was given.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Admission {
+    pub(super) id: u16,
+    pub(super) run: u64,
+    pub(super) cluster_port: u16,
+    pub(super) lease_ms: u64,
+    pub(super) listen: Vec<IpAddr>,
+    pub(super) settings: Vec<String>,
+    pub(super) segment_pages: Option<u64>,
+}
+
+/// One end of a connection to the router.
+pub(super) struct Link(pub(super) OwnedFd);
+
+/// A socket's path has at most 107 bytes; by way of its open directory it is short.
+fn with_socket(
+    directory: &Path,
+    act: fn(&OwnedFd, &SocketAddrUnix) -> rustix::io::Result<()>,
+) -> io::Result<OwnedFd> {
+    let directory = File::open(directory)?;
+    let socket = net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+    act(&socket, &SocketAddrUnix::new(format!("/proc/self/fd/{}/{SOCKET_NAME}", directory.as_raw_fd()))?)?;
+    Ok(socket)
+}
+
+impl Link {
+    /// The router's socket, for the cluster's own user alone. The caller has locked the directory.
+    pub(super) fn listen(directory: &Path) -> io::Result<OwnedFd> {
+        let path = directory.join(SOCKET_NAME);
+        let _absent = fs::remove_file(&path);
+        let socket = with_socket(directory, |socket, address| net::bind(socket, address))?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
+        net::listen(&socket, 64)?;
+        Ok(socket)
+    }
+
+    /// Connects to the router and waits for its answer to a request.
+    pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order), String> {
+        let link = with_socket(directory, |socket, address| net::connect(socket, address)).map(Self);
+        let link = link.map_err(|error| {
+            format!("no cluster started with --readers is running in \"{}\": {error}", directory.display())
+        })?;
+        match link.send(request, &[]).and_then(|()| link.receive()) {
+            Ok((Order::Refused(reason), _)) => Err(reason),
+            Ok((order, _)) => Ok((link, order)),
+            Err(error) => Err(format!("the router did not answer: {error}")),
+        }
+    }
+
+    pub(super) fn send(&self, message: &impl Serialize, files: &[OwnedFd]) -> io::Result<()> {
+        let bytes = serde_json::to_vec(message)?;
+        let files: Vec<BorrowedFd<'_>> = files.iter().map(AsFd::as_fd).collect();
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FILES))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        if bytes.len() > MAX_PACKET_BYTES || !control.push(SendAncillaryMessage::ScmRights(&files)) {
+            return Err(io::Error::other("the message is too long"));
+        }
+        retry_on_intr(|| net::sendmsg(&self.0, &[IoSlice::new(&bytes)], &mut control, SendFlags::NOSIGNAL))?;
+        Ok(())
+    }
+
+    /// Fails with `BrokenPipe` when, and only when, the other end has closed the link.
+    pub(super) fn receive<T: DeserializeOwned>(&self) -> io::Result<(T, Vec<OwnedFd>)> {
+        let mut bytes = [0; MAX_PACKET_BYTES];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FILES))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let length = loop {
+            match net::recvmsg(
+                &self.0,
+                &mut [IoSliceMut::new(&mut bytes)],
+                &mut control,
+                RecvFlags::CMSG_CLOEXEC,
+            ) {
+                // A reset is reported once, ahead of what the other end sent before it.
+                Err(rustix::io::Errno::INTR | rustix::io::Errno::CONNRESET) => {}
+                received => break received?.bytes,
+            }
+        };
+        if length == 0 {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        let files = control.drain().filter_map(|message| match message {
+            RecvAncillaryMessage::ScmRights(files) => Some(files),
+            _ => None,
+        });
+        Ok((serde_json::from_slice(&bytes[..length])?, files.flatten().collect()))
+    }
+}

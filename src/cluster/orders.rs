@@ -1,0 +1,112 @@
+//! An instance's end of its link: heartbeats go out, and the router's orders go to the threads that carry them out.
+
+use super::feed::{Event, Events};
+use super::link::{Order, Request};
+use super::state::{End, State};
+use std::io::{self, Read, Seek, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::sync::{Arc, mpsc};
+
+/// The role that the instance is to take next.
+pub(super) enum Assignment {
+    Follow(Arc<UnixStream>),
+    Lead { readers: Vec<u64>, events: Events },
+}
+
+/// Obeys the router from now on. The assignments end when the link does.
+pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
+    let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
+    let (beating, admitting, listening) = (state.clone(), state.clone(), state.clone());
+    state.spawn("redoubt-lease", move || {
+        loop {
+            beating.heartbeat();
+            std::thread::park_timeout(beating.heartbeat_interval());
+        }
+    });
+    state.spawn("redoubt-clients", move || {
+        clients.into_iter().for_each(|files| take_client(&admitting, files));
+        Ok(())
+    });
+    state.spawn("redoubt-orders", move || listen(&listening, &assign, &admit));
+    assignments
+}
+
+fn listen(
+    state: &State,
+    assign: &mpsc::Sender<Assignment>,
+    admit: &mpsc::Sender<Vec<OwnedFd>>,
+) -> Result<(), String> {
+    let (feed, events) = mpsc::channel();
+    let mut events = Some((feed.clone(), events));
+    let mut followed = Followed(None);
+    // A receiver is gone only when the instance is ending.
+    loop {
+        let (order, mut files) = state.link.receive().map_err(|_| "the router has closed its link")?;
+        let mut stream = || files.pop().map(UnixStream::from).ok_or("a stream could not be received");
+        let instance = state.server.get().map(|(instance, _)| instance);
+        match order {
+            Order::Renewed { sent_ms } => state.renew_lease(sent_ms),
+            Order::Members(members) => state.update(|status| status.members = members),
+            Order::Lead { readers } => {
+                followed.change(None);
+                state.heartbeat();
+                let events = events.take().ok_or("it was appointed twice")?;
+                drop(assign.send(Assignment::Lead { readers, events }));
+            }
+            Order::Follow => {
+                let stream = Arc::new(stream()?);
+                followed.change(Some(stream.clone()));
+                drop(assign.send(Assignment::Follow(stream)));
+            }
+            Order::Feed { reader } => drop(feed.send(Event::Connected(reader, stream()?))),
+            Order::Release { reader } => drop(feed.send(Event::Released(reader))),
+            Order::StepDown => state.finish(End::StepDown),
+            Order::Offer => state.tell_router(&Request::Ready),
+            Order::Client => drop(admit.send(files)),
+            Order::Cancel { pid, secret } => {
+                instance.into_iter().for_each(|instance| instance.cancel_here(pid, secret))
+            }
+            Order::Reload => instance.into_iter().for_each(|instance| instance.reload()),
+            Order::Refused(reason) => tracing::warn!(reason, "the router has refused a promotion"),
+            Order::Admitted(_) | Order::Promoted(_) => {}
+        }
+    }
+}
+
+/// The newest stream. The one before is shut down, for a deposed writer may never close it.
+struct Followed(Option<Arc<UnixStream>>);
+
+impl Followed {
+    fn change(&mut self, next: Option<Arc<UnixStream>>) {
+        let _closed_already =
+            std::mem::replace(&mut self.0, next).map(|stream| stream.shutdown(Shutdown::Both));
+    }
+}
+
+impl Drop for Followed {
+    fn drop(&mut self) {
+        self.change(None);
+    }
+}
+
+fn take_client(state: &State, files: Vec<OwnedFd>) {
+    let mut files = files.into_iter();
+    let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
+    let Some(file) = files.next() else { return host.receive(Ok(socket)) };
+    let mut session = Vec::new();
+    if let Err(error) =
+        std::fs::File::from(file).read_to_end(&mut session).and_then(|_| host.resume(socket, &session))
+    {
+        tracing::warn!(%error, "a session of the writer before could not be continued");
+    }
+}
+
+/// Gives a session to the router, for the next writer.
+pub(super) fn give_client(state: &State, socket: OwnedFd, session: &[u8]) -> io::Result<()> {
+    let mut file = std::fs::File::from(rustix::fs::memfd_create("session", rustix::fs::MemfdFlags::CLOEXEC)?);
+    file.write_all(session)?;
+    file.rewind()?;
+    state.link.send(&Request::Session, &[socket, file.into()])
+}

@@ -1,0 +1,151 @@
+//! A reader's side of the stream: records into pages, then what is derived from them, then the position that snapshots see.
+
+use super::state::State;
+use super::stream::{self, ToReader, ToWriter};
+use super::volume::ReaderVolume;
+use redoubt_access::Engine;
+use redoubt_catalog::Catalog;
+use redoubt_client::ReadOnlyVolume;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, PgId};
+use redoubt_session::Instance;
+use redoubt_session::cluster::{Receiver, now_us};
+use redoubt_session::settings::Parameter;
+use redoubt_txn::{LockTag, Outcomes, ReplayLocks};
+use std::io::{BufReader, Write};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How often the writer hears of a reader that waits for a lock.
+const LOCK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// See the module.
+pub(super) struct Replay {
+    state: Arc<State>,
+    volume: Arc<ReaderVolume>,
+    pub(super) engine: Arc<Engine>,
+    pub(super) catalog: Arc<Catalog>,
+}
+
+/// Tells a writer where this reader is. Returns whether it listens.
+pub(super) fn hello(mut stream: &UnixStream, applied: Option<Lsn>) -> bool {
+    stream.write_all(&stream::encode(&ToWriter::Hello { applied: applied.map(Lsn::get) }, &[])).is_ok()
+}
+
+impl Replay {
+    /// Opens an engine at the position that the writer's first message grants.
+    pub(super) fn attach(
+        state: &Arc<State>,
+        first: ToReader,
+        read_only: Arc<ReadOnlyVolume>,
+        pages: usize,
+    ) -> PgResult<Self> {
+        let ToReader::Begin { vdl, outcomes, tails } = first else { return Err(out_of_order()) };
+        read_only.raise_tails((0..).map(PgId::new).zip(tails.into_iter().map(Lsn::new)));
+        state.visible.store(vdl, Ordering::Release);
+        let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
+        let engine = Engine::open_reader(volume.clone(), pages, &outcomes)?;
+        Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
+    }
+
+    /// Applies a stream until it ends.
+    pub(super) fn follow(&self, stream: &Arc<UnixStream>, instance: &Instance) -> PgResult<()> {
+        let state = &self.state;
+        *state.stream.lock() = Some(stream.clone());
+        state.tell_writer(&ToWriter::Question(state.asked.load(Ordering::SeqCst)));
+        let (start_lsn, mut input) = (state.vdl().get(), BufReader::with_capacity(64 << 10, &**stream));
+        while let Ok((message, records)) = stream::read(&mut input) {
+            match message {
+                ToReader::Begin { .. } => return Err(out_of_order()),
+                ToReader::Bridge { vdl } => self.bridge(&records, Lsn::new(vdl))?,
+                ToReader::Frame { vdl, outcomes, sent_us } => {
+                    let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
+                    state.update(|status| status.receiver = Some(receiver));
+                    self.apply(&records, Lsn::new(vdl))?;
+                    let locks = self.lock(&outcomes.effects.locks, Lsn::new(vdl), sent_us, instance);
+                    self.show(&outcomes, Lsn::new(vdl), sent_us)?;
+                    drop(locks);
+                    self.report();
+                }
+                ToReader::Answer(question) => {
+                    state.answered.fetch_max(question, Ordering::AcqRel);
+                    state.update(|_| ());
+                }
+            }
+        }
+        // If the writer is still there, it learns from this that its reader is not.
+        let _closed_already = stream.shutdown(std::net::Shutdown::Both);
+        state.update(|status| status.receiver = None);
+        Ok(())
+    }
+
+    /// Applies the last records of a writer that has ended.
+    pub(super) fn bridge(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
+        let exclusive_commits = self.engine.space().exclusive_commits();
+        self.apply(records, vdl)?;
+        let outcomes = self.engine.txns().final_outcomes(vdl)?;
+        if self.engine.space().exclusive_commits() != exclusive_commits {
+            let message = "the writer has ended without saying what its last commits had locked";
+            return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
+        }
+        self.show(&outcomes, vdl, now_us())
+    }
+
+    fn apply(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
+        let mut changed = Vec::new();
+        self.engine.pool().replay(records, vdl, |records| {
+            self.volume
+                .read_only
+                .raise_tails(records.iter().map(|record| (record.header().pg, record.lsn())));
+            changed.extend(records.iter().map(|record| record.page_id()));
+        })?;
+        changed.sort_unstable();
+        changed.dedup();
+        self.engine.after_replay(&changed)
+    }
+
+    /// Sessions in the way are ended after `max_standby_streaming_delay`, or at once when the writer has gone.
+    fn lock(&self, tags: &[LockTag], vdl: Lsn, sent_us: i64, instance: &Instance) -> Option<ReplayLocks> {
+        tags.first()?;
+        let locks = self.engine.txns().lock_for_replay(tags, vdl, LOCK_INTERVAL, |holders| {
+            let delay_ms = instance.settings().int(Parameter::MaxStandbyStreamingDelay);
+            if !self.report() || (0..(now_us() - sent_us) / 1000).contains(&delay_ms) {
+                instance.end_conflicting(holders);
+            }
+        });
+        instance.vacate_databases(tags);
+        Some(locks)
+    }
+
+    fn show(&self, outcomes: &Outcomes, vdl: Lsn, sent_us: i64) -> PgResult<()> {
+        self.engine.txns().replay(outcomes)?;
+        if outcomes.effects.changes_catalog {
+            self.catalog.invalidate(vdl);
+        }
+        self.state.update(|status| {
+            self.state.visible.store(vdl.get(), Ordering::Release);
+            status.own.lag_us = now_us().abs_diff(sent_us);
+            status.last_commit_us = outcomes.commit_time_us.or(status.last_commit_us);
+        });
+        Ok(())
+    }
+
+    /// Tells the writer this reader's floors. Returns whether it listens.
+    fn report(&self) -> bool {
+        self.engine.pool().advance_read_floor();
+        self.engine.txns().settled();
+        let (horizon, applied) = (self.engine.txns().horizon(), self.state.vdl().get());
+        self.state.tell_writer(&ToWriter::Report {
+            applied,
+            read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
+            snapshot: horizon.lsn().get(),
+            xmin: horizon.xmin().get(),
+        })
+    }
+}
+
+fn out_of_order() -> PgError {
+    PgError::new(code::PROTOCOL_VIOLATION, "the writer's stream is out of order")
+}

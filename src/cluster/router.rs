@@ -1,0 +1,391 @@
+//! The router: a thread of `redoubt start` that grants the writer's lease, joins readers to the writer, and hands each
+//! accepted socket to an instance. No byte of a session passes through it, and it never waits for an instance.
+
+use super::MAX_INSTANCES;
+use super::addresses::{Address, Target, Waiting};
+use super::link::{Admission, Link, Order, Request};
+use crate::Start;
+use redoubt_page::Lsn;
+use redoubt_protocol::{Appointment, LeaseCore};
+use redoubt_session::cluster::{Member, Role};
+use redoubt_session::settings::{Parameter, Settings};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::SocketFlags;
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+/// How often leases and waiting clients are looked at when nothing happens.
+const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+/// Clients handed over after one offer; their packets fit the link's buffer.
+const CLIENTS_PER_OFFER: usize = 32;
+
+/// An instance, or `redoubt ctl`.
+struct Peer {
+    link: Link,
+    member: Option<Member>,
+    /// Under which writer it was last given a stream; 0 if never.
+    fed_in_term: u64,
+    has_offer: bool,
+    /// When it asked for a failover that is not done yet.
+    asked_ms: Option<u64>,
+}
+
+#[derive(Default)]
+struct Wishes {
+    reload: AtomicBool,
+    wind_down: AtomicBool,
+    end: AtomicBool,
+}
+
+/// See the module.
+pub(crate) struct Router {
+    addresses: Vec<Address>,
+    /// By a number that is never used again: the name of one run of an instance.
+    peers: BTreeMap<u64, Peer>,
+    last_peer: u64,
+    lease: LeaseCore,
+    /// Counts the writers.
+    term: u64,
+    is_stepping_down: bool,
+    admission: Admission,
+    /// Instances up to this number are `redoubt start`'s own.
+    owned: u16,
+    failover_wait_ms: u64,
+    now_ms: u64,
+    wishes: Arc<Wishes>,
+}
+
+/// The running router. It ends when this is dropped.
+pub(crate) struct RouterHandle(Arc<Wishes>, Option<JoinHandle<()>>);
+
+impl RouterHandle {
+    /// Has all instances read the configuration again.
+    pub(crate) fn reload(&self) {
+        self.0.reload.store(true, Ordering::SeqCst);
+    }
+
+    /// The cluster stops: nobody joins or is appointed any more.
+    pub(crate) fn wind_down(&self) {
+        self.0.wind_down.store(true, Ordering::SeqCst);
+    }
+}
+
+impl Drop for RouterHandle {
+    fn drop(&mut self) {
+        self.0.end.store(true, Ordering::SeqCst);
+        let _panic_was_reported = self.1.take().map(JoinHandle::join);
+    }
+}
+
+impl Router {
+    /// Takes the addresses. Touches nothing in the directory.
+    pub(crate) fn bind(start: &Start, settings: &Settings) -> Result<Self, String> {
+        let port = settings.int(Parameter::Port) as u16;
+        let last = port
+            .checked_add(1 + MAX_INSTANCES)
+            .ok_or("the port is too high to leave room for the instances' own")?;
+        let mut addresses = vec![
+            Address::bind("cluster", port, Target::Writer, settings)?,
+            Address::bind("reader", port + 1, Target::Readers, settings)?,
+        ];
+        for custom in &start.endpoint {
+            if (port..=last).contains(&custom.port) {
+                return Err(format!("{} address: ports {port} to {last} are the cluster's own", custom.name));
+            }
+            addresses.push(Address::bind(
+                &custom.name,
+                custom.port,
+                Target::Chosen(custom.instances.clone()),
+                settings,
+            )?);
+        }
+        let lease_ms = settings.int(Parameter::WriterLease) as u64;
+        let Start { listen, settings: given, segment_pages, .. } = start.clone();
+        Ok(Self {
+            addresses,
+            peers: BTreeMap::new(),
+            last_peer: 0,
+            lease: LeaseCore::new(lease_ms),
+            term: 0,
+            is_stepping_down: false,
+            admission: Admission {
+                id: 0,
+                run: 0,
+                cluster_port: port,
+                lease_ms,
+                listen,
+                settings: given,
+                segment_pages,
+            },
+            owned: start.readers + 1,
+            failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
+            now_ms: 0,
+            wishes: Arc::default(),
+        })
+    }
+
+    pub(crate) fn spawn(mut self, directory: &std::path::Path) -> io::Result<RouterHandle> {
+        let (door, wishes, started) = (Link::listen(directory)?, self.wishes.clone(), Instant::now());
+        let thread = std::thread::Builder::new().name("redoubt-router".into()).spawn(move || {
+            while !self.wishes.end.load(Ordering::SeqCst) {
+                self.listen(&door, started);
+                self.direct();
+                self.route();
+            }
+        })?;
+        Ok(RouterHandle(wishes, Some(thread)))
+    }
+
+    /// Waits for something to happen, and takes one message of each peer.
+    fn listen(&mut self, door: &OwnedFd, started: Instant) {
+        let links = self.peers.values().map(|peer| &peer.link.0);
+        let sockets = links.chain([door]).chain(self.addresses.iter().flat_map(Address::listeners));
+        let mut polled: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
+        let _interrupted = poll(&mut polled, Some(&TICK));
+        // After the messages have arrived: a lease must not count from before it was asked for.
+        self.now_ms = started.elapsed().as_millis() as u64;
+        let is_ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
+        let heard: Vec<u64> =
+            self.peers.keys().zip(&is_ready).filter_map(|(key, is)| is.then_some(*key)).collect();
+        if is_ready[self.peers.len()]
+            && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
+        {
+            self.last_peer += 1;
+            let peer =
+                Peer { link: Link(socket), member: None, fed_in_term: 0, has_offer: false, asked_ms: None };
+            self.peers.insert(self.last_peer, peer);
+        }
+        for key in heard {
+            match self.peers.get(&key).map(|peer| peer.link.receive()) {
+                Some(Ok((request, files))) => self.handle(key, request, files),
+                Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => self.remove(key),
+                Some(Err(error)) => tracing::warn!(%error, "a message to the router was not understood"),
+                None => {}
+            }
+        }
+    }
+
+    fn handle(&mut self, key: u64, request: Request, files: Vec<OwnedFd>) {
+        let is_writer = self.writer() == Some(key);
+        let answer = match request {
+            Request::Join { id } => self.admit(key, id).map_or_else(Order::Refused, Order::Admitted),
+            Request::Heartbeat { sent_ms, member } => return self.on_heartbeat(key, sent_ms, member),
+            Request::Ready => return self.hand_over(key),
+            Request::Evict { reader } if is_writer && reader != key => return self.remove(reader),
+            Request::Session if is_writer && files.len() == 2 => {
+                return self.addresses[0].waiting.push_back(Waiting {
+                    files,
+                    since_ms: self.now_ms,
+                    instance: None,
+                });
+            }
+            Request::Evict { .. } | Request::Session => return,
+            Request::Cancel { pid, secret } => return self.tell_all(&Order::Cancel { pid, secret }),
+            Request::Failover { to } => match self.begin_failover(key, to) {
+                Ok(()) => return,
+                Err(reason) => Order::Refused(reason),
+            },
+            Request::Status => Order::Members(self.members()),
+        };
+        self.tell(key, &answer, &[]);
+    }
+
+    fn admit(&mut self, key: u64, id: Option<u16>) -> Result<Admission, String> {
+        if self.wishes.wind_down.load(Ordering::SeqCst) {
+            return Err("the cluster is stopping".into());
+        }
+        let unused = || (self.owned + 1..=MAX_INSTANCES).find(|id| self.find(*id).is_none());
+        let id = id.or_else(unused).ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?;
+        let member = Member { id, run: key, ..Member::default() };
+        if self.find(id).is_some() {
+            return Err(format!("{} is running already", member.name()));
+        }
+        self.lease.on_joined(id, self.now_ms);
+        self.peers.entry(key).and_modify(|peer| peer.member = Some(member));
+        Ok(Admission { id, run: key, ..self.admission.clone() })
+    }
+
+    fn on_heartbeat(&mut self, key: u64, sent_ms: u64, said: Member) {
+        let Some(member) = self.peers.get_mut(&key).and_then(|peer| peer.member.as_mut()) else { return };
+        let has_new_role = member.role != said.role;
+        *member = Member { id: member.id, run: key, ..said };
+        if self.lease.on_heartbeat(member.id, Lsn::new(member.lsn), self.now_ms) {
+            self.tell(key, &Order::Renewed { sent_ms }, &[]);
+        }
+        if has_new_role {
+            self.tell_all(&Order::Members(self.members()));
+        } else {
+            self.tell(key, &Order::Members(self.members()), &[]);
+        }
+    }
+
+    fn begin_failover(&mut self, key: u64, to: Option<u16>) -> Result<(), String> {
+        let (writer, _) = self.serving_writer().ok_or("a failover is under way")?;
+        let to =
+            to.or_else(|| self.lease.next_writer(self.now_ms)).ok_or("there is no reader to fail over to")?;
+        if !self.serving().any(|(_, member)| member.id == to && member.role == Role::Reader) {
+            return Err(format!("instance-{to} is not a running reader"));
+        }
+        if !self.tell(writer, &Order::StepDown, &[]) {
+            return Err("the writer does not answer".into());
+        }
+        self.lease.prefer(to);
+        self.is_stepping_down = true;
+        self.peers.entry(key).and_modify(|peer| peer.asked_ms = Some(self.now_ms));
+        Ok(())
+    }
+
+    /// Takes out a peer that has ended, or that has no lease.
+    fn remove(&mut self, key: u64) {
+        if let Some(member) = self.peers.remove(&key).and_then(|peer| peer.member) {
+            self.lease.on_ended(member.id);
+        }
+        if let Some(writer) = self.writer() {
+            self.tell(writer, &Order::Release { reader: key }, &[]);
+        }
+    }
+
+    /// Sees to it that there is a writer, and that everybody else follows it.
+    fn direct(&mut self) {
+        if self.wishes.wind_down.load(Ordering::SeqCst) {
+            // Those that wait for a role would not notice otherwise.
+            return self
+                .peers
+                .retain(|_, peer| peer.member.as_ref().is_some_and(|member| member.role != Role::Starting));
+        }
+        if self.wishes.reload.swap(false, Ordering::SeqCst) {
+            self.tell_all(&Order::Reload);
+        }
+        if let Some(appointment) = self.lease.poll(self.now_ms) {
+            self.appoint(appointment);
+        }
+        let writer = self.serving_writer().map(|(key, member)| (key, member.clone()));
+        for peer in self.peers.values_mut() {
+            if peer
+                .asked_ms
+                .take_if(|at| writer.is_some() || self.now_ms > *at + self.failover_wait_ms)
+                .is_some()
+            {
+                let late = Order::Refused("no writer within redoubt.failover_wait_s".into());
+                let _gone =
+                    peer.link.send(&writer.clone().map_or(late, |(_, writer)| Order::Promoted(writer)), &[]);
+            }
+        }
+        let Some((writer, _)) = writer else { return };
+        let unfed = self
+            .instances()
+            .map(|(key, _)| key)
+            .filter(|key| *key != writer && self.peers[key].fed_in_term < self.term);
+        for reader in unfed.collect::<Vec<_>>() {
+            if let Ok((writers, readers)) = UnixStream::pair()
+                && self.tell(writer, &Order::Feed { reader }, &[writers.into()])
+            {
+                // If it cannot be told, the writer finds the stream closed and evicts it.
+                self.tell(reader, &Order::Follow, &[readers.into()]);
+                self.peers.entry(reader).and_modify(|peer| peer.fed_in_term = self.term);
+            }
+        }
+    }
+
+    fn appoint(&mut self, Appointment { writer, deposed }: Appointment) {
+        if let Some(deposed) = deposed {
+            tracing::warn!("the lease of instance-{deposed} has run out");
+            self.find(deposed).and_then(|key| self.peers.remove(&key));
+        }
+        tracing::info!("instance-{writer} is appointed writer");
+        (self.term, self.is_stepping_down) = (self.term + 1, false);
+        let writer = self.find(writer).expect("candidates are peers");
+        let readers = self.peers.iter().filter(|(key, peer)| **key != writer && peer.fed_in_term > 0);
+        if !self.tell(writer, &Order::Lead { readers: readers.map(|(key, _)| *key).collect() }, &[]) {
+            self.remove(writer);
+        }
+    }
+
+    /// Accepts clients, and offers them to instances.
+    fn route(&mut self) {
+        let mut addresses = std::mem::take(&mut self.addresses);
+        let serving: Vec<&Member> = self.serving().map(|(_, member)| member).collect();
+        for address in &mut addresses {
+            address.accept(self.now_ms);
+            address.assign(&serving);
+            address.refuse_before(self.now_ms.saturating_sub(self.failover_wait_ms));
+        }
+        for peer in self.peers.values_mut().filter(|peer| !peer.has_offer) {
+            let Some(member) = &peer.member else { continue };
+            let mut clients = addresses.iter().flat_map(|address| &address.waiting);
+            peer.has_offer = clients.any(|client| client.instance == Some(member.id))
+                && peer.link.send(&Order::Offer, &[]).is_ok();
+        }
+        self.addresses = addresses;
+    }
+
+    fn hand_over(&mut self, key: u64) {
+        let is_serving = self.serving().any(|(serving, _)| serving == key);
+        let Some(Peer { link, member: Some(member), has_offer, .. }) = self.peers.get_mut(&key) else {
+            return;
+        };
+        *has_offer = false;
+        for address in self.addresses.iter_mut().filter(|_| is_serving) {
+            let mut room = CLIENTS_PER_OFFER;
+            address.waiting.retain(|client| {
+                let is_taken = room > 0
+                    && client.instance == Some(member.id)
+                    && link.send(&Order::Client, &client.files).is_ok();
+                room -= usize::from(is_taken);
+                !is_taken
+            });
+        }
+    }
+
+    fn tell(&self, key: u64, order: &Order, files: &[OwnedFd]) -> bool {
+        self.peers.get(&key).is_some_and(|peer| peer.link.send(order, files).is_ok())
+    }
+
+    fn tell_all(&self, order: &Order) {
+        for (key, _) in self.instances() {
+            self.tell(key, order, &[]);
+        }
+    }
+
+    fn instances(&self) -> impl Iterator<Item = (u64, &Member)> {
+        self.peers.iter().filter_map(|(key, peer)| Some((*key, peer.member.as_ref()?)))
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let mut members: Vec<_> = self.instances().map(|(_, member)| member.clone()).collect();
+        members.sort_by_key(|member| member.id);
+        members
+    }
+
+    fn find(&self, id: u16) -> Option<u64> {
+        self.instances().find(|(_, member)| member.id == id).map(|(key, _)| key)
+    }
+
+    /// Who has the lease.
+    fn writer(&self) -> Option<u64> {
+        self.find(self.lease.holder()?)
+    }
+
+    /// Those that take clients now.
+    fn serving(&self) -> impl Iterator<Item = (u64, &Member)> {
+        self.instances().filter(|(_, member)| {
+            let has_lease = self.lease.holder() == Some(member.id);
+            self.lease.is_alive(member.id, self.now_ms)
+                && match member.role {
+                    Role::Starting => false,
+                    Role::Reader => !has_lease,
+                    Role::Writer => has_lease && !self.is_stepping_down,
+                }
+        })
+    }
+
+    fn serving_writer(&self) -> Option<(u64, &Member)> {
+        self.serving().find(|(_, member)| member.role == Role::Writer)
+    }
+}

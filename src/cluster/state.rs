@@ -1,0 +1,193 @@
+//! What the threads of one instance share, and what its sessions may ask of it.
+
+use super::link::{Admission, Link, Request};
+use super::stream::{self, ToWriter};
+use parking_lot::{Condvar, Mutex};
+use redoubt_client::Volume;
+use redoubt_page::Lsn;
+use redoubt_protocol::usable_lease_ms;
+use redoubt_session::Instance;
+use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Role, now_us};
+use redoubt_wire::Host;
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// Why an instance ends its sessions and starts again.
+#[derive(Clone, Debug)]
+pub(super) enum End {
+    /// It is the writer, and another is to be.
+    StepDown,
+    Failed(String),
+}
+
+/// See the module.
+pub(super) struct State {
+    pub(super) admission: Admission,
+    pub(super) link: Link,
+    started: Instant,
+    lease_until_ms: AtomicU64,
+    /// What snapshots see while it is a reader.
+    pub(super) visible: AtomicU64,
+    /// The volume, once it is the writer.
+    pub(super) written: Arc<OnceLock<Volume>>,
+    pub(super) server: OnceLock<(Arc<Instance>, Host)>,
+    /// The stream from the writer.
+    pub(super) stream: Mutex<Option<Arc<UnixStream>>>,
+    /// Held while a message is written to it.
+    writing: Mutex<()>,
+    /// The last question to the writer.
+    pub(super) asked: AtomicU64,
+    pub(super) answered: AtomicU64,
+    status: Mutex<ClusterStatus>,
+    changed: Condvar,
+    pub(super) end: watch::Sender<Option<End>>,
+}
+
+impl State {
+    pub(super) fn new(link: Link, admission: Admission) -> Arc<Self> {
+        let (id, port) = (admission.id, admission.cluster_port + 1 + admission.id);
+        let own = Member { id, run: admission.run, pid: std::process::id(), port, ..Member::default() };
+        Arc::new(Self {
+            admission,
+            link,
+            started: Instant::now(),
+            lease_until_ms: AtomicU64::default(),
+            visible: AtomicU64::default(),
+            written: Arc::default(),
+            server: OnceLock::new(),
+            stream: Mutex::default(),
+            writing: Mutex::default(),
+            asked: AtomicU64::default(),
+            answered: AtomicU64::default(),
+            status: Mutex::new(ClusterStatus { own, ..ClusterStatus::default() }),
+            changed: Condvar::new(),
+            end: watch::Sender::new(None),
+        })
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    pub(super) fn vdl(&self) -> Lsn {
+        self.written.get().map_or_else(|| Lsn::new(self.visible.load(Ordering::Acquire)), Volume::vdl)
+    }
+
+    pub(super) fn has_lease(&self) -> bool {
+        self.now_ms() < self.lease_until_ms.load(Ordering::Acquire)
+    }
+
+    pub(super) fn renew_lease(&self, sent_ms: u64) {
+        self.lease_until_ms.fetch_max(sent_ms + usable_lease_ms(self.admission.lease_ms), Ordering::AcqRel);
+    }
+
+    pub(super) fn heartbeat_interval(&self) -> Duration {
+        Duration::from_millis((self.admission.lease_ms / 8).min(200))
+    }
+
+    pub(super) fn heartbeat(&self) {
+        // Sent under the lock: a role is not overtaken by the one before.
+        let status = self.status.lock();
+        self.tell_router(&Request::Heartbeat { sent_ms: self.now_ms(), member: self.own(&status) });
+    }
+
+    fn own(&self, status: &ClusterStatus) -> Member {
+        let (lsn, at_us) = (self.vdl().get(), now_us());
+        let unapplied = status.receiver.as_ref().filter(|receiver| receiver.received_lsn > lsn);
+        Member {
+            lsn,
+            at_us,
+            lag_us: unapplied.map_or(status.own.lag_us, |receiver| at_us.abs_diff(receiver.sent_us)),
+            connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
+            ..status.own
+        }
+    }
+
+    pub(super) fn take_role(&self, role: Role) {
+        self.update(|status| (status.own.role, status.own.lag_us) = (role, 0));
+        self.heartbeat();
+    }
+
+    /// Changes the status, and has those who wait for a [`Goal`] look again.
+    pub(super) fn update(&self, change: impl FnOnce(&mut ClusterStatus)) {
+        change(&mut self.status.lock());
+        self.changed.notify_all();
+    }
+
+    pub(super) fn tell_router(&self, request: &Request) {
+        // A broken link is noticed by the thread that reads it.
+        let _ = self.link.send(request, &[]);
+    }
+
+    /// Returns whether there is still a stream.
+    pub(super) fn tell_writer(&self, message: &ToWriter) -> bool {
+        let stream = self.stream.lock().clone();
+        let _turn = self.writing.lock();
+        stream.is_some_and(|stream| (&*stream).write_all(&stream::encode(message, &[])).is_ok())
+    }
+
+    /// The first reason counts.
+    pub(super) fn finish(&self, end: End) {
+        self.end.send_modify(|known| *known = known.take().or(Some(end)));
+    }
+
+    /// Runs something that the instance cannot do without: its failure or panic is the instance's end.
+    pub(super) fn spawn(
+        self: &Arc<Self>,
+        name: &str,
+        run: impl FnOnce() -> Result<(), String> + Send + 'static,
+    ) {
+        let state = self.clone();
+        let spawned = std::thread::Builder::new().name(name.into()).stack_size(8 << 20).spawn(move || {
+            let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
+            if let Err(reason) = outcome.unwrap_or_else(|_| Err("a thread has panicked".into())) {
+                state.finish(End::Failed(reason));
+            }
+        });
+        if let Err(error) = spawned {
+            self.finish(End::Failed(format!("could not start threads: {error}")));
+        }
+    }
+}
+
+impl Cluster for State {
+    fn status(&self) -> ClusterStatus {
+        let status = self.status.lock();
+        ClusterStatus { own: self.own(&status), ..status.clone() }
+    }
+
+    fn ask_for_promotion(&self) {
+        self.tell_router(&Request::Failover { to: Some(self.admission.id) });
+    }
+
+    fn forward_cancel(&self, pid: i32, secret: i32) {
+        self.tell_router(&Request::Cancel { pid, secret });
+    }
+
+    fn ask_writer(&self) -> Goal {
+        let question = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
+        // Without a writer it is put to the next one.
+        self.tell_writer(&ToWriter::Question(question));
+        Goal::Answered(question)
+    }
+
+    fn wait(&self, goal: Goal, patience: Duration) -> bool {
+        let is_reached = |status: &ClusterStatus| match goal {
+            Goal::Visible(lsn) => self.vdl() >= lsn,
+            Goal::AppliedByReaders(lsn) => {
+                status.senders.values().all(|sender| sender.applied_lsn >= lsn.get())
+            }
+            Goal::Answered(question) => {
+                self.written.get().is_some() || self.answered.load(Ordering::Acquire) >= question
+            }
+            Goal::Promoted => status.own.role == Role::Writer,
+        };
+        let mut status = self.status.lock();
+        self.changed.wait_while_for(&mut status, |status| !is_reached(status), patience);
+        is_reached(&status)
+    }
+}

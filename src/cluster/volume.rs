@@ -1,0 +1,120 @@
+//! The volume under an instance's engine: read-only until the instance is promoted.
+
+use super::state::State;
+use crate::group_commit::GroupCommit;
+use redoubt_buffer::{Appended, Budget, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_client::{ReadOnlyVolume, Volume};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_page::{Lsn, Page, PageId};
+use redoubt_session::Durability;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// See the module.
+pub(super) struct ReaderVolume {
+    pub(super) state: Arc<State>,
+    pub(super) read_only: Arc<ReadOnlyVolume>,
+    pub(super) read_floor: AtomicU64,
+}
+
+impl ReaderVolume {
+    fn writer(&self) -> PgResult<&dyn PageVolume> {
+        match self.state.written.get() {
+            Some(volume) => Ok(volume),
+            None => Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery")),
+        }
+    }
+}
+
+impl PageVolume for ReaderVolume {
+    fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page> {
+        match self.state.written.get() {
+            Some(volume) => PageVolume::read_page(volume, id, at),
+            None => blocking(|| self.read_only.read_page(id, at)).map_err(report_volume_error),
+        }
+    }
+
+    fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {
+        let pages = match self.state.written.get() {
+            Some(volume) => volume.read_pages(ids, at),
+            None => self.read_only.read_pages(ids, at),
+        };
+        pages.into_iter().map(|page| page.map_err(report_volume_error)).collect()
+    }
+
+    fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
+        self.writer()?.reserve(records, bytes)
+    }
+
+    fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
+        self.writer()?.try_reserve(records, bytes)
+    }
+
+    fn append(
+        &self,
+        budget: Budget,
+        changes: &mut [PageChange],
+        stamp: &mut dyn FnMut(usize, Lsn),
+    ) -> Appended {
+        self.writer().expect("only a writer gives budgets").append(budget, changes, stamp)
+    }
+
+    fn vdl(&self) -> Lsn {
+        self.state.vdl()
+    }
+
+    fn wait_durable_blocking(&self, lsn: Lsn) -> PgResult<()> {
+        self.writer()?.wait_durable_blocking(lsn)
+    }
+
+    fn set_read_floor(&self, lsn: Lsn) {
+        self.read_floor.store(lsn.get(), Ordering::Release);
+        self.state.written.get().into_iter().for_each(|volume| volume.set_read_floor(lsn));
+    }
+
+    fn reserve_pages(&self, up_to: PageId) -> PgResult<()> {
+        self.writer()?.reserve_pages(up_to)
+    }
+}
+
+/// A writer's answers wait for the volume, and leave only while its lease runs.
+pub(super) struct Leased {
+    pub(super) state: Arc<State>,
+    pub(super) commits: OnceLock<GroupCommit>,
+}
+
+impl Leased {
+    async fn wait_as_writer(&self, volume: &Volume, lsn: Lsn) -> PgResult<()> {
+        if lsn > volume.vdl() {
+            self.commits.get_or_init(|| GroupCommit::new(volume.clone())).wait(lsn).await?;
+        }
+        while !self.state.has_lease() {
+            if self.state.end.borrow().is_some() {
+                return Err(PgError::report(
+                    Severity::Fatal,
+                    code::ADMIN_SHUTDOWN,
+                    "this writer's lease has run out",
+                ));
+            }
+            tokio::time::sleep(self.state.heartbeat_interval() / 16).await;
+        }
+        Ok(())
+    }
+}
+
+impl Durability for Leased {
+    fn vdl(&self) -> Lsn {
+        self.state.vdl()
+    }
+
+    fn may_answer(&self) -> bool {
+        self.state.written.get().is_none() || self.state.has_lease()
+    }
+
+    fn wait(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>> {
+        Box::pin(
+            self.wait_as_writer(self.state.written.get().expect("a reader shows only what is durable"), lsn),
+        )
+    }
+}
