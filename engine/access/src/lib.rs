@@ -21,6 +21,7 @@
 //! Transactions, snapshots and locks are `redoubt_txn`'s; everything here takes its `Txn` and `Snapshot`.
 
 mod access_method;
+mod brin;
 mod btree;
 mod engine;
 mod free_blocks;
@@ -31,6 +32,7 @@ mod tuple;
 pub mod value;
 
 pub use access_method::{AccessMethod, IndexKind};
+pub use brin::{Brin, BrinSummary};
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, IndexEntry, IndexVacuum, Inserted, KeyRange, MAX_ENTRY_BYTES, ScanMark,
     Unique,

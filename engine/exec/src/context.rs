@@ -5,7 +5,7 @@ use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
 use crate::spill::Work;
 use crate::triggers::Fired;
-use redoubt_access::{BTree, Engine, Gist, GistColumns, Heap};
+use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap};
 use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -115,6 +115,8 @@ pub(crate) enum OpenIndex {
     Gist(Arc<Gist>, Arc<GistColumns>),
     /// An entry for each key of a row.
     Gin(Arc<BTree>),
+    /// An entry for each range of blocks.
+    Brin(Brin),
 }
 
 impl Storage<'_> {
@@ -123,6 +125,9 @@ impl Storage<'_> {
         Ok(match &index.form {
             IndexForm::Searched(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
             IndexForm::Inverted(_) => OpenIndex::Gin(self.open_index(index.storage)?),
+            &IndexForm::Summarized(pages_per_range) => {
+                OpenIndex::Brin(Brin { tree: self.open_index(index.storage)?, pages_per_range })
+            }
             _ => OpenIndex::BTree(self.open_index(index.storage)?),
         })
     }

@@ -2,7 +2,7 @@
 //! has hash codes instead, which nothing can be had back from.
 
 use redoubt_access::value::{self, Values};
-use redoubt_access::{IndexEntry, gin_keys, gist_key};
+use redoubt_access::{BrinSummary, IndexEntry, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, key, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
@@ -42,7 +42,7 @@ pub fn encode_key<'v>(
     match &index.form {
         IndexForm::Searched(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
         IndexForm::Inverted(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
-        IndexForm::Ordered | IndexForm::Hashed(_) => {}
+        IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Summarized(_) => {}
     }
     for (column, value) in index.columns[..index.key_columns].iter().zip(values) {
         has_null |= value.is_null();
@@ -54,10 +54,28 @@ pub fn encode_key<'v>(
                 let code = hash_code(functions, column, (key_type(column), value), env)?;
                 out.extend_from_slice(&code.to_be_bytes());
             }
+            IndexForm::Summarized(_) => match brin_bound(column, value)? {
+                Some(bound) => BrinSummary::between(bound..=bound).write(out),
+                None => BrinSummary::NULL.write(out),
+            },
             _ => unreachable!("its key is made at once"),
         }
     }
     Ok(Some(has_null))
+}
+
+/// A value as a bound of a block range index; nothing for NULL. Integers of all sizes compare with each other.
+pub(crate) fn brin_bound(column: &IndexColumn, value: &Datum) -> PgResult<Option<u128>> {
+    let value = match value {
+        Datum::Null => return Ok(None),
+        Datum::Int2(small) => &Datum::Int8((*small).into()),
+        Datum::Int4(small) => &Datum::Int8((*small).into()),
+        other => other,
+    };
+    let mut key = Vec::new();
+    encode_column(column, value, &mut key)?;
+    // The first byte only says that it is not NULL.
+    Ok(Some(BrinSummary::bound(&key[1..])))
 }
 
 /// The hash code of a value that is not NULL, by its type's function in the operator family: equal values of several

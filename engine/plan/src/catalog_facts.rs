@@ -18,7 +18,7 @@ pub use statistics::SampledTable;
 use crate::facts::*;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
-use redoubt_catalog::{BTREE, CatalogView, GIN, GIST, HASH, Index, Relation, SPGIST};
+use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, gin_class, gist_class};
 use std::sync::Arc;
@@ -125,6 +125,13 @@ impl<'a> CatalogFacts<'a> {
             }
             // GiST's `consistent`, SP-GiST's `config`.
             GIST | SPGIST => Ok(IndexForm::Searched(self.classes(index, 1, gist_class)?)),
+            BRIN => {
+                const DEFAULT_PAGES_PER_RANGE: u32 = 128;
+                self.classes(index, 1, |symbol| (symbol == "brin_minmax_opcinfo").then_some(()))?;
+                let pages =
+                    index.options.iter().find_map(|text| text.strip_prefix("pages_per_range=")?.parse().ok());
+                Ok(IndexForm::Summarized(pages.unwrap_or(DEFAULT_PAGES_PER_RANGE).max(1)))
+            }
             // `extractValue`.
             GIN => Ok(IndexForm::Inverted(self.classes(index, 2, gin_class)?)),
             method => {

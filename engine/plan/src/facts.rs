@@ -64,6 +64,8 @@ pub enum IndexForm {
     Searched(Arc<[&'static dyn GistClass]>),
     /// Taken apart into keys, each with its rows: gin. The operator classes of the columns.
     Inverted(Arc<[&'static dyn GinClass]>),
+    /// As the least and the greatest of each range of blocks: brin. How many blocks a range has.
+    Summarized(u32),
 }
 
 /// The operator of an exclusion constraint for one key column: rows for which all of them hold exclude each other.
@@ -134,7 +136,7 @@ impl IndexFacts {
 
     /// Whether it is read into bitmaps only, not row by row.
     pub fn gives_bitmaps_only(&self) -> bool {
-        matches!(self.form, IndexForm::Inverted(_))
+        matches!(self.form, IndexForm::Inverted(_) | IndexForm::Summarized(_))
     }
 }
 

@@ -92,6 +92,25 @@ impl BTree {
         Ok(true)
     }
 
+    /// Removes one entry, unless it has gone or a split is in the way.
+    pub(crate) fn remove(&self, key: &[u8], tid: Tid) -> PgResult<()> {
+        let mut full = Vec::new();
+        super::full_key(key, tid, &mut full);
+        let leaf = self.find(&full, 0)?;
+        let mut mtr = self.pool().begin_mtr(1, 256)?;
+        let page = mtr.latch(&leaf.pin);
+        let node = Node::new(mtr.page(page))?;
+        if node.is_deleted() || node.has_incomplete_split() {
+            return Ok(());
+        }
+        let slot = node.lower_bound(&full);
+        if slot < node.end() && node.leaf_key(slot) == full {
+            mtr.change(page, &Op::DeleteItem { slot, shift: true });
+            mtr.commit();
+        }
+        Ok(())
+    }
+
     /// Cleans one leaf, and returns the next.
     fn vacuum_leaf(
         &self,

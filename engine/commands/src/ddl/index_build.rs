@@ -6,8 +6,8 @@
 
 use super::index_pair::Pair;
 use redoubt_access::{
-    BTree, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, RowVersions, Tid, TupleRef,
-    Unique, deform, gin_entries,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, RowVersions, Tid,
+    TupleRef, Unique, deform, gin_entries,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -81,6 +81,15 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
                 let tree = scope.engine().gist(catalog_index.node)?;
                 let entries = fill_searched(tx, (&tree, columns), fillfactor, keys)?;
                 (tree.nblocks(), entries)
+            }
+            &IndexForm::Summarized(pages_per_range) => {
+                let (brin, mut entries) =
+                    (Brin { tree: scope.engine().btree(catalog_index.node)?, pages_per_range }, 0);
+                while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+                    brin.add(pair.tid, pair.payload())?;
+                    count_entry(tx, &mut entries)?;
+                }
+                (brin.tree.nblocks(), entries)
             }
             _ => {
                 let tree = scope.engine().btree(catalog_index.node)?;
@@ -271,6 +280,8 @@ fn collect_keys(
 ) -> PgResult<Counted> {
     let mut counted = Counted { live: 0, broken: false };
     let mut seen = 0_u64;
+    // Of a block range index: the summary of the range that is being read.
+    let mut range: Option<Pair> = None;
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(row) = rows.next_row()? {
         seen += 1;
@@ -290,9 +301,20 @@ fn collect_keys(
             |key| keys.push(Pair::new(key, &payload, row.root, (row.live, has_null)), &mut Pair::order);
         match maker.index.form {
             IndexForm::Inverted(_) => gin_entries(&newest).try_for_each(push)?,
+            IndexForm::Summarized(pages) => {
+                match range.take() {
+                    Some(same) if same.tid.block / pages == row.root.block / pages => {
+                        newest = Brin::unite(same.payload(), &newest)?
+                    }
+                    Some(ended) => keys.push(ended, &mut Pair::order)?,
+                    None => {}
+                }
+                range = Some(Pair::new(&[], &newest, row.root, (true, false)));
+            }
             _ => push(&newest)?,
         }
     }
+    range.map(|last| keys.push(last, &mut Pair::order)).transpose()?;
     Ok(counted)
 }
 

@@ -5,7 +5,7 @@
 //! transaction numbers have 64 bits), no statement runs in parallel workers. Values that would ask for more are refused
 //! with 0A000.
 
-use redoubt_catalog::{GIN, GIST, HASH, SPGIST};
+use redoubt_catalog::{BRIN, GIN, GIST, HASH, SPGIST};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, parse_bool};
 use redoubt_sql::tree::DefElem;
@@ -61,6 +61,9 @@ const GIST_OPTIONS: &[(&str, Kind)] =
 /// Entries go straight into the tree: the pending list is always empty, and so within any limit.
 const GIN_OPTIONS: &[(&str, Kind)] =
     &[("fastupdate", Kind::Bool), ("gin_pending_list_limit", Kind::Int(64, i32::MAX as i64))];
+/// Every range is summarized at all times, with `autosummarize` or without.
+const BRIN_OPTIONS: &[(&str, Kind)] =
+    &[("pages_per_range", Kind::Int(1, 131_072)), ("autosummarize", Kind::Bool)];
 const FILL_OPTION: &[(&str, Kind)] = &[("fillfactor", Kind::Int(10, 100))];
 
 /// Parameters that TOAST tables have as well.
@@ -91,6 +94,7 @@ pub(crate) fn index_options(
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let known = match method {
         HASH | SPGIST => FILL_OPTION,
+        BRIN => BRIN_OPTIONS,
         GIN => GIN_OPTIONS,
         GIST => GIST_OPTIONS,
         _ => BTREE_OPTIONS,

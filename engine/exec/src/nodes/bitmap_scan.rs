@@ -3,15 +3,19 @@
 use super::index_scan;
 use crate::bitmap::{Bitmap, Page, slots};
 use crate::exec::Exec;
+use crate::index_key::brin_bound;
 use crate::node::Node;
 use crate::table::TableReader;
-use redoubt_access::{BTreeScan, Direction, FetchBuf, GinSearch, GistSearch, HeapScan, Tid};
+use redoubt_access::{
+    BTreeScan, Brin, BrinSummary, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Tid,
+};
 use redoubt_error::PgResult;
 use redoubt_functions::GinClass;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::IndexForm;
 use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use std::sync::Arc;
 
 pub(crate) struct BitmapScanState {
     id: NodeId,
@@ -95,40 +99,14 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     let bitmap = match &plan.nodes[id.index()].kind {
         NodeKind::BitmapIndexScan(node) => {
             let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
-            if let IndexForm::Inverted(classes) = &node.index.form {
-                let found = search_inverted(x, node, classes, &mut bitmap)?;
-                x.note_loop(id, found);
-                return Ok(bitmap);
-            }
-            let mut found = 0;
-            if let IndexForm::Searched(columns) = &node.index.form {
-                if let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions)? {
-                    let tree = x.ctx.storage.open_gist(node.index.storage)?;
-                    let mut search = GistSearch::new(tree, columns.clone(), conditions);
-                    while let Some(tid) = search.next_tid()? {
-                        bitmap.insert(tid);
-                        found += 1;
-                        x.ctx.check_for_interrupts()?;
-                    }
+            let found = match &node.index.form {
+                IndexForm::Ordered | IndexForm::Hashed(_) => search_btree(x, node, &mut bitmap)?,
+                IndexForm::Searched(columns) => search_gist(x, node, columns, &mut bitmap)?,
+                IndexForm::Inverted(classes) => search_gin(x, node, classes, &mut bitmap)?,
+                IndexForm::Summarized(pages_per_range) => {
+                    search_brin(x, node, *pages_per_range, &mut bitmap)?
                 }
-                x.note_loop(id, found);
-                return Ok(bitmap);
-            }
-            let mut scan = None;
-            for range in index_scan::ranges(x, &node.index, &node.conditions)? {
-                match &mut scan {
-                    None => {
-                        scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range));
-                    }
-                    Some(scan) => scan.rescan(range),
-                }
-                let scan = scan.as_mut().expect("just made");
-                while let Some(entry) = scan.next(Direction::Forward)? {
-                    bitmap.insert(entry.tid);
-                    found += 1;
-                    x.ctx.check_for_interrupts()?;
-                }
-            }
+            };
             x.note_loop(id, found);
             return Ok(bitmap);
         }
@@ -158,8 +136,45 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     Ok(bitmap)
 }
 
-/// Adds the rows that an inverted index finds, and counts them.
-fn search_inverted<'a>(
+/// Adds the rows that a B-tree finds, and counts them.
+fn search_btree<'a>(x: &mut Exec<'a>, node: &'a BitmapIndexScan, bitmap: &mut Bitmap) -> PgResult<u64> {
+    let (mut scan, mut found) = (None, 0);
+    for range in index_scan::ranges(x, &node.index, &node.conditions)? {
+        match &mut scan {
+            None => scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),
+            Some(scan) => scan.rescan(range),
+        }
+        let scan = scan.as_mut().expect("just made");
+        while let Some(entry) = scan.next(Direction::Forward)? {
+            bitmap.insert(entry.tid);
+            found += 1;
+            x.ctx.check_for_interrupts()?;
+        }
+    }
+    Ok(found)
+}
+
+/// The same for a GiST index.
+fn search_gist<'a>(
+    x: &mut Exec<'a>,
+    node: &'a BitmapIndexScan,
+    columns: &Arc<GistColumns>,
+    bitmap: &mut Bitmap,
+) -> PgResult<u64> {
+    let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions)? else { return Ok(0) };
+    let mut search =
+        GistSearch::new(x.ctx.storage.open_gist(node.index.storage)?, columns.clone(), conditions);
+    let mut found = 0;
+    while let Some(tid) = search.next_tid()? {
+        bitmap.insert(tid);
+        found += 1;
+        x.ctx.check_for_interrupts()?;
+    }
+    Ok(found)
+}
+
+/// The same for an inverted index.
+fn search_gin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
     classes: &[&dyn GinClass],
@@ -187,6 +202,46 @@ fn search_inverted<'a>(
         x.ctx.check_for_interrupts()?;
     }
     Ok(found)
+}
+
+/// Adds the pages that a block range index finds.
+fn search_brin<'a>(
+    x: &mut Exec<'a>,
+    node: &'a BitmapIndexScan,
+    pages_per_range: u32,
+    bitmap: &mut Bitmap,
+) -> PgResult<u64> {
+    /// What EXPLAIN counts for a page, as in PostgreSQL.
+    const ROWS_PER_PAGE: u64 = 10;
+    const EQUAL: u8 = 3;
+    let mut wanted = Vec::with_capacity(node.conditions.len());
+    for condition in &node.conditions {
+        let values = match &condition.test {
+            IndexTest::IsNull => BrinSummary::NULL,
+            IndexTest::NotNull | IndexTest::AnyOf { .. } => BrinSummary::between(0..=u128::MAX),
+            IndexTest::Compare { strategy, value, .. } => {
+                let Some(bound) = brin_bound(&node.index.columns[condition.column], x.value(value)?)? else {
+                    return Ok(0);
+                };
+                // Even `<` and `>` include the bound, which other values may share.
+                BrinSummary::between(match *strategy {
+                    ..EQUAL => 0..=bound,
+                    EQUAL => bound..=bound,
+                    _ => bound..=u128::MAX,
+                })
+            }
+        };
+        wanted.push((condition.column, values));
+    }
+    let storage = x.ctx.storage;
+    let (end, mut pages) = (storage.relations.open(node.relid)?.heap.nblocks(), 0);
+    Brin { tree: storage.open_index(node.index.storage)?, pages_per_range }.search(&wanted, |blocks| {
+        let blocks = blocks.start..blocks.end.min(end);
+        pages += blocks.len() as u64;
+        bitmap.insert_pages(blocks);
+        x.ctx.check_for_interrupts()
+    })?;
+    Ok(pages * ROWS_PER_PAGE)
 }
 
 impl Node for BitmapScanState {

@@ -61,6 +61,9 @@ impl LevelPlanner<'_, '_> {
         let (bounds, scans) = if index.is_ordered() { bounding(conditions) } else { searching(conditions) };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
         let selectivity = self.clauses_selectivity(&all)?;
+        if let IndexForm::Summarized(pages_per_range) = index.form {
+            return self.brin_cost(base, index, conditions, (pages_per_range, selectivity));
+        }
         let whole_key = index.unique && equality_columns(&bounds) == index.key_columns && scans == 1.0;
         let tuples = if whole_key {
             1.0
@@ -99,7 +102,7 @@ impl LevelPlanner<'_, '_> {
             // Hash codes lead to their page at once, as PostgreSQL reckons.
             IndexForm::Hashed(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
             IndexForm::Ordered => self.index_correlation(base, index)?,
-            IndexForm::Searched(_) => 0.0,
+            IndexForm::Searched(_) | IndexForm::Summarized(_) => 0.0,
             IndexForm::Inverted(ref classes) => {
                 // Each key costs what one scan does; without any, the whole table is read.
                 let lookups = self.gin_lookups(classes, conditions)?;
@@ -117,6 +120,31 @@ impl LevelPlanner<'_, '_> {
         startup += descent;
         total += scans * descent;
         Ok(IndexCost { startup, total, selectivity, correlation })
+    }
+
+    /// A block range index is read whole. The less a column follows the table's order, the more ranges match.
+    fn brin_cost(
+        &self,
+        base: &BaseRel,
+        index: &IndexFacts,
+        conditions: &[IndexClause],
+        (pages_per_range, selectivity): (u32, f64),
+    ) -> PgResult<IndexCost> {
+        let settings = self.builder.ctx.settings;
+        let mut correlation = f64::EPSILON;
+        for attno in conditions
+            .iter()
+            .map(|condition| index.columns[condition.column].attno)
+            .filter(|attno| *attno > 0)
+        {
+            let known = self.statistics(base.range, attno, false)?.and_then(|stats| stats.correlation);
+            correlation = correlation.max(known.unwrap_or(0.0).abs());
+        }
+        let ranges = (base.pages / f64::from(pages_per_range)).ceil().max(1.0);
+        let matching = ((ranges * selectivity).ceil() / correlation).min(ranges);
+        let total =
+            f64::from(index.pages) * settings.random_page_cost + ranges * settings.cpu_index_tuple_cost;
+        Ok(IndexCost { startup: total, total, selectivity: matching / ranges, correlation })
     }
 
     /// How many keys of an inverted index are looked up; nothing if the conditions rule out no row by its keys.

@@ -150,12 +150,14 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         // Only an order needs values of one kind; else the operator family says what goes together.
-        if index.is_ordered() && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid)) {
+        if matches!(index.form, IndexForm::Ordered | IndexForm::Summarized(_))
+            && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid))
+        {
             return Ok(None);
         }
         let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
         Ok(strategy.and_then(|strategy| match &index.form {
-            IndexForm::Ordered => u8::try_from(strategy).ok(),
+            IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
             // A hash family has one operator.
             IndexForm::Hashed(_) => Some(EQUAL),
             // Every family has numbers of its own.

@@ -64,6 +64,7 @@ pub(super) fn enter(
     let tree = match &target.indexes[at] {
         OpenIndex::BTree(tree) => tree,
         OpenIndex::Gist(tree, columns) => return tree.insert(columns, key, tid, 0).map(|()| None),
+        OpenIndex::Brin(brin) => return brin.add(tid, key).map(|()| None),
         OpenIndex::Gin(tree) => {
             for key in gin_entries(key) {
                 x.ctx.check_for_interrupts()?;
