@@ -15,6 +15,8 @@ use excerpts::Excerpts;
 use redoubt_error::PgResult;
 use std::ops::Range;
 
+const MAX_MARK_BYTES: usize = 32_767;
+
 /// One call's configuration, query and options.
 pub(crate) struct Headliner<'a> {
     ctx: &'a CallContext<'a>,
@@ -101,6 +103,10 @@ impl<'a> Headliner<'a> {
                 }
                 _ => return Err(invalid(format!("unrecognized headline parameter: \"{name}\""))),
             }
+        }
+        let marks = [("StartSel", &start_mark), ("StopSel", &stop_mark), ("FragmentDelimiter", &delimiter)];
+        if let Some((name, _)) = marks.iter().find(|(_, mark)| mark.len() > MAX_MARK_BYTES) {
+            return Err(invalid(format!("value for \"{name}\" is too long")));
         }
         let count =
             |value: i32, name| usize::try_from(value).map_err(|_| invalid(format!("{name} should be >= 0")));

@@ -152,6 +152,7 @@ fn places(positions: Vec<i32>, negated: bool, width: i32) -> Found {
     }
 }
 
+#[recursive::recursive]
 fn find(document: &impl Document, node: &Node) -> Found {
     match node {
         Node::Word(word) => document.find(word),

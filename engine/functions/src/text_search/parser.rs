@@ -9,6 +9,12 @@ mod markup;
 
 use crate::text::unicode::Letters;
 use std::collections::VecDeque;
+use unicode_normalization::char::is_combining_mark;
+
+/// The spacing marks at which PostgreSQL ends a word.
+const PARTING_MARKS: &str = "\u{1715}\u{1734}\u{1BF2}\u{1BF3}\u{1CE1}\u{1CF7}\u{302E}\u{302F}\u{A9C0}\
+    \u{ABEC}\u{111C0}\u{11235}\u{1134D}\u{116B6}\u{1193D}\u{1D165}\u{1D166}\
+    \u{1D16D}\u{1D16E}\u{1D16F}\u{1D170}\u{1D171}\u{1D172}";
 
 macro_rules! kinds {
     ($($kind:ident = $number:literal, $alias:literal, $description:literal;)*) => {
@@ -206,7 +212,7 @@ impl<'a> Tokens<'a> {
 
     /// A combining mark continues a word but begins none.
     fn is_in_word(&self, c: char) -> bool {
-        self.is_alphanumeric(c) || !c.is_ascii() && unicode_normalization::char::is_combining_mark(c)
+        self.is_alphanumeric(c) || !c.is_ascii() && is_combining_mark(c) && !PARTING_MARKS.contains(c)
     }
 
     fn is_space(&self, c: char) -> bool {

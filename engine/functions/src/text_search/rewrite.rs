@@ -13,7 +13,6 @@ use std::cmp::{Ordering, Reverse};
 const MAX_NODES: usize = 1 << 20;
 
 /// Operands stand from right to left.
-#[derive(Clone)]
 enum Term {
     Word(QueryWord),
     /// No `Join` is `!`.
@@ -21,6 +20,7 @@ enum Term {
 }
 
 impl Term {
+    #[recursive::recursive]
     fn of(node: &Node) -> Term {
         match node {
             Node::Word(word) => Term::Word(word.clone()),
@@ -31,6 +31,7 @@ impl Term {
         }
     }
 
+    #[recursive::recursive]
     fn into_node(self) -> Option<Node> {
         match self {
             Term::Word(word) => Some(Node::Word(word)),
@@ -44,11 +45,13 @@ impl Term {
     }
 
     /// No less than the height of its node.
+    #[recursive::recursive]
     fn height(&self) -> usize {
         let Term::Operator(_, operands) = self else { return 0 };
         operands.iter().map(Term::height).max().unwrap_or(0) + operands.len().max(2) - 1
     }
 
+    #[recursive::recursive]
     fn flattened(self) -> Term {
         let Term::Operator(join, mut pending) = self else { return self };
         let mut operands = Vec::new();
@@ -62,6 +65,7 @@ impl Term {
         Term::Operator(join, operands)
     }
 
+    #[recursive::recursive]
     fn sorted(self) -> Term {
         let Term::Operator(join, operands) = self else { return self };
         let mut operands: Vec<Term> = operands.into_iter().map(Term::sorted).collect();
@@ -72,6 +76,7 @@ impl Term {
     }
 
     /// Weights and prefixes do not count.
+    #[recursive::recursive]
     fn order(&self, other: &Term) -> Ordering {
         let rank = |join: &Option<Join>| match join {
             Some(Join::Phrase(distance)) => (0, Reverse(*distance)),
@@ -115,6 +120,7 @@ impl Rule<'_> {
     }
 
     /// What has been put in is not searched again. An operator goes with its last operand.
+    #[recursive::recursive]
     fn apply(&mut self, term: Term) -> PgResult<Option<Term>> {
         if term.order(&self.target).is_eq() {
             return self.substitute();
@@ -187,6 +193,7 @@ fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResu
 }
 
 /// The part of a query that names words which must be there.
+#[recursive::recursive]
 fn required(node: &Node) -> Option<Node> {
     match node {
         Node::Word(_) => Some(node.clone()),

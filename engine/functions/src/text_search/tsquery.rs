@@ -252,6 +252,7 @@ pub(crate) fn bad_distance() -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
+#[recursive::recursive]
 fn write(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
     match node {
         Node::Word(word) => {
@@ -367,6 +368,7 @@ impl Node {
         }
     }
 
+    #[recursive::recursive]
     fn from_bytes(reader: &mut BinaryReader<'_>, depth: usize) -> PgResult<Self> {
         let malformed = |what: &str| {
             PgError::new(code::INVALID_BINARY_REPRESENTATION, format!("invalid tsquery: {what}"))

@@ -52,6 +52,7 @@ fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgRe
 }
 
 /// Replaces each word of a query by what it means.
+#[recursive::recursive]
 fn expand(ctx: &CallContext<'_>, config: Oid, node: &Node) -> PgResult<Draft> {
     match node {
         Node::Word(word) => words(ctx, config, word, Join::Phrase(1)),
@@ -67,6 +68,7 @@ struct Cleaned {
     behind: u16,
 }
 
+#[recursive::recursive]
 fn cleaned(draft: Draft) -> Cleaned {
     let (by, left, right) = match draft {
         Draft::Stop => return Cleaned { node: None, before: 0, behind: 0 },
@@ -149,8 +151,8 @@ struct WebSearch<'a, 'c> {
     rest: &'a str,
 }
 
-fn is_operator(c: char) -> bool {
-    matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
+fn is_skipped(c: char) -> bool {
+    is_c_space(c) || matches!(c, '!' | '&' | '|' | '(' | ')' | '<')
 }
 
 impl WebSearch<'_, '_> {
@@ -175,7 +177,7 @@ impl WebSearch<'_, '_> {
 
     /// A word or a phrase; nothing at the end.
     fn operand(&mut self) -> PgResult<Option<Draft>> {
-        let rest = self.rest.trim_start_matches(|c: char| is_c_space(c) || is_operator(c) || c == '-');
+        let rest = self.rest.trim_start_matches(|c: char| is_skipped(c) || c == '-');
         let negations = self.rest[..self.rest.len() - rest.len()].matches('-').count();
         self.rest = rest;
         (0..negations).try_fold(self.positive()?, |operand, _| not(operand.unwrap_or(Draft::Stop)).map(Some))
@@ -188,7 +190,7 @@ impl WebSearch<'_, '_> {
             text = &rest[..end.unwrap_or(rest.len())];
             self.rest = end.map_or("", |end| &rest[end + 1..]);
         } else {
-            let ends = |c: char| is_c_space(c) || is_operator(c) || c == '"';
+            let ends = |c: char| is_skipped(c) || c == '"';
             // A colon ends a word as well, but does not make an empty one.
             let end = self.rest.char_indices().find(|(at, c)| ends(*c) || (*c == ':' && *at > 0));
             let end = end.map_or(self.rest.len(), |(at, _)| at);
@@ -202,7 +204,7 @@ impl WebSearch<'_, '_> {
 
     /// Whether `or` stands here as a word of its own, with something behind it.
     fn is_at_or(&self) -> bool {
-        let rest = self.rest.trim_start_matches(is_c_space);
+        let rest = self.rest.trim_start_matches(is_skipped);
         let Some(behind) = rest.get(..2).filter(|word| word.eq_ignore_ascii_case("or")).map(|_| &rest[2..])
         else {
             return false;
@@ -214,7 +216,7 @@ impl WebSearch<'_, '_> {
     fn takes_or(&mut self) -> bool {
         let is_or = self.is_at_or();
         if is_or {
-            self.rest = &self.rest.trim_start_matches(is_c_space)[2..];
+            self.rest = &self.rest.trim_start_matches(is_skipped)[2..];
         }
         is_or
     }
