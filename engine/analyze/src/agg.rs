@@ -75,6 +75,7 @@ fn refused_place(place: Place, placed: Placed) -> Option<&'static str> {
         Place::CopyWhere => "COPY FROM WHERE conditions",
         Place::MergeWhen => "MERGE WHEN conditions",
         Place::TriggerWhen => "trigger WHEN conditions",
+        Place::Policy => "policy expressions",
     })
 }
 

@@ -78,6 +78,8 @@ pub enum Place {
     MergeWhen,
     /// WHEN of a trigger.
     TriggerWhen,
+    /// USING and WITH CHECK of a policy.
+    Policy,
     /// Anything else: no restriction.
     Other,
 }

@@ -180,6 +180,7 @@ impl Analyzer<'_> {
             Place::CopyWhere => "COPY FROM WHERE conditions",
             Place::MergeWhen => "MERGE WHEN conditions",
             Place::TriggerWhen => "trigger WHEN conditions",
+            Place::Policy => "policy expressions",
         };
         Err(PgError::new(
             code::FEATURE_NOT_SUPPORTED,

@@ -81,14 +81,12 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// Tables whose rows are elsewhere, or not for everybody to see, where that is not built.
+    /// Tables whose rows are elsewhere, where that is not built.
     pub(crate) fn refuse_unbuilt(&self, relation: &Relation, position: usize) -> PgResult<()> {
-        let what = match relation.kind {
-            'f' => "a foreign table",
-            _ if relation.class.relrowsecurity => "a table with row-level security",
-            _ => return Ok(()),
-        };
-        Err(PgError::unsupported(format!("access to {what}")).at(Some(position)))
+        match relation.kind {
+            'f' => Err(PgError::unsupported("access to a foreign table").at(Some(position))),
+            _ => Ok(()),
+        }
     }
 
     fn range_subquery(

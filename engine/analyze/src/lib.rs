@@ -42,6 +42,7 @@ mod references;
 mod relation;
 mod renamed;
 mod routine;
+mod row_security;
 mod sample;
 mod scope;
 mod select;
@@ -70,9 +71,10 @@ pub use deparse::{DeparseContext, deparse_expr, deparse_over_rows, deparse_query
 pub use domain::domain_shape;
 
 pub use params::Params;
-pub use references::{References, references_of, references_of_query};
+pub use references::{References, references_of, references_of_policy, references_of_query};
 pub use renamed::rename_in_query;
 pub use routine::{analyze_call, call_parameter_types, coerce_results, output_types};
+pub use row_security::{RowSecurity, is_under_policies};
 pub use statement::{
     AnalyzeContext, CalledFunction, analyze_statement, resolve_collation, resolve_function, resolve_operator,
     resolve_type_name,

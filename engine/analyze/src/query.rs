@@ -9,6 +9,7 @@ use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
 pub use crate::query_expr::*;
+pub use crate::row_security::{CheckedRow, PolicyCheck};
 
 /// What a statement does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,8 @@ pub struct Query {
     pub merge: Vec<MergeStep>,
     /// What views with CHECK OPTION demand of new rows, in the order in which it is checked.
     pub view_checks: Vec<ViewCheck>,
+    /// What row security demands of the rows that are written, in the order in which it is checked.
+    pub policy_checks: Vec<PolicyCheck<Expr>>,
     /// GROUP BY items (`SortGroupClause`s over target entries), flattened.
     pub group_by: Vec<SortGroup>,
     /// Expanded grouping sets, each a list of indexes into `group_by`; `None` for plain GROUP BY.
@@ -128,6 +131,9 @@ pub struct RangeTblEntry {
     pub lateral: bool,
     /// A view with `security_barrier`: conditions from outside must not be tried on rows it would hide.
     pub security_barrier: bool,
+    /// Conditions of policies and barrier views on a table's rows. Each is tested before those after it, and before any
+    /// condition of the query that could leak a value.
+    pub security_quals: Vec<Expr>,
     /// Named in FROM (or the target of DML), as opposed to made by the analyzer.
     pub in_from_clause: bool,
     /// Privileges the statement needs on it; a relation only.

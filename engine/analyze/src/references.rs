@@ -75,6 +75,26 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
     found
 }
 
+/// Everything that a policy's condition names: columns of its table, and what its subqueries read.
+pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
+    let mut found = Vec::new();
+    visit::visit(expr, 0, &mut |node, depth| {
+        match node {
+            Expr::Var(var) if var.levels_up == depth && var.attno > 0 => {
+                found.push(ObjectAddress::column(table, var.attno))
+            }
+            _ if depth > 0 => {}
+            Expr::SubLink(link) => {
+                found.extend(link.tests.iter().map(|test| called(&test.call.form, test.call.proc_oid)));
+                found.extend(references_of_query(&link.query));
+            }
+            node => note(node, &mut found),
+        }
+        true
+    });
+    found
+}
+
 /// What one node names, columns apart.
 fn note(node: &Expr, found: &mut Vec<ObjectAddress>) {
     found.extend(visit::own_calls(node).map(|call| called(&call.form, call.proc_oid)));

@@ -140,6 +140,7 @@ impl Analyzer<'_> {
             columns,
             lateral: false,
             security_barrier: false,
+            security_quals: Vec::new(),
             in_from_clause: true,
             required_perms: Perms::default(),
             selected_columns: Vec::new(),

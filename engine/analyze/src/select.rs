@@ -188,6 +188,7 @@ impl Analyzer<'_> {
             set_operation: None,
             constraint_deps: Vec::new(),
             view_checks: Vec::new(),
+            policy_checks: Vec::new(),
         }
     }
 

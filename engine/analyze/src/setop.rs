@@ -381,6 +381,7 @@ pub(crate) fn wrap(query: Query) -> Query {
         columns: shown.iter().map(|(_, ty)| *ty).collect(),
         lateral: false,
         security_barrier: false,
+        security_quals: Vec::new(),
         in_from_clause: true,
         required_perms: Default::default(),
         selected_columns: Vec::new(),
@@ -426,5 +427,6 @@ fn placeholder() -> Query {
         set_operation: None,
         constraint_deps: Vec::new(),
         view_checks: Vec::new(),
+        policy_checks: Vec::new(),
     }
 }

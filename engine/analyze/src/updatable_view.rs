@@ -64,7 +64,7 @@ impl Analyzer<'_> {
         command: CommandType,
         cascades: &mut bool,
     ) -> PgResult<(Step, Arc<Relation>)> {
-        check_mechanics(&view, command)?;
+        check_mechanics(&view)?;
         let mut query = self.view_query(&view)?;
         if let Some(reason) = not_updatable(&query) {
             return Err(cannot(&view, command).detail(reason));
@@ -192,7 +192,12 @@ impl Analyzer<'_> {
                     .view_checks
                     .insert(0, ViewCheck { view: step.view.name.clone(), condition: quals.clone() });
             }
-            if query.command != CommandType::Insert {
+            if query.command == CommandType::Insert {
+                continue;
+            }
+            if step.view.boolean_option("security_barrier") == Some(true) {
+                query.rtable[target.base_rt].security_quals.insert(0, quals);
+            } else {
                 query.jointree.quals = Some(match query.jointree.quals.take() {
                     None => quals,
                     Some(own) => Expr::And(vec![own, quals]),
@@ -266,7 +271,7 @@ fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], row_type: Col
 
 /// Gives references to one entry of the range table another number. Where they stood was in the view's text, which
 /// means nothing in the statement's.
-fn renumber(expr: &mut Expr, from: usize, to: usize) {
+pub(crate) fn renumber(expr: &mut Expr, from: usize, to: usize) {
     visit::rewrite(expr, 0, &mut |node, depth| {
         if let Expr::Var(var) = node
             && var.rt == from
@@ -296,15 +301,12 @@ pub(crate) fn is_invoker(view: &Relation) -> bool {
 }
 
 /// Ways of changing a view that are not built.
-fn check_mechanics(view: &Relation, command: CommandType) -> PgResult<()> {
+fn check_mechanics(view: &Relation) -> PgResult<()> {
     if view.rules.iter().any(|rule| &*rule.rulename != RETURN_RULE && rule.ev_enabled != 'D') {
         return Err(PgError::unsupported("a rewrite rule"));
     }
     if !view.triggers.is_empty() {
         return Err(PgError::unsupported("a trigger on a view"));
-    }
-    if command != CommandType::Insert && view.boolean_option("security_barrier") == Some(true) {
-        return Err(PgError::unsupported("changing a view with security_barrier"));
     }
     Ok(())
 }

@@ -59,13 +59,17 @@ impl Analyzer<'_> {
 
 /// What a view reads, it reads with its owner's privileges, unless it says otherwise.
 pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
-    if is_invoker(view) {
-        return;
+    if !is_invoker(view) {
+        read_as(view.owner, query);
     }
+}
+
+/// Lets a role's privileges count for all that a query reads outside of views.
+pub(crate) fn read_as(role: Oid, query: &mut Query) {
     visit::each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
             if entry.perms_relid != 0 && entry.check_as_user == 0 {
-                entry.check_as_user = view.owner;
+                entry.check_as_user = role;
             }
         }
     });

@@ -130,6 +130,7 @@ macro_rules! walkers {
                     RteKind::Cte { outer, .. } => outer.$iter().for_each(|column| $expr(column, depth, f)),
                     RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded => {}
                 }
+                entry.security_quals.$iter().for_each(|qual| $expr(qual, depth, f));
                 if let Some(sample) = entry.sample.$as_option() {
                     sample.args.$iter().for_each(|arg| $expr(arg, depth, f));
                 }
@@ -140,6 +141,7 @@ macro_rules! walkers {
             query.target_list.$iter().for_each(|entry| $expr($($r)+ entry.expr, depth, f));
             query.returning.$iter().for_each(|entry| $expr($($r)+ entry.expr, depth, f));
             query.view_checks.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
+            query.policy_checks.$iter().for_each(|check| $expr($($r)+ check.condition, depth, f));
             query.jointree.items.$iter().for_each(|item| $from_item(item, depth, f));
             for expr in [
                 query.jointree.quals.$as_option(),

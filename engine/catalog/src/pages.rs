@@ -1,14 +1,13 @@
 //! Catalog rows on pages: heaps and btrees under a transaction.
 
 use crate::ddl::{ObjectAddress, class};
-use crate::index_oids as index;
 use crate::invalidation::keys_of_row;
 use crate::nodes::{NODES_PER_DATABASE, system_node};
-use crate::page_index;
-use crate::rows::{PgAttrdef, PgRewrite, PgTrigger};
+use crate::rows::{PgAttrdef, PgPolicy, PgRewrite, PgTrigger};
 use crate::store::{RowId, Store, Visit, WriteStore};
 use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
+use crate::{index_oids as index, page_index};
 use redoubt_access::{
     Direction, Engine, Heap, HeapScan, IndexKind, InsertOptions, TableId, Tid, TmResult, UpdateOptions,
     deform, form_tuple,
@@ -83,6 +82,7 @@ impl<'a> PageStore<'a> {
                 view.probe::<PgRewrite>(index::REWRITE_OID, &key)?.pop().map(|row| row.ev_class)
             }
             class::TRIGGER => view.probe::<PgTrigger>(index::TRIGGER_OID, &key)?.pop().map(|row| row.tgrelid),
+            class::POLICY => view.probe::<PgPolicy>(index::POLICY_OID, &key)?.pop().map(|row| row.polrelid),
             class::ATTRDEF => view.probe::<PgAttrdef>(index::ATTRDEF_OID, &key)?.pop().map(|row| row.adrelid),
             _ => None,
         }

@@ -3,6 +3,7 @@
 use crate::context::{ExecContext, OpenTable};
 use crate::exec::Exec;
 use crate::interpret::is_true;
+use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::ModifyTable;
@@ -33,6 +34,19 @@ impl<'a> Exec<'a> {
             }
         }
         self.check_partition(node, &table.name).map_err(|error| error.table(&*table.schema, &*table.name))
+    }
+
+    /// What row security demands of a row.
+    ///
+    /// # Errors
+    /// `42501`, and those of the expressions.
+    pub(crate) fn check_policies(&mut self, node: &'a ModifyTable, row: CheckedRow) -> PgResult<()> {
+        for check in node.policy_checks.iter().filter(|check| check.row == row) {
+            if !is_true(self.value(&check.condition)?) {
+                return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, &*check.message));
+            }
+        }
+        Ok(())
     }
 
     /// WITH CHECK OPTION, when the row is in its place.
@@ -95,6 +109,9 @@ impl<'a> Exec<'a> {
         // In one table of several, columns are shown as the statement's target has them.
         let rules = node.named.as_ref().unwrap_or(&node.rules);
         let relations = self.ctx.storage.relations;
+        if relations.is_under_policies(rules.relid)? {
+            return Ok(None);
+        }
         let may_read_all = relations.may_read(rules.relid, &[])?;
         let own = self.plan.permissions.iter().filter(|permission| permission.relid == rules.relid);
         let written: Vec<i16> = own.flat_map(|permission| &permission.modified).copied().collect();

@@ -57,6 +57,14 @@ pub trait Relations {
     /// Those of reading the catalogs.
     fn may_read(&self, relid: Oid, columns: &[i16]) -> PgResult<bool>;
 
+    /// Whether a table's policies bind the current role, so that messages show none of its rows.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    fn is_under_policies(&self, _relid: Oid) -> PgResult<bool> {
+        Ok(false)
+    }
+
     /// Does something as the owner of a table.
     ///
     /// # Errors

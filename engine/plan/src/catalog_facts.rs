@@ -338,6 +338,7 @@ impl PlanCatalog for CatalogFacts<'_> {
             cost: f64::from(row.procost),
             rows: f64::from(row.prorows),
             strict: row.proisstrict,
+            leakproof: row.proleakproof,
             volatility: row.provolatile,
             result_type: row.prorettype,
             support: self.estimator(row.prosupport)?,

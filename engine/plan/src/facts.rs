@@ -190,6 +190,8 @@ pub struct ProcFacts {
     pub rows: f64,
     /// NULL in, NULL out.
     pub strict: bool,
+    /// It tells of its arguments by its result alone.
+    pub leakproof: bool,
     /// 'i', 's' or 'v'.
     pub volatility: char,
     /// Declared result type.

@@ -207,7 +207,10 @@ impl Builder<'_> {
                     None => Err(PgError::internal("reference to an unknown WITH query")),
                 }
             }
-            RteKind::Relation { .. } | RteKind::Join | RteKind::Excluded => Ok(()),
+            RteKind::Relation { .. } => {
+                entry.security_quals.iter_mut().try_for_each(|qual| self.flatten_expr(qual, outer))
+            }
+            RteKind::Join | RteKind::Excluded => Ok(()),
         }
     }
 

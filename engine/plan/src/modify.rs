@@ -5,7 +5,7 @@ use crate::node::{Filter, NodeId};
 use crate::partition::PartitionTable;
 use crate::program::{Program, SiteId, Value};
 use crate::slot::Slot;
-use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MergeCommand};
+use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MergeCommand, PolicyCheck};
 use redoubt_functions::{Oid, ScalarFn};
 use std::sync::Arc;
 
@@ -42,6 +42,8 @@ pub struct ModifyTable {
     pub checks: Vec<(Arc<str>, Value)>,
     /// WITH CHECK OPTION: what views demand of the new row once it is there. Only true passes.
     pub view_checks: Vec<(Arc<str>, Value)>,
+    /// What row security demands, before any constraint.
+    pub policy_checks: Vec<PolicyCheck<Value>>,
     /// Indexes.
     pub indexes: Vec<IndexMaintenance>,
     /// Per attribute: some index needs it, in a column, an expression or a predicate.

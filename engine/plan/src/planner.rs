@@ -46,6 +46,7 @@ mod pullup;
 mod pushdown;
 pub(crate) mod relset;
 mod routing;
+mod row_security;
 mod select;
 pub(crate) mod selectivity;
 mod setop;

@@ -119,6 +119,8 @@ impl Session {
             UtilityStatement::Explain(explain) => self.explain(explain, bound, client)?,
             UtilityStatement::CreateTable(create) => ddl::create_table(self.tx(), create)?,
             UtilityStatement::CreateIndex(create) => ddl::create_index(self.tx(), create)?,
+            UtilityStatement::CreatePolicy(create) => ddl::create_policy(self.tx(), create)?,
+            UtilityStatement::AlterPolicy(alter) => ddl::alter_policy(self.tx(), alter)?,
             UtilityStatement::CreateTrigger(create) => ddl::create_trigger(self.tx(), create)?,
             UtilityStatement::SetConstraints { names, deferred } => {
                 self.tx().set_constraints(names, *deferred)?

@@ -28,6 +28,8 @@ impl UtilityStatement {
             U::CreateTableAs(_) => "CREATE TABLE AS",
             U::AlterTable(a) => return format!("ALTER {}", a.object.tag_words()),
             U::CreateIndex(_) => "CREATE INDEX",
+            U::CreatePolicy(_) => "CREATE POLICY",
+            U::AlterPolicy(_) => "ALTER POLICY",
             U::CreateTrigger(_) => "CREATE TRIGGER",
             U::CreateView(_) => "CREATE VIEW",
             U::RefreshMaterializedView { .. } => "REFRESH MATERIALIZED VIEW",

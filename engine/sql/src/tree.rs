@@ -6,6 +6,7 @@
 
 pub mod expr;
 pub mod object;
+pub mod policy;
 pub mod query;
 pub mod routine;
 pub mod session;
@@ -16,6 +17,7 @@ pub mod utility;
 
 pub use expr::*;
 pub use object::*;
+pub use policy::*;
 pub use query::*;
 pub use routine::*;
 pub use session::*;

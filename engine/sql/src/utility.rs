@@ -13,6 +13,7 @@ mod drop;
 mod grant;
 mod maintenance;
 mod options;
+mod policy;
 mod prepared;
 mod role;
 mod routine;

@@ -2,7 +2,10 @@
 
 use crate::facts::SessionFacts;
 use crate::scope::StatementScope;
+use crate::settings::Parameter;
 use crate::transaction::Transaction;
+use redoubt_analyze::RowSecurity;
+use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
@@ -31,6 +34,19 @@ pub struct StatementEnv<'a> {
     pub formats: Option<Arc<FormatSettings>>,
     /// The generator behind `random()`.
     pub random: &'a RefCell<Prng>,
+}
+
+impl StatementEnv<'_> {
+    /// Applies the policies that bind the current user to a query.
+    ///
+    /// # Errors
+    /// As [`RowSecurity::apply`].
+    pub fn apply_policies(&self, query: &mut Query) -> PgResult<RowSecurity<'_>> {
+        let allowed = self.tx.settings.bool(Parameter::RowSecurity);
+        let mut security = RowSecurity::new(self.catalog, self, self.facts.user_oid(), allowed);
+        security.apply(query)?;
+        Ok(security)
+    }
 }
 
 impl Env for StatementEnv<'_> {

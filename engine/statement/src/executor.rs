@@ -12,7 +12,7 @@ use redoubt_plan::facts::PlannerSettings;
 pub enum Origin {
     /// The client: the setting says who runs it.
     Client,
-    /// The server itself; the row executor runs it, whatever the setting.
+    /// The server itself; the row executor runs it, whatever the setting, and no policy applies.
     Server,
 }
 

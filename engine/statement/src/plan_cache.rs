@@ -71,6 +71,7 @@ impl CachedPlan {
     /// Whether nothing that it was made under has changed.
     pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
         self.made_under.hold(scope)
+            && self.planned.only_for.is_none_or(|user| user == scope.facts().user_oid())
     }
 }
 
@@ -131,7 +132,7 @@ impl<'s> Transaction<'s> {
         scope: StatementScope<'s>,
         look: impl Fn() -> PgResult<StatementScope<'s>>,
     ) -> PgResult<Option<StatementScope<'s>>> {
-        if !cached.made_under.hold(&scope) {
+        if !cached.is_good(&scope) {
             return Ok(None);
         }
         // The answer is the same for the same role under the same state of the catalogs.
@@ -144,7 +145,7 @@ impl<'s> Transaction<'s> {
             return Ok(Some(scope));
         }
         drop(scope);
-        Ok(Some(look()?).filter(|scope| cached.made_under.hold(scope)))
+        Ok(Some(look()?).filter(|scope| cached.is_good(scope)))
     }
 
     /// Whether to make a custom plan: `plan_cache_mode` may overrule what seems to pay.

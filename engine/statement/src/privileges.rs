@@ -80,6 +80,9 @@ impl Transaction<'_> {
             return Ok(true);
         }
         let Some(relation) = catalog.relation_by_oid(relid)? else { return Ok(false) };
+        if redoubt_analyze::is_under_policies(&catalog, role, &relation)? {
+            return Ok(false);
+        }
         if catalog.privileges_on_relation(role, &relation)?.contains(Privileges::SELECT) {
             return Ok(true);
         }

@@ -8,7 +8,7 @@ use crate::settings::Parameter;
 use crate::statistics::counters::Changes;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Perms, Query};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
+use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
@@ -31,6 +31,8 @@ pub struct Planned {
     pub columns: Arc<[OutputColumn]>,
     /// Functions it calls that not everybody may call.
     pub guarded_functions: Arc<[Oid]>,
+    /// The one user that it is good for, if it has a table with row security.
+    pub only_for: Option<Oid>,
 }
 
 /// How often a plan may turn out stale before its locks are held.
@@ -137,7 +139,7 @@ impl<'s> Transaction<'s> {
         let (query, params) = analyzed()?;
         match origin {
             Origin::Client => self.plan_query(scope, query, &params, fraction, || Ok(analyzed()?.0)),
-            Origin::Server => self.plan_by_rows(scope, query, &params),
+            Origin::Server => self.plan_as_it_is(scope, query, &params),
         }
     }
 
@@ -146,11 +148,13 @@ impl<'s> Transaction<'s> {
     pub fn plan_query(
         self,
         scope: &StatementScope<'_>,
-        query: Query,
+        mut query: Query,
         params: &Params,
         fraction: f64,
         again: impl FnOnce() -> PgResult<Query>,
     ) -> PgResult<Planned> {
+        let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
+        let only_for = depends_on_user.then(|| self.facts.user_oid());
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
@@ -158,17 +162,30 @@ impl<'s> Transaction<'s> {
             })
         };
         let by_rows = plan(query, &self.planner_settings())?;
-        let chosen = self.choose_executor(by_rows, fraction, |settings| plan(again()?, settings))?;
-        self.described(scope, chosen, params, guarded_functions)
+        let chosen = match applied {
+            false => self.choose_executor(by_rows, fraction, |settings| plan(again()?, settings))?,
+            // DataFusion computes conditions over whole batches, hidden rows included.
+            true if self.datafusion_only() => {
+                return Err(PgError::unsupported("row-level security in DataFusion"));
+            }
+            true => by_rows,
+        };
+        Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions)? })
     }
 
-    /// Plans an analyzed statement of the server's own, for the row executor.
+    /// Plans an analyzed statement of a routine's, for the row executor.
     pub fn plan_by_rows(
         self,
         scope: &StatementScope<'_>,
-        query: Query,
+        mut query: Query,
         params: &Params,
     ) -> PgResult<Planned> {
+        let only_for = scope.env().apply_policies(&mut query)?.depends_on_user.then(|| self.facts.user_oid());
+        Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params)? })
+    }
+
+    /// The same without row security: constraints hold for all rows, whoever may see them.
+    fn plan_as_it_is(self, scope: &StatementScope<'_>, query: Query, params: &Params) -> PgResult<Planned> {
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
         let settings = self.planner_settings();
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
@@ -198,7 +215,7 @@ impl<'s> Transaction<'s> {
             });
         }
         let (plan, param_types) = (Arc::new(plan), params.types().into());
-        Ok(Planned { plan, param_types, columns: columns.into(), guarded_functions })
+        Ok(Planned { plan, param_types, columns: columns.into(), guarded_functions, only_for: None })
     }
 
     /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new.

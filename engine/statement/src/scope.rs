@@ -374,6 +374,10 @@ impl Relations for StatementScope<'_> {
         self.tx.may_read(self, relid, columns)
     }
 
+    fn is_under_policies(&self, relid: Oid) -> PgResult<bool> {
+        redoubt_analyze::is_under_policies(&self.catalog(), self.facts().user_oid(), &*self.relation(relid)?)
+    }
+
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
         self.tx.as_owner(self.relation(relid)?.owner, run)
     }

@@ -181,6 +181,17 @@ impl Ddl<'_> {
         roles.iter().try_for_each(|role| self.record_role(object, *role, ACL))
     }
 
+    /// Notes the roles that a policy applies to, in place of those before.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn record_policy_roles(&self, policy: ObjectAddress, roles: &[Oid]) -> PgResult<()> {
+        self.forget_roles(policy, None)?;
+        let roles: std::collections::BTreeSet<Oid> =
+            roles.iter().copied().filter(|role| *role != 0).collect();
+        roles.into_iter().try_for_each(|role| self.record_role(policy, role, 'r'))
+    }
+
     fn record_role(&self, object: ObjectAddress, role: Oid, deptype: char) -> PgResult<()> {
         if ObjectAddress::new(class::ROLE, role).is_pinned() {
             return Ok(());

@@ -89,8 +89,12 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
     };
     let types: Vec<Oid> = target.columns.iter().map(|at| target.attribute(*at).type_oid).collect();
     let insert = insert_of_parameters(target);
-    let (query, _) =
+    let (mut query, _) =
         analyze_statement(&ast::DmlStatement::Insert(Box::new(insert)), analysis(Params::fixed(types)))?;
+    if env.apply_policies(&mut query)?.applied {
+        let message = "COPY FROM not supported with row-level security";
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
+    }
     let settings = scope.tx.planner_settings();
     let plan = scope
         .tx

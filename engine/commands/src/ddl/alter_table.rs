@@ -13,6 +13,7 @@ use super::inherited_columns::{add_column_to_tree, alter_type_in_tree};
 use super::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
 use super::move_object::change_owner;
 use super::partition_index::attach_named_index;
+use super::policy::set_row_security;
 use super::rename::relation_to_alter;
 use super::replica_identity::set_replica_identity;
 use super::trigger::enable_triggers;
@@ -123,6 +124,8 @@ fn alter_one(
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
         C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),
         C::SetWithoutCluster => set_clustered(tx, oid, None),
+        C::RowSecurity { enable } => set_row_security(tx, oid, |row| row.relrowsecurity = *enable),
+        C::ForceRowSecurity { force } => set_row_security(tx, oid, |row| row.relforcerowsecurity = *force),
         C::SetLogged => set_persistence(tx, oid, 'p'),
         C::SetUnlogged => set_persistence(tx, oid, 'u'),
         other => Err(PgError::unsupported(format!("ALTER TABLE ... {}", described(other).0))),

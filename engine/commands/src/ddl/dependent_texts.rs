@@ -30,6 +30,7 @@ enum Dependent {
     DomainDefault { domain: Oid, expr: Expr },
     DomainCheck { oid: Oid, domain: Oid, expr: Expr },
     ParameterDefaults { function: Oid, exprs: Vec<Expr> },
+    Policy { oid: Oid, table: Oid, conditions: [Option<Expr>; 2] },
     Trigger { oid: Oid, expr: Expr },
     Index { oid: Oid, table: Oid, expressions: Vec<Expr>, predicate: Option<Expr> },
 }
@@ -43,6 +44,7 @@ impl Dependent {
             Dependent::Check { oid, .. } | Dependent::DomainCheck { oid, .. } => (class::CONSTRAINT, oid),
             Dependent::DomainDefault { domain, .. } => (class::TYPE, domain),
             Dependent::ParameterDefaults { function, .. } => (class::PROC, function),
+            Dependent::Policy { oid, .. } => (class::POLICY, oid),
             Dependent::Trigger { oid, .. } => (class::TRIGGER, oid),
             Dependent::Index { oid, .. } => (class::RELATION, oid),
         }
@@ -166,6 +168,19 @@ impl DependentTexts {
                         row.proargdefaults = Some(texts.join(", ").into())
                     })?;
                 }
+                Dependent::Policy { oid, table, mut conditions } => {
+                    if let (Some(before), Some(after)) = (before, &after) {
+                        conditions
+                            .iter_mut()
+                            .flatten()
+                            .for_each(|expr| rename_in_subqueries(expr, before, after));
+                    }
+                    let [using, check] = conditions.map(|expr| expr.map(|expr| printed(scope, &expr, table)));
+                    let texts = (using.transpose()?, check.transpose()?);
+                    ddl.change::<PgPolicy>(index_oids::POLICY_OID, oid, |row| {
+                        (row.polqual, row.polwithcheck) = texts
+                    })?;
+                }
                 Dependent::Trigger { oid, expr } => {
                     let text = super::trigger::condition_text(scope, &expr)?;
                     ddl.change_trigger(oid, |row| row.tgqual = Some(text))?;
@@ -183,6 +198,15 @@ impl DependentTexts {
         }
         Ok(())
     }
+}
+
+fn rename_in_subqueries(expr: &mut Expr, before: &Relation, after: &Relation) {
+    redoubt_analyze::visit::rewrite(expr, 0, &mut |node, depth| {
+        if let (Expr::SubLink(link), 0) = (node, depth) {
+            rename_in_query(&mut link.query, before, after);
+        }
+        depth == 0
+    });
 }
 
 fn shape_of_domain(scope: &StatementScope<'_>, domain: Oid) -> PgResult<TableShape> {
@@ -234,7 +258,10 @@ impl Search<'_> {
             }
             class::POLICY => {
                 let (_, policy) = self.ddl.find_oid::<PgPolicy>(index_oids::POLICY_OID, row.objid)?;
-                refuse(policy.polqual.is_some() || policy.polwithcheck.is_some(), "a row security policy")?;
+                let read =
+                    |text: Option<Arc<str>>| text.map(|text| self.read(&text, policy.polrelid)).transpose();
+                let conditions = [read(policy.polqual)?, read(policy.polwithcheck)?];
+                self.found.push(Dependent::Policy { oid: policy.oid, table: policy.polrelid, conditions });
             }
             class::STATISTIC_EXT => {
                 let rows = self.scope.catalog().scan::<PgStatisticExt>()?;

@@ -26,7 +26,9 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
             Err(error) if drop.if_exists && is_missing(error.code()) => {
                 let missing = match drop.object {
                     // PostgreSQL words it in two ways.
-                    ObjectType::Trigger => error.message().replace("\" for table \"", "\" for relation \""),
+                    ObjectType::Trigger | ObjectType::Policy => {
+                        error.message().replace("\" for table \"", "\" for relation \"")
+                    }
                     _ => error.message().to_string(),
                 };
                 tx.note(code::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));

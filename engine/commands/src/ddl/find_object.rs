@@ -36,6 +36,7 @@ pub(crate) fn find_object(
         O::Operator => operator_named(scope, target),
         O::TextSearchConfiguration => commented_by_name(scope, class::TS_CONFIG, &target.name),
         O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, &target.name),
+        O::Policy => super::policy::find_policy(scope, target),
         O::Trigger => find_trigger(scope, target),
         O::Extension => {
             commented_by_name(scope, class::EXTENSION, &target.name)?;

@@ -21,6 +21,8 @@ const DEFAULT_ACL_OID: Oid = 828;
 const OWNER: char = 'o';
 /// `pg_shdepend.deptype` of a role in privileges.
 const ACL: char = 'a';
+/// `pg_shdepend.deptype` of a role that a policy applies to.
+const POLICY: char = 'r';
 
 /// REASSIGN OWNED.
 pub fn reassign_owned(tx: Transaction<'_>, roles: &[RoleSpec], new_role: &RoleSpec) -> PgResult<()> {
@@ -48,6 +50,11 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
     let roles = roles_to_act_for(&scope, roles, "drop")?;
     let mut dropped = Vec::new();
     for role in roles {
+        for policy in shared_dependents(&scope, role, POLICY)?.iter().map(object_of) {
+            if !super::policy::remove_role(tx, policy, role)? {
+                dropped.push(policy);
+            }
+        }
         for row in shared_dependents(&scope, role, ACL)? {
             revoke_all(&scope, object_of(&row), role)?;
         }

@@ -2,7 +2,7 @@
 
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::index_oids;
-use redoubt_catalog::rows::PgTrigger;
+use redoubt_catalog::rows::{PgPolicy, PgTrigger};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_statement::object_names::kind_word;
@@ -75,6 +75,11 @@ pub(crate) fn owner_of(
         }
         class::DATABASE => {
             catalog.database_by_oid(oid)?.map(|row| (row.datdba, 0, format!("database {}", row.datname)))
+        }
+        class::POLICY => {
+            let rows: Vec<PgPolicy> = catalog.probe(index_oids::POLICY_OID, &[Datum::Oid(oid)])?;
+            let table = rows.first().map(|row| scope.relation(row.polrelid)).transpose()?;
+            table.map(|table| (table.owner, 0, format!("relation {}", table.name)))
         }
         class::TRIGGER => {
             let rows: Vec<PgTrigger> = catalog.probe(index_oids::TRIGGER_OID, &[Datum::Oid(oid)])?;

@@ -32,6 +32,7 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         O::Table | O::View | O::MaterializedView | O::Index | O::Sequence => rename_relation(tx, rename),
         O::Column if rename.relation_kind != O::Type => rename_column(tx, rename),
         O::TableConstraint => rename_constraint(tx, rename),
+        O::Policy => super::policy::rename_policy(tx, &rename.target, rename.new_name.as_str()),
         O::Trigger => rename_trigger(tx, &rename.target, rename.new_name.as_str()),
         O::TextSearchConfiguration | O::TextSearchDictionary => {
             super::text_search::rename(tx, rename.object, &rename.target, rename.new_name.as_str())

@@ -435,6 +435,7 @@ pub(crate) fn empty_query() -> Query {
         set_operation: None,
         constraint_deps: Vec::new(),
         view_checks: Vec::new(),
+        policy_checks: Vec::new(),
     }
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Clause {
     pub outer_relids: RelSet,
     /// Mentions no relation of this level and nothing volatile.
     pub constant: bool,
+    /// Which of its table's security conditions it is a part of.
+    pub security_level: Option<usize>,
     /// An equality that joins the two sides.
     pub equality: Option<Equality>,
     /// The equivalence class it was made from, and the constant-free rest.

@@ -256,10 +256,13 @@ impl Builder<'_> {
     /// `order_qual_clauses`, and otherwise as written.
     pub(crate) fn clause_filter(&mut self, clauses: &[Rc<Clause>]) -> PgResult<Option<Filter>> {
         let mut exprs = Vec::with_capacity(clauses.len());
+        let is_secured = clauses.iter().any(|clause| clause.security_level.is_some());
         for clause in clauses {
-            exprs.push((self.expr_cost(&clause.expr)?.total, clause.expr.clone()));
+            let cost = self.expr_cost(&clause.expr)?.total;
+            let turn = if is_secured { self.security_turn(clause, cost) } else { 0 };
+            exprs.push(((turn, cost), clause.expr.clone()));
         }
-        exprs.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+        exprs.sort_by(|(a, _), (b, _)| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let exprs: Vec<Expr> = exprs.into_iter().map(|(_, expr)| expr).collect();
         self.filter(&exprs)
     }

@@ -446,6 +446,7 @@ impl LevelPlanner<'_, '_> {
             delayed,
             outer_relids,
             constant: false,
+            security_level: None,
             equality,
             class: None,
             selectivity: Cell::new(-1.0),

@@ -67,7 +67,8 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<Vec<IndexClause>> {
         let mut found = Vec::new();
         for column in 0..index.key_columns {
-            for clause in clauses.iter().filter(|clause| !clause.constant) {
+            for clause in clauses.iter().filter(|clause| !clause.constant && self.may_go_first(range, clause))
+            {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
                     found.push(IndexClause { column, clause: clause.clone(), test });
                 } else if index.is_ordered() && clause.relids.len() == 1 {
@@ -185,7 +186,11 @@ impl LevelPlanner<'_, '_> {
         for column in 0..index.key_columns {
             for clause in self.class_clauses(range, &index.columns[column])? {
                 let known = found.iter().any(|known| Rc::ptr_eq(&known.clause, &clause));
-                if known || !clause.relids.contains(range) || clause.relids.len() < 2 {
+                if known
+                    || !clause.relids.contains(range)
+                    || clause.relids.len() < 2
+                    || !self.may_go_first(range, &clause)
+                {
                     continue;
                 }
                 if let Some(test) = self.match_clause(range, index, column, &clause)? {

@@ -185,6 +185,7 @@ impl LevelPlanner<'_, '_> {
                 clause.outer_relids.clone(),
             )?;
             copy.constant = clause.constant;
+            copy.security_level = clause.security_level;
             own.push(Rc::new(copy));
         }
         Ok(own)

@@ -512,6 +512,7 @@ impl Pass<'_> {
         effect.writes.extend(node.returning_system.iter().map(|(_, slot)| *slot));
         self.program(&node.generated, effect);
         node.condition.iter().chain(&node.partition).for_each(|value| self.value(value, effect));
+        node.policy_checks.iter().for_each(|check| self.value(&check.condition, effect));
         node.checks.iter().chain(&node.view_checks).for_each(|(_, value)| self.value(value, effect));
         for index in &node.indexes {
             self.program(&index.program, effect);

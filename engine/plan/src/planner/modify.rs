@@ -39,6 +39,7 @@ impl Builder<'_> {
         self.fold_query(&mut query)?;
         let conflict = query.on_conflict.take();
         let view_checks = std::mem::take(&mut query.view_checks);
+        let policy_checks = std::mem::take(&mut query.policy_checks);
         let merge = std::mem::take(&mut query.merge);
         query.command = CommandType::Select;
         query.result_relation = None;
@@ -66,6 +67,7 @@ impl Builder<'_> {
             partition: None,
             checks: Vec::new(),
             view_checks: Vec::new(),
+            policy_checks: Vec::new(),
             indexes: Vec::new(),
             indexed: vec![false; target.desc.len()],
             referable: vec![false; target.desc.len()],
@@ -110,6 +112,7 @@ impl Builder<'_> {
                 None => node.conflict = Some(self.conflict(conflict, target.range, &target, &mut node)?),
             }
         }
+        self.add_policy_checks(&mut node, &target, &policy_checks)?;
         if operation == CommandType::Merge {
             self.merge_whens(&mut node, &target, &merge, &planned.level.returning)?;
             return self.returning(node, Vec::new(), &target, estimate);
@@ -341,7 +344,7 @@ impl Builder<'_> {
     }
 
     /// Makes references to one range's row refer to another's, whose whole row is built here.
-    fn replace_row(&mut self, expr: &mut Expr, from: usize, to: usize) {
+    pub(super) fn replace_row(&mut self, expr: &mut Expr, from: usize, to: usize) {
         let columns = self.ranges[to].columns.clone();
         super::inspect::replace_vars(expr, &mut |var| {
             if var.rt != from {

@@ -187,6 +187,7 @@ impl LevelPlanner<'_, '_> {
             columns: columns.to_vec(),
             lateral: false,
             security_barrier: false,
+            security_quals: Vec::new(),
             in_from_clause: false,
             required_perms: Perms(0),
             selected_columns: Vec::new(),

@@ -283,6 +283,7 @@ impl ModifyTable {
             partition: None,
             checks: Vec::new(),
             view_checks: Vec::new(),
+            policy_checks: Vec::new(),
             indexes: Vec::new(),
             indexed: vec![false; own.desc.len()],
             referable: vec![false; own.desc.len()],

@@ -51,6 +51,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         self.from = tree.relids();
         for range in self.from.iter().collect::<Vec<_>>() {
             self.add_base(range)?;
+            self.add_security_quals(range)?;
         }
         let items = self.deconstruct(tree)?;
         for range in self.from.clone().iter() {

@@ -440,14 +440,11 @@ fn is_admin(env: &Env<'_>, who: Oid, of: Oid) -> PgResult<bool> {
     Ok(false)
 }
 
-/// Row-level security applies to nobody as long as it is not built: tables with it cannot be read.
+/// Whether a table's policies bind the current role.
 fn row_security(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = object(env, RegKind::Class, &args[0])?;
-    let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Null) };
-    let exempt = env.facts.superuser()
-        || (env.catalog.has_privileges_of(env.facts.user_oid(), relation.owner)?
-            && !relation.class.relforcerowsecurity);
-    Ok(Datum::Bool(relation.class.relrowsecurity && !exempt))
+    let Some(relation) = env.catalog.relation_by_oid(oid)? else { return Ok(Datum::Bool(false)) };
+    redoubt_analyze::is_under_policies(&env.catalog, env.facts.user_oid(), &relation).map(Datum::Bool)
 }
 
 fn acl_default(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

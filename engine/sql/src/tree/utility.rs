@@ -203,6 +203,8 @@ pub enum UtilityStatement {
     },
     Call(Box<FuncCall>),
     CreateTrigger(Box<CreateTrigger>),
+    CreatePolicy(Box<super::CreatePolicy>),
+    AlterPolicy(Box<super::Policy>),
     CreateType(CreateType),
     AlterEnum(AlterEnum),
     CreateDomain(CreateDomain),

@@ -379,8 +379,11 @@ impl Cursor<'_> {
             _ => (ObjectType::Policy, "ALTER POLICY"),
         };
         let target = self.name_on_relation()?;
-        match self.alter_shared(object, target)? {
+        match self.alter_shared(object, target.clone())? {
             Some(statement) => Ok(statement),
+            None if object == ObjectType::Policy => {
+                Ok(UtilityStatement::AlterPolicy(Box::new(self.policy(target)?)))
+            }
             None => self.not_yet(what),
         }
     }

@@ -17,7 +17,6 @@ const NOT_YET: &[(&[&str], &str)] = &[
     (&["language"], "CREATE LANGUAGE"),
     (&["operator", "class"], "CREATE OPERATOR CLASS"),
     (&["operator", "family"], "CREATE OPERATOR FAMILY"),
-    (&["policy"], "CREATE POLICY"),
     (&["procedural"], "CREATE LANGUAGE"),
     (&["publication"], "CREATE PUBLICATION"),
     (&["rule"], "CREATE RULE"),
@@ -50,6 +49,7 @@ impl Cursor<'_> {
         match self.word() {
             Some("function" | "procedure") => self.create_function(false),
             Some("trigger" | "constraint") => self.create_trigger(false),
+            Some("policy") => self.create_policy(),
             Some("unique" | "index") => self.create_index(),
             Some("schema") => self.create_schema(),
             Some("database") => self.create_database(),

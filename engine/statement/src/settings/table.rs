@@ -319,7 +319,7 @@ parameters! {
     RestoreCommand "restore_command" Kind::Only(&Kind::Text, &[""]), "", Sighup, [], "Write-Ahead Log / Archive Recovery", "Fetches archived log.";
     RestrictNonsystemRelationKind "restrict_nonsystem_relation_kind" Kind::Text, "", User, [NotInSample List], "Client Connection Defaults / Statement Behavior", "Kinds of users' relations that statements may not read.";
     Role "role" Kind::Text, "none", User, [NoResetAll NoShowAll NotInSample], "Ungrouped", "The role that SET ROLE has chosen.";
-    RowSecurity "row_security" Kind::Bool, "on", User, [], "Client Connection Defaults / Statement Behavior", "Row security applies; there are no policies yet, so that it changes nothing.";
+    RowSecurity "row_security" Kind::Bool, "on", User, [], "Client Connection Defaults / Statement Behavior", "When off, a query that a policy would affect is an error.";
     SearchPath "search_path" Kind::Text, "\"$user\", public", User, [Explain List], "Client Connection Defaults / Statement Behavior", "Schemas searched for unqualified names.";
     SegmentSize "segment_size" Kind::Int(131_072, 131_072, Unit::Pages), "131072", Internal, [NotInSample Inert], "Preset Options", NO_WAL;
     SeqPageCost "seq_page_cost" Kind::Real(0.0, f64::MAX, Unit::None), "1", User, [Explain], "Query Tuning / Planner Cost Constants", "Cost of a page read in sequence.";

@@ -7,7 +7,7 @@ use crate::recheck::Candidate;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
-use redoubt_analyze::query::CommandType;
+use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
@@ -201,6 +201,7 @@ impl ModifyTableState {
     /// Checks the new row and gives it its form.
     fn make_new<'a>(&self, x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target) -> PgResult<()> {
         let count = target.table.desc.len();
+        x.check_policies(node, CheckedRow::Updated)?;
         x.check_row(node, &target.table.table)?;
         let first = node.new_row.index();
         form_tuple(&target.table.desc, &x.frame[first..first + count], &mut target.tuple)

@@ -11,6 +11,7 @@ use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
 use crate::table::{deform_into, system_column};
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
+use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
@@ -175,6 +176,7 @@ fn update_existing<'a>(
     {
         return Ok(Some(false));
     }
+    x.check_policies(node, CheckedRow::Conflicting)?;
     x.run(&update.set)?;
     copy_row(x, old, node.new_row, count);
     for &(attno, slot) in &update.assigned {
@@ -195,6 +197,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid ON UPDATE specification")
             .detail("The result tuple would appear in a different partition than the original tuple."));
     }
+    x.check_policies(node, CheckedRow::Updated)?;
     x.check_row(node, &target.table.table)?;
     let first = node.new_row.index();
     let count = target.table.desc.len();

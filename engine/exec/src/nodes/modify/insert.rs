@@ -4,6 +4,7 @@ use super::{Target, conflict, deliver_system, index_entries};
 use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
 use redoubt_access::{Tid, form_tuple};
+use redoubt_analyze::query::CheckedRow;
 use redoubt_error::PgResult;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::ModifyTable;
@@ -14,6 +15,7 @@ pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut T
         return Ok(false);
     }
     x.run(&node.generated)?;
+    x.check_policies(node, CheckedRow::Inserted)?;
     x.check_row(node, &target.table.table)?;
     if let Some(conflict) = &node.conflict {
         return conflict::insert(x, node, conflict, target);

@@ -3,7 +3,7 @@
 use super::{ModifyTableState, Target, insert};
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use redoubt_analyze::query::MergeCommand;
+use redoubt_analyze::query::{CheckedRow, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{MergeWhen, ModifyTable};
@@ -36,10 +36,14 @@ impl ModifyTableState {
                     insert::insert(x, node, target)?
                 }
                 MergeCommand::Update => {
+                    x.check_policies(node, CheckedRow::MatchedForUpdate)?;
                     x.run(&when.set)?;
                     self.update(x, node, target)?
                 }
-                MergeCommand::Delete => self.delete(x, node, target)?,
+                MergeCommand::Delete => {
+                    x.check_policies(node, CheckedRow::MatchedForDelete)?;
+                    self.delete(x, node, target)?
+                }
             };
             matches = match self.missed {
                 None => return Ok(changed),

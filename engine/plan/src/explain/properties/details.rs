@@ -25,6 +25,7 @@ impl Explainer<'_> {
             NodeKind::BitmapHeapScan(scan) => {
                 let prefix = self.own_prefix(scan.scan.range);
                 self.condition(&mut list, "Recheck Cond", &scan.recheck.exprs, prefix)?;
+                removed(&mut list, "Rows Removed by Index Recheck", stats, |stats| stats.recheck_filtered);
                 self.filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapIndexScan(scan) => {

@@ -1,0 +1,305 @@
+//! Row security: the policies of a query's tables become conditions on the rows that it reads and checks of those
+//! that it writes. It is a step between analysis and planning, since the result is good for one role only.
+
+use crate::analyzer::Place;
+use crate::default_expr::{TableShape, analyze_condition};
+use crate::params::Params;
+use crate::query::{ColumnType, CommandType, Expr, Perms, Query, RteKind};
+use crate::statement::AnalyzeContext;
+use crate::updatable_view::renumber;
+use crate::view::{PG_CATALOG, read_as, without_position};
+use crate::visit;
+use redoubt_catalog::rows::PgPolicy;
+use redoubt_catalog::{CatalogView, Relation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Env, Oid, types};
+use std::sync::Arc;
+
+/// `pg_policy.polcmd`.
+const SELECT: char = 'r';
+const INSERT: char = 'a';
+const UPDATE: char = 'w';
+const DELETE: char = 'd';
+const ALL: char = '*';
+
+/// A condition that a row must satisfy, or the statement fails with `42501`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PolicyCheck<Condition> {
+    /// Which row.
+    pub row: CheckedRow,
+    /// The error's message.
+    pub message: Arc<str>,
+    /// Only true passes.
+    pub condition: Condition,
+}
+
+/// The row that a [`PolicyCheck`] is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckedRow {
+    /// One to be inserted.
+    Inserted,
+    /// The new version of one that is updated.
+    Updated,
+    /// The one that ON CONFLICT DO UPDATE has met.
+    Conflicting,
+    /// One that MERGE is about to update.
+    MatchedForUpdate,
+    /// One that MERGE is about to delete.
+    MatchedForDelete,
+}
+
+/// Whether a table's policies bind a role. Superusers and roles with BYPASSRLS are exempt, and the owner without FORCE.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn is_under_policies(catalog: &CatalogView<'_>, role: Oid, table: &Relation) -> PgResult<bool> {
+    Ok(table.class.relrowsecurity
+        && !catalog.role_by_oid(role)?.is_some_and(|row| row.rolsuper || row.rolbypassrls)
+        && (table.class.relforcerowsecurity || !catalog.has_privileges_of(role, table.owner)?))
+}
+
+/// Applies policies for one user.
+pub struct RowSecurity<'a> {
+    catalog: CatalogView<'a>,
+    env: &'a dyn Env,
+    user: Oid,
+    /// The setting `row_security`.
+    allowed: bool,
+    /// The tables whose policies are being expanded, outermost first.
+    expanding: Vec<Oid>,
+    /// Some table had row security: another user may need another plan.
+    pub depends_on_user: bool,
+    /// Some table's policies were applied.
+    pub applied: bool,
+}
+
+impl<'a> RowSecurity<'a> {
+    /// Unless policies are `allowed`, a query that they would affect is refused.
+    pub fn new(catalog: CatalogView<'a>, env: &'a dyn Env, user: Oid, allowed: bool) -> Self {
+        RowSecurity {
+            catalog,
+            env,
+            user,
+            allowed,
+            expanding: Vec::new(),
+            depends_on_user: false,
+            applied: false,
+        }
+    }
+
+    /// Adds the policies of every table in a query, and of the tables that those read.
+    ///
+    /// # Errors
+    /// `42501` with `row_security` off; `42P17` for policies that need themselves.
+    pub fn apply(&mut self, query: &mut Query) -> PgResult<()> {
+        let mut result = Ok(());
+        visit::each_query(query, 0, &mut |query, _| {
+            if result.is_ok() {
+                result = (0..query.rtable.len()).try_for_each(|rt| self.secure(query, rt));
+            }
+        });
+        result
+    }
+
+    fn secure(&mut self, query: &mut Query, rt: usize) -> PgResult<()> {
+        let (entry, is_target) = (&query.rtable[rt], query.result_relation == Some(rt));
+        let RteKind::Relation { relid, .. } = entry.kind else { return Ok(()) };
+        // The walk comes to a policy's subqueries again after they were expanded.
+        if !is_target && !entry.security_quals.is_empty() {
+            return Ok(());
+        }
+        let table = self.catalog.relation_by_oid(relid)?.filter(|table| table.class.relrowsecurity);
+        let Some(table) = table else { return Ok(()) };
+        self.depends_on_user = true;
+        let check_as_user = entry.check_as_user;
+        let role = if check_as_user == 0 { self.user } else { check_as_user };
+        if !is_under_policies(&self.catalog, role, &table)? {
+            return Ok(());
+        }
+        self.check_allowed(role, &table)?;
+        self.applied = true;
+        let command = if is_target { query.command } else { CommandType::Select };
+        let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);
+        let policies = Policies { security: self, table: &table, rows: self.policies_for(role, &table)?, rt };
+        let mut quals = policies.quals(command, entry.required_perms)?;
+        let mut checks = policies.checks(command, entry.required_perms, upserts)?;
+        for condition in quals.iter_mut().chain(checks.iter_mut().map(|check| &mut check.condition)) {
+            self.expand(condition, &table, check_as_user)?;
+        }
+        query.rtable[rt].security_quals.splice(..0, quals);
+        query.policy_checks.extend(checks);
+        Ok(())
+    }
+
+    fn check_allowed(&self, role: Oid, table: &Relation) -> PgResult<()> {
+        if self.allowed {
+            return Ok(());
+        }
+        let message =
+            format!("query would be affected by row-level security policy for table \"{}\"", table.name);
+        let error = PgError::new(code::INSUFFICIENT_PRIVILEGE, message);
+        let hint =
+            "To disable the policy for the table's owner, use ALTER TABLE NO FORCE ROW LEVEL SECURITY.";
+        Err(if self.catalog.has_privileges_of(role, table.owner)? { error.hint(hint) } else { error })
+    }
+
+    fn policies_for<'t>(&self, role: Oid, table: &'t Relation) -> PgResult<Vec<&'t PgPolicy>> {
+        let mut rows = Vec::new();
+        for policy in &table.policies {
+            for &named in &policy.polroles {
+                if named == 0 || self.catalog.has_privileges_of(role, named)? {
+                    rows.push(&**policy);
+                    break;
+                }
+            }
+        }
+        Ok(rows)
+    }
+
+    /// A policy's subqueries read as whoever reads its table, and under their own tables' policies.
+    fn expand(&mut self, condition: &mut Expr, table: &Relation, check_as_user: Oid) -> PgResult<()> {
+        let is_recursive = self.expanding.contains(&table.oid);
+        self.expanding.push(table.oid);
+        let mut result = Ok(());
+        visit::rewrite(condition, 0, &mut |node, depth| {
+            if let (Expr::SubLink(link), 0, Ok(())) = (node, depth, &result) {
+                read_as(check_as_user, &mut link.query);
+                result = if is_recursive { Err(recursion(table)) } else { self.apply(&mut link.query) };
+            }
+            depth == 0
+        });
+        self.expanding.pop();
+        result
+    }
+}
+
+/// The policies of one range-table entry that name its role, in order of name.
+struct Policies<'p> {
+    security: &'p RowSecurity<'p>,
+    table: &'p Relation,
+    rows: Vec<&'p PgPolicy>,
+    rt: usize,
+}
+
+/// What one command's policies demand: one of the permissive ones, and each restrictive one, which has its name.
+type Demands = (Expr, Vec<(Arc<str>, Expr)>);
+
+impl Policies<'_> {
+    /// Which rows are there for a command. FOR UPDATE counts as updating; reading a column of the target, as selecting.
+    fn quals(&self, command: CommandType, perms: Perms) -> PgResult<Vec<Expr>> {
+        let (own, reads) = match command {
+            CommandType::Select => (perms.has(Perms::UPDATE).then_some(UPDATE), true),
+            CommandType::Insert => (None, false),
+            CommandType::Update => (Some(UPDATE), perms.has(Perms::SELECT)),
+            CommandType::Delete => (Some(DELETE), perms.has(Perms::SELECT)),
+            CommandType::Merge => (None, perms.has(Perms::SELECT)),
+        };
+        let mut quals = Vec::new();
+        for command in own.into_iter().chain(reads.then_some(SELECT)) {
+            let (permitted, restrictions) = self.demands(command, false)?;
+            for qual in restrictions.into_iter().map(|(_, qual)| qual).chain([permitted]) {
+                if !quals.contains(&qual) {
+                    quals.push(qual);
+                }
+            }
+        }
+        Ok(quals)
+    }
+
+    /// What is demanded of the rows that a command writes. If it reads them too, they must be visible.
+    fn checks(&self, command: CommandType, perms: Perms, upserts: bool) -> PgResult<Vec<PolicyCheck<Expr>>> {
+        use CheckedRow::*;
+        let wanted: &[(CheckedRow, &[char])] = match command {
+            CommandType::Select | CommandType::Delete => &[],
+            CommandType::Update => &[(Updated, &[UPDATE, SELECT])],
+            CommandType::Insert if !upserts => &[(Inserted, &[INSERT, SELECT])],
+            CommandType::Insert => &[
+                (Inserted, &[INSERT, SELECT]),
+                (Conflicting, &[UPDATE, SELECT]),
+                (Updated, &[UPDATE, SELECT]),
+            ],
+            CommandType::Merge => &[
+                (MatchedForUpdate, &[UPDATE]),
+                (Updated, &[UPDATE, SELECT]),
+                (MatchedForDelete, &[DELETE]),
+                (Inserted, &[INSERT]),
+            ],
+        };
+        let mut checks = Vec::new();
+        for &(row, commands) in wanted {
+            for &command in commands.iter().filter(|command| **command != SELECT || perms.has(Perms::SELECT))
+            {
+                let (permitted, restrictions) =
+                    self.demands(command, command != SELECT && matches!(row, Inserted | Updated))?;
+                let named =
+                    restrictions.into_iter().map(|(name, condition)| (format!(" \"{name}\""), condition));
+                for (name, condition) in [(String::new(), permitted)].into_iter().chain(named) {
+                    let check = PolicyCheck { row, message: violation(row, &name, self.table), condition };
+                    if !checks.contains(&check) {
+                        checks.push(check);
+                    }
+                }
+            }
+        }
+        Ok(checks)
+    }
+
+    /// Without a permissive policy nothing is permitted. USING stands in for a missing WITH CHECK.
+    fn demands(&self, command: char, with_check: bool) -> PgResult<Demands> {
+        let (mut permissions, mut restrictions) = (Vec::new(), Vec::new());
+        for row in self.rows.iter().filter(|row| row.polcmd == ALL || row.polcmd == command) {
+            let text = row.polwithcheck.as_ref().filter(|_| with_check).or(row.polqual.as_ref());
+            let Some(text) = text else { continue };
+            let condition = self.read(text).map_err(without_position)?;
+            match row.polpermissive {
+                true => permissions.push(condition),
+                false => restrictions.push((row.polname.clone(), condition)),
+            }
+        }
+        // The order in which PostgreSQL tries them.
+        permissions.reverse();
+        let ty = ColumnType { type_oid: types::BOOL, typmod: -1, collation: 0 };
+        Ok(match permissions.len() {
+            0 => (Expr::Const { value: Datum::Bool(false), ty }, Vec::new()),
+            1 => (permissions.remove(0), restrictions),
+            _ => (Expr::Or(permissions), restrictions),
+        })
+    }
+
+    fn read(&self, text: &str) -> PgResult<Expr> {
+        let Policies { security, table, .. } = self;
+        let shape = TableShape {
+            name: table.name.clone(),
+            relid: table.oid,
+            desc: table.desc.clone(),
+            row_type: table.class.reltype,
+        };
+        let params = Params::fixed(Vec::new());
+        let context =
+            AnalyzeContext { catalog: security.catalog, env: security.env, path: &[PG_CATALOG], params };
+        let mut condition = analyze_condition(
+            &redoubt_sql::parse_expression(text)?,
+            Place::Policy,
+            "POLICY",
+            &shape,
+            context,
+        )?;
+        renumber(&mut condition, 0, self.rt);
+        Ok(condition)
+    }
+}
+
+fn violation(row: CheckedRow, policy: &str, table: &Relation) -> Arc<str> {
+    let (which, clause) = match row {
+        CheckedRow::Inserted | CheckedRow::Updated => ("new", ""),
+        CheckedRow::Conflicting => ("new", " (USING expression)"),
+        CheckedRow::MatchedForUpdate | CheckedRow::MatchedForDelete => ("target", " (USING expression)"),
+    };
+    format!("{which} row violates row-level security policy{policy}{clause} for table \"{}\"", table.name)
+        .into()
+}
+
+fn recursion(table: &Relation) -> PgError {
+    let message = format!("infinite recursion detected in policy for relation \"{}\"", table.name);
+    PgError::new(code::INVALID_OBJECT_DEFINITION, message)
+}

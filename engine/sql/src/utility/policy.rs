@@ -1,0 +1,54 @@
+//! CREATE POLICY and ALTER POLICY.
+
+use crate::cursor::Cursor;
+use crate::tree::*;
+use redoubt_error::{PgError, PgResult, code};
+
+impl Cursor<'_> {
+    pub(super) fn create_policy(&mut self) -> PgResult<UtilityStatement> {
+        self.expect("policy")?;
+        let target = self.name_on_relation()?;
+        let permissive = !self.eat("as") || self.is_permissive()?;
+        let commands = ["all", "select", "insert", "update", "delete"];
+        let command = match if self.eat("for") { self.expect_one(&commands)? } else { "all" } {
+            "select" => 'r',
+            "insert" => 'a',
+            "update" => 'w',
+            "delete" => 'd',
+            _ => '*',
+        };
+        let policy = self.policy(target)?;
+        Ok(UtilityStatement::CreatePolicy(Box::new(CreatePolicy { permissive, command, policy })))
+    }
+
+    /// `[TO roles] [USING (...)] [WITH CHECK (...)]`.
+    pub(super) fn policy(&mut self, target: ObjectRef) -> PgResult<Policy> {
+        let roles = if self.eat("to") { self.role_list()? } else { Vec::new() };
+        let using = self.policy_condition(&["using"])?;
+        let with_check = self.policy_condition(&["with", "check"])?;
+        Ok(Policy { target, roles, using, with_check })
+    }
+
+    fn is_permissive(&mut self) -> PgResult<bool> {
+        let word = self.col_id()?;
+        match word.as_str() {
+            "permissive" => Ok(true),
+            "restrictive" => Ok(false),
+            other => {
+                Err(PgError::new(code::SYNTAX_ERROR, format!("unrecognized row security option \"{other}\""))
+                    .hint("Only PERMISSIVE or RESTRICTIVE policies are supported currently.")
+                    .at(Some(word.pos)))
+            }
+        }
+    }
+
+    fn policy_condition(&mut self, words: &[&str]) -> PgResult<Option<Expr>> {
+        if !self.eat_seq(words) {
+            return Ok(None);
+        }
+        self.expect_lparen()?;
+        let condition = self.expr()?;
+        self.expect_rparen()?;
+        Ok(Some(condition))
+    }
+}
