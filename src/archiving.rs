@@ -8,7 +8,7 @@ use redoubt_archive::{Archive, Archiver, Files, Host, Limits, Location, Position
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page};
-use redoubt_session::settings::{Parameter, Settings};
+use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{ArchiverStatistics, Archiving, Instance};
 use serde_json::{Value, json};
 use std::error::Error;
@@ -59,16 +59,26 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     {
         tracing::warn!(%location, "archive_command and archive_library are not used; see redoubt.archive_location");
     }
-    let buffer_bytes = settings.int(Parameter::ArchiveBuffers) as usize * 1024;
-    let server = Server { instance: Arc::clone(instance), directory: directory.into() };
-    let archiver = Archiver::start(volume, location, buffer_bytes, server)
-        .map_err(|error| format!("could not start threads: {error}"))?;
+    let asked = Arc::clone(instance);
+    let archiver = spawn(volume, directory, move || asked.settings())?;
     if let Err(error) = requests::serve(directory, archiver.clone()) {
         tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
     }
     instance.set_archiving(Box::new(ForSessions(archiver.clone())));
     *RUNNING.lock().expect("nothing panics under it") = Some(archiver);
     Ok(())
+}
+
+/// Goes on with the archive of a cluster that does not run, wherever that was last kept. Nothing expires meanwhile.
+pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver, Box<dyn Error>> {
+    let noted = fs::read_to_string(directory.join(LOCATION_FILE))?;
+    let (location, most) = (noted.rsplit_once('/').unwrap_or_default().0, &*i32::MAX.to_string());
+    let mut settings = Settings::default();
+    for (name, value) in [("location", location), ("retention", most), ("size", most)] {
+        settings.set_base(&format!("redoubt.archive_{name}"), value, Source::CommandLine)?;
+    }
+    let settings = Arc::new(settings);
+    Ok(spawn(volume, directory, move || Arc::clone(&settings))?)
 }
 
 /// Archives the last records. For when sessions have ended and the volume has not.
@@ -124,18 +134,30 @@ pub(crate) fn measure() {
     }
 }
 
+fn spawn(
+    volume: &Volume,
+    directory: &Path,
+    settings: impl Fn() -> Arc<Settings> + Send + 'static,
+) -> Result<Archiver, String> {
+    let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
+    let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
+    let server = Server { settings: Box::new(settings), directory: directory.into() };
+    Archiver::start(volume, location, buffer_bytes, server)
+        .map_err(|error| format!("could not start threads: {error}"))
+}
+
 fn running() -> Option<Archiver> {
     RUNNING.lock().expect("nothing panics under it").clone()
 }
 
 struct Server {
-    instance: Arc<Instance>,
+    settings: Box<dyn Fn() -> Arc<Settings> + Send>,
     directory: PathBuf,
 }
 
 impl Host for Server {
     fn limits(&self) -> Limits {
-        let settings = self.instance.settings();
+        let settings = (self.settings)();
         let number = |parameter| settings.int(parameter) as u64;
         Limits {
             interval: Duration::from_secs(number(Parameter::ArchiveTimeout).max(1)),
@@ -159,7 +181,7 @@ impl Host for Server {
 
     fn note_folder(&self, folder: &str) {
         let path = self.directory.join(LOCATION_FILE);
-        let text = format!("{}/{folder}\n", self.instance.settings().text(Parameter::ArchiveLocation));
+        let text = format!("{}/{folder}\n", (self.settings)().text(Parameter::ArchiveLocation));
         if fs::read_to_string(&path).ok().as_ref() != Some(&text)
             && let Err(error) = directory::write_durably(&path, &text)
         {

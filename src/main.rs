@@ -1,6 +1,7 @@
 //! `redoubt`: the one binary.
 
 mod archiving;
+mod backtrack;
 mod backup;
 mod caches;
 mod cluster;
@@ -13,6 +14,7 @@ mod inspect;
 mod members;
 mod metrics;
 mod node;
+mod offline;
 mod processes;
 mod progress;
 mod restore;
@@ -54,6 +56,8 @@ enum Command {
     Ctl(ctl::Arguments),
     /// Makes a new data directory from an archive, as of any moment in it.
     Restore(restore::Arguments),
+    /// Takes a stopped cluster back to a moment of its archive, in place, or forward again.
+    Backtrack(backtrack::Arguments),
 }
 
 /// Arguments of `redoubt start`.
@@ -146,6 +150,7 @@ fn main() -> ExitCode {
         Command::Reader(arguments) => cluster::run_instance(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
         Command::Restore(arguments) => restore::run(arguments),
+        Command::Backtrack(arguments) => backtrack::run(arguments).map_err(|error| error.to_string()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -4,12 +4,12 @@
 
 use crate::archiving::{self, ENGINE_EPOCH, requests};
 use crate::directory::{self, Mode};
-use crate::members::Cluster;
-use crate::{ctl, node, progress, server, writer};
+use crate::offline::{self, NewVolume};
+use crate::{ctl, progress, server};
 use clap::Args;
 use redoubt_archive::{Archive, Files, Plan, Position, Restored, Target, Time};
-use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
-use redoubt_page::{Page, RecordRef};
+use redoubt_buffer::backtrack_origin;
+use redoubt_page::{Page, PageId, RecordRef};
 use redoubt_session::settings::Settings;
 use std::error::Error;
 use std::fs;
@@ -35,10 +35,9 @@ pub(crate) struct Arguments {
     processes: bool,
 }
 
-/// Where to stop; by default at the end of the archive.
 #[derive(Args)]
 #[group(multiple = false)]
-struct TargetArguments {
+pub(crate) struct TargetArguments {
     /// With every commit up to this time, such as "2026-05-17 14:30:00+02", and none after it.
     #[arg(long, visible_alias = "recovery-target-time")]
     time: Option<Time>,
@@ -50,7 +49,7 @@ struct TargetArguments {
     name: Option<String>,
     /// As of this snapshot.
     #[arg(long, value_name = "NAME")]
-    snapshot: Option<String>,
+    pub(crate) snapshot: Option<String>,
 }
 
 impl TargetArguments {
@@ -63,7 +62,8 @@ impl TargetArguments {
         Ok((archive, plan))
     }
 
-    fn target(&self) -> Target {
+    /// The end of the archive when none is given.
+    pub(crate) fn target(&self) -> Target {
         let (lsn, name) = (self.lsn.map(|lsn| Target::Lsn(lsn.0)), self.name.clone().map(Target::Name));
         self.time.map(Target::Time).or(lsn).or(name).unwrap_or(Target::Latest)
     }
@@ -94,54 +94,43 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
 /// Makes a whole data directory, and says of which moment.
 fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<String, Box<dyn Error>> {
     let files = archive.files(plan)?;
-    let restored = progress::show("reading", |progress| archive.restore(plan, commit_time, dir, progress))?;
-    let version = restored.manifest.format_version;
-    if version > directory::FORMAT_VERSION {
-        return Err(
-            format!("the archive has format version {version}, which is newer than this program").into()
-        );
-    }
-    let last = restored.last_commit.map(|time| format!("; the last transaction committed at {time}"));
-    let report = format!("restored to LSN {}{}", Position(restored.lsn), last.unwrap_or_default());
+    let mut past = read(archive, plan, dir)?;
     directory::begin(dir, server::DEFAULT_CONFIGURATION, redoubt_wire::DEFAULT_HBA_FILE)?;
-    match mode {
-        Mode::Embedded => fill_embedded(dir, restored)?,
-        Mode::Processes => fill_processes(dir, restored)?,
-    }
+    let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
+    offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
+        Ok(progress::show("writing", |progress| past.fill(volume, progress))?)
+    })?;
     write_files(dir, &files)?;
     directory::finish(dir, mode)?;
-    Ok(report)
+    Ok(format!("restored to {}", moment(&past)))
+}
+
+/// The volume at a plan's target, if an engine can open that.
+pub(crate) fn read<'a>(
+    archive: &'a Archive,
+    plan: &Plan,
+    scratch: &Path,
+) -> Result<Restored<'a>, Box<dyn Error>> {
+    let mut past =
+        progress::show("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
+    let version = past.manifest.format_version;
+    if version > directory::FORMAT_VERSION {
+        return Err(format!("the archive has format version {version}, which is too new").into());
+    }
+    if let Some(origin) = backtrack_origin(past.page(PageId::new(0))?)?.map(Position) {
+        return Err(format!("the target is in the middle of a backtrack, which began at LSN {origin}").into());
+    }
+    Ok(past)
+}
+
+/// Of when a volume is, for the user.
+pub(crate) fn moment(past: &Restored<'_>) -> String {
+    let last = past.last_commit.map(|time| format!("; the last transaction committed at {time}"));
+    format!("LSN {}{}", Position(past.lsn), last.unwrap_or_default())
 }
 
 fn commit_time(page: &Page, record: &RecordRef<'_>) -> Option<Time> {
     redoubt_txn::commit_time_us(page, record).map(|time_us| Time(time_us.saturating_add(ENGINE_EPOCH.0)))
-}
-
-fn fill_embedded(dir: &Path, restored: Restored) -> Result<(), Box<dyn Error>> {
-    let options = EmbeddedOptions {
-        segment_pages: restored.manifest.segment_pages,
-        base_lsn: restored.lsn,
-        on_failure: OnFailure::FailVolume,
-        ..EmbeddedOptions::default()
-    };
-    let (volume, cluster) = EmbeddedCluster::create(&directory::volume_dir(dir), options)?;
-    progress::show("writing", |progress| restored.pages.fill(&volume, progress))?;
-    Ok(cluster.shutdown()?)
-}
-
-/// The nodes run in this process meanwhile.
-fn fill_processes(dir: &Path, restored: Restored) -> Result<(), Box<dyn Error>> {
-    let (cluster, settings) = (Cluster::make(dir)?, Settings::default());
-    let nodes = cluster.nodes.iter().map(|entry| node::start(&cluster, entry, None, &settings));
-    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-    let storage = writer::Nodes::dial(&cluster)?.open(
-        &directory::Found::Unfinished,
-        Some(restored.manifest.segment_pages),
-        restored.lsn,
-    )?;
-    progress::show("writing", |progress| restored.pages.fill(&storage.volume, progress))?;
-    (storage.stop)()?;
-    Ok(nodes.into_iter().try_for_each(|node| node.shards.stop())?)
 }
 
 fn write_files(dir: &Path, files: &Files) -> std::io::Result<()> {

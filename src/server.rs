@@ -303,7 +303,7 @@ async fn bind(settings: &Settings) -> Result<Listeners, String> {
 fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<Storage, String> {
     let dir = &start.directory;
     let device = settings::device(settings)?;
-    let options = settings::embedded_options(start, settings, &device)?;
+    let options = settings::embedded_options(start.segment_pages, settings, &device)?;
     directory::upgrade(dir)?;
     let volume = directory::volume_dir(dir);
     let opened = match found {

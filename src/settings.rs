@@ -198,12 +198,12 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions, String>
 
 /// How an embedded cluster is made and run.
 pub(crate) fn embedded_options(
-    start: &Start,
+    segment_pages: Option<u64>,
     settings: &Settings,
     device: &Choice,
 ) -> Result<EmbeddedOptions, String> {
     Ok(EmbeddedOptions {
-        segment_pages: start.segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
+        segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
         shard: shard_options(settings)?,
         shards: shards(settings, EmbeddedCluster::nodes().count()),
         device: device.device,

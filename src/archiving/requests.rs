@@ -52,6 +52,6 @@ fn answer(stream: &UnixStream, archiver: &Archiver) -> io::Result<()> {
         BASE => Request::Base,
         _ => return Err(io::ErrorKind::InvalidInput.into()),
     };
-    let answer = archiver.ask(request).recv().map_err(io::Error::other)?;
+    let answer = archiver.wait_for(request);
     Ok(serde_json::to_writer(stream, &answer.map(Lsn::get).map_err(|error| error.to_string()))?)
 }

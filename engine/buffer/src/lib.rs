@@ -36,7 +36,7 @@ pub use mtr::{Latched, Mtr};
 pub use pool::{Access, BufferPool, PoolStats};
 pub use space::{
     BlockNo, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork, Register, RelKey, RelNode, Relation,
-    Space, TRANSACTION_STATUS_NODE, pages_in_use,
+    Space, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
 };
 pub use volume::{Appended, Budget, PageChange, PageVolume};
 

@@ -58,6 +58,7 @@ pub(crate) struct PoolInner {
     checks_redo: AtomicBool,
     reader: Reader,
     file_cache: OnceLock<FileCache>,
+    touched_pages: AtomicU64,
     replay: replay::Replay,
 }
 
@@ -142,6 +143,7 @@ impl BufferPool {
                 checks_redo: AtomicBool::new(true),
                 reader: Reader::default(),
                 file_cache: OnceLock::new(),
+                touched_pages: AtomicU64::new(0),
                 replay: replay::Replay::default(),
             }),
         }
@@ -275,13 +277,19 @@ impl BufferPool {
             || self.inner.file_cache.get().is_some_and(|cache| cache.contains(id))
     }
 
+    /// A backtrack has made the space allocator forget which pages below this one have had records.
+    pub(crate) fn set_touched_pages(&self, pages: u64) {
+        self.inner.touched_pages.store(pages, Ordering::Relaxed);
+    }
+
     /// Pins a page that no record has ever touched, without asking the volume. The space allocator knows
     /// which these are.
     pub(crate) fn pin_untouched(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
         let table = shard.table.write();
-        if table.places.contains_key(&id) || table.loading.contains_key(&id) {
-            // Somebody scans ahead. Installing a page that is being fetched would let it be changed, made durable
+        let is_doubtful = id.get() < self.inner.touched_pages.load(Ordering::Relaxed);
+        if is_doubtful || table.places.contains_key(&id) || table.loading.contains_key(&id) {
+            // Somebody may scan ahead. Installing a page that is being fetched would let it be changed, made durable
             // and dropped before the fetch installs its old version.
             drop(table);
             return self.pin(id);

@@ -14,6 +14,7 @@
 //! created it and the one that dropped it, and [`Space::sweep`] frees what belongs to nobody (storage.md,
 //! "Relations on the flat volume").
 
+mod backtrack;
 mod control;
 mod directory;
 mod extents;
@@ -21,6 +22,7 @@ mod relation;
 mod replay;
 mod sweep;
 
+pub use backtrack::{backtrack_origin, note_backtrack};
 pub use control::{Ceiling, Register, pages_in_use};
 pub use relation::Relation;
 pub use sweep::Fate;

@@ -128,6 +128,14 @@ impl Archiver {
         answered
     }
 
+    /// Asks, and waits for the answer.
+    ///
+    /// # Errors
+    /// When the store fails, or the archiver has stopped.
+    pub fn wait_for(&self, request: Request) -> Result<Lsn> {
+        self.ask(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
+    }
+
     /// Archives what has been appended, and ends the thread.
     pub fn stop(&self) {
         let (done, wait) = mpsc::channel();

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::Result;
 use crate::name::Name;
 
-/// Pages in one object.
-const PART_PAGES: u64 = 512;
+/// Object `n` has those of the pages from `n` times this on that were ever written.
+pub(crate) const PART_PAGES: u64 = 512;
 /// Pages asked for together.
 const READ_PAGES: usize = 32;
 

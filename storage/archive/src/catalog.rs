@@ -89,7 +89,7 @@ impl Catalog {
     }
 
     /// The highest record, whether it can be reached or not.
-    pub(crate) fn end(&self) -> Lsn {
+    pub fn end(&self) -> Lsn {
         self.names().map(|name| name.upto).max().unwrap_or_default()
     }
 

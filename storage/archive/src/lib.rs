@@ -9,11 +9,13 @@ mod error;
 mod moment;
 mod name;
 mod pages;
+mod replay;
 mod restore;
 mod retention;
 mod snapshot;
 mod store;
 mod verify;
+mod writing;
 
 pub use archiver::{Archiver, Host, Request, Status};
 pub use base::Manifest;
@@ -21,8 +23,8 @@ pub use catalog::{Catalog, Window};
 pub use error::ArchiveError;
 pub use moment::{Moment, Position, Time};
 pub use name::{Kind, Name};
-pub use pages::Pages;
-pub use restore::{Archive, CommitTime, Plan, Progress, Restored, Target};
+pub use replay::Restored;
+pub use restore::{Archive, CommitTime, Plan, Progress, Target};
 pub use retention::Limits;
 pub use store::Location;
 

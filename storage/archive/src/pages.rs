@@ -6,18 +6,16 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use redoubt_client::{PendingRecord, Volume};
-use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, OpsBuf, PAGE_BYTES, Page, PageId};
+use redoubt_page::{PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 
 use crate::error::{ArchiveError, Result};
-use crate::restore::Progress;
 
 /// 256 MiB.
 const PAGES_IN_MEMORY: usize = 32_768;
 
 /// See the module.
-pub struct Pages {
+pub(crate) struct Pages {
     file: File,
     /// The file has no page from this one on.
     end: u64,
@@ -25,43 +23,17 @@ pub struct Pages {
 }
 
 impl Pages {
-    /// Writes them all to a volume that is empty, and from which this instance never reads. Its LSNs must begin above
-    /// those of the pages, since indexes keep LSNs in their pages and compare them.
-    ///
-    /// # Errors
-    /// When the volume or the file fails.
-    pub fn fill(mut self, volume: &Volume, progress: Progress<'_>) -> Result<()> {
-        self.write_changed()?;
-        volume.set_read_floor(Lsn::MAX);
-        let mut last = Lsn::ZERO;
-        for first in (0..self.end).step_by(MAX_MTR_PAGES) {
-            let end = self.end.min(first + MAX_MTR_PAGES as u64);
-            let mut records = Vec::new();
-            for id in (first..end).map(PageId::new) {
-                let page = read(&self.file, self.end, id)?;
-                if page.is_initialised() {
-                    let mut ops = OpsBuf::default();
-                    ops.push(&Op::FullImage { bytes: page.bytes() });
-                    records.push(PendingRecord { page: id, prev_page_lsn: Lsn::ZERO, ops });
-                }
-            }
-            if !records.is_empty() {
-                volume.reserve_pages(PageId::new(end - 1))?;
-                let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
-                last = volume
-                    .append(volume.reserve(records.len() as u32, bytes as u32)?, &mut records, |_, _| {})
-                    .cpl;
-            }
-            progress(end, self.end);
-        }
-        Ok(volume.wait_durable_blocking(last)?)
+    /// There is no page from this one on.
+    pub(crate) fn end(&self) -> u64 {
+        self.changed.keys().map(|id| id.get() + 1).fold(self.end, u64::max)
     }
 
-    /// A page, to be looked at or changed.
-    ///
-    /// # Errors
-    /// When the file fails.
-    pub fn page(&mut self, id: PageId) -> Result<&mut Page> {
+    pub(crate) fn copy(&self, id: PageId) -> Result<Page> {
+        self.changed.get(&id).cloned().map_or_else(|| read(&self.file, self.end, id), Ok)
+    }
+
+    /// A page that may be changed.
+    pub(crate) fn page(&mut self, id: PageId) -> Result<&mut Page> {
         if self.changed.len() >= PAGES_IN_MEMORY {
             self.write_changed()?;
         }
@@ -110,4 +82,25 @@ fn read(file: &File, end: u64, id: PageId) -> Result<Page> {
 
 fn failed(error: impl Display) -> ArchiveError {
     ArchiveError::Scratch(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_page::{Op, PageKind, apply_op};
+
+    #[test]
+    fn pages_that_leave_memory_come_back() {
+        let mut pages = Pages::new(&std::env::temp_dir()).expect("a file");
+        let [looked_at, hole, changed] = [1, 2, 3].map(PageId::new);
+        pages.page(looked_at).expect("a page");
+        let page = pages.page(changed).expect("a page");
+        apply_op(page, &Op::Initialise { kind: PageKind::new(7), special: b"x" }).expect("it fits");
+        let expected = [Page::absent(looked_at), Page::absent(hole), page.clone()];
+        pages.write_changed().expect("written");
+        assert!(
+            pages.end() == 4
+                && [looked_at, hole, changed].map(|id| pages.copy(id).expect("read")) == expected
+        );
+    }
 }

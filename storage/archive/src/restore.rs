@@ -1,18 +1,16 @@
 //! From an archive to the pages of one moment.
 
 use std::fmt;
-use std::ops::ControlFlow;
 use std::path::Path;
 
-use redoubt_page::{Lsn, PAGE_BYTES, Page, RecordRef, apply, records};
+use redoubt_page::{Lsn, Page, RecordRef};
 
 use crate::Files;
-use crate::base::Manifest;
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result, damaged};
 use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
-use crate::pages::Pages;
+use crate::replay::Restored;
 use crate::store::{Location, Store};
 
 /// Is told how much of how much is done.
@@ -56,18 +54,14 @@ pub struct Plan {
     pub(crate) until: Option<Time>,
     /// Configuration files of a later time do not count.
     pub(crate) files_until: Option<Time>,
+    pub(crate) is_sparse: bool,
 }
 
-/// A volume as it was.
-pub struct Restored {
-    /// Its shape.
-    pub manifest: Manifest,
-    /// Its pages,
-    pub pages: Pages,
-    /// as of this consistency point.
-    pub lsn: Lsn,
-    /// When the last transaction committed, if one did after the base backup.
-    pub last_commit: Option<Time>,
+impl Plan {
+    /// For a backtrack: only those parts of the base backup are read that hold a page which is wanted.
+    pub fn sparse(self) -> Self {
+        Self { is_sparse: true, ..self }
+    }
 }
 
 /// One volume's archive, to be read. Its writer may be running.
@@ -130,7 +124,7 @@ impl Archive {
         if bases.is_empty() {
             Err(self.out_of_reach(target))
         } else {
-            Ok(Plan { bases, upto, until, files_until })
+            Ok(Plan { bases, upto, until, files_until, is_sparse: false })
         }
     }
 
@@ -160,11 +154,12 @@ impl Archive {
         commit_time: CommitTime,
         scratch: &Path,
         progress: Progress<'_>,
-    ) -> Result<Restored> {
+    ) -> Result<Restored<'_>> {
         let mut bases = plan.bases.clone();
         loop {
             let base = bases.pop().expect("a plan has a base backup");
-            match self.replay(&base, plan, commit_time, scratch, progress) {
+            let begun = Restored::begin(self, base, scratch);
+            match begun.and_then(|mut past| past.replay(plan, commit_time, progress).map(|()| past)) {
                 Err(error @ ArchiveError::Damaged { name, .. })
                     if name.kind != Kind::Log && !bases.is_empty() =>
                 {
@@ -173,34 +168,6 @@ impl Archive {
                 restored => return restored,
             }
         }
-    }
-
-    fn replay(
-        &self,
-        base: &Name,
-        plan: &Plan,
-        commit_time: CommitTime,
-        scratch: &Path,
-        progress: Progress<'_>,
-    ) -> Result<Restored> {
-        let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
-        let log = || self.catalog.log_from(base.after).filter(is_needed).copied();
-        let total_bytes =
-            self.catalog.base_bytes(base) + log().map(|log| self.catalog.bytes_of(&log)).sum::<u64>();
-        let (manifest, pages) = (self.store.get_json(base)?, Pages::new(scratch)?);
-        let mut restored = Restored { manifest, pages, lsn: base.after, last_commit: None };
-        let mut done_bytes = 0;
-        for name in (0..base.part).map(|part| base.images(part)).chain(log()) {
-            let content = self.store.get(&name)?;
-            if name.kind == Kind::Images {
-                restored.take_images(&name, &content)?;
-            } else if restored.take_log(&name, &content, base, plan, commit_time)?.is_break() {
-                break;
-            }
-            done_bytes += self.catalog.bytes_of(&name);
-            progress(done_bytes, total_bytes);
-        }
-        Ok(restored)
     }
 
     /// A position that every commit is below which was acknowledged before this time.
@@ -227,57 +194,5 @@ impl Archive {
             true => format!("\"{}\" holds no complete base backup", self.location()),
             false => format!("{target} cannot be restored; the archive covers {}", windows.join(" and ")),
         })
-    }
-}
-
-impl Restored {
-    fn take_images(&mut self, name: &Name, content: &[u8]) -> Result<()> {
-        content.chunks(PAGE_BYTES).try_for_each(|image| {
-            let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
-            page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
-            self.pages.write(&page)
-        })
-    }
-
-    /// Applies whole mini-transactions, and breaks at the target.
-    fn take_log(
-        &mut self,
-        name: &Name,
-        content: &[u8],
-        base: &Name,
-        plan: &Plan,
-        commit_time: CommitTime,
-    ) -> Result<ControlFlow<()>> {
-        let all = records(content)
-            .collect::<std::result::Result<Vec<_>, _>>()
-            .map_err(|error| damaged(name, error))?;
-        if all.last().is_none_or(|last| last.lsn() != name.upto || !last.header().flags.is_cpl()) {
-            return Err(damaged(name, "it does not end where its name says"));
-        }
-        let new = &all[all.partition_point(|record| record.lsn() <= self.lsn)..];
-        for mtr in new.split_inclusive(|record| record.header().flags.is_cpl()) {
-            let mut committed = None;
-            // Up to the base backup's end a page may be ahead of its record, and tells nothing about it.
-            for record in mtr.iter().filter(|record| record.lsn() > base.upto) {
-                committed = committed.or(commit_time(self.pages.page(record.page_id())?, record));
-            }
-            if mtr[mtr.len() - 1].lsn() > plan.upto
-                || committed.zip(plan.until).is_some_and(|(time, until)| time > until)
-            {
-                return Ok(ControlFlow::Break(()));
-            }
-            for record in mtr {
-                if record.header().prev_volume_lsn != self.lsn {
-                    return Err(damaged(
-                        name,
-                        format!("record {} does not follow {}", record.lsn(), self.lsn),
-                    ));
-                }
-                apply(self.pages.page(record.page_id())?, record).map_err(|error| damaged(name, error))?;
-                self.lsn = record.lsn();
-            }
-            self.last_commit = committed.or(self.last_commit);
-        }
-        Ok(ControlFlow::Continue(()))
     }
 }

@@ -25,6 +25,8 @@ use crate::name::{FOLDERS, Name};
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
+/// Left free on the file system, which may be the volume's as well; of a small one, a sixteenth.
+const RESERVE_BYTES: u64 = 256 << 20;
 /// Where an object is until it is durable.
 const INCOMING: &str = "incoming";
 /// What the name of each volume's folder begins with.
@@ -154,7 +156,8 @@ impl Store {
             let folder = place.parent().unwrap_or(root);
             // The store would make a root that has gone, and nobody would notice that all else is missing.
             make_directory(folder)?;
-            // Nor does it flush anything.
+            check_room(root)?;
+            // The store flushes nothing by itself.
             let staged = ObjectPath::from(format!("{INCOMING}/{}", path.replace('/', "-")));
             block_on(self.objects.put(&staged, object.into()))?;
             File::open(root.join(staged.as_ref()))?.sync_all()?;
@@ -192,6 +195,15 @@ impl Store {
             Err(error) => Err(self.location.failed(error)),
         }
     }
+}
+
+fn check_room(directory: &Path) -> io::Result<()> {
+    let space = rustix::fs::statvfs(directory)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
+    if bytes(space.f_bavail) < RESERVE_BYTES.min(bytes(space.f_blocks) / 16) {
+        return Err(io::Error::new(io::ErrorKind::StorageFull, "its file system is nearly full"));
+    }
+    Ok(())
 }
 
 fn checksum(path: &str, packed: &[u8]) -> [u8; 4] {

@@ -30,8 +30,10 @@ impl Archive {
         }
         for (at, base) in bases.iter().enumerate() {
             let upto = bases.get(at + 1).map_or(catalog.end(), |next| next.upto);
-            let (plan, before_bytes) =
-                (Plan { bases: vec![*base], upto, until: None, files_until: None }, done_bytes);
+            let (plan, before_bytes) = (
+                Plan { bases: vec![*base], upto, until: None, files_until: None, is_sparse: false },
+                done_bytes,
+            );
             let restored = self.restore(&plan, |_, _| None, scratch, &mut |bytes, _| {
                 done_bytes = total_bytes.min(before_bytes + bytes);
                 progress(done_bytes, total_bytes);

@@ -28,6 +28,9 @@ const AT_REGISTERS: usize = 72;
 const REGISTERS: usize = 8;
 /// In the place of register 1.
 const AT_EXCLUSIVE_COMMITS: usize = AT_REGISTERS + 8;
+/// In the places of registers 6 and 7.
+pub(super) const AT_BACKTRACK_ORIGIN: usize = AT_REGISTERS + 6 * 8;
+pub(super) const AT_TOUCHED_PAGES: usize = AT_REGISTERS + 7 * 8;
 const SPECIAL_BYTES: usize = AT_REGISTERS + REGISTERS * 8;
 
 /// A kind of id that is given out in order and must never be given out twice.
@@ -104,6 +107,8 @@ impl Control {
         if u64_at(special, AT_MAGIC) != MAGIC || u32_at(special, AT_FORMAT) != FORMAT_VERSION {
             return Err(damaged(CONTROL_PAGE, "unknown volume format"));
         }
+        super::backtrack::check_whole(&guard)?;
+        pool.set_touched_pages(u64_at(special, AT_TOUCHED_PAGES));
         let system_identifier = u64_at(special, AT_SYSTEM_IDENTIFIER);
         drop(guard);
         let control = Self { page, system_identifier, numbers: Mutex::default() };
@@ -171,7 +176,8 @@ impl Control {
 
 /// How many pages a volume has ever used, by its control page.
 pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
-    u64_at(control.special(), AT_FRONTIER) * super::EXTENT_PAGES
+    (u64_at(control.special(), AT_FRONTIER) * super::EXTENT_PAGES)
+        .max(u64_at(control.special(), AT_TOUCHED_PAGES))
 }
 
 /// Overwrites eight bytes of a special area.

@@ -58,6 +58,8 @@ impl<'a> Shift<'a> {
             reviewed: (now, 0),
         };
         shift.delete(&orphans(&shift.catalog))?;
+        // First, as the store may be full.
+        shift.review(&worker.host.limits())?;
         shift.flush()?;
         tracing::info!(archive = %shift.store.location, up_to = %Position(shift.end.lsn), "archiving");
         Ok(shift)

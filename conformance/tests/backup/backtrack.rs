@@ -1,0 +1,115 @@
+//! Back and forth in place.
+
+use crate::{Home, ask_restored, folder, redoubt, refusal, start, verify, wait_until};
+use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const GROW: &str =
+    "INSERT INTO t SELECT n, point(n, n % 7), repeat('x', 300) FROM generate_series(1001, 3000) n;
+                    CREATE TABLE more AS TABLE t";
+
+fn dump(server: &Server) -> String {
+    let address = ["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres", "postgres"];
+    let output = Command::new("pg_dump").args(address).output().expect("pg_dump comes with psql");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let by_index =
+        server.psql("SET enable_seqscan = off; SELECT count(*) FROM t WHERE p <@ box '0,0,9999,9'");
+    let text = String::from_utf8_lossy(&output.stdout);
+    text.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect::<String>() + &by_index
+}
+
+/// Returns the LSN that undoes it.
+fn backtrack(dir: &Path, option: &str, value: &str) -> String {
+    let said = redoubt(&["backtrack", option, value], dir).unwrap_or_else(|error| panic!("{error}"));
+    undoing(&said)
+}
+
+fn undoing(said: &str) -> String {
+    said.split_once("--lsn ").and_then(|(_, rest)| rest.split_whitespace().next()).expect(said).into()
+}
+
+fn back_and_forth(mode: &[&str]) {
+    let home = Home::new("backtrack");
+    let server = start(&home.0, mode);
+    server.psql(
+        "CREATE TABLE t (n int PRIMARY KEY, p point, filler text); CREATE INDEX ON t USING gist (p);
+                 CREATE TABLE doomed AS SELECT generate_series(1, 3000); SELECT pg_switch_wal();
+                 INSERT INTO t SELECT n, point(n, n % 7) FROM generate_series(1, 1000) n",
+    );
+    let (before, time) = (dump(&server), server.psql("SELECT now()"));
+    for sql in ["DROP TABLE doomed; DELETE FROM t WHERE n % 3 = 0", "VACUUM t", GROW] {
+        server.psql(sql);
+    }
+    let after = dump(&server);
+    assert!(redoubt(&["backtrack", "--time", &time], &home.0).expect_err("it runs").contains("in use"));
+    assert_eq!(server.stop(), Some(0));
+    assert!(redoubt(&["backtrack"], &home.0).expect_err("no target").contains("required"));
+    assert!(
+        redoubt(&["backtrack", "--lsn", "1"], &home.0).expect_err("too old").contains("the archive covers")
+    );
+
+    let forward = backtrack(&home.0, "--time", &time);
+    let server = start(&home.0, mode);
+    assert!(dump(&server) == before);
+    // Into pages that the other future has used, and which this base backup must have.
+    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    server.psql(GROW);
+    redoubt(&["ctl", "snapshot", "create", "other"], &home.0).expect("a snapshot");
+    let other = dump(&server);
+    assert_eq!(server.stop(), Some(0));
+    for (option, value, expected) in [("--lsn", &*forward, after), ("--snapshot", "other", other)] {
+        backtrack(&home.0, option, value);
+        let server = start(&home.0, mode);
+        assert!(dump(&server) == expected, "{option}");
+        assert_eq!(server.stop(), Some(0));
+    }
+    verify(&home.0).expect("one log leads through it all");
+    assert_eq!(ask_restored(&home.0, &[], "SELECT count(*) FROM more"), "3000");
+}
+
+#[test]
+fn embedded() {
+    back_and_forth(&[]);
+}
+
+#[test]
+fn with_processes() {
+    back_and_forth(&["--processes"]);
+}
+
+#[test]
+fn half_a_backtrack_is_never_served() {
+    let home = Home::new("interrupted");
+    let server = start(&home.0, &["autovacuum=off"]);
+    server.psql("CREATE TABLE t AS SELECT n, repeat('x', 1800) FROM generate_series(1, 10000) n");
+    server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n % 2 = 0");
+    assert_eq!(server.stop(), Some(0));
+    let log = folder(&home.0).join("log");
+    let objects = || fs::read_dir(&log).expect("a folder").count();
+    let is_torn = || crate::restore(&home.0, &[], &Home::new("whole").0).is_err();
+    wait_until("a kill comes in time", || {
+        let (before, mut command) = (objects(), Command::new(redoubt_binary()));
+        command
+            .args(["backtrack", "--name", "p", "-D"])
+            .arg(&home.0)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
+        let mut child = command.spawn().expect("the binary starts");
+        wait_until("it writes", || objects() >= before + 4);
+        child.kill().and_then(|()| child.wait()).expect("it ends");
+        // Without its last two steps in the archive, it has not written page 0.
+        objects() <= before + 6 && is_torn()
+    });
+    assert!(refusal(&home.0, &[]).contains("middle of a backtrack"));
+    let said = Server::start_that_fails(&home.0, unused_port(), &[]).stderr;
+    assert!(said.contains("a backtrack was interrupted"), "{said}");
+    backtrack(&home.0, "--lsn", &undoing(&said));
+    let server = start(&home.0, &[]);
+    let rows = server.psql("SELECT count(*) FROM t");
+    // The second if an earlier kill came too late.
+    assert!(rows == "5000" || rows == "10000", "{rows}");
+    backtrack(&server.kill(), "--name", "p");
+    assert_eq!(start(&home.0, &[]).psql("SELECT count(*) FROM t"), "10000");
+}

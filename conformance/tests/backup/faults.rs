@@ -1,0 +1,141 @@
+//! Damaged objects, a store that is away, records that never became durable.
+
+use crate::{Home, ask_restored, count, folder, list, refusal, start, verify, wait_until};
+use redoubt_conformance::members::{kill_9, status};
+use redoubt_conformance::{Server, metrics, unused_port};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+fn largest(folder: &Path) -> PathBuf {
+    let objects = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an object").path());
+    objects.max_by_key(|path| path.metadata().expect("a file").len()).expect("an object")
+}
+
+#[test]
+fn damage_is_found_by_name() {
+    let home = Home::new("damage");
+    let server = start(&home.0, &[]);
+    server.psql("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT generate_series(1, 5000) n");
+    server.psql("SELECT pg_create_restore_point('p')");
+    assert_eq!(server.stop(), Some(0));
+    let folder = folder(&home.0);
+    for kind in ["bases", "images", "points", "log", "files"] {
+        let path = largest(&folder.join(kind));
+        let (sound, name) =
+            (fs::read(&path).expect("an object"), path.strip_prefix(&folder).expect("within"));
+        let flipped = |at: usize| [&sound[..at], &[sound[at] ^ 4], &sound[at + 1..]].concat();
+        for damaged in
+            [flipped(3), flipped(sound.len() * 3 / 4), flipped(sound.len() - 1), sound[..10].to_vec()]
+        {
+            fs::write(&path, damaged).expect("written");
+            for error in [verify(&home.0).expect_err(kind), refusal(&home.0, &["--name", "p"])] {
+                assert!(error.contains(&format!("\"{}\" is damaged", name.display())), "{error}");
+            }
+        }
+        if matches!(kind, "images" | "log") {
+            fs::remove_file(&path).expect("removed");
+            assert!(verify(&home.0).expect_err(kind).contains("is missing"));
+            refusal(&home.0, &[]);
+        }
+        fs::write(&path, sound).expect("written");
+    }
+    verify(&home.0).expect("sound again");
+}
+
+#[test]
+fn a_store_that_is_away_stops_no_write_and_loses_none() {
+    let (home, port) = (Home::new("away"), unused_port());
+    let [disk, unmounted] = ["disk", "unmounted"].map(|name| home.0.with_file_name(name));
+    fs::create_dir(&disk).expect("made");
+    let location = format!("redoubt.archive_location=file://{}/archive", disk.display());
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let server = start(&home.0, &[&location, &address, "redoubt.archive_buffers=8MB"]);
+    server.psql("CREATE TABLE t (n int, filler text); SELECT pg_switch_wal()");
+    fs::rename(&disk, &unmounted).expect("moved");
+    server.psql("INSERT INTO t VALUES (0)");
+    let meanwhile = server.psql("SELECT now()");
+    // More than memory keeps.
+    server.psql("INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, 12000) n");
+    let error = server.try_psql("SELECT pg_create_restore_point('p')").expect_err("no store");
+    assert!(error.contains("No such file or directory"), "{error}");
+    assert!(Server::log(&home.0).contains("archiving has failed"));
+    assert!(status(&home.0)["writer"]["archiver"]["error"].is_string());
+    assert_eq!(server.psql("SELECT failed_count > 0, archived_count > 0 FROM pg_stat_archiver"), "t|t");
+    let names = ["redoubt_archive_failures_total", "redoubt_archive_lsn", "redoubt_vdl"];
+    let [failures, archived, vdl] = metrics(port, names).expect("metrics");
+    assert!(failures > 0.0 && archived < vdl);
+
+    fs::rename(&unmounted, &disk).expect("moved");
+    wait_until("it catches up", || metrics(port, names).expect("metrics")[1] >= vdl);
+    assert!(list(&home.0)["archiver"]["error"].is_null());
+    fs::remove_dir_all(server.kill()).expect("the volume is lost");
+    let archive = disk.join("archive");
+    assert_eq!(ask_restored(&archive, &["--time", &meanwhile], "SELECT count(*) FROM t"), "1");
+    assert_eq!(ask_restored(&archive, &[], "SELECT count(*) FROM t"), "12001");
+}
+
+#[test]
+fn records_that_are_gone_leave_a_gap_and_no_wrong_answer() {
+    let (home, port) = (Home::new("gap"), unused_port());
+    let server = start(&home.0, &[]);
+    server.psql("CREATE TABLE t (n int, filler bytea)");
+    server.psql("SELECT pg_create_restore_point('before')");
+    assert_eq!(server.stop(), Some(0));
+    let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
+    let server = start(
+        &home.0,
+        &["archive_mode=off", "redoubt.log_size=128MB", "redoubt.log_lazy_size=16MB", &address],
+    );
+    server.psql("INSERT INTO t VALUES (0)");
+    let within = server.psql("SELECT now()");
+    // Six copies of what cannot be packed: more than the log holds.
+    server.psql(
+        "CREATE TABLE noise AS SELECT string_agg(sha512((n * 99 + m)::text::bytea), '') AS bytes
+                 FROM generate_series(1, 600) n, generate_series(1, 25) m GROUP BY n",
+    );
+    wait_until("the log goes round", || {
+        server.psql("INSERT INTO t SELECT 1, bytes FROM noise");
+        metrics(port, ["redoubt_redo_bytes_total"]).expect("metrics")[0] > 26e6
+    });
+    assert_eq!(server.stop(), Some(0));
+    let server = start(&home.0, &[]);
+    server.psql("SELECT pg_switch_wal()");
+    assert!(Server::log(&home.0).contains("records were gone"));
+    assert_eq!(count(&home.0, "windows"), 2);
+    assert!(refusal(&home.0, &["--time", &within]).contains("the archive covers"));
+    let rows = "SELECT count(*) FROM t";
+    assert_eq!(ask_restored(&home.0, &["--name", "before"], rows), "0");
+    assert_eq!(ask_restored(&home.0, &[], rows), server.psql(rows));
+    verify(&home.0).expect("a gap is no damage");
+}
+
+#[test]
+fn what_no_quorum_had_is_never_restored() {
+    let home = Home::new("voided");
+    let server = start(&home.0, &["--processes"]);
+    server.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
+    // Every page that the next such statement needs is cached from here on.
+    server.psql("INSERT INTO t VALUES (2)");
+    (1..=6).for_each(|n| kill_9(&home.0, &format!("node-{n}")));
+    let mut command = server.psql_command();
+    let mut doomed =
+        command.args(["-c", "INSERT INTO t VALUES (4)"]).stderr(Stdio::null()).spawn().expect("psql runs");
+    wait_until("it is appended", || status(&home.0)["writer"]["unacked_bytes"] != 0);
+    let appended = std::time::Instant::now();
+    wait_until("the archiver has looked", || {
+        let since_ms = appended.elapsed().as_millis() as u64;
+        status(&home.0)["writer"]["archiver"]["lag_ms"].as_u64().is_none_or(|lag_ms| lag_ms < since_ms)
+    });
+    kill_9(&home.0, "writer");
+    doomed.wait().expect("psql ends");
+    server.stop();
+    let server = start(&home.0, &["--processes"]);
+    server.psql("INSERT INTO t VALUES (8)");
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!(
+        (count(&home.0, "windows"), fs::read_dir(home.0.join("archive")).expect("a folder").count()),
+        (1, 1)
+    );
+    assert_eq!(ask_restored(&home.0, &[], "SELECT sum(n) FROM t"), "11");
+}

@@ -1,0 +1,93 @@
+//! Going back in time as an operator does: `archive_mode`, `redoubt restore`, `redoubt ctl backup`.
+
+mod backtrack;
+mod faults;
+mod moments;
+mod operating;
+
+use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// A server's directory, removed with all beside it when the test has passed.
+struct Home(PathBuf);
+
+impl Home {
+    fn new(name: &str) -> Home {
+        Home(scratch_dir(name).join("data"))
+    }
+}
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            let _in_vain = fs::remove_dir_all(self.0.parent().expect("a scratch directory"));
+        }
+    }
+}
+
+/// Starts a server that archives. What is no option is a setting.
+fn start(dir: &Path, words: &[&str]) -> Server {
+    let words = ["archive_mode=on"].iter().chain(words);
+    let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
+    Server::start_with(dir, unused_port(), &arguments.collect::<Vec<_>>())
+}
+
+/// All that a command prints, as an error if it fails.
+fn redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
+    let output =
+        Command::new(redoubt_binary()).args(words).arg("-D").arg(dir).output().expect("the binary starts");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(!text.contains("panicked"), "{text}");
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+fn restore(from: &Path, target: &[&str], to: &Path) -> Result<String, String> {
+    redoubt(&[&["restore", "--from", from.to_str().expect("UTF-8")], target].concat(), to)
+}
+
+/// What a restored server answers.
+fn ask_restored(from: &Path, target: &[&str], sql: &str) -> String {
+    let home = Home::new("restored");
+    restore(from, target, &home.0).unwrap_or_else(|error| panic!("{target:?}: {error}"));
+    let mode: Vec<_> = target.iter().copied().filter(|word| *word == "--processes").collect();
+    let server = Server::start_with(&home.0, unused_port(), &mode);
+    let answer = server.psql(sql);
+    assert_eq!(server.stop(), Some(0));
+    answer
+}
+
+/// Why a restore fails, which must leave nothing behind.
+fn refusal(from: &Path, target: &[&str]) -> String {
+    let home = Home::new("refused");
+    let error = restore(from, target, &home.0).expect_err("a refusal");
+    assert_eq!(fs::read_dir(&home.0).map_or(0, Iterator::count), 0, "{error}");
+    error
+}
+
+fn verify(dir: &Path) -> Result<String, String> {
+    redoubt(&["ctl", "backup", "verify"], dir)
+}
+
+fn list(dir: &Path) -> Value {
+    serde_json::from_str(&redoubt(&["ctl", "backup", "list", "--json"], dir).expect("a list")).expect("JSON")
+}
+
+fn count(dir: &Path, what: &str) -> usize {
+    list(dir)[what].as_array().expect("a list").len()
+}
+
+/// The folder that a directory's volume is archived in.
+fn folder(dir: &Path) -> PathBuf {
+    list(dir)["location"].as_str().expect("a path").into()
+}
+
+fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !is_so() {
+        assert!(Instant::now() < deadline, "never: {what}");
+    }
+}

@@ -1,0 +1,103 @@
+//! Moments of a TPC-B run with DDL, vacuum, growth and kills of the writer are restored exactly.
+
+use crate::{Home, ask_restored, count, redoubt, start, verify, wait_until};
+use redoubt_conformance::members::{is_running, kill_9, pid};
+use redoubt_conformance::{Server, pgbench};
+use std::process::{Command, Stdio};
+
+const HISTORY: &str = "SELECT count(*) FROM pgbench_history";
+const CHECK: &str = "
+    SELECT max(n), count(*) FROM marks;
+    SELECT count(DISTINCT sum) FROM (SELECT sum(abalance) FROM pgbench_accounts
+        UNION ALL SELECT sum(tbalance) FROM pgbench_tellers UNION ALL SELECT sum(bbalance) FROM pgbench_branches
+        UNION ALL SELECT coalesce(sum(delta), 0) FROM pgbench_history) sums;
+    SELECT min(n), count(*) FROM passing;
+    UPDATE pgbench_accounts SET abalance = 0 WHERE aid % 9973 = 0";
+
+/// Wherever the clients happened to be.
+struct Moment {
+    target: [String; 2],
+    /// Transactions that were seen before it, and after it.
+    history: std::ops::RangeInclusive<u64>,
+}
+
+fn load(server: &Server, arguments: &[&str]) -> Command {
+    let mut command = Command::new(pgbench());
+    command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
+    command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
+    command
+}
+
+fn note(server: &Server, n: usize) -> Moment {
+    let history = || server.psql(HISTORY).parse::<u64>().expect("a number");
+    server.psql(&format!(
+        "DROP TABLE IF EXISTS passing; CREATE TABLE passing AS
+         SELECT {n} AS n, sha512(random()::text::bytea) FROM generate_series(1, 6000)"
+    ));
+    server.psql("VACUUM pgbench_tellers, pgbench_branches");
+    let before = history() + 20;
+    wait_until("pgbench goes on", || history() >= before);
+    let (option, function) = [
+        ("--name", format!("'point {n}' FROM pg_create_restore_point('point {n}')")),
+        ("--lsn", "pg_current_wal_lsn()".into()),
+        ("--time", "clock_timestamp()".into()),
+    ][n % 3]
+        .clone();
+    server.psql(&format!("INSERT INTO marks VALUES ({n})"));
+    let value = server.psql(&format!("SELECT {function}; DELETE FROM marks"));
+    Moment { target: [option.into(), value], history: before..=history() }
+}
+
+fn kill_writer(server: Server, is_embedded: bool) {
+    if is_embedded {
+        server.kill();
+    } else {
+        let nodes: Vec<u32> =
+            (1..=6).map(|n| pid(&server.dir, &format!("node-{n}")).parse().expect("a number")).collect();
+        kill_9(&server.dir, "writer");
+        server.stop();
+        wait_until("the nodes end", || !nodes.iter().any(|pid| is_running(*pid)));
+    }
+}
+
+/// Three moments in the life of each writer; `BACKUP_WRITERS` asks for more of them.
+fn check(mode: &[&str], writers: usize) {
+    let writers = std::env::var("BACKUP_WRITERS").map_or(writers, |text| text.parse().expect("a number"));
+    let home = Home::new("moments");
+    // What follows a restore point is archived by the next writer, from the nodes.
+    let settings = [mode, &["archive_timeout=1h"]].concat();
+    let mut server = start(&home.0, &[&settings[..], &["--segment-pages=1024"]].concat());
+    assert!(load(&server, &["-i"]).status().expect("pgbench runs").success());
+    server.psql("CREATE TABLE marks (n int)");
+    let mut moments = Vec::new();
+    for _ in 0..writers {
+        let mut clients = load(&server, &["-n", "-c", "3", "-T", "600"]).spawn().expect("pgbench runs");
+        moments.push(note(&server, moments.len()));
+        redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+        (0..2).for_each(|_| moments.push(note(&server, moments.len())));
+        kill_writer(server, mode.is_empty());
+        clients.wait().expect("pgbench ends");
+        server = start(&home.0, &settings);
+    }
+    let last = server.psql(HISTORY);
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!((count(&home.0, "windows"), count(&home.0, "base_backups")), (1, writers + 1));
+    for (n, Moment { target, history }) in moments.iter().enumerate() {
+        let answer = ask_restored(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}"));
+        let (checks, found) = answer.rsplit_once('\n').expect("several answers");
+        assert_eq!(checks, format!("{n}|1\n1\n{n}|6000"), "{target:?}");
+        assert!(history.contains(&found.parse().expect("a number")), "{target:?}: {found} of {history:?}");
+    }
+    assert_eq!(ask_restored(&home.0, mode, HISTORY), last);
+    verify(&home.0).expect("a sound archive");
+}
+
+#[test]
+fn embedded() {
+    check(&[], 3);
+}
+
+#[test]
+fn with_processes() {
+    check(&["--processes"], 1);
+}

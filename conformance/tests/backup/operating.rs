@@ -1,0 +1,138 @@
+//! What comes with the pages, what is refused, and what the archive gives up.
+
+use crate::{Home, ask_restored, count, folder, list, redoubt, refusal, restore, start, verify, wait_until};
+use redoubt_conformance::{Server, unused_port};
+use std::fs;
+use std::process::Command;
+
+#[test]
+fn a_restored_server_is_one_like_any_other() {
+    let (home, second) = (Home::new("first"), Home::new("second"));
+    // Each start takes the LSNs far ahead of a new volume's, and GiST keeps them in its pages.
+    assert_eq!(start(&home.0, &[]).stop(), Some(0));
+    let server = start(&home.0, &[]);
+    server.psql("CREATE TABLE t (p point); CREATE INDEX ON t USING gist (p)");
+    server.psql("INSERT INTO t SELECT point(n % 50, n / 50) FROM generate_series(1, 2000) n");
+    server.psql("ALTER SYSTEM SET work_mem = '7MB'");
+    let lsn = server.psql("SELECT pg_create_restore_point('p')");
+    server.psql("ALTER SYSTEM SET work_mem = '9MB'");
+    server.psql("SELECT pg_switch_wal()");
+    assert_eq!(list(&home.0)["restore_points"][0]["at"]["lsn"], lsn);
+    restore(&home.0, &["--name", "p"], &second.0).expect("restored");
+    let restored = start(&second.0, &[]);
+    let points = "SET enable_seqscan = off; SET enable_bitmapscan = off; SELECT count(*) FROM t WHERE p <@ box '0,0,99,99'";
+    assert_eq!(
+        restored.psql(&format!("{points}; SHOW work_mem; SELECT pg_current_wal_lsn() > '{lsn}'")),
+        "2000\n7MB\nt"
+    );
+    restored.psql("SELECT pg_switch_wal(); SET synchronous_commit = off; DELETE FROM t WHERE p[0] > 0");
+    assert_eq!(restored.stop(), Some(0));
+    assert_eq!(ask_restored(&second.0, &[], points), "40");
+}
+
+#[test]
+fn refusals() {
+    let home = Home::new("refusals");
+    let s3 = ["-c", "archive_mode=on", "-c", "redoubt.archive_location=s3://bucket"];
+    assert!(Server::start_that_fails(&home.0, unused_port(), &s3).stderr.contains("s3:// is not supported"));
+    let server = start(&home.0, &["archive_mode=off"]);
+    assert!(
+        server.try_psql("SELECT pg_create_restore_point('p')").expect_err("off").contains("archive_mode")
+    );
+    assert!(refusal(&server.kill(), &[]).contains("has no archive"));
+    let server = start(&home.0, &[]);
+    server.psql("CREATE ROLE guest; SELECT pg_switch_wal()");
+    for (sql, error) in [
+        ("SET ROLE guest; SELECT pg_create_restore_point('p')", "permission denied"),
+        ("SELECT pg_create_restore_point(repeat('p', 64))", "value too long"),
+    ] {
+        assert!(server.try_psql(sql).expect_err(sql).contains(error), "{sql}");
+    }
+    for (target, error) in [
+        (
+            ["--time", "2001-02-03 04:05+01"],
+            "2001-02-03 03:05:00.000000+00 cannot be restored; the archive covers 2",
+        ),
+        (["--time", "2999-02-03T04:05:06.7Z"], "2999-02-03 04:05:06.700000+00 cannot"),
+        (["--time", "2999-02-03 04:05:06 -05:30"], "2999-02-03 09:35:06.000000+00 cannot"),
+        (["--time", "2999-02-03 04:05:06"], "offset from UTC"),
+        (["--lsn", "17"], "LSN 0/11 cannot"),
+        (["--lsn", "FFFFFFFF/FFFFFFFF"], "the archive covers"),
+        (["--name", "p"], "is not in the archive"),
+        (["--name=p", "--lsn=1"], "cannot be used with"),
+    ] {
+        let said = refusal(&home.0, &target);
+        assert!(said.contains(error), "{target:?}: {said}");
+    }
+    assert!(restore(&home.0, &[], &home.0).expect_err("in use").contains("is not empty"));
+}
+
+#[test]
+fn a_copied_directory_gets_an_archive_of_its_own() {
+    let home = Home::new("copied");
+    let [copy, archive] = ["copy", "archive"].map(|name| home.0.with_file_name(name));
+    let location = format!("redoubt.archive_location={}", archive.display());
+    let run = |dir, sql: &str| {
+        let server = start(dir, &[&location]);
+        server.psql(&format!("SELECT pg_switch_wal(); {sql}"));
+        assert_eq!(server.stop(), Some(0));
+    };
+    run(&home.0, "CREATE TABLE t (who text)");
+    assert!(Command::new("cp").arg("-r").args([&home.0, &copy]).status().expect("cp runs").success());
+    run(&home.0, "INSERT INTO t VALUES ('original')");
+    run(&copy, "INSERT INTO t VALUES ('copy')");
+    assert!(refusal(&archive, &[]).contains("several volumes"));
+    assert_eq!(ask_restored(&folder(&home.0), &[], "TABLE t"), "original");
+    assert_eq!(ask_restored(&folder(&copy), &[], "TABLE t"), "copy");
+}
+
+#[test]
+fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
+    let home = Home::new("bounded");
+    let server = start(&home.0, &["redoubt.archive_size=16MB"]);
+    server.psql(
+        "CREATE TABLE t AS SELECT 0 n, string_agg(sha512((n * 99 + m)::text::bytea), '') AS bytes
+                 FROM generate_series(1, 200) n, generate_series(1, 25) m GROUP BY n",
+    );
+    server.psql("SELECT pg_create_restore_point('first')");
+    let snapshot = |verb, name| redoubt(&["ctl", "snapshot", verb, name], &home.0);
+    for name in ["kept", "dropped"] {
+        snapshot("create", name).expect("a snapshot");
+    }
+    assert!(snapshot("create", "kept").expect_err("twice").contains("already exists"));
+    assert!(snapshot("drop", "../log").expect_err("a path").contains("a snapshot's name"));
+    let mut rounds = 0;
+    wait_until("the oldest part goes", || {
+        // 320 kB of log.
+        server.psql("UPDATE t SET n = n + 1; COMMIT; SELECT pg_switch_wal()");
+        server.psql("VACUUM t");
+        rounds += 1;
+        count(&home.0, "restore_points") == 0
+    });
+    assert!(rounds >= 10 && count(&home.0, "base_backups") >= 2, "{rounds} rounds: {:#}", list(&home.0));
+    // The size is looked at after every 32nd of the limit.
+    wait_until("it is within its size", || {
+        list(&home.0)["bytes"].as_u64() <= Some(33 << 19) || count(&home.0, "base_backups") == 2
+    });
+    assert!(refusal(&home.0, &["--name", "first"]).contains("is not in the archive"));
+    assert_eq!(server.stop(), Some(0));
+    verify(&home.0).expect("what is left is whole");
+    let oldest = list(&home.0)["windows"][0]["from"]["time"].clone();
+    let rows = &format!("SELECT count(*), count(DISTINCT n), min(n) < {rounds} FROM t");
+    assert_eq!(ask_restored(&home.0, &["--time", oldest.as_str().expect("a time")], rows), "200|1|t");
+
+    let server = start(&home.0, &["redoubt.archive_retention=1s", "autovacuum=off"]);
+    wait_until("one base backup is left", || count(&home.0, "base_backups") == 1);
+    assert_eq!(server.stop(), Some(0));
+    assert!(fs::read_dir(folder(&home.0).join("log")).expect("a folder").count() < 20);
+    assert_eq!(ask_restored(&home.0, &[], rows), "200|1|f");
+
+    snapshot("drop", "dropped").expect("dropped");
+    assert!(refusal(&home.0, &["--snapshot", "dropped"]).contains("does not exist"));
+    assert_eq!(ask_restored(&home.0, &["--snapshot", "kept"], "SELECT count(*), max(n) FROM t"), "200|0");
+    let (snapshots, moved) = (folder(&home.0).join("snapshots"), home.0.with_file_name("moved"));
+    fs::rename(snapshots.join("kept"), &moved).expect("moved");
+    assert_eq!(fs::read_dir(snapshots).expect("a folder").count(), 0);
+    fs::remove_dir_all(&home.0).expect("removed");
+    verify(&moved).expect("a snapshot needs nothing else");
+}

@@ -1,0 +1,40 @@
+//! What a backtrack notes on the control page. It puts pages back as they were, in many mini-transactions and with no
+//! engine running.
+
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, Page, apply_op};
+
+use crate::fields::u64_at;
+use crate::space::control::{AT_BACKTRACK_ORIGIN, AT_TOUCHED_PAGES, patch_u64};
+
+/// Where the volume was last whole, if this control page is of the middle of a backtrack.
+///
+/// # Errors
+/// When it is no control page.
+pub fn backtrack_origin(control: &Page) -> PgResult<Option<Lsn>> {
+    if control.special().len() < AT_TOUCHED_PAGES + 8 {
+        return Err(super::damaged(control.page_id(), "it is not a control page"));
+    }
+    Ok(Some(Lsn::new(u64_at(control.special(), AT_BACKTRACK_ORIGIN))).filter(|lsn| *lsn > Lsn::ZERO))
+}
+
+/// Says in an image of the control page whether a backtrack is under way, and that any page below `touched_pages` may have
+/// had records, although its extent is fresh again.
+///
+/// # Panics
+/// When it is no control page.
+pub fn note_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u64) {
+    for (at, value) in [(AT_BACKTRACK_ORIGIN, origin.map_or(0, Lsn::get)), (AT_TOUCHED_PAGES, touched_pages)]
+    {
+        apply_op(control, &patch_u64(at, &value.to_le_bytes())).expect("a control page has room for both");
+    }
+}
+
+/// Refuses a volume whose pages are of two moments.
+pub(super) fn check_whole(control: &Page) -> PgResult<()> {
+    let Some(origin) = backtrack_origin(control)? else { return Ok(()) };
+    let message = format!(
+        "a backtrack was interrupted; run it again, or undo it with redoubt backtrack --lsn {origin}"
+    );
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+}

@@ -1,0 +1,137 @@
+//! Applying the log to a base backup. Its objects of pages are read when one of their pages is first wanted.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, RecordRef, apply, records};
+
+use crate::base::{Manifest, PART_PAGES};
+use crate::error::{Result, damaged};
+use crate::moment::Time;
+use crate::name::Name;
+use crate::pages::Pages;
+use crate::restore::{Archive, CommitTime, Plan, Progress};
+
+/// A volume as it was.
+pub struct Restored<'a> {
+    /// Its shape.
+    pub manifest: Manifest,
+    /// The consistency point that its pages are of.
+    pub lsn: Lsn,
+    /// When the last transaction committed, if one did after the base backup.
+    pub last_commit: Option<Time>,
+    pub(crate) archive: &'a Archive,
+    pub(crate) pages: Pages,
+    base: Name,
+    read_parts: BTreeSet<u64>,
+}
+
+impl<'a> Restored<'a> {
+    /// One of its pages.
+    ///
+    /// # Errors
+    /// When the object that holds it is damaged, or the temporary file fails.
+    pub fn page(&mut self, id: PageId) -> Result<&mut Page> {
+        self.read_part(id.get() / PART_PAGES)?;
+        self.pages.page(id)
+    }
+
+    pub(crate) fn begin(archive: &'a Archive, base: Name, scratch: &Path) -> Result<Self> {
+        let (manifest, pages) = (archive.store.get_json(&base)?, Pages::new(scratch)?);
+        Ok(Self {
+            manifest,
+            lsn: base.after,
+            last_commit: None,
+            archive,
+            pages,
+            base,
+            read_parts: BTreeSet::new(),
+        })
+    }
+
+    pub(crate) fn replay(
+        &mut self,
+        plan: &Plan,
+        commit_time: CommitTime,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let (catalog, base) = (&self.archive.catalog, self.base);
+        let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
+        let log = || catalog.log_from(base.after).filter(is_needed);
+        let (parts, images_bytes) =
+            if plan.is_sparse { (0, 0) } else { (base.part, catalog.base_bytes(&base)) };
+        let (mut done_bytes, total_bytes) =
+            (0, images_bytes + log().map(|log| catalog.bytes_of(log)).sum::<u64>());
+        let mut count = |name: &Name| {
+            done_bytes += catalog.bytes_of(name);
+            progress(done_bytes, total_bytes);
+        };
+        for part in 0..parts {
+            self.read_part(part)?;
+            count(&base.images(part));
+        }
+        for name in log() {
+            if self.apply_log(name, plan, commit_time)?.is_break() {
+                break;
+            }
+            count(name);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn read_part(&mut self, part: u64) -> Result<()> {
+        if part >= self.base.part || self.read_parts.contains(&part) {
+            return Ok(());
+        }
+        let name = &self.base.images(part);
+        for image in self.archive.store.get(name)?.chunks(PAGE_BYTES) {
+            let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
+            page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
+            if page.page_id().get() / PART_PAGES != part {
+                return Err(damaged(name, format!("page {} does not belong there", page.page_id())));
+            }
+            self.pages.write(&page)?;
+        }
+        self.read_parts.insert(part);
+        Ok(())
+    }
+
+    /// Applies whole mini-transactions, and breaks at the target.
+    fn apply_log(&mut self, name: &Name, plan: &Plan, commit_time: CommitTime) -> Result<ControlFlow<()>> {
+        let (content, consistent) = (self.archive.store.get(name)?, self.base.upto);
+        for mtr in
+            records_above(name, &content, self.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
+        {
+            let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
+            // Up to the base backup's end a page may be ahead of its record, and tells nothing about it.
+            for record in mtr.iter().filter(|_| cpl > consistent) {
+                committed = committed.or(commit_time(self.page(record.page_id())?, record));
+            }
+            if cpl > plan.upto || committed.zip(plan.until).is_some_and(|(time, until)| time > until) {
+                return Ok(ControlFlow::Break(()));
+            }
+            for record in mtr {
+                apply(self.page(record.page_id())?, record).map_err(|error| damaged(name, error))?;
+            }
+            (self.lsn, self.last_commit) = (cpl, committed.or(self.last_commit));
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+/// The records of an object of the log above `last`, which must be a whole chain from there to the end that its name says.
+pub(crate) fn records_above<'a>(name: &Name, content: &'a [u8], mut last: Lsn) -> Result<Vec<RecordRef<'a>>> {
+    let mut chain = Vec::new();
+    for record in records(content) {
+        let record = record.map_err(|error| damaged(name, error))?;
+        if record.header().prev_volume_lsn == last {
+            last = record.lsn();
+            chain.push(record);
+        }
+    }
+    if last != name.upto || chain.last().is_some_and(|record| !record.header().flags.is_cpl()) {
+        return Err(damaged(name, format!("the log breaks off after record {last}")));
+    }
+    Ok(chain)
+}

@@ -1,0 +1,114 @@
+//! Restored pages into a volume, as records of full images: all of them into a new one, or those that have changed since
+//! into the one that they came from.
+
+use std::collections::BTreeSet;
+
+use redoubt_client::{PendingRecord, Volume};
+use redoubt_page::{Lsn, MAX_MTR_PAGES, Op, OpsBuf, Page, PageId};
+
+use crate::archiver::{Archiver, Request};
+use crate::base::PART_PAGES;
+use crate::error::{ArchiveError, Result};
+use crate::moment::Position;
+use crate::replay::{Restored, records_above};
+use crate::restore::Progress;
+
+impl Restored<'_> {
+    /// Writes all pages to a volume that is empty, and from which this instance never reads. Its LSNs must begin above
+    /// `self.lsn`, since indexes keep LSNs in their pages and compare them.
+    ///
+    /// # Errors
+    /// When the volume or the temporary file fails.
+    pub fn fill(&mut self, volume: &Volume, progress: Progress<'_>) -> Result<()> {
+        volume.set_read_floor(Lsn::MAX);
+        let (end, mut last) = (self.pages.end(), Lsn::ZERO);
+        for first in (0..end).step_by(MAX_MTR_PAGES) {
+            let mut records = Vec::new();
+            for id in (first..end).take(MAX_MTR_PAGES).map(PageId::new) {
+                records.extend(image_record(&self.pages.copy(id)?, Lsn::ZERO));
+            }
+            last = last.max(append(volume, records)?);
+            progress(first, end);
+        }
+        Ok(volume.wait_durable_blocking(last)?)
+    }
+
+    /// Makes the archived volume itself what it was. Nobody else may write to it, and the archive must have been opened with
+    /// all of its log. Page 0 is `meanwhile` from the first step on, and is put back last. Returns how many pages had changed.
+    ///
+    /// # Errors
+    /// Before anything is written, when the archive lacks something; later, when the store or the volume fails.
+    pub fn put_back(
+        &mut self,
+        volume: &Volume,
+        archiver: &Archiver,
+        meanwhile: &Page,
+        progress: Progress<'_>,
+    ) -> Result<usize> {
+        let first = meanwhile.page_id();
+        let changed: Vec<_> =
+            self.changed_up_to(volume.vdl())?.into_iter().filter(|id| *id != first).collect();
+        changed.iter().chain([&first]).try_for_each(|id| self.read_part(id.get() / PART_PAGES))?;
+        // The next attempt needs every record of an interrupted one, so the archive is never left far behind.
+        let write = |images: &[Page]| {
+            overwrite(volume, images)?;
+            archiver.wait_for(Request::Flush).map(|lsn| volume.set_read_floor(lsn))
+        };
+        write(std::slice::from_ref(meanwhile))?;
+        for (step, ids) in (0..).zip(changed.chunks(PART_PAGES as usize)) {
+            progress(step * PART_PAGES, changed.len() as u64);
+            write(&ids.iter().map(|id| self.pages.copy(*id)).collect::<Result<Vec<_>>>()?)?;
+        }
+        write(&[self.pages.copy(first)?])?;
+        Ok(changed.len())
+    }
+
+    /// The pages with records above this moment.
+    fn changed_up_to(&self, end: Lsn) -> Result<BTreeSet<PageId>> {
+        let (mut changed, mut last) = (BTreeSet::new(), self.lsn);
+        for name in self.archive.catalog.log_from(self.lsn) {
+            let content = self.archive.store.get(name)?;
+            changed.extend(records_above(name, &content, last)?.iter().map(|record| record.page_id()));
+            last = name.upto;
+        }
+        if last != end {
+            let reason = format!(
+                "the archive lacks the log after LSN {}; only redoubt restore can go there",
+                Position(last)
+            );
+            return Err(ArchiveError::Refused(reason));
+        }
+        Ok(changed)
+    }
+}
+
+/// Gives pages other contents. None of them may have a record that is not durable.
+fn overwrite(volume: &Volume, images: &[Page]) -> Result<()> {
+    let images: Vec<_> = images.iter().filter(|image| image.is_initialised()).collect();
+    for images in images.chunks(MAX_MTR_PAGES) {
+        let ids: Vec<_> = images.iter().map(|image| image.page_id()).collect();
+        let mut records = Vec::new();
+        for (image, present) in images.iter().zip(volume.read_pages(&ids, volume.vdl())) {
+            records.extend(image_record(image, present?.lsn()));
+        }
+        append(volume, records)?;
+    }
+    Ok(())
+}
+
+/// No record makes a page absent.
+fn image_record(image: &Page, prev_page_lsn: Lsn) -> Option<PendingRecord> {
+    image.is_initialised().then(|| {
+        let mut ops = OpsBuf::default();
+        ops.push(&Op::FullImage { bytes: image.bytes() });
+        PendingRecord { page: image.page_id(), prev_page_lsn, ops }
+    })
+}
+
+/// Appends records, in the order of their pages, as one mini-transaction. Returns its end, or zero for none.
+fn append(volume: &Volume, mut records: Vec<PendingRecord>) -> Result<Lsn> {
+    let Some(highest) = records.last() else { return Ok(Lsn::ZERO) };
+    volume.reserve_pages(highest.page)?;
+    let bytes: usize = records.iter().map(|record| record.ops.len_bytes()).sum();
+    Ok(volume.append(volume.reserve(records.len() as u32, bytes as u32)?, &mut records, |_, _| {}).cpl)
+}
