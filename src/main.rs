@@ -138,6 +138,7 @@ struct WriterArguments {
 }
 
 fn main() -> ExitCode {
+    redoubt_extensions::register();
     let arguments = Arguments::parse();
     let is_terminal = std::io::stderr().is_terminal();
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(is_terminal).with_target(false).init();

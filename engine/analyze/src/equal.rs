@@ -162,6 +162,7 @@ pub fn same_datum(type_oid: Oid, a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Null, Null) | (Void, Void) => true,
         (Null, _) | (_, Null) => false,
+        (Extension { .. }, Extension { .. }) => a.as_extension().ok() == b.as_extension().ok(),
         (Text(a), Text(b)) => a == b,
         (Float4(a), Float4(b)) => a.to_bits() == b.to_bits(),
         (Float8(a), Float8(b)) => a.to_bits() == b.to_bits(),

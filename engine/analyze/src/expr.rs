@@ -291,9 +291,9 @@ impl Analyzer<'_> {
             let condition = self.transform(&when.condition)?;
             let position = when.condition.location();
             let condition = match &arg {
-                Some((arg, arg_position)) => self.make_op(
+                Some((arg, arg_position)) => self.make_implied_op(
                     &ast::OpName::bare("="),
-                    Some(Expr::CaseTest(arg.ty())),
+                    Expr::CaseTest(arg.ty()),
                     condition,
                     position,
                     (*arg_position, position),

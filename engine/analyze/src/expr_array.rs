@@ -187,6 +187,9 @@ impl Analyzer<'_> {
         if matches!(base.0, types::JSONB) {
             return self.jsonb_subscript(value, steps);
         }
+        if let Some(extension) = info.extension.filter(|extension| extension.subscript.is_some()) {
+            return self.text_subscript(extension.name, value, steps);
+        }
         if info.elem == 0 {
             return Err(PgError::new(
                 code::DATATYPE_MISMATCH,
@@ -228,6 +231,24 @@ impl Analyzer<'_> {
         let result = if slice { base.0 } else { element };
         let ty = ColumnType { typmod: base.1, collation: container.collation, ..self.plain_type(result)? };
         Ok(Expr::Subscript { arg: Box::new(value), indexes, slice, ty })
+    }
+
+    /// The one subscript of an extension's type.
+    fn text_subscript(&mut self, name: &str, value: Expr, steps: &[&ast::Indirection]) -> PgResult<Expr> {
+        let [ast::Indirection::Index(raw)] = steps else {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("{name} allows only one subscript"),
+            ));
+        };
+        let (key, position) = (self.expr(raw, self.place())?, Some(raw.location()));
+        let key = self.coerce_to_target(key, types::TEXT, -1, Coercion::Assignment, false, position)?;
+        let key = key.ok_or_else(|| {
+            PgError::new(code::DATATYPE_MISMATCH, format!("{name} subscript must have type text"))
+                .at(position)
+        })?;
+        let ty = self.plain_type(types::TEXT)?;
+        Ok(Expr::Subscript { arg: Box::new(value), indexes: vec![(None, Some(key))], slice: false, ty })
     }
 
     /// Subscripts of a `jsonb`: keys as text, indexes as integers (`jsonb_subscript_transform`).

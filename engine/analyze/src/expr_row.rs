@@ -105,7 +105,7 @@ impl Analyzer<'_> {
         position: usize,
         positions: (usize, usize),
     ) -> PgResult<Call> {
-        let Expr::Call(call) = self.make_op(name, Some(left), right, position, positions)? else {
+        let Expr::Call(call) = self.make_implied_op(name, left, right, position, positions)? else {
             unreachable!("operators become calls");
         };
         if call.ty.type_oid != types::BOOL {
@@ -162,7 +162,7 @@ impl Analyzer<'_> {
         positions: (usize, usize),
     ) -> PgResult<Expr> {
         let Expr::Call(call) =
-            self.make_op(&ast::OpName::bare("="), Some(left), right, position, positions)?
+            self.make_implied_op(&ast::OpName::bare("="), left, right, position, positions)?
         else {
             unreachable!("operators become calls");
         };
@@ -204,7 +204,8 @@ impl Analyzer<'_> {
         let place = self.place();
         let (l, r) = (self.expr(left, place)?, self.expr(right, place)?);
         let positions = (left.location(), right.location());
-        let Expr::Call(call) = self.make_op(&ast::OpName::bare("="), Some(l), r, position, positions)? else {
+        let Expr::Call(call) = self.make_implied_op(&ast::OpName::bare("="), l, r, position, positions)?
+        else {
             unreachable!("operators become calls");
         };
         if call.ty.type_oid != types::BOOL {

@@ -133,7 +133,7 @@ impl Analyzer<'_> {
             let (l, r) = (self.outer_value(l, 0, join.pos), self.outer_value(r, 0, join.pos));
             merged.push((name.name.clone(), self.merged_column(join.kind, l.clone(), r.clone(), name.pos)?));
             let before = self.level().place.replace(Place::JoinUsing);
-            let test = self.make_op(&ast::OpName::bare("="), Some(l), r, name.pos, (name.pos, name.pos));
+            let test = self.make_implied_op(&ast::OpName::bare("="), l, r, name.pos, (name.pos, name.pos));
             self.level().place = before;
             tests.push(self.coerce_to_boolean(test?, "JOIN/USING", name.pos)?);
         }

@@ -8,7 +8,7 @@ use crate::query::{Call, CallForm, Expr};
 use redoubt_catalog::rows::PgOperator;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
-use redoubt_sql::tree::OpName;
+use redoubt_sql::tree::{Ident, OpName};
 use std::sync::Arc;
 
 impl Analyzer<'_> {
@@ -147,6 +147,30 @@ impl Analyzer<'_> {
             return Ok(best.target);
         }
         Err(self.operator_error(name, left, right, ambiguous)?.at(position))
+    }
+
+    /// As [`Analyzer::make_op`], for syntax that has no place for the operator's schema: NULLIF, IS DISTINCT FROM, CASE,
+    /// USING, rows. Stored texts are read along `pg_catalog` alone, where `citext` would be compared as `text`: there
+    /// an extension's type brings its own operators.
+    pub(crate) fn make_implied_op(
+        &mut self,
+        name: &OpName,
+        left: Expr,
+        right: Expr,
+        position: usize,
+        operand_positions: (usize, usize),
+    ) -> PgResult<Expr> {
+        let mut name = name.clone();
+        if name.schema.is_empty() && self.path == [crate::view::PG_CATALOG] {
+            let [own, other] = [&left, &right].map(|side| self.catalog.base_type(side.ty().type_oid, -1));
+            let own = own?.0;
+            if own == other?.0 && self.type_info(own)?.extension.is_some() {
+                let schema = self.catalog.namespace_by_oid(self.catalog.type_must(own)?.typnamespace)?;
+                name.schema
+                    .extend(schema.map(|schema| Ident { name: schema.nspname.clone(), pos: position }));
+            }
+        }
+        self.make_op(&name, Some(left), right, position, operand_positions)
     }
 
     fn operator_error(

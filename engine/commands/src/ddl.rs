@@ -100,7 +100,7 @@ pub use database_settings::{alter_database_set, alter_role_set};
 pub use default_privileges::alter_default_privileges;
 pub use domain::{alter_domain, create_domain};
 pub use drop::drop_objects;
-pub use extension::create_extension;
+pub use extension::{alter_extension, create_extension};
 pub use grant::grant;
 pub use materialized_view::refresh_materialized_view;
 pub use membership::{alter_group, grant_role};

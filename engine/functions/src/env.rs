@@ -239,12 +239,12 @@ pub trait Env {
         Err(PgError::internal(format!("parameter {name} was read outside a session")))
     }
 
-    /// Runs one SELECT as part of the current statement, and returns its columns' types and its rows.
+    /// Runs one SELECT for the function that is being called, and returns its columns' types and its rows.
     ///
     /// # Errors
     /// Those of the query; `XX000` where there is no session.
-    fn select(&self, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
-        let _ = text;
+    fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
+        let _ = (context, text);
         Err(PgError::internal("a query was run outside a session"))
     }
 

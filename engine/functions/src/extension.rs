@@ -8,7 +8,7 @@ pub use crate::io::TypeIo;
 pub use crate::io::binary::BinaryReader;
 pub use crate::text::unicode::Letters;
 
-use crate::{Datum, GistClass, ScalarFn, SrfFn};
+use crate::{Datum, Env, GinClass, GistClass, ScalarFn, SrfFn};
 use redoubt_error::PgResult;
 use std::sync::OnceLock;
 
@@ -23,6 +23,8 @@ pub enum Code {
     Input(ScalarFn, &'static ExtensionType),
     /// The first support function of a GiST operator class, and with it the class.
     Gist(&'static dyn GistClass),
+    /// The second support function of a GIN operator class, and with it the class.
+    Gin(&'static dyn GinClass),
 }
 
 /// A base type whose values are [`Datum::Extension`].
@@ -33,7 +35,12 @@ pub struct ExtensionType {
     pub io: TypeIo,
     /// What `value['key']` means, if anything.
     pub subscript: Option<TextSubscript>,
+    /// What `to_json` makes of it, if not a string.
+    pub to_json: Option<ToJson>,
 }
+
+/// Writes a value as JSON text.
+pub type ToJson = fn(&Datum, &dyn Env) -> PgResult<String>;
 
 /// One subscript of type `text`, for a part of type `text`.
 #[derive(Clone, Copy, Debug)]

@@ -7,6 +7,7 @@ mod array;
 mod jsonb;
 mod tsvector;
 
+use crate::extension::{self, Code};
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult};
 use std::fmt::Debug;
@@ -73,7 +74,10 @@ pub fn gin_class(symbol: &str) -> Option<&'static dyn GinClass> {
         "gin_extract_jsonb" => Some(&jsonb::JsonbOps::KeysAndValues),
         "gin_extract_jsonb_path" => Some(&jsonb::JsonbOps::Paths),
         "gin_extract_tsvector" => Some(&tsvector::TsVectorOps),
-        _ => None,
+        _ => match extension::code(symbol)? {
+            Code::Gin(class) => Some(class),
+            _ => None,
+        },
     }
 }
 

@@ -391,8 +391,8 @@ pub struct ForeignKey {
     pub desc: TupleDesc,
     /// The unique index on the referenced columns.
     pub index: Arc<IndexFacts>,
-    /// Equality operators `referenced = referencing`, one per column.
-    pub equalities: Vec<Oid>,
+    /// The schemas of the operators `referenced = referencing`, one per column.
+    pub equality_schemas: Vec<Arc<str>>,
     /// ON DELETE.
     pub on_delete: ForeignAction,
     /// ON UPDATE.

@@ -388,7 +388,7 @@ impl Session {
                     Err(cannot_be_run(name))
                 }
                 Some(portal) => session.run_portal(portal, limit, client),
-                None => session.run_cursor(name, limit, client),
+                None => session.run_cursor(name, &text, limit, client),
             }
         });
         self.stop_statement_timer();
@@ -403,12 +403,14 @@ impl Session {
             client.empty_query();
             return Ok(());
         };
+        let began = self.begin_counting();
         if let StatementKind::Utility(utility) = &statement.kind {
             let text = portal.prepared.text.clone();
             self.portal_formats = Some(portal.formats.clone());
             let tag = self.run_client_utility(utility, &text, portal.bound(), client);
             self.portal_formats = None;
             let tag = tag?;
+            self.count_statement(began, &text, &tag);
             portal.finished = true;
             self.complete(&tag, client);
             return Ok(());
@@ -443,11 +445,13 @@ impl Session {
         self.tx().txn().advance_command()?;
         if more {
             portal.running = Some((execution, snapshot));
+            self.count_fetch(began, &portal.prepared.text, rows, false);
             client.portal_suspended();
             return Ok(());
         }
         portal.finished = true;
         let tag = tag(&planned.plan, rows, execution.processed());
+        self.count_statement(began, &portal.prepared.text, &tag);
         self.complete(&tag, client);
         Ok(())
     }

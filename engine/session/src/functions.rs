@@ -16,6 +16,7 @@ mod activity;
 mod archive;
 mod clock;
 mod definitions;
+mod extensions;
 mod index_properties;
 mod languages;
 mod parameters;
@@ -96,6 +97,7 @@ static FAMILIES: &[Family] = &[
     archive::BUILTINS,
     clock::BUILTINS,
     definitions::BUILTINS,
+    extensions::BUILTINS,
     index_properties::BUILTINS,
     parameters::BUILTINS,
     partitions::BUILTINS,
@@ -117,6 +119,7 @@ static FAMILIES: &[Family] = &[
 static SET_FAMILIES: &[SetFamily] = &[
     activity::SETS,
     definitions::SETS,
+    extensions::SETS,
     parameters::SETS,
     partitions::SETS,
     privileges::SETS,

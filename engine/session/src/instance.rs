@@ -39,6 +39,8 @@ pub trait Durability: Send + Sync {
 
 /// One server: engine, catalogs, settings, sessions.
 pub struct Instance {
+    /// The counters of `pg_stat_statements`, if it is loaded.
+    pub(crate) statement_statistics: Option<redoubt_extensions::StatementStatistics>,
     pub(crate) shared: Arc<Shared>,
     durability: Box<dyn Durability>,
     cluster: std::sync::OnceLock<Arc<dyn crate::cluster::Cluster>>,
@@ -119,6 +121,7 @@ impl Instance {
     ) -> Arc<Instance> {
         redoubt_statement::work::clean(&settings);
         Arc::new(Instance {
+            statement_statistics: crate::statement_statistics::if_loaded(&settings),
             shared: Shared::new(engine, catalog),
             durability,
             cluster: std::sync::OnceLock::new(),

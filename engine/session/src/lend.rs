@@ -5,10 +5,11 @@ use crate::session::Session;
 use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::steps::Steps;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
+use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use redoubt_routines::caller::{Caller, RoutineHost, Sink};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::client::{Client, OutputColumn};
+use redoubt_statement::env::StatementEnv;
 use redoubt_statement::host::{Connection, Functions, Host};
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
@@ -69,6 +70,24 @@ impl Functions for Session {
 
     fn set_function(&self, symbol: &str) -> Option<SrfFn> {
         functions::find_set(symbol)
+    }
+
+    fn select(
+        &self,
+        env: &StatementEnv<'_>,
+        context: &CallContext<'_>,
+        text: &str,
+    ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
+        let (mut types, mut rows) = (Vec::new(), Vec::new());
+        let note_types = |found: &[Oid]| {
+            types.extend(found);
+            true
+        };
+        redoubt_routines::routine::read_query(env, context, text, note_types, &mut |row| {
+            rows.push(row.to_vec());
+            Ok(())
+        })?;
+        Ok((types, rows))
     }
 
     fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum> {

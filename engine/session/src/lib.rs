@@ -30,6 +30,7 @@ mod set;
 mod show;
 mod simple;
 mod startup_options;
+mod statement_statistics;
 mod subtransaction;
 mod temporary_cleanup;
 mod timekeeper;

@@ -87,10 +87,18 @@ impl Session {
     }
 
     /// Execute of a cursor.
-    pub(crate) fn run_cursor(&mut self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<()> {
+    pub(crate) fn run_cursor(
+        &mut self,
+        name: &str,
+        text: &str,
+        limit: u64,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
         self.block.begin_implicit();
         self.tx().ensure_transaction()?;
+        let began = self.begin_counting();
         let rows = self.execute_cursor(name, limit, client)?;
+        self.count_fetch(began, text, rows, rows != limit);
         self.tx().txn().advance_command()?;
         match rows == limit {
             true => client.portal_suspended(),

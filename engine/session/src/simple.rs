@@ -95,10 +95,12 @@ impl Session {
 
     fn run_statements(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
         self.start_statement_timer()?;
+        let began = self.begin_counting();
         let known = self.frames.get_mut().get_mut(text).cloned();
         if known.is_none()
             && let Some(tag) = self.run_from_cache(text, client)?
         {
+            self.count_statement(began, text, &tag);
             self.finish_implicit(client)?;
             self.complete(&tag, client);
             return Ok(());
@@ -120,7 +122,9 @@ impl Session {
                 self.block.begin_implicit();
             }
             self.start_statement_timer()?;
+            let began = self.begin_counting();
             let tag = self.run_statement(statement, text, client)?;
+            self.count_statement(began, &text[statement.text_range.clone()], &tag);
             // Outside a block the last statement's success is the transaction's.
             if index == last || !several {
                 self.finish_implicit(client)?;

@@ -125,8 +125,11 @@ impl Session {
             UtilityStatement::SetConstraints { names, deferred } => {
                 self.tx().set_constraints(names, *deferred)?
             }
-            UtilityStatement::CreateExtension { name, if_not_exists, .. } => {
-                ddl::create_extension(self.tx(), name.as_str(), *if_not_exists)?;
+            UtilityStatement::AlterExtension { name, action } => {
+                ddl::alter_extension(self.tx(), name.as_str(), action)?
+            }
+            UtilityStatement::CreateExtension { name, if_not_exists, options } => {
+                ddl::create_extension(self.tx(), name.as_str(), *if_not_exists, options)?;
             }
             UtilityStatement::Truncate { relations, restart_identity, behavior } => {
                 ddl::truncate(self.tx(), relations, *restart_identity, *behavior)?;

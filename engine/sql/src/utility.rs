@@ -10,6 +10,7 @@ mod copy;
 mod create;
 mod create_table;
 mod drop;
+mod extension;
 mod grant;
 mod maintenance;
 mod options;

@@ -126,6 +126,16 @@ impl Env for StatementEnv<'_> {
         if std::ptr::eq(path, self.path) { self.scope.check_schema_usage(schema) } else { Ok(()) }
     }
 
+    fn real_parameter(&self, name: &str) -> PgResult<f64> {
+        let parameter =
+            Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
+        Ok(self.tx.settings.real(parameter))
+    }
+
+    fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
+        self.tx.host.select(self, context, text)
+    }
+
     fn with_random(&self, draw: &mut dyn FnMut(&mut Prng)) {
         draw(&mut self.random.borrow_mut());
     }

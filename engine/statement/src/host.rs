@@ -1,8 +1,9 @@
 //! What a statement asks of the layers above this crate. The session implements it.
 
+use crate::env::StatementEnv;
 use crate::triggers::Occasion;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
+use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
 /// All upward calls. `Any` lets the implementer's own functions find it again; crates below it cannot name its type.
@@ -26,6 +27,13 @@ pub trait Functions {
     fn function(&self, symbol: &str) -> Option<ScalarFn>;
     /// The same for one that returns a set.
     fn set_function(&self, symbol: &str) -> Option<SrfFn>;
+    /// Runs a query that a function was given as text: the types of its columns, and its rows.
+    fn select(
+        &self,
+        env: &StatementEnv<'_>,
+        context: &CallContext<'_>,
+        text: &str,
+    ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)>;
     /// Runs a trigger's function.
     fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum>;
 }

@@ -144,6 +144,7 @@ impl CatalogView<'_> {
                 let row: PgOpfamily = self.one(index::OPFAMILY_OID, oid)?;
                 self.describe_method_part("family", row.opfnamespace, &row.opfname, row.opfmethod, path)?
             }
+            class::AMOP | class::AMPROC => self.describe_family_member(object, path)?,
             _ => self.describe_named(object, path)?,
         })
     }
@@ -210,6 +211,25 @@ impl CatalogView<'_> {
             if oid == 0 { Ok("NONE".to_string()) } else { self.format_type(oid, None, path) }
         };
         Ok(format!("{text}{}({},{})", row.oprname, argument(row.oprleft)?, argument(row.oprright)?))
+    }
+
+    fn describe_family_member(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
+        let (_, row) =
+            object_row(self.store(), object)?.ok_or_else(|| lost("family member", object.object))?;
+        let (number, types, family, member) = if object.class == class::AMOP {
+            let row = crate::rows::PgAmop::from_datums(&row)?;
+            let member = ObjectAddress::new(class::OPERATOR, row.amopopr);
+            (row.amopstrategy, [row.amoplefttype, row.amoprighttype], row.amopfamily, member)
+        } else {
+            let row = crate::rows::PgAmproc::from_datums(&row)?;
+            let member = ObjectAddress::new(class::PROC, row.amproc);
+            (row.amprocnum, [row.amproclefttype, row.amprocrighttype], row.amprocfamily, member)
+        };
+        let [left, right] = types.map(|oid| self.format_type(oid, None, path));
+        let family = self.describe_object(ObjectAddress::new(class::OPFAMILY, family), path)?;
+        let member = self.describe_object(member, path)?;
+        let (word, signature) = member.split_once(' ').unwrap_or_default();
+        Ok(format!("{word} {number} ({}, {}) of {family}: {signature}", left?, right?))
     }
 
     fn describe_method_part(

@@ -163,9 +163,15 @@ impl Ddl<'_> {
                 (Some(column), Some(schema)) => other[catalog.column(column)].as_oid()? == schema,
                 _ => true,
             };
-            // Operator classes of different access methods may share a name.
+            // Operator classes of different access methods may share a name, as may operators of different types.
             let same_method = match named.class {
                 class::OPCLASS | class::OPFAMILY => other[1].as_oid()? == row[1].as_oid()?,
+                class::OPERATOR => {
+                    let operands = |row: &[Datum]| {
+                        ["oprleft", "oprright"].map(|side| row[catalog.column(side)].as_oid().ok())
+                    };
+                    operands(other) == operands(row)
+                }
                 _ => true,
             };
             taken |= same_schema && same_method && other[catalog.column(named.name)].as_str()? == name;

@@ -39,16 +39,29 @@ pub fn comment_on(
             };
             ObjectAddress::new(class::DATABASE, row.oid)
         }
-        CommentTarget::Object(named) => commented(&scope, object, named)?,
-        CommentTarget::Type(name) => commented_type(&scope, object, name)?,
+        _ => address_of(&scope, object, target)?,
+    };
+    check_may_comment(&scope, address)?;
+    Ddl::new(scope.store(), &scope.path).set_comment(address, text)
+}
+
+/// The object that COMMENT or ALTER EXTENSION names.
+pub(super) fn address_of(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    target: &CommentTarget,
+) -> PgResult<ObjectAddress> {
+    Ok(match target {
+        CommentTarget::Object(named) => commented(scope, object, named)?,
+        CommentTarget::Type(name) => commented_type(scope, object, name)?,
         CommentTarget::Cast { source, target } => {
-            let of = |name| with_analysis(&scope, |context| resolve_type_name(name, context));
+            let of = |name| with_analysis(scope, |context| resolve_type_name(name, context));
             let (from, to) = (of(source)?.0, of(target)?.0);
-            cast_between(&scope, from, to)?
+            cast_between(scope, from, to)?
         }
         CommentTarget::DomainConstraint { constraint, domain } => {
-            let domain = commented_type(&scope, ObjectType::Domain, domain)?;
-            check_object_owner(&scope, domain, false)?;
+            let domain = commented_type(scope, ObjectType::Domain, domain)?;
+            check_object_owner(scope, domain, false)?;
             let ddl = Ddl::new(scope.store(), &scope.path);
             let found = ddl.find_constraint(0, domain.object, constraint.as_str())?;
             let row = found.ok_or_else(|| {
@@ -63,9 +76,7 @@ pub fn comment_on(
             ObjectAddress::new(class::CONSTRAINT, row.oid)
         }
         CommentTarget::LargeObject(_) => return Err(PgError::unsupported("large objects")),
-    };
-    check_may_comment(&scope, address)?;
-    Ddl::new(scope.store(), &scope.path).set_comment(address, text)
+    })
 }
 
 fn commented_type(
@@ -202,7 +213,7 @@ pub(super) fn commented_by_name(
 }
 
 /// Who owns an object may comment on it; on what nobody owns, superusers.
-fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<()> {
+pub(super) fn check_may_comment(scope: &StatementScope<'_>, object: ObjectAddress) -> PgResult<()> {
     if scope.facts().superuser() {
         return Ok(());
     }

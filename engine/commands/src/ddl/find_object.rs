@@ -38,10 +38,7 @@ pub(crate) fn find_object(
         O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, &target.name),
         O::Policy => super::policy::find_policy(scope, target),
         O::Trigger => find_trigger(scope, target),
-        O::Extension => {
-            commented_by_name(scope, class::EXTENSION, &target.name)?;
-            Err(PgError::unsupported("changing or dropping a built-in extension"))
-        }
+        O::Extension => super::extension::find_extension(scope, target.name.last().as_str()),
         other => Err(PgError::unsupported(format!("{} as the object of a statement", other.tag_words()))),
     }
 }

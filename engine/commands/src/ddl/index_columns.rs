@@ -9,9 +9,9 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::ddl::NewIndexColumn;
 use redoubt_catalog::rows::PgOpclass;
-use redoubt_catalog::{BTREE, IndexMethod, Relation};
+use redoubt_catalog::{BTREE, GIST, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
@@ -103,12 +103,25 @@ impl IndexColumns {
     ) -> PgResult<()> {
         if !element.opclass_options.is_empty() {
             let class = element.opclass.as_ref().map_or_else(String::new, ObjectName::dotted);
+            if method.oid == GIST {
+                return Err(PgError::unsupported(format!("an option of operator class {class}")));
+            }
             let message = format!("operator class {class} has no options");
             return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
         }
         let KeySource { name, attnum, expression, ty } = self.key_source(scope, table, element)?;
         let collation = key_collation(scope, element, ty)?;
-        let class = class_of(scope, method.oid, element.opclass.as_ref(), ty.type_oid)?;
+        let class = match class_of(scope, method.oid, element.opclass.as_ref(), ty.type_oid) {
+            Ok(class) => class,
+            Err(error) => {
+                return self.add_key(
+                    scope,
+                    table,
+                    method,
+                    &as_text(scope, method, element, ty)?.ok_or(error)?,
+                );
+            }
+        };
         if !method.can_order {
             check_no_order(scope, method, element)?;
         }
@@ -203,6 +216,26 @@ impl IndexColumns {
         }
         name
     }
+}
+
+/// The element cast to `text`, if it is a `citext` and the class takes `text`. PostgreSQL needs no cast, as it stores
+/// both types alike.
+fn as_text(
+    scope: &StatementScope<'_>,
+    method: &IndexMethod,
+    element: &IndexElement,
+    ty: ColumnType,
+) -> PgResult<Option<IndexElement>> {
+    let info = scope.catalog().type_info_must(scope.catalog().base_type(ty.type_oid, -1)?.0)?;
+    if info.extension.is_none()
+        || info.category != 'S'
+        || class_of(scope, method.oid, element.opclass.as_ref(), types::TEXT).is_err()
+    {
+        return Ok(None);
+    }
+    let type_name = Box::new(redoubt_sql::parse_type_name("pg_catalog.text")?);
+    let expr = ast::Expr::Cast { arg: Box::new(element.expr.clone()), type_name, pos: element.pos };
+    Ok(Some(IndexElement { expr, ..element.clone() }))
 }
 
 fn included(name: Arc<str>, attnum: i16) -> NewIndexColumn {
@@ -347,7 +380,7 @@ pub(super) fn class_of(
     // collation C is the same.
     let default = catalog.default_opclass(method, type_oid)?;
     let same = default.is_some_and(|default| default.oid == class.oid) || wanted.ends_with("_pattern_ops");
-    if !same && class.opcnamespace == PG_CATALOG && wanted.ends_with("image_ops") || class.oid >= 16384 {
+    if !same && class.opcnamespace == PG_CATALOG && wanted.ends_with("image_ops") {
         return Err(PgError::unsupported(format!("operator class \"{wanted}\" of indexes")));
     }
     Ok(class.clone())

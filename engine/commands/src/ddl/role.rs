@@ -13,7 +13,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 /// `pg_authid.oid` of the bootstrap superuser.
-const BOOTSTRAP_SUPERUSER: Oid = 10;
+pub(super) const BOOTSTRAP_SUPERUSER: Oid = 10;
 
 /// CREATE ROLE, USER and GROUP.
 pub fn create_role(

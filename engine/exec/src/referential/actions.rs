@@ -116,7 +116,7 @@ impl Firing<'_> {
             "SELECT 1 FROM {}.{} x WHERE {} FOR KEY SHARE OF x",
             quote_identifier(&key.referenced_schema),
             quote_identifier(&key.referenced_name),
-            equalities(&key.referenced_desc, &key.referenced_columns, 1)
+            equalities(key, &key.referenced_desc, &key.referenced_columns, 1)
         );
         let types: Vec<Oid> =
             key.columns.iter().map(|attno| key.desc.attrs[*attno as usize - 1].type_oid).collect();
@@ -173,15 +173,18 @@ fn column(desc: &TupleDesc, attno: i16) -> String {
 
 /// What finds the rows that refer to a key.
 fn condition(key: &ForeignKey, first: usize) -> String {
-    equalities(&key.desc, &key.columns, first)
+    equalities(key, &key.desc, &key.columns, first)
 }
 
 /// `$1 = a AND $2 = b`, the parameters counted from `first`.
-fn equalities(desc: &TupleDesc, columns: &[i16], first: usize) -> String {
+fn equalities(key: &ForeignKey, desc: &TupleDesc, columns: &[i16], first: usize) -> String {
     let parts: Vec<String> = columns
         .iter()
         .enumerate()
-        .map(|(at, attno)| format!("${} OPERATOR(pg_catalog.=) {}", first + at, column(desc, *attno)))
+        .map(|(at, attno)| {
+            let schema = quote_identifier(&key.equality_schemas[at]);
+            format!("${} OPERATOR({schema}.=) {}", first + at, column(desc, *attno))
+        })
         .collect();
     parts.join(" AND ")
 }

@@ -104,7 +104,7 @@ impl Firing<'_> {
     fn converted(&self, from: u32, to: u32, value: &Datum) -> PgResult<Option<Datum>> {
         let same_kind = from == to
             || redoubt_functions::is_string_type(from) && redoubt_functions::is_string_type(to)
-            || redoubt_functions::builtin_type(from).is_none();
+            || redoubt_functions::builtin_type(from).is_none() && !matches!(value, Datum::Extension { .. });
         if same_kind {
             return Ok(Some(value.clone()));
         }

@@ -26,6 +26,7 @@ enum Category {
     Jsonb,
     Array,
     Composite,
+    Extension(crate::extension::ToJson),
     /// Everything else is a string.
     Text,
 }
@@ -51,7 +52,9 @@ fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oid)> {
                 }
                 Some(info) if info.typtype == 'c' => Category::Composite,
                 Some(info) if info.category == 'A' && info.is_array() => Category::Array,
-                _ => Category::Text,
+                info => {
+                    info.and_then(|info| info.extension?.to_json).map_or(Category::Text, Category::Extension)
+                }
             },
         };
     };
@@ -139,6 +142,7 @@ fn write_json(value: &Datum, type_oid: Oid, env: &dyn Env, lines: bool, out: &mu
             }
         }
         Category::Composite => write_row(&*value.as_record()?, env, lines, out)?,
+        Category::Extension(to_json) => out.push_str(&to_json(value, env)?),
         Category::Text => write_string(&io::output_string(value, type_oid, env)?, out),
     }
     crate::text::check_allocation(out.len())
@@ -202,7 +206,9 @@ fn key_text(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<String> {
     match category {
         Category::Bool => Ok(value.as_bool()?.to_string()),
         Category::DateTime => datetime_text(value, env),
-        Category::Json | Category::Jsonb | Category::Array | Category::Composite => Err(key_not_scalar()),
+        Category::Json | Category::Jsonb | Category::Array | Category::Composite | Category::Extension(_) => {
+            Err(key_not_scalar())
+        }
         Category::Number => io::output_string(value, base, env),
         Category::Text => io::output_string(value, type_oid, env),
     }
@@ -246,6 +252,7 @@ fn make_jsonb(value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Jsonb> {
             }
             Jsonb::object(members)
         }
+        Category::Extension(to_json) => Jsonb::from_text(&to_json(value, env)?),
         Category::Text => Jsonb::string(io::output_string(value, type_oid, env)?),
     }
 }

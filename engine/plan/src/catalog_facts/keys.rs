@@ -35,6 +35,9 @@ impl CatalogFacts<'_> {
         let index = self.view.index_by_oid(row.conindid)?.ok_or_else(|| {
             PgError::internal(format!("foreign key {} has no index on the table it refers to", row.conname))
         })?;
+        let schema_of = |operator: &_| {
+            self.schema_name(self.view.operator_by_oid(*operator)?.map_or(0, |row| row.oprnamespace))
+        };
         Ok(ForeignKey {
             oid: row.oid,
             name: row.conname.clone(),
@@ -51,7 +54,7 @@ impl CatalogFacts<'_> {
             referenced_desc: referenced.desc.clone(),
             desc: table.desc.clone(),
             index: Arc::new(self.index_facts(&referenced, &index)?),
-            equalities: row.conpfeqop.clone().unwrap_or_default(),
+            equality_schemas: row.conpfeqop.iter().flatten().map(schema_of).collect::<PgResult<_>>()?,
             on_delete: action(row.confdeltype),
             on_update: action(row.confupdtype),
             delete_set_columns: row.confdelsetcols.clone().unwrap_or_default(),

@@ -230,8 +230,8 @@ impl Machine<'_> {
         let scope = self.kept_access()?;
         let (base, typmod) = scope.catalog().base_type(ty.type_oid, ty.typmod)?;
         let info = scope.catalog().type_info_must(base)?;
-        if base == types::JSONB {
-            return Err(PgError::unsupported("assigning to a part of a jsonb variable"));
+        if base == types::JSONB || info.extension.is_some_and(|extension| extension.subscript.is_some()) {
+            return Err(PgError::unsupported(format!("assigning to a part of a {} variable", info.name)));
         }
         if !info.is_array() {
             let shown = scope.catalog().format_type(ty.type_oid, None, &scope.path)?;

@@ -8,7 +8,7 @@ use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 
-/// Runs a query that changes nothing under the caller's snapshot. Says whether its columns are of these types; if they are
+/// Runs a query that changes nothing under the caller's snapshot. Says whether the types of its columns fit; if they do
 /// not, it is not run.
 ///
 /// # Errors
@@ -17,7 +17,7 @@ pub fn read_query(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     text: &str,
-    types: &[Oid],
+    fits: impl FnOnce(&[Oid]) -> bool,
     each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<bool> {
     let placed = |error: PgError| {
@@ -39,9 +39,10 @@ pub fn read_query(
             tx.plan_by_rows(scope, query, &params)
         })?;
         if !planned.plan.read_only {
-            return Err(no_query());
+            let message = format!("{} is not allowed in a non-volatile function", statement.kind.tag());
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if !planned.columns.iter().map(|column| &column.type_oid).eq(types) {
+        if !fits(&Vec::from_iter(planned.columns.iter().map(|column| column.type_oid))) {
             return Ok(false);
         }
         let mut execution = Execution::new(planned.plan.clone(), &[]);

@@ -73,8 +73,6 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_show_replication_origin_status": none;
     "pg_stat_get_recovery_prefetch": prefetch;
     "pg_prepared_xact": none;
-    "pg_available_extensions": none;
-    "pg_available_extension_versions": none;
 };
 
 type Env<'a> = StatementEnv<'a>;

@@ -77,7 +77,8 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
         return Err(PgError::internal("ts_rewrite takes a tsquery"));
     };
     let mut rules = Vec::new();
-    let fits = read_query(env, context, text.as_str()?, &[types::TSQUERY; 2], &mut |row| {
+    let wanted = |found: &[_]| found == [types::TSQUERY; 2];
+    let fits = read_query(env, context, text.as_str()?, wanted, &mut |row| {
         if let [Datum::TsQuery(target), Datum::TsQuery(substitute)] = row {
             rules.push((target.clone(), substitute.clone()));
         }
@@ -98,7 +99,7 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
     let letters = args.get(1).map_or(Ok(""), Datum::as_str)?.to_ascii_uppercase();
     let wanted = ['D', 'C', 'B', 'A'].map(|letter| letters.contains(letter));
     let mut counts: BTreeMap<Box<str>, (i32, i32)> = BTreeMap::new();
-    let fits = read_query(env, context, args[0].as_str()?, &[types::TSVECTOR], &mut |row| {
+    let fits = read_query(env, context, args[0].as_str()?, |found| found == [types::TSVECTOR], &mut |row| {
         let [Datum::TsVector(vector)] = row else { return Ok(()) };
         for lexeme in &vector.lexemes {
             let found = match wanted.contains(&true) {

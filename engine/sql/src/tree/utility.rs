@@ -214,6 +214,10 @@ pub enum UtilityStatement {
     },
     CreateFunction(Box<CreateFunction>),
     AlterFunction(AlterFunction),
+    AlterExtension {
+        name: Ident,
+        action: Box<AlterExtension>,
+    },
     /// CREATE EXTENSION.
     CreateExtension {
         name: Ident,
@@ -234,6 +238,20 @@ pub enum UtilityStatement {
     NotYet {
         /// The statement's name, such as `CREATE TRIGGER`.
         what: &'static str,
+    },
+}
+
+/// What ALTER EXTENSION does.
+#[derive(Clone, Debug)]
+pub enum AlterExtension {
+    /// To a version, or to the default one.
+    Update(Option<String>),
+    SetSchema(Ident),
+    /// ADD or DROP.
+    Member {
+        add: bool,
+        object: ObjectType,
+        target: CommentTarget,
     },
 }
 

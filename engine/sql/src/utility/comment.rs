@@ -44,7 +44,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Comment { object, target, text })
     }
 
-    fn commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
+    pub(super) fn commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
         use ObjectType as O;
         if let Some(object) = self.object_words(BY_NAME)? {
             let name = self.any_name()?;

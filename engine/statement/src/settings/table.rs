@@ -266,6 +266,12 @@ parameters! {
     ParallelSetupCost "parallel_setup_cost" Kind::Real(0.0, f64::MAX, Unit::None), "1000", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     ParallelTupleCost "parallel_tuple_cost" Kind::Real(0.0, f64::MAX, Unit::None), "0.1", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     PasswordEncryption "password_encryption" Kind::Enum(&["md5", "scram-sha-256"]), "scram-sha-256", User, [], "Connections and Authentication / Authentication", "How passwords are stored.";
+    PgStatStatementsMax "pg_stat_statements.max" Kind::Int(100, MAX_INT / 2, Unit::None), "5000", Postmaster, [], "Customized Options", "Most statements that pg_stat_statements keeps.";
+    PgStatStatementsTrack "pg_stat_statements.track" Kind::Only(&Kind::Enum(&["none", "top", "all"]), &["none", "top"]), "top", Superuser, [], "Customized Options", "Which statements pg_stat_statements counts.";
+    PgStatStatementsTrackUtility "pg_stat_statements.track_utility" Kind::Bool, "on", Superuser, [], "Customized Options", "Whether pg_stat_statements counts utility statements.";
+    PgTrgmSimilarityThreshold "pg_trgm.similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.3", User, [], "Customized Options", "Least similarity for the operator %.";
+    PgTrgmStrictWordSimilarityThreshold "pg_trgm.strict_word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.5", User, [], "Customized Options", "Least similarity for the operator <<%.";
+    PgTrgmWordSimilarityThreshold "pg_trgm.word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.6", User, [], "Customized Options", "Least similarity for the operator <%.";
     PlanCacheMode "plan_cache_mode" Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether prepared statements are planned for their parameters' values.";
     PlpgsqlCheckAsserts "plpgsql.check_asserts" Kind::Bool, "on", User, [], "Customized Options", "Whether ASSERT checks anything.";
     PlpgsqlExtraErrors "plpgsql.extra_errors" Kind::Only(&Kind::Text, &["none"]), "none", User, [], "Customized Options", "Doubtful code that is refused; there are no such checks.";
@@ -333,7 +339,7 @@ parameters! {
     SharedMemorySize "shared_memory_size" Kind::Int(0, MAX_INT, Unit::MB), "0", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_SHARED_MEMORY;
     SharedMemorySizeInHugePages "shared_memory_size_in_huge_pages" Kind::Int(-1, MAX_INT, Unit::None), "-1", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_SHARED_MEMORY;
     SharedMemoryType "shared_memory_type" Kind::Enum(&["sysv", "mmap"]), "mmap", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
-    SharedPreloadLibraries "shared_preload_libraries" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [SuperuserOnly], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; none can be.";
+    SharedPreloadLibraries "shared_preload_libraries" Kind::Only(&Kind::Text, &["", "pg_stat_statements"]), "", Postmaster, [SuperuserOnly], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; only pg_stat_statements can be.";
     Ssl "ssl" Kind::Bool, "off", Sighup, [], "Connections and Authentication / SSL", "Whether connections may be encrypted.";
     SslCaFile "ssl_ca_file" Kind::Only(&Kind::Text, &[""]), "", Sighup, [], "Connections and Authentication / SSL", "Authorities of clients' certificates.";
     SslCertFile "ssl_cert_file" Kind::Text, "server.crt", Sighup, [], "Connections and Authentication / SSL", "The server's certificate and its chain, from the data directory if relative.";

@@ -1,0 +1,130 @@
+//! Extensions beyond what a script can show: dumps, restarts, binary formats, `pg_stat_statements`, what is not built.
+
+use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
+use std::process::Command;
+
+const INSTALL_ALL: &str = "DO $$ DECLARE e name; BEGIN FOR e IN SELECT name FROM pg_available_extensions LOOP
+    EXECUTE format('CREATE EXTENSION IF NOT EXISTS %I', e); END LOOP; END $$";
+
+const SCHEMA: &str = "
+    CREATE TABLE t (id uuid DEFAULT uuid_generate_v4(), name citext UNIQUE, facts hstore, path ltree, pattern lquery,
+        words ltxtquery, v vector(2), EXCLUDE USING gist (id WITH =));
+    CREATE INDEX ON t USING gin (id, facts, name gin_trgm_ops);
+    CREATE INDEX ON t USING gist (path);
+    CREATE VIEW found AS SELECT name, v FROM t WHERE name = 'änn' AND facts ? 'a' AND path <@ 'top';
+    GRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO pg_monitor;
+    INSERT INTO t VALUES (DEFAULT, 'Änn', 'a=>NULL, b=>ü', 'top.x', '*.x@', 'a & !b', '[-0,1.5]')";
+
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("the client is installed");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("clients print UTF-8")
+}
+
+fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
+    let mut command = Command::new(program);
+    command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
+    command
+}
+
+/// Without the lines that have a random key.
+fn dump(server: &Server) -> String {
+    let dump = succeed(client("pg_dump", server).arg("postgres"));
+    dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
+}
+
+#[test]
+fn values_survive_a_crash_a_dump_and_binary_copy() {
+    let dir = scratch_dir("extensions-dump");
+    let server = Server::start(&dir.join("first"));
+    server.psql(INSTALL_ALL);
+    server.psql(SCHEMA);
+    let server = Server::start(&server.kill());
+    let dumped = dump(&server);
+    assert_eq!(
+        dumped.matches("\nCREATE ").count() - dumped.matches("\nCREATE EXTENSION").count(),
+        4,
+        "{dumped}"
+    );
+    assert_eq!(dumped.matches("\nGRANT ").count(), 1, "{dumped}");
+
+    let restored = Server::start(&dir.join("second"));
+    std::fs::write(dir.join("dump"), &dumped).expect("the scratch directory is writable");
+    succeed(restored.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(dir.join("dump")));
+    let file = dir.join("binary");
+    restored.psql(&format!("\\copy t to '{}' binary", file.display()));
+    restored.psql("TRUNCATE t");
+    restored.psql(&format!("\\copy t from '{}' binary", file.display()));
+    assert_eq!(dump(&restored), dumped);
+    for server in [server, restored] {
+        assert_eq!(server.psql("TABLE found"), "Änn|[-0,1.5]");
+    }
+}
+
+/// PostgreSQL over OpenSSL 3 lacks Blowfish, so no script has it. This is the cipher's vector for zeros.
+#[test]
+fn blowfish_gives_its_known_answer() {
+    let server = Server::start(&scratch_dir("extensions-blowfish").join("data"));
+    server.psql("CREATE EXTENSION pgcrypto");
+    assert_eq!(
+        server.psql("SELECT encrypt(int8send(0), int8send(0), 'bf-ecb/pad:none')"),
+        "\\x4ef997456198dd78"
+    );
+    assert_eq!(server.psql("SELECT pgp_sym_decrypt(pgp_sym_encrypt('a', 'k', 'cipher-algo=bf'), 'k')"), "a");
+}
+
+#[test]
+fn what_is_not_built_says_so() {
+    let server = Server::start(&scratch_dir("extensions-missing").join("data"));
+    // Migrations that start together.
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| server.psql(INSTALL_ALL));
+        }
+    });
+    server.psql("CREATE TABLE t (v vector(2), s text); DROP EXTENSION citext");
+    for (statement, named) in [
+        ("CREATE EXTENSION postgis", "postgis"),
+        ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
+        ("CREATE INDEX ON t USING hnsw (v vector_l2_ops)", "hnsw"),
+        ("CREATE INDEX ON t USING gist (s gist_trgm_ops(siglen = 32))", "gist_trgm_ops"),
+        ("ALTER TABLE t ADD h halfvec(3)", "halfvec"),
+        ("SELECT pgp_pub_encrypt('a', 'b')", "pgp_pub_encrypt"),
+        ("SELECT crypt('a', 'ab')", "DES"),
+        ("DO $$ DECLARE h hstore; BEGIN h['a'] := 1; END $$", "hstore"),
+    ] {
+        let output = server.psql_command().args(["-v", "VERBOSITY=verbose", "-c", statement]).output();
+        let error = String::from_utf8(output.expect("psql runs").stderr).expect("psql prints UTF-8");
+        let first = error.lines().next().unwrap_or_default();
+        assert!(first.contains("0A000") && first.contains(named), "{statement}: {error}");
+    }
+}
+
+#[test]
+fn statements_are_counted_without_their_constants() {
+    let dir = scratch_dir("extensions-statements");
+    let settings = ["-c", "shared_preload_libraries=pg_stat_statements", "-c", "pg_stat_statements.max=100"];
+    let server = Server::start_with(&dir.join("data"), unused_port(), &settings);
+    server
+        .psql("CREATE EXTENSION pg_stat_statements; CREATE TABLE t (a int); CREATE ROLE r PASSWORD 'secret'");
+    server.psql("INSERT INTO t VALUES (1), (2); insert into T values(3),('4') -- again");
+    std::fs::write(dir.join("script"), "SELECT a FROM t WHERE a > 1 ORDER BY 1").expect("it is writable");
+    for mode in ["simple", "extended", "prepared"] {
+        succeed(client(pgbench(), &server).args(["-n", "-t", "5", "-M", mode, "-f"]).arg(dir.join("script")));
+    }
+    assert_eq!(
+        server.psql("SELECT query, calls, rows FROM pg_stat_statements WHERE query ~ '[$]' AND min_exec_time > 0 ORDER BY 1"),
+        "CREATE ROLE r PASSWORD $1|1|0\nINSERT INTO t VALUES ($1), ($2)|2|4\nSELECT a FROM t WHERE a > $1 ORDER BY 1|15|45"
+    );
+    let others = server.psql("SET ROLE r; SELECT queryid, query FROM pg_stat_statements WHERE calls = 15");
+    assert!(others.ends_with("|<insufficient privilege>"), "{others}");
+    let refused =
+        server.try_psql("SET ROLE r; SELECT pg_stat_statements_reset()").expect_err("it is not public");
+    assert!(refused.contains("permission denied"), "{refused}");
+
+    server.psql(&(0..150).map(|n| format!("SELECT 1 AS c{n}")).collect::<Vec<_>>().join(";"));
+    let summary = "SELECT count(*) <= 100, max(calls), max(dealloc) > 0 FROM pg_stat_statements, pg_stat_statements_info";
+    assert_eq!(server.psql(summary), "t|15|t");
+    server.psql("SELECT pg_stat_statements_reset()");
+    assert_eq!(server.psql(summary), "t|1|f");
+}

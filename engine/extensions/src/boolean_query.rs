@@ -1,0 +1,119 @@
+//! Operands joined by `&`, `|`, `!` and parentheses: the grammar of `query_int` and `ltxtquery`.
+//!
+//! Queries are kept in postfix order and nothing here recurses, so they may nest to any depth.
+
+use crate::calls::syntax_error;
+use crate::index::terms::{Need, Step, Term};
+use redoubt_error::PgResult;
+use std::fmt::Display;
+
+pub(crate) struct BooleanQuery<T>(Vec<Item<T>>);
+
+enum Item<T> {
+    Operand(T),
+    Not,
+    And,
+    Or,
+}
+
+impl<T> BooleanQuery<T> {
+    /// `operand` reads one from the start of a text and returns the rest.
+    pub(crate) fn parse<'t>(
+        text: &'t str,
+        operand: impl Fn(&'t str) -> PgResult<(T, &'t str)>,
+    ) -> PgResult<Self> {
+        // `None` is an open parenthesis.
+        let (mut items, mut waiting, mut rest) = (Vec::new(), Vec::<Option<Item<T>>>::new(), text);
+        let mut wants_operand = true;
+        loop {
+            rest = rest.trim_ascii_start();
+            match (wants_operand, rest.chars().next()) {
+                (true, Some('!')) => waiting.push(Some(Item::Not)),
+                (true, Some('(')) => waiting.push(None),
+                (true, _) => {
+                    let (found, after) = operand(rest)?;
+                    items.push(Item::Operand(found));
+                    (rest, wants_operand) = (after, false);
+                    continue;
+                }
+                (false, next) => {
+                    let is_due = |item: &Item<T>| next != Some('&') || !matches!(item, Item::Or);
+                    while let Some(item) = waiting.pop_if(|top| top.as_ref().is_some_and(is_due)) {
+                        items.extend(item);
+                    }
+                    match next {
+                        Some('&') => waiting.push(Some(Item::And)),
+                        Some('|') => waiting.push(Some(Item::Or)),
+                        Some(')') if waiting.pop().is_some() => {}
+                        None if waiting.is_empty() => return Ok(BooleanQuery(items)),
+                        _ => return Err(syntax_error("syntax error")),
+                    }
+                    wants_operand = next != Some(')');
+                }
+            }
+            rest = &rest[1..];
+        }
+    }
+
+    pub(crate) fn holds(&self, test: impl Fn(&T) -> PgResult<bool>) -> PgResult<bool> {
+        let mut results = Vec::new();
+        for item in &self.0 {
+            let mut pop = || results.pop() == Some(true);
+            let result = match item {
+                Item::Operand(operand) => test(operand)?,
+                Item::Not => !pop(),
+                Item::And => [pop(), pop()] == [true; 2],
+                Item::Or => [pop(), pop()] != [false; 2],
+            };
+            results.push(result);
+        }
+        Ok(results == [true])
+    }
+
+    /// What an index can look for: nothing under `!`, and nothing for an operand that has no term.
+    pub(crate) fn need(&self, term: impl Fn(&T) -> Option<Term>) -> Need {
+        let step = |item: &Item<T>| match item {
+            Item::Operand(operand) => term(operand).map_or(Step::AtLeast { needed: 0, of: 0 }, Step::Has),
+            Item::Not => Step::AtLeast { needed: 0, of: 1 },
+            Item::And => Step::AtLeast { needed: 2, of: 2 },
+            Item::Or => Step::AtLeast { needed: 1, of: 2 },
+        };
+        Need(self.0.iter().map(step).collect())
+    }
+}
+
+impl<T: Display> Display for BooleanQuery<T> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        enum Next {
+            Text(&'static str),
+            Bare(usize),
+            Enclosed(usize),
+        }
+        // Where the part that ends with each item begins.
+        let mut starts: Vec<usize> = Vec::with_capacity(self.0.len());
+        for (at, item) in self.0.iter().enumerate() {
+            starts.push(match item {
+                Item::Operand(_) => at,
+                Item::Not => starts[at - 1],
+                Item::And | Item::Or => starts[starts[at - 1] - 1],
+            });
+        }
+        let side =
+            |at: usize| if matches!(self.0[at], Item::Or) { Next::Enclosed(at) } else { Next::Bare(at) };
+        let mut stack = vec![Next::Bare(self.0.len() - 1)];
+        while let Some(next) = stack.pop() {
+            match next {
+                Next::Text(text) => f.write_str(text)?,
+                Next::Enclosed(at) => stack.extend([Next::Text(" )"), Next::Bare(at), Next::Text("( ")]),
+                Next::Bare(at) => match &self.0[at] {
+                    Item::Operand(operand) => operand.fmt(f)?,
+                    Item::Not if starts[at] == at - 1 => stack.extend([Next::Bare(at - 1), Next::Text("!")]),
+                    Item::Not => stack.extend([Next::Enclosed(at - 1), Next::Text("!")]),
+                    Item::And => stack.extend([side(at - 1), Next::Text(" & "), side(starts[at - 1] - 1)]),
+                    Item::Or => stack.extend([side(at - 1), Next::Text(" | "), side(starts[at - 1] - 1)]),
+                },
+            }
+        }
+        Ok(())
+    }
+}

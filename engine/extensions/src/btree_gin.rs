@@ -1,0 +1,47 @@
+//! `btree_gin`: GIN classes for ordered types, so that they can share an index with arrays and documents.
+
+use crate::Extension;
+use crate::btree_gist::{ORDERED_TYPES, ordered};
+use crate::definition::{COMPARISONS, Definition};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env, GinClass, GinQuery, Oid, types};
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "btree_gin",
+    version: "1.3",
+    comment: "GIN operator classes for ordered types",
+    trusted: true,
+    define,
+};
+
+/// A value's only key is its B-tree key. The type matters for `bpchar` alone.
+#[derive(Debug)]
+struct Ordered(Oid);
+
+fn define(x: &mut Definition) {
+    for &name in ORDERED_TYPES.iter().chain(&["char", "name", "varchar"]) {
+        let code = if name == "bpchar" { &Ordered(types::BPCHAR) } else { &Ordered(0) };
+        let class = x.gin_class(&format!("{}_ops", name.trim_start_matches("any")), name, code);
+        class.left = match name {
+            "cidr" => "inet",
+            "varchar" => "text",
+            other => other,
+        };
+        class.numbered(&COMPARISONS);
+    }
+}
+
+impl GinClass for Ordered {
+    fn keys(&self, value: &Datum, keys: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        ordered(self.0, value).map(|key| keys.push(key))
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<GinQuery> {
+        let key = ordered(self.0, value)?;
+        Ok(match strategy {
+            1 | 2 => GinQuery::Between(None, Some(key)),
+            3 => GinQuery::Key(key),
+            _ => GinQuery::Between(Some(key), None),
+        })
+    }
+}

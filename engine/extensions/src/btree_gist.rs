@@ -1,0 +1,81 @@
+//! `btree_gist`: GiST classes for ordered types, so that they can stand beside ranges in exclusion constraints.
+
+use crate::Extension;
+use crate::calls::{call, scalar};
+use crate::definition::{COMPARISONS, Definition};
+use crate::index::bounds::{Bounds, Search};
+use redoubt_error::PgResult;
+use redoubt_functions::{CallContext, Datum, Interval, Oid, ScalarFn, compare, key, types};
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "btree_gist",
+    version: "1.7",
+    comment: "GiST operator classes for ordered types",
+    trusted: true,
+    define,
+};
+
+/// The types that `btree_gin` has classes for as well.
+#[rustfmt::skip]
+pub(crate) const ORDERED_TYPES: &[&str] = &[
+    "anyenum", "bit", "bool", "bpchar", "bytea", "cidr", "date", "float4", "float8", "inet", "int2", "int4",
+    "int8", "interval", "macaddr", "macaddr8", "money", "numeric", "oid", "text", "time", "timestamp",
+    "timestamptz", "timetz", "uuid", "varbit",
+];
+
+// Only `bpchar` has an order that its datums do not tell. `<>` looks at every entry.
+static PLAIN: Bounds =
+    Bounds { ordered: |value| ordered(0, value), search: |_, _| Ok((Search::AtLeast, Vec::new())) };
+static PADDED: Bounds = Bounds { ordered: |value| ordered(types::BPCHAR, value), ..PLAIN };
+
+fn define(x: &mut Definition) {
+    for &name in ORDERED_TYPES {
+        let short = match name {
+            "anyenum" => "enum",
+            "money" => "cash",
+            "varbit" => "vbit",
+            other => other,
+        };
+        let class =
+            x.gist_class(&format!("gist_{short}_ops"), name, if name == "bpchar" { &PADDED } else { &PLAIN });
+        let left = if name == "cidr" { "inet" } else { name };
+        class.left = left;
+        class.numbered(&COMPARISONS).with(&[(6, "<>", left)]);
+    }
+    let mut add = |short, name, result, code: ScalarFn| {
+        x.function(&format!("{short}_dist({name}, {name}) {result}"), code).commuting("<->", "<->");
+    };
+    add("cash", "money", "money", |ctx, args| distance(ctx, "cash_mi", args));
+    add("date", "date", "int4", |ctx, args| distance(ctx, "date_mi", args));
+    add("float4", "float4", "float4", |ctx, args| distance(ctx, "float4mi", args));
+    add("float8", "float8", "float8", |ctx, args| distance(ctx, "float8mi", args));
+    add("int2", "int2", "int2", |ctx, args| distance(ctx, "int2mi", args));
+    add("int4", "int4", "int4", |ctx, args| distance(ctx, "int4mi", args));
+    add("int8", "int8", "int8", |ctx, args| distance(ctx, "int8mi", args));
+    add("interval", "interval", "interval", |ctx, args| distance(ctx, "interval_mi", args));
+    add("oid", "oid", "oid", scalar!(|a: &Datum, b: &Datum| Datum::Oid(a.as_oid()?.abs_diff(b.as_oid()?))));
+    add("time", "time", "interval", |ctx, args| distance(ctx, "time_mi_time", args));
+    add("ts", "timestamp", "interval", timestamp_distance);
+    add("tstz", "timestamptz", "interval", timestamp_distance);
+}
+
+pub(crate) fn ordered(type_oid: Oid, value: &Datum) -> PgResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    key::encode(type_oid, value, false, false, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// The greater less the smaller.
+fn distance(ctx: &CallContext<'_>, subtraction: &str, args: &[Datum]) -> PgResult<Datum> {
+    let mut args = args.to_vec();
+    args.sort_by(|a, b| compare::cmp(0, b, a));
+    call(ctx, subtraction, &args)
+}
+
+fn timestamp_distance(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let is_infinite = |value| matches!(value, &(Datum::Timestamp(us) | Datum::TimestampTz(us)) if us == i64::MIN || us == i64::MAX);
+    if args.iter().any(is_infinite) {
+        return Ok(Datum::Interval(Interval { months: i32::MAX, days: i32::MAX, usecs: i64::MAX }));
+    }
+    distance(ctx, "timestamp_mi", args)
+}

@@ -1,0 +1,173 @@
+//! `citext`: text that compares without regard to case.
+//!
+//! The key is the text in lower case, by the database's locale. The text as written follows if it is different.
+
+use crate::Extension;
+use crate::calls::{call, scalar, stored_text};
+use crate::definition::{Aggregate, COMPARISONS, Definition, order};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{ExtensionType, Letters, TypeIo, arg};
+use redoubt_functions::{CallContext, Datum, Env, Rows, ScalarFn, io, set_returning, types};
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "citext",
+    version: "1.6",
+    comment: "text that compares without regard to case",
+    trusted: true,
+    define,
+};
+
+static CITEXT: ExtensionType = ExtensionType {
+    name: "citext",
+    io: TypeIo {
+        input: |text, _, env| citext(text, env),
+        output: |value, _, out| written(value).map(|text| out.extend(text.as_bytes())),
+        recv: |bytes, _, env| citext(io::recv(types::TEXT, -1, bytes, env)?.as_str()?, env),
+        send: |value, env, out| io::send(&Datum::text(written(value)?), types::TEXT, env, out),
+    },
+    subscript: None,
+    to_json: None,
+};
+
+fn define(x: &mut Definition) {
+    x.base_type(&CITEXT).is_string = true;
+    x.equality("citext");
+    x.btree_class("citext_ops", "citext", "citext", COMPARISONS);
+    x.btree_class("citext_pattern_ops", "citext", "citext_pattern", ["~<~", "~<=~", "=", "~>=~", "~>~"])
+        .not_default();
+    x.hash_class("citext_ops", "citext");
+    x.function(
+        "citext_smaller(citext, citext) citext",
+        scalar!(|a: &Datum, b: &Datum| if order(a, b).is_lt() { a } else { b }.clone()),
+    );
+    x.function(
+        "citext_larger(citext, citext) citext",
+        scalar!(|a: &Datum, b: &Datum| if order(a, b).is_gt() { a } else { b }.clone()),
+    );
+    x.aggregate("min(citext) citext", Aggregate { transition: "citext_smaller", last: None, initial: None });
+    x.aggregate("max(citext) citext", Aggregate { transition: "citext_larger", last: None, initial: None });
+    define_casts(x);
+    define_patterns(x);
+    define_string_functions(x);
+}
+
+fn define_casts(x: &mut Definition) {
+    let to_text: ScalarFn = scalar!(|value: &Datum| written(value));
+    x.function("citext_to_text(citext) text", to_text).implicit_cast();
+    x.function("citext_to_varchar(citext) varchar", to_text).implicit_cast();
+    x.function("citext_to_bpchar(citext) bpchar", to_text).assignment_cast();
+    let from_text: ScalarFn = scalar!(ctx, |text: &str| citext(text, ctx.env));
+    x.function("citext(text) citext", from_text).assignment_cast();
+    x.function("citext(varchar) citext", from_text).assignment_cast();
+    x.function(
+        "citext(bpchar) citext",
+        scalar!(ctx, |text: &str| citext(text.trim_end_matches(' '), ctx.env)),
+    )
+    .assignment_cast();
+    x.function("citext(bool) citext", scalar!(ctx, |value: bool| citext(&value.to_string(), ctx.env)))
+        .assignment_cast();
+    x.function("citext(inet) citext", |ctx, args| {
+        citext(call(ctx, "network_show", args)?.as_str()?, ctx.env)
+    })
+    .assignment_cast();
+}
+
+fn define_patterns(x: &mut Definition) {
+    for pattern in ["citext", "text"] {
+        let signature = |name| format!("{name}(citext, {pattern}) bool");
+        x.function(&signature("texticlike"), |ctx, args| call(ctx, "texticlike", &plain(args)?))
+            .comparison("~~", "", "!~~", "iclike")
+            .comparison("~~*", "", "!~~*", "iclike");
+        x.function(&signature("texticnlike"), |ctx, args| call(ctx, "texticnlike", &plain(args)?))
+            .comparison("!~~", "", "~~", "icnlike")
+            .comparison("!~~*", "", "~~*", "icnlike");
+        x.function(&signature("texticregexeq"), |ctx, args| call(ctx, "texticregexeq", &plain(args)?))
+            .comparison("~", "", "!~", "icregexeq")
+            .comparison("~*", "", "!~*", "icregexeq");
+        x.function(&signature("texticregexne"), |ctx, args| call(ctx, "texticregexne", &plain(args)?))
+            .comparison("!~", "", "~", "icregexne")
+            .comparison("!~*", "", "~*", "icregexne");
+    }
+}
+
+fn define_string_functions(x: &mut Definition) {
+    for list in ["citext, citext", "citext, citext, text"] {
+        x.function(&format!("regexp_match({list}) text[]"), |ctx, args| {
+            call(ctx, "regexp_match", &ignoring_case(args, 2)?)
+        });
+        x.function(&format!("regexp_replace({list}, text) text"), |ctx, args| {
+            call(ctx, "textregexreplace", &ignoring_case(args, 3)?)
+        });
+        x.function(&format!("regexp_split_to_array({list}) text[]"), |ctx, args| {
+            call(ctx, "regexp_split_to_array", &ignoring_case(args, 2)?)
+        });
+        x.set_function(&format!("regexp_matches({list}) setof text[]"), |ctx, args| {
+            regexp_rows(ctx, "regexp_matches", args)
+        });
+        x.set_function(&format!("regexp_split_to_table({list}) setof text"), |ctx, args| {
+            regexp_rows(ctx, "regexp_split_to_table", args)
+        });
+    }
+    x.function(
+        "strpos(citext, citext) int4",
+        scalar!(ctx, |text: &Datum, part: &Datum| call(ctx, "textpos", &[lower(text)?, lower(part)?])),
+    );
+    x.function("replace(citext, citext, citext) text", replace);
+    x.function("split_part(citext, citext, int4) text", split_part);
+    x.function("translate(citext, citext, text) text", translate);
+}
+
+fn citext(text: &str, env: &dyn Env) -> PgResult<Datum> {
+    let letters = if text.is_ascii() { Letters::Ascii } else { Letters::of_database(env) };
+    let key = letters.lower_text(text);
+    Datum::extension(key.as_bytes(), if key == text { &[] } else { text.as_bytes() })
+}
+
+fn written(value: &Datum) -> PgResult<&str> {
+    let (key, rest) = value.as_extension()?;
+    stored_text(if rest.is_empty() { key } else { rest })
+}
+
+fn lower(value: &Datum) -> PgResult<Datum> {
+    stored_text(value.as_extension()?.0).map(Datum::text)
+}
+
+/// The arguments with `text` in place of `citext`.
+fn plain(args: &[Datum]) -> PgResult<Vec<Datum>> {
+    let one = |value: &Datum| match value {
+        Datum::Extension { .. } => written(value).map(Datum::text),
+        other => Ok(other.clone()),
+    };
+    args.iter().map(one).collect()
+}
+
+/// Arguments of a function over regular expressions, with the flag `i` unless they have `c`.
+fn ignoring_case(args: &[Datum], flags_at: usize) -> PgResult<Vec<Datum>> {
+    let flags = args.get(flags_at).map_or(Ok(""), Datum::as_str)?;
+    let mut args = plain(args)?;
+    args.truncate(flags_at);
+    args.push(Datum::text(if flags.contains('c') { flags.to_owned() } else { format!("{flags}i") }));
+    Ok(args)
+}
+
+fn regexp_rows(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Rows> {
+    let function = set_returning(symbol).ok_or_else(|| PgError::unsupported(format!("function {symbol}")))?;
+    function(ctx, &ignoring_case(args, 2)?)
+}
+
+fn replace(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    call(ctx, "textregexreplace", &[plain(args)?, vec![Datum::text("giq")]].concat())
+}
+
+fn split_part(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let number = arg(args, 2)?;
+    let parts = call(ctx, "regexp_split_to_array", &[plain(&args[..2])?, vec![Datum::text("iq")]].concat())?;
+    Ok(parts.as_array()?.get(&[number]).cloned().unwrap_or(Datum::Null))
+}
+
+fn translate(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (to, args): (&Datum, _) = (arg(args, 2)?, plain(args)?);
+    ["lower", "upper"].into_iter().try_fold(args[0].clone(), |text, case| {
+        call(ctx, "translate", &[text, call(ctx, case, &args[1..2])?, to.clone()])
+    })
+}

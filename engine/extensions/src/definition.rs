@@ -1,0 +1,341 @@
+//! The objects of an extension, each declared together with its code.
+//!
+//! Types are named as in `pg_type`, with `[]` for arrays. A signature reads
+//! `each(hs hstore, out key text, out value text) setof record`; `name type = 0` gives a default.
+
+use crate::Extension;
+use crate::calls::{call, scalar};
+use redoubt_catalog::{BTREE, GIN, GIST, HASH};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{Code, ExtensionType, arg};
+use redoubt_functions::{
+    CallContext, Datum, GinClass, GistClass, Oid, RegKind, ScalarFn, SrfFn, compare, io,
+};
+
+/// The operators of a B-tree class in the order of their strategies, as most types call them.
+pub(crate) const COMPARISONS: [&str; 5] = ["<", "<=", "=", ">=", ">"];
+
+#[derive(Default)]
+pub(crate) struct Definition {
+    pub types: Vec<BaseType>,
+    /// Composite types: names and columns.
+    pub composites: Vec<(String, Vec<Argument>)>,
+    pub functions: Vec<Function>,
+    pub classes: Vec<OperatorClass>,
+    /// Text search templates, each with a dictionary of its name: that name, and the dictionary's options.
+    pub dictionaries: Vec<(&'static str, &'static str)>,
+    /// Index access methods. None can be used yet; CREATE INDEX says so by name.
+    pub access_methods: Vec<&'static str>,
+}
+
+pub(crate) struct BaseType {
+    pub name: &'static str,
+    /// Of the string category, and collatable.
+    pub is_string: bool,
+}
+
+pub(crate) struct Argument {
+    pub name: String,
+    pub type_name: String,
+    pub is_output: bool,
+    pub default: Option<String>,
+}
+
+pub(crate) struct Function {
+    pub name: String,
+    pub arguments: Vec<Argument>,
+    pub result: String,
+    pub returns_set: bool,
+    /// None for an aggregate, and where the session has the code.
+    pub code: Option<Code>,
+    pub volatility: char,
+    pub strict: bool,
+    pub operators: Vec<Operator>,
+    /// `pg_cast.castcontext`, if it casts its first argument to its result.
+    pub cast: Option<char>,
+    pub aggregate: Option<Aggregate>,
+    /// The arguments with which a view of its name shows its result.
+    pub view: Option<&'static str>,
+    /// Whether everybody may call it.
+    pub is_public: bool,
+}
+
+/// An operator over its function's arguments. Empty names stand for none.
+#[derive(Default)]
+pub(crate) struct Operator {
+    pub name: String,
+    pub commutator: String,
+    pub negator: &'static str,
+    /// What the names of its selectivity estimators begin with.
+    pub estimator: &'static str,
+}
+
+/// An aggregate by the names of its functions. The state is the transition function's result.
+pub(crate) struct Aggregate {
+    pub transition: &'static str,
+    pub last: Option<&'static str>,
+    pub initial: Option<&'static str>,
+}
+
+/// An operator class, alone in a family of its name.
+pub(crate) struct OperatorClass {
+    pub name: String,
+    pub method: Oid,
+    pub type_name: &'static str,
+    /// The left operand of its operators.
+    pub left: &'static str,
+    pub is_default: bool,
+    /// Strategy, name, right operand.
+    pub operators: Vec<(i16, &'static str, &'static str)>,
+    /// Support functions by number.
+    pub support: Vec<(i16, String)>,
+}
+
+impl Definition {
+    /// A function: immutable and strict, unless the caller goes on to say otherwise.
+    pub(crate) fn function(&mut self, signature: &str, code: ScalarFn) -> &mut Function {
+        self.declare(signature, Some(Code::Scalar(code)))
+    }
+
+    pub(crate) fn set_function(&mut self, signature: &str, code: SrfFn) -> &mut Function {
+        self.declare(signature, Some(Code::Set(code)))
+    }
+
+    /// A function that answers `0A000`, so that what refers to it can be restored all the same.
+    pub(crate) fn not_built(&mut self, signature: &str) -> &mut Function {
+        self.function(signature, |ctx, _| {
+            let name = ctx.env.reg_name(RegKind::Procedure, ctx.function)?.unwrap_or_default();
+            Err(PgError::unsupported(format!("function {name}")))
+        })
+    }
+
+    pub(crate) fn aggregate(&mut self, signature: &str, aggregate: Aggregate) {
+        self.declare(signature, None).called_on_null().aggregate = Some(aggregate);
+    }
+
+    pub(crate) fn declare(&mut self, signature: &str, code: Option<Code>) -> &mut Function {
+        let (name, rest) = signature.split_once('(').expect("a signature has arguments");
+        let (list, result) = rest.split_once(") ").expect("a signature has a result");
+        self.functions.push_mut(Function {
+            name: name.into(),
+            arguments: arguments(list),
+            result: result.trim_start_matches("setof ").into(),
+            returns_set: result.starts_with("setof "),
+            code,
+            volatility: 'i',
+            strict: true,
+            operators: Vec::new(),
+            cast: None,
+            aggregate: None,
+            view: None,
+            is_public: true,
+        })
+    }
+
+    /// A base type with its four I/O functions. A function `NAME_typmod_in` gives it a modifier.
+    pub(crate) fn base_type(&mut self, code: &'static ExtensionType) -> &mut BaseType {
+        let name = code.name;
+        let input: ScalarFn = scalar!(ctx, |text: &str| io::input(ctx.result_type, -1, text, ctx.env));
+        self.declare(&format!("{name}_in(cstring) {name}"), Some(Code::Input(input, code)));
+        let output: ScalarFn =
+            scalar!(ctx, |value: &Datum| io::output_string(value, ctx.arg_type(0)?, ctx.env));
+        self.function(&format!("{name}_out({name}) cstring"), output);
+        self.not_built(&format!("{name}_recv(internal) {name}"));
+        self.function(&format!("{name}_send({name}) bytea"), |ctx, args| {
+            let mut out = Vec::new();
+            io::send(arg(args, 0)?, ctx.arg_type(0)?, ctx.env, &mut out)?;
+            Ok(Datum::Bytea(out.into()))
+        });
+        self.types.push_mut(BaseType { name, is_string: false })
+    }
+
+    pub(crate) fn composite(&mut self, name: String, columns: &str) {
+        self.composites.push((name, arguments(columns)));
+    }
+
+    /// `=` and `<>` by the values' keys.
+    pub(crate) fn equality(&mut self, name: &str) {
+        let equal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_eq());
+        self.function(&format!("{name}_eq({name}, {name}) bool"), equal).comparison("=", "=", "<>", "eq");
+        let unequal: ScalarFn = scalar!(|a: &Datum, b: &Datum| order(a, b).is_ne());
+        self.function(&format!("{name}_ne({name}, {name}) bool"), unequal).comparison("<>", "<>", "=", "neq");
+    }
+
+    /// The other comparisons by the values' keys, as functions `PREFIX_lt` and so on, and their B-tree class.
+    pub(crate) fn btree_class(
+        &mut self,
+        class: &str,
+        name: &'static str,
+        prefix: &str,
+        operators: [&'static str; 5],
+    ) -> &mut OperatorClass {
+        let [lt, le, _, ge, gt] = operators;
+        let mut add = |suffix, code: ScalarFn, [own, commutator, negator]: [&'static str; 3], estimator| {
+            let signature = format!("{prefix}_{suffix}({name}, {name}) bool");
+            self.function(&signature, code).comparison(own, commutator, negator, estimator);
+        };
+        add("lt", scalar!(|a: &Datum, b: &Datum| order(a, b).is_lt()), [lt, gt, ge], "scalarlt");
+        add("le", scalar!(|a: &Datum, b: &Datum| order(a, b).is_le()), [le, ge, gt], "scalarle");
+        add("ge", scalar!(|a: &Datum, b: &Datum| order(a, b).is_ge()), [ge, le, lt], "scalarge");
+        add("gt", scalar!(|a: &Datum, b: &Datum| order(a, b).is_gt()), [gt, lt, le], "scalargt");
+        self.function(
+            &format!("{prefix}_cmp({name}, {name}) int4"),
+            scalar!(|a: &Datum, b: &Datum| order(a, b) as i32),
+        );
+        self.class(class, BTREE, name, vec![(1, format!("{prefix}_cmp"))]).numbered(&operators)
+    }
+
+    /// Hash functions of the values' keys, and their class.
+    pub(crate) fn hash_class(&mut self, class: &str, name: &'static str) {
+        self.function(&format!("{name}_hash({name}) int4"), |ctx, args| hash(ctx, "hashvarlena", args));
+        let extended = format!("{name}_hash_extended");
+        self.function(&format!("{extended}({name}, int8) int8"), |ctx, args| {
+            hash(ctx, "hashvarlenaextended", args)
+        });
+        self.class(class, HASH, name, vec![(1, format!("{name}_hash")), (2, extended)]).numbered(&["="]);
+    }
+
+    pub(crate) fn gist_class(
+        &mut self,
+        class: &str,
+        name: &'static str,
+        code: &'static dyn GistClass,
+    ) -> &mut OperatorClass {
+        let support = format!("{class}_consistent");
+        self.declare(&format!("{support}(internal) bool"), Some(Code::Gist(code)));
+        self.class(class, GIST, name, vec![(1, support)])
+    }
+
+    pub(crate) fn gin_class(
+        &mut self,
+        class: &str,
+        name: &'static str,
+        code: &'static dyn GinClass,
+    ) -> &mut OperatorClass {
+        let support = format!("{class}_extract_value");
+        self.declare(&format!("{support}(internal) internal"), Some(Code::Gin(code)));
+        self.class(class, GIN, name, vec![(2, support)])
+    }
+
+    fn class(
+        &mut self,
+        name: &str,
+        method: Oid,
+        type_name: &'static str,
+        support: Vec<(i16, String)>,
+    ) -> &mut OperatorClass {
+        let (name, operators) = (name.into(), Vec::new());
+        self.classes.push_mut(OperatorClass {
+            name,
+            method,
+            type_name,
+            left: type_name,
+            is_default: true,
+            operators,
+            support,
+        })
+    }
+}
+
+impl Function {
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = &str> {
+        self.arguments.iter().filter(|argument| !argument.is_output).map(|argument| &*argument.type_name)
+    }
+
+    /// Its `pg_proc.prosrc`. Databases keep it, so a released signature must stay declared.
+    pub(crate) fn symbol(&self, extension: &Extension) -> String {
+        format!("{}:{}({})", extension.name, self.name, Vec::from_iter(self.inputs()).join(","))
+    }
+
+    pub(crate) fn stable(&mut self) -> &mut Self {
+        self.volatility = 's';
+        self
+    }
+
+    pub(crate) fn volatile(&mut self) -> &mut Self {
+        self.volatility = 'v';
+        self
+    }
+
+    pub(crate) fn called_on_null(&mut self) -> &mut Self {
+        self.strict = false;
+        self
+    }
+
+    pub(crate) fn implicit_cast(&mut self) {
+        self.cast = Some('i');
+    }
+
+    pub(crate) fn assignment_cast(&mut self) {
+        self.cast = Some('a');
+    }
+
+    pub(crate) fn explicit_cast(&mut self) {
+        self.cast = Some('e');
+    }
+
+    pub(crate) fn operator(&mut self, name: &str) -> &mut Self {
+        self.commuting(name, "")
+    }
+
+    /// An operator with a commutator.
+    pub(crate) fn commuting(&mut self, name: &str, commutator: &str) -> &mut Self {
+        let estimator = if self.result == "bool" { "matching" } else { "" };
+        self.comparison(name, commutator, "", estimator)
+    }
+
+    pub(crate) fn comparison(
+        &mut self,
+        name: &str,
+        commutator: &str,
+        negator: &'static str,
+        estimator: &'static str,
+    ) -> &mut Self {
+        self.operators.push(Operator {
+            name: name.into(),
+            commutator: commutator.into(),
+            negator,
+            estimator,
+        });
+        self
+    }
+}
+
+impl OperatorClass {
+    /// Operators between two values of its type, with strategies from 1.
+    pub(crate) fn numbered(&mut self, names: &[&'static str]) -> &mut Self {
+        self.operators.extend((1..).zip(names).map(|(strategy, name)| (strategy, *name, self.left)));
+        self
+    }
+
+    pub(crate) fn with(&mut self, operators: &[(i16, &'static str, &'static str)]) -> &mut Self {
+        self.operators.extend(operators);
+        self
+    }
+
+    pub(crate) fn not_default(&mut self) -> &mut Self {
+        self.is_default = false;
+        self
+    }
+}
+
+/// The order of two values of an extension's type, which needs no OID.
+pub(crate) fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
+    compare::cmp(0, a, b)
+}
+
+fn hash(ctx: &CallContext<'_>, symbol: &str, args: &[Datum]) -> PgResult<Datum> {
+    let key = Datum::Bytea(arg::<&Datum>(args, 0)?.as_extension()?.0.into());
+    call(ctx, symbol, &[&[key], &args[1..]].concat())
+}
+
+fn arguments(list: &str) -> Vec<Argument> {
+    let one = |text: &str| {
+        let (text, default) =
+            text.split_once(" = ").map_or((text, None), |(text, value)| (text, Some(value.into())));
+        let named = text.trim_start_matches("out ");
+        let (name, type_name) = named.split_once(' ').unwrap_or(("", named));
+        Argument { name: name.into(), type_name: type_name.into(), is_output: named != text, default }
+    };
+    list.split_terminator(", ").map(one).collect()
+}

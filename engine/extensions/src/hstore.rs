@@ -1,0 +1,165 @@
+//! `hstore`: a set of keys with values, all text.
+
+mod convert;
+mod value;
+
+use crate::Extension;
+use crate::calls::{array, key_value_rows, rows, scalar};
+use crate::definition::Definition;
+use crate::index::terms::{Need, Term, Terms};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TextSubscript, arg};
+use redoubt_functions::{ArrayValue, Datum, Env, ScalarFn, types};
+use rustc_hash::FxHashSet;
+use value::Hstore;
+
+pub(crate) const EXTENSION: Extension =
+    Extension { name: "hstore", version: "1.8", comment: "sets of keys with values", trusted: true, define };
+
+static HSTORE: ExtensionType = ExtensionType {
+    name: "hstore",
+    io: value::IO,
+    to_json: Some(|value, env| convert::to_json(&Hstore::from_datum(value)?, false, env)),
+    subscript: Some(TextSubscript {
+        fetch: |value, key| Hstore::from_datum(value)?.get(key).into_datum(),
+        assign,
+    }),
+};
+
+static KEYS_AND_VALUES: Terms = Terms { of_value, of_query };
+
+const CONTAINS: i16 = 7;
+const HAS: i16 = 9;
+const HAS_ANY: i16 = 10;
+const HAS_ALL: i16 = 11;
+const INDEXED: &[(i16, &str, &str)] =
+    &[(CONTAINS, "@>", "hstore"), (HAS, "?", "text"), (HAS_ANY, "?|", "text[]"), (HAS_ALL, "?&", "text[]")];
+
+fn define(x: &mut Definition) {
+    x.base_type(&HSTORE);
+    x.equality("hstore");
+    x.btree_class("btree_hstore_ops", "hstore", "hstore", ["#<#", "#<=#", "=", "#>=#", "#>#"]);
+    x.hash_class("hash_hstore_ops", "hstore");
+    x.gin_class("gin_hstore_ops", "hstore", &KEYS_AND_VALUES).with(INDEXED);
+    x.gist_class("gist_hstore_ops", "hstore", &KEYS_AND_VALUES).with(INDEXED);
+    define_tests(x);
+    define_parts(x);
+    convert::define(x);
+}
+
+fn define_tests(x: &mut Definition) {
+    let exists: ScalarFn = scalar!(|h: Hstore, key: &str| h.get(key).is_some());
+    x.function("exist(hstore, text) bool", exists).operator("?");
+    x.function("isexists(hstore, text) bool", exists);
+    let defined: ScalarFn = scalar!(|h: Hstore, key: &str| h.get(key).flatten().is_some());
+    x.function("defined(hstore, text) bool", defined);
+    x.function("isdefined(hstore, text) bool", defined);
+    x.function(
+        "exists_any(hstore, text[]) bool",
+        scalar!(|h: Hstore, list: &ArrayValue| keys(list).any(|key| h.get(key).is_some())),
+    )
+    .operator("?|");
+    x.function(
+        "exists_all(hstore, text[]) bool",
+        scalar!(|h: Hstore, list: &ArrayValue| keys(list).all(|key| h.get(key).is_some())),
+    )
+    .operator("?&");
+    x.function(
+        "hs_contains(hstore, hstore) bool",
+        scalar!(|a: Hstore, b: Hstore| b.pairs().all(|pair| a.has(pair))),
+    )
+    .commuting("@>", "<@");
+    x.function(
+        "hs_contained(hstore, hstore) bool",
+        scalar!(|a: Hstore, b: Hstore| a.pairs().all(|pair| b.has(pair))),
+    )
+    .commuting("<@", "@>");
+}
+
+fn define_parts(x: &mut Definition) {
+    x.function("fetchval(hstore, text) text", scalar!(|h: Hstore, key: &str| h.get(key))).operator("->");
+    x.function(
+        "slice_array(hstore, text[]) text[]",
+        scalar!(|h: Hstore, list: &ArrayValue| values_of(&h, list)),
+    )
+    .operator("->");
+    x.function(
+        "slice(hstore, text[]) hstore",
+        scalar!(|h: Hstore, list: &ArrayValue| select(&h, list, true)),
+    );
+    x.function(
+        "delete(hstore, text) hstore",
+        scalar!(|h: Hstore, key: &str| Hstore::new(h.pairs().filter(|pair| pair.0 != key))),
+    )
+    .operator("-");
+    x.function(
+        "delete(hstore, text[]) hstore",
+        scalar!(|h: Hstore, list: &ArrayValue| select(&h, list, false)),
+    )
+    .operator("-");
+    x.function(
+        "delete(hstore, hstore) hstore",
+        scalar!(|a: Hstore, b: Hstore| Hstore::new(a.pairs().filter(|pair| !b.has(*pair)))),
+    )
+    .operator("-");
+    x.function(
+        "hs_concat(hstore, hstore) hstore",
+        scalar!(|a: Hstore, b: Hstore| Hstore::new(b.pairs().chain(a.pairs()))),
+    )
+    .operator("||");
+    x.function("akeys(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.pairs().map(|pair| pair.0))));
+    x.function("avals(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.pairs().map(|pair| pair.1))));
+    x.set_function("skeys(hstore) setof text", |_, args| {
+        rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.0))
+    });
+    x.set_function("svals(hstore) setof text", |_, args| {
+        rows(arg::<Hstore>(args, 0)?.pairs().map(|pair| pair.1))
+    });
+    x.set_function("each(hs hstore, out key text, out value text) setof record", |_, args| {
+        key_value_rows(arg::<Hstore>(args, 0)?.pairs())
+    });
+}
+
+/// The keys in an array: NULLs do not count.
+fn keys(list: &ArrayValue) -> impl Iterator<Item = &str> {
+    list.elems.iter().filter_map(|key| key.as_str().ok())
+}
+
+/// The pairs whose keys are listed, or the others.
+fn select<'a>(hstore: &Hstore<'a>, list: &ArrayValue, listed: bool) -> Hstore<'a> {
+    let keys: FxHashSet<&str> = keys(list).collect();
+    Hstore::new(hstore.pairs().filter(|pair| keys.contains(pair.0) == listed))
+}
+
+fn values_of(hstore: &Hstore, list: &ArrayValue) -> PgResult<ArrayValue> {
+    let values = array(types::TEXT, list.elems.iter().map(|key| hstore.get(key.as_str().ok()?)))?;
+    Ok(ArrayValue { dims: list.dims.clone(), ..values })
+}
+
+fn assign(old: &Datum, key: &Datum, value: &Datum) -> PgResult<Datum> {
+    if key.is_null() {
+        return Err(PgError::new(
+            code::NULL_VALUE_NOT_ALLOWED,
+            "hstore subscript in assignment must not be null",
+        ));
+    }
+    let old = Option::<Hstore>::from_datum(old)?.unwrap_or_default();
+    Hstore::new([(key.as_str()?, FromDatum::from_datum(value)?)].into_iter().chain(old.pairs())).into_datum()
+}
+
+/// A key by itself, and for each pair the key, a zero and the value.
+fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
+    let terms =
+        |(key, value): (&str, Option<&str>)| [key.into(), [key, value.unwrap_or("")].join("\0").into()];
+    Ok(Hstore::from_datum(value)?.pairs().flat_map(terms).collect())
+}
+
+fn of_query(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
+    let listed = || value.as_array().map(|list| keys(&list).map(Term::from).collect());
+    Ok(match strategy {
+        HAS => Need::all(vec![value.as_str()?.into()]),
+        HAS_ANY => Need::any(listed()?),
+        HAS_ALL => Need::all(listed()?),
+        _ => Need::all(of_value(value)?.into_iter().skip(1).step_by(2).collect()),
+    })
+}

@@ -1,0 +1,135 @@
+//! `hstore` from and to arrays, rows and JSON.
+
+use super::value::Hstore;
+use crate::calls::{array, record, scalar};
+use crate::definition::Definition;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{IntoDatum, arg};
+use redoubt_functions::{
+    ArrayValue, CallContext, Datum, Dimension, Env, Jsonb, RecordValue, ScalarFn, io, types,
+};
+
+pub(super) fn define(x: &mut Definition) {
+    let of_pair: ScalarFn =
+        scalar!(|key: Option<&str>, value: Option<&str>| key.map(|key| Hstore::new([(key, value)])));
+    x.function("hstore(text, text) hstore", of_pair).called_on_null();
+    x.function("tconvert(text, text) hstore", of_pair).called_on_null();
+    x.function(
+        "hstore(text[], text[]) hstore",
+        scalar!(
+            |keys: Option<&ArrayValue>, values: Option<&ArrayValue>| keys.map(|keys| of_arrays(keys, values))
+        ),
+    )
+    .called_on_null();
+    x.function("hstore(text[]) hstore", scalar!(|list: &ArrayValue| of_array(list))).explicit_cast();
+    x.function("hstore(record) hstore", of_record).called_on_null();
+    x.function("populate_record(anyelement, hstore) anyelement", populate_record)
+        .called_on_null()
+        .operator("#=");
+    x.function("hstore_to_array(hstore) text[]", scalar!(|h: Hstore| array(types::TEXT, h.strings())))
+        .operator("%%");
+    x.function("hstore_to_matrix(hstore) text[]", scalar!(|h: Hstore| to_matrix(&h))).operator("%#");
+    x.function("hstore_to_json(hstore) json", scalar!(ctx, |h: Hstore| to_json(&h, false, ctx.env)))
+        .explicit_cast();
+    x.function("hstore_to_json_loose(hstore) json", scalar!(ctx, |h: Hstore| to_json(&h, true, ctx.env)));
+    x.function("hstore_to_jsonb(hstore) jsonb", scalar!(ctx, |h: Hstore| to_jsonb(&h, false, ctx.env)))
+        .explicit_cast();
+    x.function("hstore_to_jsonb_loose(hstore) jsonb", scalar!(ctx, |h: Hstore| to_jsonb(&h, true, ctx.env)));
+}
+
+fn wrong_shape<T>(message: &str) -> PgResult<T> {
+    Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, message))
+}
+
+fn of_arrays<'a>(keys: &'a ArrayValue, values: Option<&'a ArrayValue>) -> PgResult<Hstore<'a>> {
+    match values {
+        _ if keys.ndim().max(values.map_or(0, ArrayValue::ndim)) > 1 => {
+            wrong_shape("wrong number of array subscripts")
+        }
+        Some(values) if values.dims != keys.dims => wrong_shape("arrays must have same bounds"),
+        Some(values) => Hstore::of_datums(keys.elems.iter().zip(&values.elems)),
+        None => Hstore::of_datums(keys.elems.iter().map(|key| (key, &Datum::Null))),
+    }
+}
+
+fn of_array(list: &ArrayValue) -> PgResult<Hstore<'_>> {
+    match list.dims[..] {
+        [only] if only.len % 2 != 0 => wrong_shape("array must have even number of elements"),
+        [_, columns] if columns.len != 2 => wrong_shape("array must have two columns"),
+        [_, _, _, ..] => wrong_shape("wrong number of array subscripts"),
+        _ => Hstore::of_datums(list.elems.as_chunks().0.iter().map(|[key, value]| (key, value))),
+    }
+}
+
+fn to_matrix(hstore: &Hstore) -> PgResult<ArrayValue> {
+    let dims = [hstore.pairs().len() as i32, 2].map(|len| Dimension { len, lower: 1 });
+    ArrayValue::with_dims(types::TEXT, &dims, array(types::TEXT, hstore.strings())?.elems)
+}
+
+/// The first argument with its type's present columns; NULL becomes a row of NULLs.
+fn first_row(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<RecordValue> {
+    let not_a_row = || PgError::new(code::DATATYPE_MISMATCH, "first argument must be a rowtype");
+    let (mut type_oid, mut fields) = match arg::<&Datum>(args, 0)? {
+        Datum::Record(row) if row.type_oid == types::RECORD => return Ok(RecordValue::clone(row)),
+        Datum::Record(row) => (row.type_oid, row.fields.to_vec()),
+        Datum::Null => (ctx.arg_type(0)?, Vec::new()),
+        _ => return Err(not_a_row()),
+    };
+    while let Some(domain) = ctx.env.type_info(type_oid)?.filter(|info| info.basetype != 0) {
+        type_oid = domain.basetype;
+    }
+    let desc = ctx.env.composite_desc(type_oid)?;
+    fields.resize(desc.len(), Datum::Null);
+    Ok(RecordValue { type_oid, desc, fields: fields.into() })
+}
+
+fn of_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (row, mut pairs) = (first_row(ctx, args)?, Vec::new());
+    for (column, field) in row.desc.attrs.iter().zip(&row.fields).filter(|(column, _)| !column.dropped) {
+        let text = (!field.is_null()).then(|| io::output_string(field, column.type_oid, ctx.env));
+        pairs.push((&*column.name, text.transpose()?));
+    }
+    Hstore::new(pairs.iter().map(|(key, value)| (*key, value.as_deref()))).into_datum()
+}
+
+fn populate_record(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let mut row = first_row(ctx, args)?;
+    let Some(hstore): Option<Hstore> = arg(args, 1)? else { return Ok(args[0].clone()) };
+    for (column, field) in row.desc.attrs.iter().zip(&mut row.fields).filter(|(column, _)| !column.dropped) {
+        match hstore.get(&column.name) {
+            Some(Some(text)) => *field = io::input(column.type_oid, column.typmod, text, ctx.env)?,
+            None if !args[0].is_null() => {}
+            _ => *field = io::null_input(column.type_oid, ctx.env)?,
+        }
+    }
+    let row = record(row.type_oid, &row.desc, row.fields.into());
+    if ctx.env.type_info(ctx.result_type)?.is_some_and(|info| info.basetype != 0) {
+        ctx.env.check_domain(ctx.result_type, &row)?;
+    }
+    Ok(row)
+}
+
+/// With `loose`, values that look like numbers or booleans become such.
+pub(super) fn to_json(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<String> {
+    let quoted = |text: &str| io::output_string(&Jsonb::String(text.into()).into_datum(), types::JSONB, env);
+    let is_number = |text: &str| {
+        text.bytes().all(|c| c.is_ascii_digit() || b"+-.eE".contains(&c))
+            && io::input(types::JSON, -1, text, env).is_ok()
+    };
+    let mut members = Vec::new();
+    for (key, value) in hstore.pairs() {
+        let value = match value {
+            None => "null".into(),
+            Some("t") if loose => "true".into(),
+            Some("f") if loose => "false".into(),
+            Some(number) if loose && is_number(number) => number.into(),
+            Some(text) => quoted(text)?,
+        };
+        members.push(format!("{}: {value}", quoted(key)?));
+    }
+    Ok(format!("{{{}}}", members.join(", ")))
+}
+
+fn to_jsonb(hstore: &Hstore, loose: bool, env: &dyn Env) -> PgResult<Datum> {
+    io::input(types::JSONB, -1, &to_json(hstore, loose, env)?, env)
+}

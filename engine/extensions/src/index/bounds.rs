@@ -1,0 +1,105 @@
+//! A GiST class over any order: a key is the lowest and the highest of the byte strings below it.
+//!
+//! Stored as the length of the lower bound in one byte, then both bounds; a single value leaves out the upper.
+
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env, GistClass, Penalty};
+
+/// Longer strings are cut. That keeps their order, but for making some equal: so all bounds are inclusive.
+const MAX_BOUND_BYTES: usize = 120;
+
+#[derive(Debug)]
+pub(crate) struct Bounds {
+    /// Bytes in the order of the values.
+    pub ordered: fn(&Datum) -> PgResult<Vec<u8>>,
+    /// What to look for with strategies above the five of B-trees.
+    pub search: fn(&Datum, i16) -> PgResult<(Search, Vec<u8>)>,
+}
+
+/// How the strings that are looked for relate to a given one.
+#[derive(Clone, Copy)]
+pub(crate) enum Search {
+    AtMost,
+    Equal,
+    AtLeast,
+    StartingWith,
+    PrefixOf,
+}
+
+impl GistClass for Bounds {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        let ordered = (self.ordered)(value)?;
+        out.extend(joined(cut(&ordered), cut(&ordered)));
+        Ok(())
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        let (search, given) = match strategy {
+            1 | 2 => (Search::AtMost, (self.ordered)(value)?),
+            3 => (Search::Equal, (self.ordered)(value)?),
+            4 | 5 => (Search::AtLeast, (self.ordered)(value)?),
+            _ => (self.search)(value, strategy)?,
+        };
+        out.push(search as u8);
+        out.extend(cut(&given));
+        Ok(())
+    }
+
+    fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
+        use Search::{AtLeast, AtMost, Equal, PrefixOf, StartingWith};
+        let ((low, high), given) = (bounds(key), &query[1..]);
+        match [AtMost, Equal, AtLeast, StartingWith, PrefixOf][usize::from(query[0])] {
+            AtMost => low <= given,
+            Equal => low <= given && given <= high,
+            AtLeast => given <= high,
+            StartingWith => given <= high && (low <= given || low.starts_with(given)),
+            PrefixOf => (0..=given.len()).any(|len| (low..=high).contains(&&given[..len])),
+        }
+    }
+
+    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+        let (a, b) = (bounds(key), bounds(other));
+        *key = joined(a.0.min(b.0), a.1.max(b.1));
+    }
+
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        let (key, added) = (bounds(key), bounds(added));
+        (gap(added.0, key.0) + gap(key.1, added.1), 0.0)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        let mut order: Vec<usize> = (0..keys.len()).collect();
+        order.sort_by_key(|at| bounds(keys[*at]));
+        // Equal keys stay together if they can, so that a later column gets to divide them.
+        let (count, half) = (keys.len(), keys.len() / 2);
+        let changes =
+            (1.max(count / 10)..count - count / 10).filter(|at| keys[order[at - 1]] != keys[order[*at]]);
+        let middle = changes.min_by_key(|at| at.abs_diff(half)).unwrap_or(half);
+        let mut second = vec![false; count];
+        order[middle..].iter().for_each(|at| second[*at] = true);
+        second
+    }
+}
+
+fn cut(bytes: &[u8]) -> &[u8] {
+    &bytes[..bytes.len().min(MAX_BOUND_BYTES)]
+}
+
+fn joined(low: &[u8], high: &[u8]) -> Vec<u8> {
+    [&[low.len() as u8][..], low, if low == high { &[] } else { high }].concat()
+}
+
+fn bounds(key: &[u8]) -> (&[u8], &[u8]) {
+    let parts = key.split_first().and_then(|(len, rest)| rest.split_at_checked(usize::from(*len)));
+    let (low, high) = parts.unwrap_or_default();
+    (low, if high.is_empty() { low } else { high })
+}
+
+/// How far `to` lies above `from`, both read as fractions in base 256.
+fn gap(from: &[u8], to: &[u8]) -> f64 {
+    if to <= from {
+        return 0.0;
+    }
+    let digit = |bytes: &[u8], at: usize| f64::from(bytes.get(at).copied().unwrap_or(0));
+    (0..from.len().max(to.len())).rfold(0.0, |sum, at| (sum + digit(to, at) - digit(from, at)) / 256.0)
+}

@@ -1,0 +1,153 @@
+//! Values as sets of terms (trigrams, keys, labels), and queries as conditions on which terms are present.
+//!
+//! GIN has the terms for keys. A GiST key is a signature: one bit for each term, chosen by its CRC-32C.
+
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
+
+const SIGNATURE_BYTES: usize = 128;
+/// Parts of a GIN query that are nested deeper are left to the test of the rows.
+const MAX_DEPTH: usize = 64;
+
+pub(crate) type Term = Vec<u8>;
+
+#[derive(Debug)]
+pub(crate) struct Terms {
+    pub of_value: fn(&Datum) -> PgResult<Vec<Term>>,
+    /// What every value has that satisfies the operator of a strategy with this right operand.
+    pub of_query: fn(&Datum, i16, &dyn Env) -> PgResult<Need>,
+}
+
+/// A condition in postfix order. More terms never make it false.
+pub(crate) struct Need(pub Vec<Step>);
+
+pub(crate) enum Step {
+    Has(Term),
+    /// So many of the last results are true.
+    AtLeast {
+        needed: usize,
+        of: usize,
+    },
+}
+
+impl Need {
+    pub(crate) fn at_least(needed: usize, terms: Vec<Term>) -> Need {
+        let count = Step::AtLeast { needed, of: terms.len() };
+        Need(terms.into_iter().map(Step::Has).chain([count]).collect())
+    }
+
+    pub(crate) fn all(terms: Vec<Term>) -> Need {
+        Need::at_least(terms.len(), terms)
+    }
+
+    pub(crate) fn any(terms: Vec<Term>) -> Need {
+        Need::at_least(1, terms)
+    }
+
+    /// Any of several conditions.
+    pub(crate) fn either(needs: Vec<Need>) -> Need {
+        let count = Step::AtLeast { needed: 1, of: needs.len() };
+        Need(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
+    }
+
+    /// Two numbers for each step, with terms as their bits.
+    fn compile(&self, out: &mut Vec<u8>) {
+        for step in &self.0 {
+            let numbers = match step {
+                Step::Has(term) => [bit_of(term), IS_TERM],
+                Step::AtLeast { needed, of } => [*needed, *of],
+            };
+            out.extend(numbers.into_iter().flat_map(usize::to_ne_bytes));
+        }
+    }
+}
+
+const IS_TERM: usize = usize::MAX;
+
+/// Evaluates what [`Need::compile`] wrote.
+fn is_met(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
+    let mut results = Vec::new();
+    for step in compiled.as_chunks().0.as_chunks().0 {
+        let result = match step.map(usize::from_ne_bytes) {
+            [term, IS_TERM] => has(term),
+            [needed, of] => results.drain(results.len() - of..).filter(|met| *met).count() >= needed,
+        };
+        results.push(result);
+    }
+    results == [true]
+}
+
+impl GinClass for Terms {
+    fn keys(&self, value: &Datum, keys: &mut Vec<Term>) -> PgResult<()> {
+        (self.of_value)(value).map(|terms| keys.extend(terms))
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery> {
+        let mut stack = Vec::new();
+        for step in (self.of_query)(value, strategy, env)?.0 {
+            let next = match step {
+                Step::Has(term) => (GinQuery::Key(term), 0),
+                Step::AtLeast { needed, of } => {
+                    let (mut parts, depths): (Vec<_>, Vec<usize>) = stack.drain(stack.len() - of..).unzip();
+                    parts.retain(|part| *part != GinQuery::All);
+                    match (needed.saturating_sub(of - parts.len()), depths.into_iter().max().unwrap_or(0)) {
+                        (0, _) | (_, MAX_DEPTH) => (GinQuery::All, 0),
+                        (needed, depth) => (GinQuery::AtLeast(needed, parts), depth + 1),
+                    }
+                }
+            };
+            stack.push(next);
+        }
+        Ok(stack.pop().map_or(GinQuery::All, |(query, _)| query))
+    }
+}
+
+impl GistClass for Terms {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        let mut signature = [0; SIGNATURE_BYTES];
+        for bit in (self.of_value)(value)?.iter().map(|term| bit_of(term)) {
+            signature[bit / 8] |= 1 << (bit % 8);
+        }
+        out.extend(signature);
+        Ok(())
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        (self.of_query)(value, strategy, env).map(|need| need.compile(out))
+    }
+
+    fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
+        is_met(query, |bit| key.get(bit / 8).is_none_or(|byte| byte & (1 << (bit % 8)) != 0))
+    }
+
+    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+        key.iter_mut().zip(other).for_each(|(a, b)| *a |= b);
+    }
+
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        (only_in(added, key).into(), only_in(key, added).into())
+    }
+
+    /// Halves the keys by which of two distant ones they are nearer to.
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        let distance = |a, b| i64::from(only_in(a, b) + only_in(b, a));
+        let farthest = |from| keys.iter().copied().max_by_key(|key| distance(from, *key)).unwrap_or(from);
+        let one = farthest(keys[0]);
+        let other = farthest(one);
+        let mut order: Vec<usize> = (0..keys.len()).collect();
+        order.sort_by_cached_key(|at| distance(one, keys[*at]) - distance(other, keys[*at]));
+        let mut second = vec![false; keys.len()];
+        order[keys.len() / 2..].iter().for_each(|at| second[*at] = true);
+        second
+    }
+}
+
+fn bit_of(term: &[u8]) -> usize {
+    crc32c::crc32c(term) as usize % (SIGNATURE_BYTES * 8)
+}
+
+/// The number of bits that `a` has and `b` lacks.
+fn only_in(a: &[u8], b: &[u8]) -> u32 {
+    let words = a.as_chunks().0.iter().zip(b.as_chunks().0);
+    words.map(|(a, b)| (u128::from_ne_bytes(*a) & !u128::from_ne_bytes(*b)).count_ones()).sum()
+}

@@ -1,0 +1,186 @@
+//! Writes an extension's objects into the catalogs.
+//!
+//! No SQL runs and no name is looked up along a search path, so whoever installs a trusted extension has no way to get
+//! objects of their own into it.
+
+mod functions;
+mod operators;
+
+use crate::Extension;
+use crate::definition::{Argument, BaseType, Definition};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, NewColumn, NewRelation, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::rows::{CatalogRow, PgAm, PgExtension, PgTsDict, PgTsTemplate, PgType};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, builtin_type_by_name};
+use rustc_hash::FxHashMap;
+
+/// `pg_collation.oid` of `default`.
+const DEFAULT_COLLATION: Oid = 100;
+
+/// Where an extension goes, and whose it is.
+#[derive(Clone, Copy, Debug)]
+pub struct Placement {
+    /// The schema of its objects.
+    pub schema: Oid,
+    /// The extension's owner.
+    pub owner: Oid,
+    /// Its objects' owner: a superuser.
+    pub objects_owner: Oid,
+}
+
+struct Installer<'a> {
+    ddl: Ddl<'a>,
+    extension: &'a Extension,
+    definition: &'a Definition,
+    address: ObjectAddress,
+    schema: Oid,
+    owner: Oid,
+    /// The functions made so far; of several with one name, the last.
+    functions: FxHashMap<&'a str, Oid>,
+}
+
+impl Extension {
+    /// Creates the extension and its members. Privileges are the caller's to check.
+    ///
+    /// # Errors
+    /// `42710` and `42723` when the schema has such an object already; those of writing pages.
+    pub fn install(&self, ddl: Ddl<'_>, placement: Placement) -> PgResult<()> {
+        let Placement { schema, owner, objects_owner } = placement;
+        let oid = ddl.allocate_oid()?;
+        let row = PgExtension {
+            oid,
+            extname: self.name.into(),
+            extowner: owner,
+            extnamespace: schema,
+            extrelocatable: true,
+            extversion: self.version.into(),
+            extconfig: None,
+            extcondition: None,
+        };
+        ddl.create_object(&row, oid, &ObjectTies { namespace: schema, owner, ..ObjectTies::default() })?;
+        let address = ObjectAddress::new(class::EXTENSION, oid);
+        ddl.set_comment(address, Some(self.comment))?;
+        let (definition, functions) = (&self.definition(), FxHashMap::default());
+        Installer { ddl, extension: self, definition, address, schema, owner: objects_owner, functions }.run()
+    }
+}
+
+impl Installer<'_> {
+    fn run(&mut self) -> PgResult<()> {
+        let definition = self.definition;
+        definition.types.iter().try_for_each(|base| self.base_type(base))?;
+        for (name, columns) in &definition.composites {
+            self.ddl.create_relation(&self.relation('c', name, columns)?)?;
+            self.add_member(class::TYPE, self.type_oid(name)?)?;
+        }
+        for function in &definition.functions {
+            if !definition.types.iter().any(|base| io_names(base).contains(&function.name)) {
+                self.function(function)?;
+            }
+        }
+        definition.classes.iter().try_for_each(|class| self.operator_class(class))?;
+        definition.dictionaries.iter().try_for_each(|(name, options)| self.dictionary(name, options))?;
+        for name in &definition.access_methods {
+            let amhandler = self.functions[&*format!("{name}handler")];
+            let ties =
+                ObjectTies { needs: &[ObjectAddress::new(class::PROC, amhandler)], ..ObjectTies::default() };
+            self.create(&ties, |oid| PgAm { oid, amname: (*name).into(), amhandler, amtype: 'i' })?;
+        }
+        Ok(())
+    }
+
+    fn add_member(&self, class: Oid, oid: Oid) -> PgResult<()> {
+        self.ddl.record_dependency(ObjectAddress::new(class, oid), self.address, DependencyKind::Extension)
+    }
+
+    /// Creates an object of one row. It becomes a member, unless it is a part of another object.
+    fn create<R: CatalogRow>(&self, ties: &ObjectTies<'_>, row: impl FnOnce(Oid) -> R) -> PgResult<Oid> {
+        let oid = self.ddl.allocate_oid()?;
+        self.ddl.create_object(&row(oid), oid, ties)?;
+        if ties.part_of.is_none() {
+            self.add_member(R::CATALOG.oid, oid)?;
+        }
+        Ok(oid)
+    }
+
+    /// The ties of an object that has a schema and an owner.
+    fn ties<'t>(&self, needs: &'t [ObjectAddress]) -> ObjectTies<'t> {
+        ObjectTies { namespace: self.schema, owner: self.owner, needs, ..ObjectTies::default() }
+    }
+
+    /// A built-in type, or one of the extension's own.
+    fn type_oid(&self, name: &str) -> PgResult<Oid> {
+        let found = match (name.strip_suffix("[]"), builtin_type_by_name(name)) {
+            (Some(element), _) => self.ddl.view().array_type(self.type_oid(element)?)?,
+            (None, Some(builtin)) => Some(builtin.oid),
+            (None, None) => self.ddl.view().type_by_name(self.schema, name)?.map(|found| found.oid),
+        };
+        found.ok_or_else(|| PgError::internal(format!("extension {} lacks type {name}", self.extension.name)))
+    }
+
+    fn base_type(&mut self, base: &BaseType) -> PgResult<()> {
+        let oid = self.ddl.create_shell_type(self.schema, base.name, self.owner)?;
+        let mut made = [0; 5];
+        for (name, made) in io_names(base).iter().zip(&mut made) {
+            if let Some(function) = self.definition.functions.iter().find(|function| function.name == *name) {
+                *made = self.function(function)?;
+            }
+        }
+        let [typinput, typoutput, typreceive, typsend, typmodin] = made;
+        self.ddl.define_base_type(&PgType {
+            typlen: -1,
+            typbyval: false,
+            typstorage: 'x',
+            typcategory: if base.is_string { 'S' } else { 'U' },
+            typcollation: if base.is_string { DEFAULT_COLLATION } else { 0 },
+            typinput,
+            typoutput,
+            typreceive,
+            typsend,
+            typmodin,
+            ..self.ddl.view().type_must(oid)?.row.clone()
+        })?;
+        self.add_member(class::TYPE, oid)
+    }
+
+    fn relation<'c>(
+        &self,
+        kind: char,
+        name: &str,
+        columns: impl IntoIterator<Item = &'c Argument>,
+    ) -> PgResult<NewRelation> {
+        let mut relation = NewRelation::new(kind, self.schema, name, self.owner);
+        for column in columns {
+            let info = self.ddl.view().type_info_must(self.type_oid(&column.type_name)?)?;
+            relation.columns.push(NewColumn::new(&*column.name, info.oid, -1, info.collation));
+        }
+        Ok(relation)
+    }
+
+    fn dictionary(&self, name: &str, options: &str) -> PgResult<()> {
+        let tmpllexize = self.functions[&*format!("{name}_lexize")];
+        let needs = [ObjectAddress::new(class::PROC, tmpllexize)];
+        let row = |oid| PgTsTemplate {
+            oid,
+            tmplname: name.into(),
+            tmplnamespace: self.schema,
+            tmplinit: 0,
+            tmpllexize,
+        };
+        let dicttemplate = self.create(&ObjectTies { owner: 0, ..self.ties(&needs) }, row)?;
+        let row = |oid| PgTsDict {
+            oid,
+            dictname: name.into(),
+            dictnamespace: self.schema,
+            dictowner: self.owner,
+            dicttemplate,
+            dictinitoption: Some(options.into()),
+        };
+        self.create(&self.ties(&[ObjectAddress::new(class::TS_TEMPLATE, dicttemplate)]), row).map(drop)
+    }
+}
+
+/// The functions that must exist before a base type can be defined.
+fn io_names(base: &BaseType) -> [String; 5] {
+    ["in", "out", "recv", "send", "typmod_in"].map(|suffix| format!("{}_{suffix}", base.name))
+}

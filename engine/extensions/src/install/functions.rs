@@ -1,0 +1,159 @@
+//! Rows of functions, aggregates and casts.
+
+use super::Installer;
+use crate::definition::{Aggregate, Argument, Function};
+use redoubt_catalog::acl::{Acl, AclItem, Privileges};
+use redoubt_catalog::ddl::{NewFunction, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::rows::{PgAggregate, PgCast, PgInitPrivs, PgProc};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+
+const C_LANGUAGE: Oid = 13;
+/// The grantee that stands for every role.
+const PUBLIC: Oid = 0;
+
+impl<'a> Installer<'a> {
+    /// Creates a function with its operators and its cast.
+    pub(super) fn function(&mut self, function: &'a Function) -> PgResult<Oid> {
+        let row = self.proc_row(function)?;
+        if self.ddl.find_function(self.schema, &function.name, &row.proargtypes)?.is_some() {
+            let message = format!("function \"{}\" already exists with same argument types", function.name);
+            return Err(PgError::new(code::DUPLICATE_FUNCTION, message));
+        }
+        let aggregate =
+            function.aggregate.as_ref().map(|aggregate| self.aggregate_row(aggregate)).transpose()?;
+        let new = NewFunction { row, aggregate, referenced: Vec::new() };
+        let row = PgProc { oid: self.ddl.create_function(&new, None)?, ..new.row };
+        self.add_member(class::PROC, row.oid)?;
+        self.functions.insert(&function.name, row.oid);
+        function.operators.iter().try_for_each(|operator| self.operator(operator, &row))?;
+        if let Some(context) = function.cast {
+            self.cast(&row, context)?;
+        }
+        if !function.is_public {
+            let (address, acl) =
+                (ObjectAddress::new(class::PROC, row.oid), [(self.owner, Privileges::EXECUTE)]);
+            self.ddl.set_object_acl(address, Some(self.initial_privileges(address, &acl)?))?;
+        }
+        if let Some(arguments) = function.view {
+            self.view(function, row.oid, arguments)?;
+        }
+        Ok(row.oid)
+    }
+
+    fn view(&self, function: &Function, called: Oid, arguments: &str) -> PgResult<()> {
+        let columns = function.arguments.iter().filter(|argument| argument.is_output);
+        let view = self.ddl.create_relation(&self.relation('v', &function.name, columns)?)?;
+        let name = self.ddl.view().quote_in_schema(Some(self.schema), &function.name)?;
+        self.ddl.set_view_query(
+            view,
+            &format!("SELECT * FROM {name}({arguments})"),
+            &[ObjectAddress::new(class::PROC, called)],
+        )?;
+        let acl = [(self.owner, Privileges::ALL_TABLE), (PUBLIC, Privileges::SELECT)];
+        self.ddl
+            .set_relation_acl(view, Some(self.initial_privileges(ObjectAddress::relation(view), &acl)?))?;
+        self.add_member(class::RELATION, view)
+    }
+
+    /// Notes the privileges that a member starts with: `pg_dump` writes only what has changed since.
+    fn initial_privileges(&self, member: ObjectAddress, grants: &[(Oid, Privileges)]) -> PgResult<Acl> {
+        let item = |&(grantee, privileges)| AclItem {
+            grantee,
+            grantor: self.owner,
+            privileges,
+            grant_options: Privileges::NONE,
+        };
+        let initprivs = Acl(grants.iter().map(item).collect());
+        let row = PgInitPrivs {
+            objoid: member.object,
+            classoid: member.class,
+            objsubid: 0,
+            privtype: 'e',
+            initprivs,
+        };
+        self.ddl.insert(&row).map(|_| row.initprivs)
+    }
+
+    fn proc_row(&self, function: &Function) -> PgResult<PgProc> {
+        let all = || function.arguments.iter();
+        let inputs: Vec<Oid> = function.inputs().map(|name| self.type_oid(name)).collect::<PgResult<_>>()?;
+        let all_types: Vec<Oid> = all().map(|one| self.type_oid(&one.type_name)).collect::<PgResult<_>>()?;
+        let has_outputs = all_types.len() > inputs.len();
+        let mode = |one: &Argument| if one.is_output { 'o' } else { 'i' };
+        let defaults: Vec<&str> = all().filter_map(|one| one.default.as_deref()).collect();
+        Ok(PgProc {
+            oid: 0,
+            proname: function.name.as_str().into(),
+            pronamespace: self.schema,
+            proowner: self.owner,
+            prolang: C_LANGUAGE,
+            procost: 1.0,
+            prorows: if function.returns_set { 1000.0 } else { 0.0 },
+            provariadic: 0,
+            prosupport: 0,
+            prokind: if function.aggregate.is_some() { 'a' } else { 'f' },
+            prosecdef: false,
+            proleakproof: false,
+            proisstrict: function.strict,
+            proretset: function.returns_set,
+            provolatile: function.volatility,
+            proparallel: 's',
+            pronargs: inputs.len() as i16,
+            pronargdefaults: defaults.len() as i16,
+            prorettype: self.type_oid(&function.result)?,
+            proargtypes: inputs,
+            proallargtypes: has_outputs.then_some(all_types),
+            proargmodes: has_outputs.then(|| all().map(mode).collect()),
+            proargnames: all()
+                .any(|one| !one.name.is_empty())
+                .then(|| all().map(|one| one.name.as_str().into()).collect()),
+            proargdefaults: (!defaults.is_empty()).then(|| defaults.join(", ").into()),
+            protrftypes: None,
+            prosrc: function.symbol(self.extension).into(),
+            probin: Some(format!("$libdir/{}", self.extension.name).into()),
+            prosqlbody: None,
+            proconfig: None,
+            proacl: None,
+        })
+    }
+
+    fn aggregate_row(&self, aggregate: &Aggregate) -> PgResult<PgAggregate> {
+        let aggtransfn = self.functions[aggregate.transition];
+        Ok(PgAggregate {
+            aggfnoid: 0,
+            aggkind: 'n',
+            aggnumdirectargs: 0,
+            aggtransfn,
+            aggfinalfn: aggregate.last.map_or(0, |name| self.functions[name]),
+            aggcombinefn: 0,
+            aggserialfn: 0,
+            aggdeserialfn: 0,
+            aggmtransfn: 0,
+            aggminvtransfn: 0,
+            aggmfinalfn: 0,
+            aggfinalextra: false,
+            aggmfinalextra: false,
+            aggfinalmodify: 'r',
+            aggmfinalmodify: 'r',
+            aggsortop: 0,
+            aggtranstype: self.ddl.view().proc_by_oid(aggtransfn)?.map_or(0, |row| row.prorettype),
+            aggtransspace: 0,
+            aggmtranstype: 0,
+            aggmtransspace: 0,
+            agginitval: aggregate.initial.map(Into::into),
+            aggminitval: None,
+        })
+    }
+
+    fn cast(&self, function: &PgProc, castcontext: char) -> PgResult<Oid> {
+        let (castsource, casttarget, castfunc) = (function.proargtypes[0], function.prorettype, function.oid);
+        let needs = &[
+            ObjectAddress::type_(castsource),
+            ObjectAddress::type_(casttarget),
+            ObjectAddress::new(class::PROC, castfunc),
+        ];
+        let row = |oid| PgCast { oid, castsource, casttarget, castfunc, castcontext, castmethod: 'f' };
+        self.create(&ObjectTies { needs, ..ObjectTies::default() }, row)
+    }
+}

@@ -1,0 +1,230 @@
+//! `intarray`: arrays of integers without NULLs, as lists and as sets. A `query_int` is stored as its text.
+
+use crate::Extension;
+use crate::boolean_query::BooleanQuery;
+use crate::calls::{array, invalid_parameter, scalar, stored_text, syntax_error, without_nulls};
+use crate::definition::Definition;
+use crate::index::terms::{Need, Term, Terms};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{ExtensionType, FromDatum, IntoDatum, TypeIo};
+use redoubt_functions::{ArrayValue, Datum, Env, types};
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "intarray",
+    version: "1.5",
+    comment: "arrays of integers as sets",
+    trusted: true,
+    define,
+};
+
+static QUERY_INT: ExtensionType = ExtensionType {
+    name: "query_int",
+    io: TypeIo {
+        input: |text, _, _| Datum::extension(parse(text)?.to_string().as_bytes(), &[]),
+        output: |value, _, out| value.as_extension().map(|(text, _)| out.extend(text)),
+        recv: |_, _, _| Err(PgError::unsupported("the binary form of query_int")),
+        send: |_, _, _| Err(PgError::unsupported("the binary form of query_int")),
+    },
+    subscript: None,
+    to_json: None,
+};
+
+static ELEMENTS: Terms = Terms { of_value, of_query };
+
+const OVERLAPS: i16 = 3;
+const MATCHES: i16 = 20;
+const INDEXED: &[(i16, &str, &str)] =
+    &[(OVERLAPS, "&&", "int4[]"), (6, "=", "anyarray"), (7, "@>", "int4[]"), (MATCHES, "@@", "query_int")];
+
+type Query = BooleanQuery<i32>;
+
+/// An array's elements in their order.
+struct List(Vec<i32>);
+
+/// An array's elements, sorted and each once.
+struct Set(Vec<i32>);
+
+fn define(x: &mut Definition) {
+    x.base_type(&QUERY_INT);
+    x.function(
+        "boolop(int4[], query_int) bool",
+        scalar!(|set: Set, query: Query| query.holds(|n| Ok(set.has(n)))),
+    )
+    .commuting("@@", "~~");
+    x.function(
+        "rboolop(query_int, int4[]) bool",
+        scalar!(|query: Query, set: Set| query.holds(|n| Ok(set.has(n)))),
+    )
+    .commuting("~~", "@@");
+    define_sets(x);
+    define_lists(x);
+    x.gin_class("gin__int_ops", "int4[]", &ELEMENTS).not_default().with(INDEXED);
+    x.gist_class("gist__int_ops", "int4[]", &ELEMENTS).with(INDEXED);
+    x.gist_class("gist__intbig_ops", "int4[]", &ELEMENTS).not_default().with(INDEXED);
+}
+
+fn define_sets(x: &mut Definition) {
+    x.function("_int_contains(int4[], int4[]) bool", scalar!(|a: Set, b: List| b.0.iter().all(|n| a.has(n))))
+        .commuting("@>", "<@");
+    x.function(
+        "_int_contained(int4[], int4[]) bool",
+        scalar!(|a: List, b: Set| a.0.iter().all(|n| b.has(n))),
+    )
+    .commuting("<@", "@>");
+    x.function("_int_overlap(int4[], int4[]) bool", scalar!(|a: List, b: Set| a.0.iter().any(|n| b.has(n))))
+        .commuting("&&", "&&");
+    x.function("_int_same(int4[], int4[]) bool", scalar!(|a: List, b: List| sorted(a.0) == sorted(b.0)));
+    x.function("_int_different(int4[], int4[]) bool", scalar!(|a: List, b: List| sorted(a.0) != sorted(b.0)));
+    x.function(
+        "_int_union(int4[], int4[]) int4[]",
+        scalar!(|a: List, b: List| uniq(sorted([a.0, b.0].concat()))),
+    )
+    .commuting("|", "|");
+    x.function(
+        "intset_union_elem(int4[], int4) int4[]",
+        scalar!(|a: List, n: i32| uniq(sorted([a.0, vec![n]].concat()))),
+    )
+    .operator("|");
+    x.function("_int_inter(int4[], int4[]) int4[]", scalar!(|a: Set, b: Set| only(a.0, |n| b.has(n))))
+        .commuting("&", "&");
+    x.function("intset_subtract(int4[], int4[]) int4[]", scalar!(|a: Set, b: Set| only(a.0, |n| !b.has(n))))
+        .operator("-");
+    x.function("intset(int4) int4[]", scalar!(|n: i32| List(vec![n])));
+}
+
+fn define_lists(x: &mut Definition) {
+    x.function("icount(int4[]) int4", scalar!(|a: &ArrayValue| a.elems.len() as i32)).operator("#");
+    x.function("sort(int4[], text) int4[]", scalar!(|a: &Datum, direction: &str| sort(a, direction)));
+    x.function("sort(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "asc")));
+    x.function("sort_asc(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "asc")));
+    x.function("sort_desc(int4[]) int4[]", scalar!(|a: &Datum| sort(a, "desc")));
+    x.function("uniq(int4[]) int4[]", scalar!(|a: &Datum| shaped_like(a, uniq(List::from_datum(a)?.0))));
+    x.function(
+        "idx(int4[], int4) int4",
+        scalar!(|a: List, n: i32| a.0.iter().position(|m| *m == n).map_or(0, |at| at as i32 + 1)),
+    )
+    .operator("#");
+    x.function(
+        "subarray(int4[], int4, int4) int4[]",
+        scalar!(|a: List, start: i32, len: i32| subarray(&a.0, start.into(), len.into())),
+    );
+    x.function(
+        "subarray(int4[], int4) int4[]",
+        scalar!(|a: List, start: i32| subarray(&a.0, start.into(), 0)),
+    );
+    x.function(
+        "intarray_push_elem(int4[], int4) int4[]",
+        scalar!(|a: List, n: i32| List([a.0, vec![n]].concat())),
+    )
+    .operator("+");
+    x.function(
+        "intarray_push_array(int4[], int4[]) int4[]",
+        scalar!(|a: List, b: List| List([a.0, b.0].concat())),
+    )
+    .operator("+");
+    x.function(
+        "intarray_del_elem(int4[], int4) int4[]",
+        scalar!(|a: &Datum, n: i32| shaped_like(a, only(List::from_datum(a)?.0, |m| *m != n))),
+    )
+    .operator("-");
+}
+
+impl FromDatum<'_> for List {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        without_nulls(&*datum.as_array()?)?.iter().map(Datum::as_int4).collect::<PgResult<_>>().map(List)
+    }
+}
+
+impl IntoDatum for List {
+    fn into_datum(self) -> PgResult<Datum> {
+        array(types::INT4, self.0).into_datum()
+    }
+}
+
+impl FromDatum<'_> for Set {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        Ok(Set(uniq(sorted(List::from_datum(datum)?.0)).0))
+    }
+}
+
+impl Set {
+    fn has(&self, number: &i32) -> bool {
+        self.0.binary_search(number).is_ok()
+    }
+}
+
+impl FromDatum<'_> for Query {
+    fn from_datum(datum: &Datum) -> PgResult<Self> {
+        parse(stored_text(datum.as_extension()?.0)?)
+    }
+}
+
+fn parse(text: &str) -> PgResult<Query> {
+    BooleanQuery::parse(text, |rest| {
+        let (number, rest) =
+            rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '-').unwrap_or(rest.len()));
+        // PostgreSQL reads numbers as C does.
+        let radix = if number.trim_start_matches('-').starts_with('0') { 8 } else { 10 };
+        Ok((i32::from_str_radix(number, radix).map_err(|_| syntax_error("syntax error"))?, rest))
+    })
+}
+
+fn sorted(mut numbers: Vec<i32>) -> Vec<i32> {
+    numbers.sort_unstable();
+    numbers
+}
+
+fn uniq(mut numbers: Vec<i32>) -> List {
+    numbers.dedup();
+    List(numbers)
+}
+
+fn only(mut numbers: Vec<i32>, keep: impl Fn(&i32) -> bool) -> List {
+    numbers.retain(keep);
+    List(numbers)
+}
+
+/// New elements under an array's lower bounds. If they are fewer, they all lie along its first dimension.
+fn shaped_like(old: &Datum, new: List) -> PgResult<ArrayValue> {
+    let old = old.as_array()?;
+    let mut dims = old.dims.clone();
+    if new.0.len() != old.elems.len() {
+        dims.iter_mut().for_each(|dim| dim.len = 1);
+        dims[0].len = new.0.len() as i32;
+    }
+    ArrayValue::with_dims(types::INT4, &dims, new.0.into_iter().map(Datum::Int4).collect())
+}
+
+fn sort(value: &Datum, direction: &str) -> PgResult<ArrayValue> {
+    let mut numbers = sorted(List::from_datum(value)?.0);
+    if direction.eq_ignore_ascii_case("desc") {
+        numbers.reverse();
+    } else if !direction.eq_ignore_ascii_case("asc") && numbers.len() > 1 {
+        return Err(invalid_parameter("second parameter must be \"ASC\" or \"DESC\""));
+    }
+    shaped_like(value, List(numbers))
+}
+
+/// A negative start counts from the end; a length that is not positive leaves so many off the end.
+fn subarray(numbers: &[i32], start: i64, len: i64) -> List {
+    let count = numbers.len() as i64;
+    let start = if start < 0 { count + start } else { (start - 1).max(0) };
+    let end = if len > 0 { start + len } else { count + len };
+    List(numbers.get(start.max(0) as usize..end.clamp(0, count) as usize).unwrap_or_default().to_vec())
+}
+
+fn term(number: &i32) -> Term {
+    number.to_be_bytes().into()
+}
+
+fn of_value(value: &Datum) -> PgResult<Vec<Term>> {
+    Ok(value.as_array()?.elems.iter().filter_map(|elem| elem.as_int4().ok()).map(|n| term(&n)).collect())
+}
+
+fn of_query(value: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
+    Ok(match strategy {
+        MATCHES => Query::from_datum(value)?.need(|number| Some(term(number))),
+        OVERLAPS => Need::any(of_value(value)?),
+        _ => Need::all(of_value(value)?),
+    })
+}

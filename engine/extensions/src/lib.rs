@@ -1,0 +1,89 @@
+//! The extensions that CREATE EXTENSION can install: what each adds to the catalogs, and its code.
+
+mod boolean_query;
+mod btree_gin;
+mod btree_gist;
+mod calls;
+mod citext;
+mod definition;
+mod fuzzystrmatch;
+mod hstore;
+mod index;
+mod install;
+mod intarray;
+mod ltree;
+mod pg_stat_statements;
+mod pg_trgm;
+mod pgcrypto;
+mod tablefunc;
+mod unaccent;
+mod uuid_ossp;
+mod vector;
+
+pub use install::Placement;
+pub use pg_stat_statements::{StatementRun, StatementStatistics};
+
+use definition::Definition;
+use redoubt_functions::extension::{self, Code};
+use rustc_hash::FxHashMap;
+use std::sync::LazyLock;
+
+/// What PostgreSQL keeps in an extension's control file and script.
+pub struct Extension {
+    /// Its name.
+    pub name: &'static str,
+    /// The one version that is built.
+    pub version: &'static str,
+    /// Its comment when it is installed.
+    pub comment: &'static str,
+    /// Whether the CREATE privilege on the database is enough to install it.
+    pub trusted: bool,
+    define: fn(&mut Definition),
+}
+
+/// Every extension but `plpgsql`, which is part of each database.
+pub static EXTENSIONS: &[Extension] = &[
+    btree_gin::EXTENSION,
+    btree_gist::EXTENSION,
+    citext::EXTENSION,
+    fuzzystrmatch::EXTENSION,
+    hstore::EXTENSION,
+    intarray::EXTENSION,
+    ltree::EXTENSION,
+    pg_stat_statements::EXTENSION,
+    pg_trgm::EXTENSION,
+    pgcrypto::EXTENSION,
+    tablefunc::EXTENSION,
+    unaccent::EXTENSION,
+    uuid_ossp::EXTENSION,
+    vector::EXTENSION,
+];
+
+/// Lets the engine find the extensions' code. It must be called before a catalog is read.
+pub fn register() {
+    static CODE: LazyLock<FxHashMap<String, Code>> = LazyLock::new(|| {
+        let mut code = FxHashMap::default();
+        for extension in EXTENSIONS {
+            let functions = extension.definition().functions;
+            code.extend(
+                functions.iter().filter_map(|function| Some((function.symbol(extension), function.code?))),
+            );
+        }
+        code
+    });
+    // Most symbols that come here are those of the session's functions, and need no table.
+    extension::register(|symbol| symbol.contains(':').then(|| CODE.get(symbol).copied())?);
+}
+
+impl Extension {
+    /// The extension of this name.
+    pub fn named(name: &str) -> Option<&'static Extension> {
+        EXTENSIONS.iter().find(|extension| extension.name == name)
+    }
+
+    fn definition(&self) -> Definition {
+        let mut definition = Definition::default();
+        (self.define)(&mut definition);
+        definition
+    }
+}

@@ -1,0 +1,206 @@
+//! `ltree`: paths of labels in a tree, and patterns over them.
+//!
+//! All three types are stored as their text. A dot sorts before every character of a label, so paths sort by labels.
+
+mod pattern;
+mod search;
+
+use crate::Extension;
+use crate::calls::{invalid_parameter, scalar, stored_text};
+use crate::definition::{COMPARISONS, Definition};
+use pattern::{Lquery, Scanner};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{BinaryReader, ExtensionType, FromDatum, IntoDatum, Letters, TypeIo};
+use redoubt_functions::{Datum, Env, interrupts, io, types};
+
+pub(crate) const EXTENSION: Extension =
+    Extension { name: "ltree", version: "1.2", comment: "paths of labels in a tree", trusted: true, define };
+
+const MAX_LEVELS: usize = 65535;
+const BINARY_VERSION: u8 = 1;
+
+static LTREE: ExtensionType = ExtensionType {
+    name: "ltree",
+    io: TypeIo {
+        input: |text, _, env| Path::parse(text, env).into_datum(),
+        output,
+        recv: |bytes, _, env| recv(&LTREE, bytes, env),
+        send,
+    },
+    subscript: None,
+    to_json: None,
+};
+
+static LQUERY: ExtensionType = ExtensionType {
+    name: "lquery",
+    io: TypeIo {
+        input: |text, _, env| stored(Lquery::parse(text, Letters::of_database(env))?),
+        output,
+        recv: |bytes, _, env| recv(&LQUERY, bytes, env),
+        send,
+    },
+    subscript: None,
+    to_json: None,
+};
+
+static LTXTQUERY: ExtensionType = ExtensionType {
+    name: "ltxtquery",
+    io: TypeIo {
+        input: |text, _, env| stored(pattern::text_query(text, Letters::of_database(env))?),
+        output,
+        recv: |bytes, _, env| recv(&LTXTQUERY, bytes, env),
+        send,
+    },
+    subscript: None,
+    to_json: None,
+};
+
+/// The labels of an `ltree`.
+struct Path<'a>(Vec<&'a str>);
+
+fn define(x: &mut Definition) {
+    for code in [&LTREE, &LQUERY, &LTXTQUERY] {
+        x.base_type(code);
+    }
+    x.equality("ltree");
+    x.btree_class("ltree_ops", "ltree", "ltree", COMPARISONS);
+    x.function(
+        "subltree(ltree, int4, int4) ltree",
+        scalar!(|path: Path, start: i32, end: i32| path.part(start.into(), end.into())),
+    );
+    x.function(
+        "subpath(ltree, int4, int4) ltree",
+        scalar!(|path: Path, start: i32, len: i32| path.subpath(start.into(), len.into())),
+    );
+    x.function(
+        "subpath(ltree, int4) ltree",
+        scalar!(|path: Path, start: i32| path.subpath(start.into(), MAX_LEVELS as i64)),
+    );
+    x.function("index(ltree, ltree) int4", scalar!(|path: Path, part: Path| path.find(&part, 0)));
+    x.function(
+        "index(ltree, ltree, int4) int4",
+        scalar!(|path: Path, part: Path, from: i32| path.find(&part, from)),
+    );
+    x.function("nlevel(ltree) int4", scalar!(|path: Path| path.0.len() as i32));
+    x.function("ltree2text(ltree) text", scalar!(|path: &Datum| text_of(path)));
+    x.function("text2ltree(text) ltree", scalar!(ctx, |text: &str| Path::parse(text, ctx.env)));
+    x.function("lca(ltree[]) ltree", scalar!(|paths: &Datum| common_ancestor(search::elements(paths)?)));
+    for count in 2..=8 {
+        x.function(&format!("lca({}) ltree", vec!["ltree"; count].join(", ")), |_, args| {
+            common_ancestor(args)
+        });
+    }
+    x.function("ltree_addltree(ltree, ltree) ltree", scalar!(|a: Path, b: Path| a.then(b))).operator("||");
+    x.function(
+        "ltree_addtext(ltree, text) ltree",
+        scalar!(ctx, |a: Path, b: &str| a.then(Path::parse(b, ctx.env)?)),
+    )
+    .operator("||");
+    x.function(
+        "ltree_textadd(text, ltree) ltree",
+        scalar!(ctx, |a: &str, b: Path| Path::parse(a, ctx.env)?.then(b)),
+    )
+    .operator("||");
+    search::define(x);
+}
+
+impl<'a> Path<'a> {
+    fn parse(text: &'a str, env: &dyn Env) -> PgResult<Self> {
+        if text.is_empty() {
+            return Ok(Path(Vec::new()));
+        }
+        check_levels("ltree labels", text.split('.').count())?;
+        Scanner::new("ltree", text, Letters::of_database(env)).dotted(Scanner::label).map(Path)
+    }
+
+    fn then(mut self, other: Self) -> PgResult<Self> {
+        self.0.extend(other.0);
+        check_levels("ltree levels", self.0.len()).map(|()| self)
+    }
+
+    fn part(&self, start: i64, end: i64) -> PgResult<Self> {
+        let count = self.0.len() as i64;
+        if !(0..count).contains(&start) || end < start {
+            return Err(invalid_parameter("invalid positions"));
+        }
+        Ok(Path(self.0[start as usize..end.min(count) as usize].to_vec()))
+    }
+
+    /// Negative numbers count from the end; a start does so up to twice, as in PostgreSQL.
+    fn subpath(&self, start: i64, len: i64) -> PgResult<Self> {
+        let count = self.0.len() as i64;
+        let from_end = |at: i64| if at < 0 { count + at } else { at };
+        let start = from_end(from_end(start));
+        self.part(start, if len < 0 { count + len } else { start + len })
+    }
+
+    fn find(&self, part: &Path, from: i32) -> PgResult<i32> {
+        let count = self.0.len() as i32;
+        for at in (if from < 0 { (count + from).max(0) } else { from })..count {
+            interrupts::check()?;
+            if !part.0.is_empty() && self.0[at as usize..].starts_with(&part.0) {
+                return Ok(at);
+            }
+        }
+        Ok(-1)
+    }
+}
+
+impl<'a> FromDatum<'a> for Path<'a> {
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        Ok(Path(text_of(datum)?.split_terminator('.').collect()))
+    }
+}
+
+impl IntoDatum for Path<'_> {
+    fn into_datum(self) -> PgResult<Datum> {
+        stored(self.0.join("."))
+    }
+}
+
+/// The longest path that is a proper ancestor of all.
+fn common_ancestor(paths: &[Datum]) -> PgResult<Datum> {
+    let mut common: Option<Vec<&str>> = None;
+    for path in paths {
+        let path = Path::from_datum(path)?;
+        let Some((_, parent)) = path.0.split_last() else { return Ok(Datum::Null) };
+        let common = common.get_or_insert_with(|| parent.to_vec());
+        common.truncate(common.iter().zip(parent).take_while(|(a, b)| a == b).count());
+    }
+    common.map(Path).into_datum()
+}
+
+fn check_levels(what: &str, count: usize) -> PgResult<()> {
+    if count > MAX_LEVELS {
+        let message = format!("number of {what} ({count}) exceeds the maximum allowed ({MAX_LEVELS})");
+        return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
+
+fn stored(value: impl ToString) -> PgResult<Datum> {
+    Datum::extension(value.to_string().as_bytes(), &[])
+}
+
+fn text_of(value: &Datum) -> PgResult<&str> {
+    stored_text(value.as_extension()?.0)
+}
+
+fn output(value: &Datum, _: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    text_of(value).map(|text| out.extend(text.as_bytes()))
+}
+
+fn recv(of: &ExtensionType, bytes: &[u8], env: &dyn Env) -> PgResult<Datum> {
+    let mut reader = BinaryReader::new(bytes);
+    let version = reader.u8()?;
+    if version != BINARY_VERSION {
+        let message = format!("unsupported {} version number {version}", of.name);
+        return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
+    }
+    (of.io.input)(io::recv(types::TEXT, -1, reader.rest(), env)?.as_str()?, -1, env)
+}
+
+fn send(value: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+    out.push(BINARY_VERSION);
+    io::send(&Datum::text(text_of(value)?), types::TEXT, env, out)
+}

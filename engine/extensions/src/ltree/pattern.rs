@@ -1,0 +1,233 @@
+//! Labels, and the patterns `lquery` and `ltxtquery`: reading, printing and matching.
+
+use super::{MAX_LEVELS, Path, check_levels, text_of};
+use crate::boolean_query::BooleanQuery;
+use crate::calls::syntax_error;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::{FromDatum, Letters};
+use redoubt_functions::{Datum, interrupts};
+use std::fmt::{self, Display};
+
+const MAX_LABEL_CHARS: usize = 255;
+
+pub(super) type TextQuery<'a> = BooleanQuery<Word<'a>>;
+
+pub(super) struct Lquery<'a>(pub Vec<Level<'a>>);
+
+/// What some labels in a row must be.
+pub(super) struct Level<'a> {
+    negated: bool,
+    /// Alternatives; none for `*`.
+    words: Vec<Word<'a>>,
+    /// The least and the greatest number of labels, if written.
+    repeat: Option<(usize, usize)>,
+}
+
+/// A label with modifiers: `@` ignores case, `*` matches a prefix, `%` matches parts between underscores.
+pub(super) struct Word<'a> {
+    label: &'a str,
+    modifiers: &'a str,
+}
+
+pub(super) struct Scanner<'a> {
+    type_name: &'static str,
+    text: &'a str,
+    rest: &'a str,
+    letters: Letters,
+}
+
+impl<'a> Scanner<'a> {
+    pub(super) fn new(type_name: &'static str, text: &'a str, letters: Letters) -> Self {
+        Scanner { type_name, text, rest: text, letters }
+    }
+
+    /// The whole text, as items between dots.
+    pub(super) fn dotted<T>(&mut self, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+        let items = self.separated('.', item)?;
+        if self.rest.is_empty() { Ok(items) } else { Err(self.unexpected()) }
+    }
+
+    pub(super) fn label(&mut self) -> PgResult<&'a str> {
+        let letters = self.letters;
+        let label = self.run(|c| c == '_' || letters.is_alphanumeric(c));
+        match label.chars().count() {
+            0 => Err(self.unexpected()),
+            1..=MAX_LABEL_CHARS => Ok(label),
+            len => Err(PgError::new(code::NAME_TOO_LONG, "label string is too long").detail(format!(
+                "Label length is {len}, must be at most {MAX_LABEL_CHARS}, at character {}.",
+                self.position()
+            ))),
+        }
+    }
+
+    fn separated<T>(&mut self, by: char, item: fn(&mut Self) -> PgResult<T>) -> PgResult<Vec<T>> {
+        let mut items = vec![item(self)?];
+        while self.eat(by) {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+
+    fn eat(&mut self, c: char) -> bool {
+        self.rest.strip_prefix(c).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn run(&mut self, test: impl Fn(char) -> bool) -> &'a str {
+        let run;
+        (run, self.rest) = self.rest.split_at(self.rest.find(|c| !test(c)).unwrap_or(self.rest.len()));
+        run
+    }
+
+    fn position(&self) -> usize {
+        self.text[..self.text.len() - self.rest.len()].chars().count() + 1
+    }
+
+    fn unexpected(&self) -> PgError {
+        match self.rest {
+            "" => syntax_error(format!("{} syntax error", self.type_name)).detail("Unexpected end of input."),
+            _ => syntax_error(format!("{} syntax error at character {}", self.type_name, self.position())),
+        }
+    }
+
+    fn word(&mut self) -> PgResult<Word<'a>> {
+        Ok(Word { label: self.label()?, modifiers: self.run(|c| "%@*".contains(c)) })
+    }
+
+    fn level(&mut self) -> PgResult<Level<'a>> {
+        let negated = self.eat('!');
+        let words = if !negated && self.eat('*') { Vec::new() } else { self.separated('|', Self::word)? };
+        Ok(Level { negated, words, repeat: self.eat('{').then(|| self.repeat()).transpose()? })
+    }
+
+    fn repeat(&mut self) -> PgResult<(usize, usize)> {
+        let low = self.limit("Low", 0)?;
+        let least = low.unwrap_or(0);
+        let high = if self.eat(',') { self.limit("High", least)?.or(Some(MAX_LEVELS)) } else { low };
+        high.filter(|_| self.eat('}')).map(|most| (least, most)).ok_or_else(|| self.unexpected())
+    }
+
+    fn limit(&mut self, which: &str, least: usize) -> PgResult<Option<usize>> {
+        let digits = self.run(|c| c.is_ascii_digit());
+        let (code, wrong) = match digits.parse() {
+            _ if digits.is_empty() => return Ok(None),
+            Ok(limit) if limit < least => {
+                (code::SYNTAX_ERROR, format!("Low limit ({least}) is greater than high limit ({limit})"))
+            }
+            Ok(limit @ ..=MAX_LEVELS) => return Ok(Some(limit)),
+            _ => (
+                code::PROGRAM_LIMIT_EXCEEDED,
+                format!("{which} limit ({digits}) exceeds the maximum allowed ({MAX_LEVELS})"),
+            ),
+        };
+        let detail = format!("{wrong}, at character {}.", self.position() - digits.len());
+        Err(PgError::new(code, "lquery syntax error").detail(detail))
+    }
+}
+
+pub(super) fn text_query(text: &str, letters: Letters) -> PgResult<TextQuery<'_>> {
+    BooleanQuery::parse(text, |rest| {
+        let mut scanner = Scanner::new("ltxtquery", rest, letters);
+        Ok((scanner.word().map_err(|_| syntax_error("operand syntax error"))?, scanner.rest))
+    })
+}
+
+impl<'a> FromDatum<'a> for TextQuery<'a> {
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        text_query(text_of(datum)?, Letters::Unicode)
+    }
+}
+
+impl<'a> FromDatum<'a> for Lquery<'a> {
+    fn from_datum(datum: &'a Datum) -> PgResult<Self> {
+        Lquery::parse(text_of(datum)?, Letters::Unicode)
+    }
+}
+
+impl<'a> Lquery<'a> {
+    pub(super) fn parse(text: &'a str, letters: Letters) -> PgResult<Self> {
+        check_levels("lquery items", text.split('.').count())?;
+        Scanner::new("lquery", text, letters).dotted(Scanner::level).map(Lquery)
+    }
+
+    /// Follows all ways through the path at once, so the time is at most labels times levels.
+    pub(super) fn matches(&self, path: &Path) -> PgResult<bool> {
+        // How many labels the levels so far can have taken, ascending.
+        let mut taken = vec![0];
+        for level in &self.0 {
+            interrupts::check()?;
+            let (least, most) =
+                level.repeat.unwrap_or(if level.words.is_empty() { (0, MAX_LEVELS) } else { (1, 1) });
+            let mut end = 0;
+            for start in std::mem::take(&mut taken) {
+                end = end.max(start);
+                while end < start + most && path.0.get(end).is_some_and(|label| level.matches(label)) {
+                    end += 1;
+                }
+                taken.extend(taken.last().map_or(0, |last| last + 1).max(start + least)..=end);
+            }
+        }
+        Ok(taken.last() == Some(&path.0.len()))
+    }
+}
+
+impl<'a> Level<'a> {
+    /// The one label that it stands for, if so.
+    pub(super) fn exact(&self) -> Option<&'a str> {
+        match &self.words[..] {
+            [only] if !self.negated && self.repeat.is_none() => only.exact(),
+            _ => None,
+        }
+    }
+
+    fn matches(&self, label: &str) -> bool {
+        self.words.is_empty() || self.words.iter().any(|word| word.matches(label)) != self.negated
+    }
+}
+
+impl<'a> Word<'a> {
+    pub(super) fn exact(&self) -> Option<&'a str> {
+        self.modifiers.is_empty().then_some(self.label)
+    }
+
+    pub(super) fn matches(&self, label: &str) -> bool {
+        let fits = |own: &str, found: &str| {
+            if self.modifiers.contains('*') { found.starts_with(own) } else { found == own }
+        };
+        let test = |own: &str, label: &str| match self.modifiers.contains('%') {
+            true => own.split('_').all(|own| own.is_empty() || label.split('_').any(|part| fits(own, part))),
+            false => fits(own, label),
+        };
+        match self.modifiers.contains('@') {
+            true => test(&Letters::Unicode.lower_text(self.label), &Letters::Unicode.lower_text(label)),
+            false => test(self.label, label),
+        }
+    }
+}
+
+impl Display for Word<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.label)?;
+        "%@*".chars().filter(|c| self.modifiers.contains(*c)).try_for_each(|c| c.fmt(f))
+    }
+}
+
+impl Display for Level<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words = Vec::from_iter(self.words.iter().map(Word::to_string)).join("|");
+        write!(f, "{}{}", if self.negated { "!" } else { "" }, if words.is_empty() { "*" } else { &words })?;
+        match self.repeat {
+            None => Ok(()),
+            Some((least, most)) if least == most => write!(f, "{{{least}}}"),
+            Some((0, MAX_LEVELS)) => f.write_str(if words.is_empty() { "" } else { "{,}" }),
+            Some((0, most)) => write!(f, "{{,{most}}}"),
+            Some((least, MAX_LEVELS)) => write!(f, "{{{least},}}"),
+            Some((least, most)) => write!(f, "{{{least},{most}}}"),
+        }
+    }
+}
+
+impl Display for Lquery<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().map(Level::to_string)).join("."))
+    }
+}

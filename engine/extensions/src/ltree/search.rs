@@ -1,0 +1,147 @@
+//! The operators that search paths and arrays of paths, and their GiST classes.
+
+use super::pattern::{Level, Lquery, TextQuery};
+use super::{Path, text_of};
+use crate::calls::{scalar, without_nulls};
+use crate::definition::{COMPARISONS, Definition};
+use crate::index::bounds::{Bounds, Search};
+use crate::index::terms::{Need, Term, Terms};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::FromDatum;
+use redoubt_functions::{Datum, Env, interrupts};
+
+const ANCESTOR: i16 = 10;
+const DESCENDANT: i16 = 11;
+const PATTERN: i16 = 12;
+const WORDS: i16 = 14;
+const ANY_PATTERN: i16 = 16;
+
+static PATHS: Bounds = Bounds { ordered: |path| text_of(path).map(Vec::from), search };
+static LABELS: Terms = Terms { of_value, of_query };
+
+pub(super) fn define(x: &mut Definition) {
+    define_test::<ANCESTOR>(x, "ltree_isparent", "ltree_risparent", ["ltree", "ltree"], ["@>", "<@"]);
+    define_test::<ANCESTOR>(x, "_ltree_isparent", "_ltree_r_isparent", ["ltree[]", "ltree"], ["@>", "<@"]);
+    define_test::<DESCENDANT>(
+        x,
+        "_ltree_risparent",
+        "_ltree_r_risparent",
+        ["ltree[]", "ltree"],
+        ["<@", "@>"],
+    );
+    define_test::<PATTERN>(x, "ltq_regex", "ltq_rregex", ["ltree", "lquery"], ["~", "~"]);
+    define_test::<PATTERN>(x, "_ltq_regex", "_ltq_rregex", ["ltree[]", "lquery"], ["~", "~"]);
+    define_test::<PATTERN>(x, "lt_q_regex", "lt_q_rregex", ["ltree", "lquery[]"], ["?", "?"]);
+    define_test::<PATTERN>(x, "_lt_q_regex", "_lt_q_rregex", ["ltree[]", "lquery[]"], ["?", "?"]);
+    define_test::<WORDS>(x, "ltxtq_exec", "ltxtq_rexec", ["ltree", "ltxtquery"], ["@", "@"]);
+    define_test::<WORDS>(x, "_ltxtq_exec", "_ltxtq_rexec", ["ltree[]", "ltxtquery"], ["@", "@"]);
+    define_first::<ANCESTOR>(x, "_ltree_extract_isparent", "ltree", "?@>");
+    define_first::<DESCENDANT>(x, "_ltree_extract_risparent", "ltree", "?<@");
+    define_first::<PATTERN>(x, "_ltq_extract_regex", "lquery", "?~");
+    define_first::<WORDS>(x, "_ltxtq_extract_exec", "ltxtquery", "?@");
+    let both = [(DESCENDANT, "<@", "ltree"), (PATTERN, "~", "lquery")];
+    x.gist_class("gist_ltree_ops", "ltree", &PATHS)
+        .numbered(&COMPARISONS)
+        .with(&both)
+        .with(&[(ANCESTOR, "@>", "ltree")]);
+    x.gist_class("gist__ltree_ops", "ltree[]", &LABELS)
+        .with(&both)
+        .with(&[(WORDS, "@", "ltxtquery"), (ANY_PATTERN, "?", "lquery[]")]);
+}
+
+/// An operator and its commutator. Each has a twin beginning with `^` that uses no index.
+fn define_test<const TEST: i16>(
+    x: &mut Definition,
+    name: &str,
+    reversed: &str,
+    [left, right]: [&str; 2],
+    [operator, commutator]: [&str; 2],
+) {
+    let twins = [format!("^{operator}"), format!("^{commutator}")];
+    x.function(
+        &format!("{name}({left}, {right}) bool"),
+        scalar!(|paths: &Datum, queries: &Datum| first(TEST, paths, queries)?.is_some()),
+    )
+    .commuting(operator, commutator)
+    .commuting(&twins[0], &twins[1]);
+    x.function(
+        &format!("{reversed}({right}, {left}) bool"),
+        scalar!(|queries: &Datum, paths: &Datum| first(TEST, paths, queries)?.is_some()),
+    )
+    .commuting(commutator, operator)
+    .commuting(&twins[1], &twins[0]);
+}
+
+fn define_first<const TEST: i16>(x: &mut Definition, name: &str, right: &str, operator: &str) {
+    x.function(
+        &format!("{name}(ltree[], {right}) ltree"),
+        scalar!(|paths: &Datum, query: &Datum| first(TEST, paths, query)?.cloned()),
+    )
+    .operator(operator);
+}
+
+/// An array's elements, or a value by itself.
+pub(super) fn elements(value: &Datum) -> PgResult<&[Datum]> {
+    match value {
+        Datum::Array(array) if array.ndim() > 1 => {
+            Err(PgError::new(code::ARRAY_SUBSCRIPT_ERROR, "array must be one-dimensional"))
+        }
+        Datum::Array(array) => without_nulls(array),
+        single => Ok(std::slice::from_ref(single)),
+    }
+}
+
+/// The first path that passes the test with any of the queries.
+fn first<'a>(test: i16, paths: &'a Datum, queries: &Datum) -> PgResult<Option<&'a Datum>> {
+    let queries = elements(queries)?;
+    for value in elements(paths)? {
+        let path = Path::from_datum(value)?;
+        for query in queries {
+            let passes = match test {
+                ANCESTOR => Path::from_datum(query)?.0.starts_with(&path.0),
+                DESCENDANT => path.0.starts_with(&Path::from_datum(query)?.0),
+                WORDS => TextQuery::from_datum(query)?.holds(|word| {
+                    interrupts::check().map(|()| path.0.iter().any(|label| word.matches(label)))
+                })?,
+                _ => Lquery::from_datum(query)?.matches(&path)?,
+            };
+            if passes {
+                return Ok(Some(value));
+            }
+        }
+        interrupts::check()?;
+    }
+    Ok(None)
+}
+
+fn search(query: &Datum, strategy: i16) -> PgResult<(Search, Vec<u8>)> {
+    Ok(match strategy {
+        ANCESTOR => (Search::PrefixOf, text_of(query)?.into()),
+        DESCENDANT => (Search::StartingWith, text_of(query)?.into()),
+        _ => {
+            let leading: Vec<&str> = Lquery::from_datum(query)?.0.iter().map_while(Level::exact).collect();
+            (Search::StartingWith, leading.join(".").into())
+        }
+    })
+}
+
+fn of_value(paths: &Datum) -> PgResult<Vec<Term>> {
+    let mut labels = Vec::new();
+    for path in elements(paths)? {
+        labels.extend(Path::from_datum(path)?.0.into_iter().map(Term::from));
+    }
+    Ok(labels)
+}
+
+fn of_query(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
+    let of_pattern = |pattern| {
+        Ok(Need::all(
+            Lquery::from_datum(pattern)?.0.iter().filter_map(Level::exact).map(Term::from).collect(),
+        ))
+    };
+    Ok(match strategy {
+        DESCENDANT => Need::all(of_value(query)?),
+        WORDS => TextQuery::from_datum(query)?.need(|word| word.exact().map(Term::from)),
+        _ => Need::either(elements(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?),
+    })
+}

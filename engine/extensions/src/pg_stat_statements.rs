@@ -1,0 +1,232 @@
+//! `pg_stat_statements`: calls, time and rows of the statements that clients send.
+//!
+//! The server owns the counters, so the session crate has the code of the three functions.
+
+mod fingerprint;
+
+use crate::Extension;
+use crate::calls::record;
+use crate::definition::Definition;
+use fingerprint::Fingerprint;
+use parking_lot::Mutex;
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, builtin_type_by_name, timestamp, types};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "pg_stat_statements",
+    version: "1.10",
+    comment: "calls, time and rows of statements",
+    trusted: false,
+    define,
+};
+
+const MAX_QUERY_BYTES: usize = 16 * 1024;
+
+/// The view's columns, in runs of one type.
+const COLUMNS: &[(&str, &str)] = &[
+    ("oid", "userid dbid"),
+    ("bool", "toplevel"),
+    ("int8", "queryid"),
+    ("text", "query"),
+    ("int8", "plans"),
+    ("float8", "total_plan_time min_plan_time max_plan_time mean_plan_time stddev_plan_time"),
+    ("int8", "calls"),
+    ("float8", "total_exec_time min_exec_time max_exec_time mean_exec_time stddev_exec_time"),
+    ("int8", "rows shared_blks_hit shared_blks_read shared_blks_dirtied shared_blks_written"),
+    ("int8", "local_blks_hit local_blks_read local_blks_dirtied local_blks_written"),
+    ("int8", "temp_blks_read temp_blks_written"),
+    ("float8", "blk_read_time blk_write_time temp_blk_read_time temp_blk_write_time"),
+    ("int8", "wal_records wal_fpi"),
+    ("numeric", "wal_bytes"),
+    ("int8", "jit_functions"),
+    ("float8", "jit_generation_time"),
+    ("int8", "jit_inlining_count"),
+    ("float8", "jit_inlining_time"),
+    ("int8", "jit_optimization_count"),
+    ("float8", "jit_optimization_time"),
+    ("int8", "jit_emission_count"),
+    ("float8", "jit_emission_time"),
+];
+
+fn columns() -> impl Iterator<Item = (&'static str, &'static str)> {
+    COLUMNS.iter().flat_map(|(type_name, names)| names.split(' ').map(|name| (name, *type_name)))
+}
+
+fn define(x: &mut Definition) {
+    let outputs =
+        Vec::from_iter(columns().map(|(name, type_name)| format!("out {name} {type_name}"))).join(", ");
+    x.declare(&format!("pg_stat_statements(showtext bool, {outputs}) setof record"), None).volatile().view =
+        Some("true");
+    x.declare("pg_stat_statements_info(out dealloc int8, out stats_reset timestamptz) record", None)
+        .volatile()
+        .view = Some("");
+    x.declare("pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0) void", None)
+        .volatile()
+        .is_public = false;
+}
+
+/// One execution of a statement, or one fetch of several.
+#[derive(Clone, Copy, Debug)]
+pub struct StatementRun {
+    /// The current role.
+    pub user: Oid,
+    /// The session's database.
+    pub database: Oid,
+    /// How long it took.
+    pub time_ms: f64,
+    /// Rows returned or changed.
+    pub rows: i64,
+    /// False if the client has more rows to fetch.
+    pub is_complete: bool,
+}
+
+/// The counters of one server.
+pub struct StatementStatistics {
+    max_entries: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Default)]
+struct State {
+    /// By user, database and query id.
+    entries: FxHashMap<(Oid, Oid, i64), Entry>,
+    evictions: i64,
+    reset_us: i64,
+}
+
+#[derive(Clone, Default)]
+struct Entry {
+    query: Arc<str>,
+    calls: i64,
+    rows: i64,
+    /// Time of fetches whose statement has not ended yet.
+    pending_ms: f64,
+    total_ms: f64,
+    total_squared_ms: f64,
+    min_ms: f64,
+    max_ms: f64,
+    /// Runs, less a hundredth at each eviction: statements of the past make room in the end.
+    usage: u64,
+}
+
+impl StatementStatistics {
+    /// Counters for at most so many different statements.
+    pub fn new(max_entries: usize) -> Self {
+        StatementStatistics {
+            max_entries,
+            state: Mutex::new(State { reset_us: timestamp::now_us(), ..State::default() }),
+        }
+    }
+
+    /// Counts a run of the statement `text`.
+    pub fn count(&self, text: &str, run: StatementRun, with_utility: bool) {
+        let Some(print) = Fingerprint::of(text).filter(|print| with_utility || !print.is_utility) else {
+            return;
+        };
+        let (key, mut state) = ((run.user, run.database, print.id), self.state.lock());
+        if state.entries.len() >= self.max_entries && !state.entries.contains_key(&key) {
+            state.evict();
+        }
+        let new = || {
+            let query = print.query();
+            Entry {
+                query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(),
+                min_ms: f64::INFINITY,
+                ..Entry::default()
+            }
+        };
+        state.entries.entry(key).or_insert_with(new).add(run);
+    }
+
+    /// Forgets the statements of a user, a database and a query id; 0 stands for any.
+    pub fn reset(&self, user: Oid, database: Oid, id: i64) {
+        let mut state = self.state.lock();
+        state.entries.retain(|key, _| {
+            !([0, key.0].contains(&user) && [0, key.1].contains(&database) && [0, key.2].contains(&id))
+        });
+        if state.entries.is_empty() {
+            (state.evictions, state.reset_us) = (0, timestamp::now_us());
+        }
+    }
+
+    /// The row of `pg_stat_statements_info`.
+    pub fn info(&self) -> Datum {
+        let state = self.state.lock();
+        let desc = TupleDesc::new([
+            Attribute::new("dealloc", types::INT8),
+            Attribute::new("stats_reset", types::TIMESTAMPTZ),
+        ]);
+        record(types::RECORD, &desc, vec![Datum::Int8(state.evictions), Datum::TimestampTz(state.reset_us)])
+    }
+
+    /// The rows of `pg_stat_statements`. `may_read` tells whose statements the reader may see.
+    pub fn rows(&self, with_text: bool, may_read: impl Fn(Oid) -> bool) -> Vec<Datum> {
+        let attribute = |(name, type_name)| {
+            Attribute::new(name, builtin_type_by_name(type_name).map_or(0, |info| info.oid))
+        };
+        let desc = TupleDesc::new(Vec::from_iter(columns().map(attribute)));
+        let entries = self.state.lock().entries.clone();
+        let row = |((user, database, id), entry): ((Oid, Oid, i64), Entry)| {
+            let fields = desc.attrs.iter().map(|column| match &*column.name {
+                "userid" => Datum::Oid(user),
+                "dbid" => Datum::Oid(database),
+                "toplevel" => Datum::Bool(true),
+                "queryid" if may_read(user) => Datum::Int8(id),
+                "query" if with_text && may_read(user) => Datum::Text(entry.query.clone()),
+                "query" if with_text => Datum::text("<insufficient privilege>"),
+                _ => entry.counter(column),
+            });
+            record(types::RECORD, &desc, fields.collect())
+        };
+        entries.into_iter().filter(|(_, entry)| entry.calls > 0).map(row).collect()
+    }
+}
+
+impl State {
+    /// Drops the least used twentieth.
+    fn evict(&mut self) {
+        let mut by_usage: Vec<_> = self.entries.iter().map(|(key, entry)| (entry.usage, *key)).collect();
+        by_usage.sort_unstable();
+        for (_, key) in &by_usage[..by_usage.len().div_ceil(20)] {
+            self.entries.remove(key);
+        }
+        self.entries.values_mut().for_each(|entry| entry.usage -= entry.usage.div_ceil(100));
+        self.evictions += 1;
+    }
+}
+
+impl Entry {
+    fn add(&mut self, run: StatementRun) {
+        self.usage += 1;
+        self.rows += run.rows;
+        self.pending_ms += run.time_ms;
+        if run.is_complete {
+            let time_ms = std::mem::take(&mut self.pending_ms);
+            self.calls += 1;
+            self.total_ms += time_ms;
+            self.total_squared_ms += time_ms * time_ms;
+            (self.min_ms, self.max_ms) = (self.min_ms.min(time_ms), self.max_ms.max(time_ms));
+        }
+    }
+
+    fn counter(&self, column: &Attribute) -> Datum {
+        let mean = |total: f64| total / self.calls as f64;
+        match &*column.name {
+            "calls" => Datum::Int8(self.calls),
+            "rows" => Datum::Int8(self.rows),
+            "total_exec_time" => Datum::Float8(self.total_ms),
+            "min_exec_time" => Datum::Float8(self.min_ms),
+            "max_exec_time" => Datum::Float8(self.max_ms),
+            "mean_exec_time" => Datum::Float8(mean(self.total_ms)),
+            "stddev_exec_time" => {
+                Datum::Float8((mean(self.total_squared_ms) - mean(self.total_ms).powi(2)).max(0.0).sqrt())
+            }
+            // Zero, as in PostgreSQL without `track_planning`, `track_io_timing` and `jit`.
+            name if name.ends_with("_time") => Datum::Float8(0.0),
+            name if name == "plans" || name.starts_with("jit_") => Datum::Int8(0),
+            // Blocks and log records are not counted by statement.
+            _ => Datum::Null,
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! `pg_trgm`: similarity of texts by the groups of three characters that their words share.
+
+mod search;
+
+use crate::Extension;
+use crate::calls::{array, scalar};
+use crate::definition::Definition;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::Letters;
+use redoubt_functions::{CallContext, Datum, interrupts, types};
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "pg_trgm",
+    version: "1.6",
+    comment: "similarity of texts, and indexes for it, by trigrams",
+    trusted: true,
+    define,
+};
+
+const THRESHOLD: &str = "pg_trgm.similarity_threshold";
+const WORD_THRESHOLD: &str = "pg_trgm.word_similarity_threshold";
+const STRICT_THRESHOLD: &str = "pg_trgm.strict_word_similarity_threshold";
+
+/// Three characters of ASCII, or the hash of three others.
+type Trigram = [u8; 3];
+
+fn define(x: &mut Definition) {
+    x.function("set_limit(float4) float4", scalar!(ctx, |limit: f32| set_limit(ctx, limit))).volatile();
+    x.function("show_limit() float4", |ctx, _| {
+        ctx.env.real_parameter(THRESHOLD).map(|limit| Datum::Float4(limit as f32))
+    })
+    .stable();
+    x.function("show_trgm(text) text[]", scalar!(ctx, |text: &str| array(types::TEXT, show(ctx, text))));
+    x.function("similarity(text, text) float4", scalar!(ctx, |a: &str, b: &str| similarity(ctx, a, b)));
+    x.function(
+        "similarity_op(text, text) bool",
+        scalar!(ctx, |a: &str, b: &str| reaches(ctx, similarity(ctx, a, b), THRESHOLD)),
+    )
+    .stable()
+    .commuting("%", "%");
+    x.function(
+        "similarity_dist(text, text) float4",
+        scalar!(ctx, |a: &str, b: &str| 1.0 - similarity(ctx, a, b)),
+    )
+    .commuting("<->", "<->");
+    define_words::<false>(x, "word_similarity", ["<%", "%>"], ["<<->", "<->>"]);
+    define_words::<true>(x, "strict_word_similarity", ["<<%", "%>>"], ["<<<->", "<->>>"]);
+    x.gin_class("gin_trgm_ops", "text", &search::TRIGRAMS).not_default().with(search::OPERATORS);
+    x.gist_class("gist_trgm_ops", "text", &search::TRIGRAMS).not_default().with(search::OPERATORS);
+}
+
+fn define_words<const STRICT: bool>(x: &mut Definition, name: &str, test: [&str; 2], distance: [&str; 2]) {
+    x.function(
+        &format!("{name}(text, text) float4"),
+        scalar!(ctx, |a: &str, b: &str| word_similarity(ctx, a, b, STRICT)),
+    );
+    x.function(
+        &format!("{name}_op(text, text) bool"),
+        scalar!(ctx, |a: &str, b: &str| has_similar_word(ctx, a, b, STRICT)),
+    )
+    .stable()
+    .commuting(test[0], test[1]);
+    x.function(
+        &format!("{name}_commutator_op(text, text) bool"),
+        scalar!(ctx, |a: &str, b: &str| has_similar_word(ctx, b, a, STRICT)),
+    )
+    .stable()
+    .commuting(test[1], test[0]);
+    x.function(
+        &format!("{name}_dist_op(text, text) float4"),
+        scalar!(ctx, |a: &str, b: &str| 1.0 - word_similarity(ctx, a, b, STRICT)?),
+    )
+    .commuting(distance[0], distance[1]);
+    x.function(
+        &format!("{name}_dist_commutator_op(text, text) float4"),
+        scalar!(ctx, |a: &str, b: &str| 1.0 - word_similarity(ctx, b, a, STRICT)?),
+    )
+    .commuting(distance[1], distance[0]);
+}
+
+fn set_limit(ctx: &CallContext<'_>, limit: f32) -> PgResult<f32> {
+    ctx.env
+        .select(ctx, &format!("SELECT pg_catalog.set_config('{THRESHOLD}', '{limit}', false)"))
+        .map(|_| limit)
+}
+
+fn reaches(ctx: &CallContext<'_>, similarity: f32, threshold: &str) -> PgResult<bool> {
+    Ok(f64::from(similarity) >= ctx.env.real_parameter(threshold)?)
+}
+
+fn words(text: &str, letters: Letters) -> impl Iterator<Item = &str> {
+    text.split(move |c| !letters.is_alphanumeric(c)).filter(|word| !word.is_empty())
+}
+
+/// The trigrams of a part of a word, in order. A word has two spaces before it and one after it.
+fn trigrams_of_part(part: &str, starts_word: bool, ends_word: bool) -> Vec<Trigram> {
+    let (before, after) = (if starts_word { "  " } else { "" }, if ends_word { " " } else { "" });
+    let padded = [before, &Letters::Unicode.lower_text(part), after].concat();
+    let starts: Vec<usize> = padded.char_indices().map(|(at, _)| at).chain([padded.len()]).collect();
+    let groups = starts.windows(4).map(|group| &padded.as_bytes()[group[0]..group[3]]);
+    groups.map(|bytes| bytes.try_into().unwrap_or_else(|_| hashed(bytes))).collect()
+}
+
+/// `show_trgm` prints this hash, so it is PostgreSQL's: a CRC-32 whose table is reflected and whose shifts are not.
+fn hashed(bytes: &[u8]) -> Trigram {
+    let entry = |index: u32| (0..8).fold(index, |crc, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320));
+    let crc = bytes.iter().fold(u32::MAX, |crc, byte| entry((crc >> 24) ^ u32::from(*byte)) ^ (crc << 8));
+    let [trigram @ .., _] = (!crc).to_le_bytes();
+    trigram
+}
+
+/// A text's trigrams, sorted and each once.
+fn trigrams(text: &str, letters: Letters) -> Vec<Trigram> {
+    let mut all: Vec<Trigram> =
+        words(text, letters).flat_map(|word| trigrams_of_part(word, true, true)).collect();
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+fn show(ctx: &CallContext<'_>, text: &str) -> Vec<String> {
+    let mut all = trigrams(text, Letters::of_database(ctx.env));
+    all.sort_by_key(|trigram| trigram.map(u8::cast_signed));
+    let shown = |trigram @ [a, b, c]: Trigram| match trigram
+        .iter()
+        .all(|c| c.is_ascii_alphanumeric() || *c == b' ')
+    {
+        true => trigram.into_iter().map(char::from).collect(),
+        false => format!("0x{a:02x}{b:02x}{c:02x}"),
+    };
+    all.into_iter().map(shown).collect()
+}
+
+fn ratio(shared: usize, in_either: usize) -> f32 {
+    if shared == 0 { 0.0 } else { shared as f32 / in_either as f32 }
+}
+
+fn similarity(ctx: &CallContext<'_>, a: &str, b: &str) -> f32 {
+    let letters = Letters::of_database(ctx.env);
+    let (a, b) = (trigrams(a, letters), trigrams(b, letters));
+    let shared = a.iter().filter(|trigram| b.binary_search(trigram).is_ok()).count();
+    ratio(shared, a.len() + b.len() - shared)
+}
+
+fn has_similar_word(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<bool> {
+    reaches(
+        ctx,
+        word_similarity(ctx, sought, text, strict)?,
+        if strict { STRICT_THRESHOLD } else { WORD_THRESHOLD },
+    )
+}
+
+/// A trigram at its place in a text.
+struct Occurrence {
+    /// Its place among the text's distinct trigrams.
+    number: usize,
+    is_sought: bool,
+    may_start: bool,
+    may_end: bool,
+}
+
+/// The best similarity of `sought` to a stretch of the text's trigrams: of whole words, if `strict`. As in
+/// PostgreSQL the search is greedy: the start of the stretch never moves back.
+fn word_similarity(ctx: &CallContext<'_>, sought: &str, text: &str, strict: bool) -> PgResult<f32> {
+    let letters = Letters::of_database(ctx.env);
+    let (sought, distinct) = (trigrams(sought, letters), trigrams(text, letters));
+    let mut sequence = Vec::new();
+    for word in words(text, letters).map(|word| trigrams_of_part(word, true, true)) {
+        for (at, trigram) in word.iter().enumerate() {
+            let (number, is_sought) =
+                (distinct.partition_point(|other| other < trigram), sought.binary_search(trigram).is_ok());
+            let (may_start, may_end) =
+                if strict { (at == 0, at + 1 == word.len()) } else { (true, is_sought) };
+            sequence.push(Occurrence { number, is_sought, may_start, may_end });
+        }
+    }
+    let Some(first_sought) = sequence.iter().position(|one| one.is_sought) else { return Ok(0.0) };
+    let (mut start, mut best) = (if strict { 0 } else { first_sought }, 0.0_f32);
+    let mut counted_for = vec![usize::MAX; distinct.len()];
+    for end in (first_sought..sequence.len()).filter(|end| sequence[*end].may_end) {
+        interrupts::check()?;
+        let (mut shared, mut others, mut best_here) = (0, 0, 0.0);
+        for (at, one) in sequence[..=end].iter().enumerate().skip(start).rev() {
+            if std::mem::replace(&mut counted_for[one.number], end) != end {
+                *(if one.is_sought { &mut shared } else { &mut others }) += 1;
+            }
+            let similarity = ratio(shared, sought.len() + others);
+            if one.may_start && similarity >= best_here {
+                (best_here, start) = (similarity, at);
+            }
+        }
+        best = best.max(best_here);
+    }
+    Ok(best)
+}

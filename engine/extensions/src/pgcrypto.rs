@@ -1,0 +1,92 @@
+//! `pgcrypto`: digests, password hashes, ciphers, and OpenPGP messages under a password.
+
+mod armor;
+mod cipher;
+mod password;
+mod pgp;
+
+use crate::Extension;
+use crate::calls::{call, invalid_parameter, random_bytes, scalar};
+use crate::definition::Definition;
+use hmac::digest::block_api::BlockSizeUser;
+use hmac::{KeyInit, Mac, SimpleHmac};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use sha2::Digest;
+
+pub(crate) const EXTENSION: Extension = Extension {
+    name: "pgcrypto",
+    version: "1.3",
+    comment: "digests, password hashes and encryption",
+    trusted: true,
+    define,
+};
+
+const MAX_RANDOM_BYTES: usize = 1024;
+
+fn define(x: &mut Definition) {
+    for data in ["text", "bytea"] {
+        x.function(
+            &format!("digest({data}, text) bytea"),
+            scalar!(|data: &Datum, name: &str| hash_named(name)?(bytes_of(data)?, None)),
+        );
+        x.function(
+            &format!("hmac({data}, {data}, text) bytea"),
+            scalar!(|data: &Datum, key: &Datum, name: &str| hash_named(name)?(
+                bytes_of(data)?,
+                Some(bytes_of(key)?)
+            )),
+        );
+    }
+    x.function("gen_random_bytes(int4) bytea", scalar!(|count: i32| some_random_bytes(count))).volatile();
+    x.function("gen_random_uuid() uuid", |ctx, args| call(ctx, "gen_random_uuid", args)).volatile();
+    password::define(x);
+    cipher::define(x);
+    pgp::define(x);
+    armor::define(x);
+}
+
+/// The digest of some data, or with a key their HMAC.
+type Hash = fn(&[u8], Option<&[u8]>) -> Vec<u8>;
+
+fn hash_named(name: &str) -> PgResult<Hash> {
+    const NOT_BUILT: [&str; 6] = ["sha3-", "sha512-", "shake", "blake2", "ripemd", "sm3"];
+    let name = name.to_ascii_lowercase();
+    Ok(match &*name.replace("sha-", "sha") {
+        "md5" => hash::<md5::Md5>,
+        "sha1" => hash::<sha1::Sha1>,
+        "sha224" => hash::<sha2::Sha224>,
+        "sha256" => hash::<sha2::Sha256>,
+        "sha384" => hash::<sha2::Sha384>,
+        "sha512" => hash::<sha2::Sha512>,
+        _ if NOT_BUILT.iter().any(|family| name.starts_with(family)) => {
+            return Err(PgError::unsupported(format!("hash algorithm {name}")));
+        }
+        _ => return Err(invalid_parameter(format!("Cannot use \"{name}\": No such hash algorithm"))),
+    })
+}
+
+fn hash<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> {
+    let Some(key) = key else { return D::digest(data).to_vec() };
+    let mac = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes keys of any length");
+    mac.chain_update(data).finalize().into_bytes().to_vec()
+}
+
+fn some_random_bytes(count: i32) -> PgResult<Vec<u8>> {
+    match usize::try_from(count) {
+        Ok(count @ 1..=MAX_RANDOM_BYTES) => Ok(random_bytes::<MAX_RANDOM_BYTES>()?[..count].to_vec()),
+        _ => Err(failure("Length not in range")),
+    }
+}
+
+/// The bytes of a `text` or a `bytea`.
+fn bytes_of(value: &Datum) -> PgResult<&[u8]> {
+    match value {
+        Datum::Text(text) => Ok(text.as_bytes()),
+        other => other.as_bytes(),
+    }
+}
+
+fn failure(message: &str) -> PgError {
+    PgError::new(code::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, message)
+}

@@ -1,0 +1,150 @@
+//! Block ciphers chosen at run time, and `encrypt` and `decrypt` over them.
+
+use super::failure;
+use crate::calls::{invalid_parameter, scalar};
+use crate::definition::Definition;
+use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
+use redoubt_error::{PgError, PgResult};
+
+pub(super) fn define(x: &mut Definition) {
+    x.function(
+        "encrypt(bytea, bytea, text) bytea",
+        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::named(name, key)?.encrypt(data, &[], "encrypt")),
+    );
+    x.function(
+        "decrypt(bytea, bytea, text) bytea",
+        scalar!(|data: &[u8], key: &[u8], name: &str| Mode::named(name, key)?.decrypt(data, &[], "decrypt")),
+    );
+    x.function(
+        "encrypt_iv(bytea, bytea, bytea, text) bytea",
+        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::named(name, key)?.encrypt(
+            data,
+            iv,
+            "encrypt_iv"
+        )),
+    );
+    x.function(
+        "decrypt_iv(bytea, bytea, bytea, text) bytea",
+        scalar!(|data: &[u8], key: &[u8], iv: &[u8], name: &str| Mode::named(name, key)?.decrypt(
+            data,
+            iv,
+            "decrypt_iv"
+        )),
+    );
+}
+
+/// A cipher with its key.
+pub(super) trait Cipher {
+    fn block_bytes(&self) -> usize;
+    fn encrypt(&self, block: &mut [u8]);
+    fn decrypt(&self, block: &mut [u8]);
+}
+
+impl<C: BlockCipherEncrypt + BlockCipherDecrypt> Cipher for C {
+    fn block_bytes(&self) -> usize {
+        C::block_size()
+    }
+
+    fn encrypt(&self, block: &mut [u8]) {
+        self.encrypt_block(block.try_into().expect("a whole block"));
+    }
+
+    fn decrypt(&self, block: &mut [u8]) {
+        self.decrypt_block(block.try_into().expect("a whole block"));
+    }
+}
+
+/// AES with the shortest size of key that holds this one.
+pub(super) fn aes(key: &[u8]) -> Box<dyn Cipher> {
+    match key.len() {
+        ..=16 => keyed::<aes::Aes128>(&resized(key, 16)),
+        17..=24 => keyed::<aes::Aes192>(&resized(key, 24)),
+        _ => keyed::<aes::Aes256>(&resized(key, 32)),
+    }
+}
+
+pub(super) fn blowfish(key: &[u8]) -> Box<dyn Cipher> {
+    // The cipher goes round its key, so one that is too short may be repeated.
+    let key = resized(key, key.len().clamp(1, 56));
+    keyed::<blowfish::Blowfish>(&key.repeat(if key.len() < 4 { 4 } else { 1 }))
+}
+
+pub(super) fn xor(block: &mut [u8], with: &[u8]) {
+    block.iter_mut().zip(with).for_each(|(a, b)| *a ^= b);
+}
+
+fn keyed<C: Cipher + KeyInit + 'static>(key: &[u8]) -> Box<dyn Cipher> {
+    Box::new(C::new_from_slice(key).expect("the key was given a valid length"))
+}
+
+/// Cut, or filled with zeros.
+fn resized(bytes: &[u8], len: usize) -> Vec<u8> {
+    bytes.iter().copied().chain(std::iter::repeat(0)).take(len).collect()
+}
+
+/// What `algorithm[-mode][/pad:padding]` asks for.
+struct Mode {
+    cipher: Box<dyn Cipher>,
+    chained: bool,
+    padded: bool,
+}
+
+impl Mode {
+    fn named(name: &str, key: &[u8]) -> PgResult<Mode> {
+        let name = name.to_ascii_lowercase();
+        let unknown = || invalid_parameter(format!("Cannot use \"{name}\": No such cipher algorithm"));
+        let (algorithm, padding) = name.split_once("/pad:").unwrap_or((&name, "pkcs"));
+        let (algorithm, mode) = algorithm.split_once('-').unwrap_or((algorithm, "cbc"));
+        let cipher = match (algorithm, mode, padding) {
+            ("aes" | "rijndael", "cbc" | "ecb", "pkcs" | "none") => aes(key),
+            ("bf" | "blowfish", "cbc" | "ecb", "pkcs" | "none") => blowfish(key),
+            ("des" | "3des" | "des3" | "cast5", ..) | ("bf" | "blowfish", "cfb", _) => {
+                return Err(PgError::unsupported(format!("cipher {name}")));
+            }
+            _ => return Err(unknown()),
+        };
+        Ok(Mode { cipher, chained: mode == "cbc", padded: padding == "pkcs" })
+    }
+
+    fn encrypt(&self, data: &[u8], iv: &[u8], function: &str) -> PgResult<Vec<u8>> {
+        let (size, mut out) = (self.cipher.block_bytes(), data.to_vec());
+        let missing = size - data.len() % size;
+        if self.padded {
+            out.resize(data.len() + missing, missing as u8);
+        } else if missing != size {
+            return Err(failure(&format!("{function} error: Encryption failed")));
+        }
+        let mut before = iv;
+        for block in out.chunks_mut(size) {
+            if self.chained {
+                xor(block, before);
+            }
+            self.cipher.encrypt(block);
+            before = block;
+        }
+        Ok(out)
+    }
+
+    fn decrypt(&self, data: &[u8], iv: &[u8], function: &str) -> PgResult<Vec<u8>> {
+        let failed = || failure(&format!("{function} error: Decryption failed"));
+        let (size, mut out) = (self.cipher.block_bytes(), data.to_vec());
+        if !data.len().is_multiple_of(size) {
+            return Err(failed());
+        }
+        for (block, before) in out.chunks_mut(size).zip([iv].into_iter().chain(data.chunks(size))) {
+            self.cipher.decrypt(block);
+            if self.chained {
+                xor(block, before);
+            }
+        }
+        if self.padded {
+            let count = out.last().map_or(0, |last| usize::from(*last));
+            if !(1..=size).contains(&count)
+                || out.drain(data.len() - count..).any(|byte| usize::from(byte) != count)
+            {
+                return Err(failed());
+            }
+        }
+        Ok(out)
+    }
+}

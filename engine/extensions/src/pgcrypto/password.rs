@@ -1,0 +1,100 @@
+//! `crypt` and `gen_salt`: bcrypt and the MD5-based scheme.
+
+use crate::calls::{invalid_parameter, random_bytes, scalar};
+use crate::definition::Definition;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
+use blowfish::Blowfish;
+use md5::{Digest, Md5};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::interrupts;
+use std::ops::RangeInclusive;
+
+const BCRYPT_BASE64: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true));
+const CRYPT_BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::CRYPT, NO_PAD);
+const BCRYPT_COSTS: RangeInclusive<i32> = 4..=31;
+const DEFAULT_BCRYPT_COST: i32 = 6;
+const MD5_ROUNDS: i32 = 1000;
+
+pub(super) fn define(x: &mut Definition) {
+    x.function(
+        "crypt(text, text) text",
+        scalar!(|password: &str, salt: &str| crypt(password.as_bytes(), salt)),
+    );
+    x.function("gen_salt(text) text", scalar!(|scheme: &str| gen_salt(scheme, 0))).volatile();
+    x.function("gen_salt(text, int4) text", scalar!(|scheme: &str, cost: i32| gen_salt(scheme, cost)))
+        .volatile();
+}
+
+fn gen_salt(scheme: &str, cost: i32) -> PgResult<String> {
+    match &*scheme.to_ascii_lowercase() {
+        "bf" if cost == 0 => gen_salt(scheme, DEFAULT_BCRYPT_COST),
+        "bf" if BCRYPT_COSTS.contains(&cost) => {
+            Ok(format!("$2a${cost:02}${}", BCRYPT_BASE64.encode(random_bytes::<16>()?)))
+        }
+        "bf" => Err(invalid_parameter("gen_salt: Incorrect number of rounds")),
+        "md5" => Ok(format!("$1${}", CRYPT_BASE64.encode(random_bytes::<6>()?))),
+        "des" | "xdes" => Err(PgError::unsupported("crypt with DES")),
+        _ => Err(invalid_parameter("gen_salt: Unknown salt algorithm")),
+    }
+}
+
+fn crypt(password: &[u8], salt: &str) -> PgResult<String> {
+    match salt.as_bytes() {
+        [b'$', b'2', b'a', b'$', ..] => bcrypt(password, &salt[4..]),
+        [b'$', b'2', ..] => Err(PgError::unsupported("crypt with a variant of bcrypt other than 2a")),
+        [b'$', b'1', b'$', ..] => md5_crypt(password, &salt[3..]),
+        [] | [_] => Err(invalid_salt()),
+        _ => Err(PgError::unsupported("crypt with DES")),
+    }
+}
+
+fn invalid_salt() -> PgError {
+    invalid_parameter("invalid salt")
+}
+
+/// The rounds are driven from here, since a high cost takes days and must be open to cancelling.
+fn bcrypt(password: &[u8], setting: &str) -> PgResult<String> {
+    let (cost, salt) =
+        setting.split_once('$').filter(|(cost, _)| cost.len() == 2).ok_or_else(invalid_salt)?;
+    let cost = cost.parse().ok().filter(|cost| BCRYPT_COSTS.contains(cost)).ok_or_else(invalid_salt)?;
+    let salt = salt.get(..22).and_then(|salt| BCRYPT_BASE64.decode(salt).ok()).ok_or_else(invalid_salt)?;
+    let key: Vec<u8> = password.iter().copied().chain([0]).take(72).collect();
+    let mut state = Blowfish::bc_init_state();
+    state.salted_expand_key(&salt, &key);
+    for _ in 0..1_u32 << cost {
+        interrupts::check()?;
+        state.bc_expand_key(&key);
+        state.bc_expand_key(&salt);
+    }
+    let mut hash = Vec::new();
+    for block in b"OrpheanBeholderScryDoubt".as_chunks().0.as_chunks().0 {
+        let words = (0..64).fold(block.map(u32::from_be_bytes), |words, _| state.bc_encrypt(words));
+        hash.extend(words.into_iter().flat_map(u32::to_be_bytes));
+    }
+    Ok(format!("$2a${cost:02}${}{}", BCRYPT_BASE64.encode(salt), BCRYPT_BASE64.encode(&hash[..23])))
+}
+
+fn md5_crypt(password: &[u8], setting: &str) -> PgResult<String> {
+    let salt_text =
+        setting.get(..setting.find('$').unwrap_or(setting.len()).min(8)).ok_or_else(invalid_salt)?;
+    let salt = salt_text.as_bytes();
+    let digest = |parts: &[&[u8]]| parts.iter().fold(Md5::new(), Md5::chain_update).finalize();
+    let mut filler: Vec<u8> =
+        digest(&[password, salt, password]).iter().copied().cycle().take(password.len()).collect();
+    let length_bits = (0..usize::BITS).map(|shift| password.len() >> shift).take_while(|rest| *rest != 0);
+    filler.extend(length_bits.map(|rest| if rest & 1 == 1 { 0 } else { password[0] }));
+    let mut hash = digest(&[password, b"$1$", salt, &filler]);
+    for round in 0..MD5_ROUNDS {
+        interrupts::check()?;
+        let (first, last) = if round % 2 == 1 { (password, &hash[..]) } else { (&hash[..], password) };
+        let unless_every = |nth: i32, part| if round % nth == 0 { &[][..] } else { part };
+        hash = digest(&[first, unless_every(3, salt), unless_every(7, password), last]);
+    }
+    // The scheme prints the bytes in an order of its own, lowest digit first.
+    let shuffled = [11, 4, 10, 5, 3, 9, 15, 2, 8, 14, 1, 7, 13, 0, 6, 12].map(|at: usize| hash[at]);
+    let digits: String =
+        CRYPT_BASE64.encode([&[0, 0][..], &shuffled].concat()).chars().rev().take(22).collect();
+    Ok(format!("$1${salt_text}${digits}"))
+}

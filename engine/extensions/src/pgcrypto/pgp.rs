@@ -1,0 +1,244 @@
+//! OpenPGP messages under a password (RFC 4880): a packet that tells the key, then one of protected data.
+
+mod options;
+
+use super::cipher::{Cipher, xor};
+use super::{bytes_of, failure, hash_named};
+use crate::calls::{call, random_bytes, scalar};
+use crate::definition::Definition;
+use miniz_oxide::{deflate, inflate};
+use options::{Algorithm, DIGESTS, Options};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{IntoDatum, arg};
+use redoubt_functions::{CallContext, Datum};
+use sha1::{Digest, Sha1};
+
+const PUBLIC_SESSION_KEY: u8 = 1;
+const SESSION_KEY: u8 = 3;
+const COMPRESSED: u8 = 8;
+const UNPROTECTED: u8 = 9;
+const LITERAL: u8 = 11;
+const PROTECTED: u8 = 18;
+/// The header of the packet that ends protected data with their SHA-1.
+const CHECK_HEADER: [u8; 2] = [0xd3, 20];
+const MAX_INFLATED_BYTES: usize = 1 << 30;
+/// From 1970 to 2000.
+const EPOCH_S: i64 = 946_684_800;
+
+pub(super) fn define(x: &mut Definition) {
+    for more in ["", ", text"] {
+        x.function(&format!("pgp_sym_encrypt(text, text{more}) bytea"), encrypt).volatile();
+        x.function(&format!("pgp_sym_encrypt_bytea(bytea, text{more}) bytea"), encrypt).volatile();
+        x.function(&format!("pgp_sym_decrypt(bytea, text{more}) text"), decrypt_text);
+        x.function(&format!("pgp_sym_decrypt_bytea(bytea, text{more}) bytea"), |_, args| {
+            options_of(args).and_then(|_| decrypt(args))?.1.into_datum()
+        });
+        x.not_built(&format!("pgp_pub_encrypt(text, bytea{more}) bytea")).volatile();
+        x.not_built(&format!("pgp_pub_encrypt_bytea(bytea, bytea{more}) bytea")).volatile();
+    }
+    for more in ["", ", text", ", text, text"] {
+        x.not_built(&format!("pgp_pub_decrypt(bytea, bytea{more}) text"));
+        x.not_built(&format!("pgp_pub_decrypt_bytea(bytea, bytea{more}) bytea"));
+    }
+    x.function("pgp_key_id(bytea) text", scalar!(|message: &[u8]| key_id(message)));
+}
+
+fn corrupt() -> PgError {
+    failure("Wrong key or corrupt data")
+}
+
+fn unprotected() -> PgError {
+    PgError::unsupported("OpenPGP without a modification detection code")
+}
+
+fn options_of(args: &[Datum]) -> PgResult<Options> {
+    Options::parse(args.get(2).map_or(Ok(""), Datum::as_str)?)
+}
+
+fn packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let mut out = vec![0xc0 | tag];
+    match parts.iter().map(|part| part.len()).sum::<usize>() {
+        len @ ..192 => out.push(len as u8),
+        len @ 192..8384 => out.extend((0xc000 + len as u16 - 192).to_be_bytes()),
+        len => out.extend([255].into_iter().chain((len as u32).to_be_bytes())),
+    }
+    parts.iter().for_each(|part| out.extend(*part));
+    out
+}
+
+fn take<'a>(input: &mut &'a [u8], count: usize) -> PgResult<&'a [u8]> {
+    input.split_off(..count).ok_or_else(corrupt)
+}
+
+fn take_number(input: &mut &[u8], bytes: usize) -> PgResult<usize> {
+    Ok(take(input, bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
+}
+
+/// The tag and the body of the next packet, in the old format or the new.
+fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
+    let header = take(input, 1)?[0];
+    if header < 0x80 {
+        return Err(corrupt());
+    }
+    if header < 0xc0 {
+        let len = if header & 3 == 3 { input.len() } else { take_number(input, 1 << (header & 3))? };
+        return Ok(((header >> 2) & 0x0f, take(input, len)?.to_vec()));
+    }
+    let mut body = Vec::new();
+    loop {
+        let (len, is_last) = match take_number(input, 1)? {
+            len @ ..192 => (len, true),
+            high @ 192..224 => (((high - 192) << 8) + take_number(input, 1)? + 192, true),
+            255 => (take_number(input, 4)?, true),
+            power => (1 << (power & 0x1f), false),
+        };
+        body.extend(take(input, len)?);
+        if is_last {
+            return Ok((header & 0x3f, body));
+        }
+    }
+}
+
+/// Cipher feedback from a block of zeros.
+fn feedback(cipher: &dyn Cipher, input: &[u8], encrypts: bool) -> Vec<u8> {
+    let size = cipher.block_bytes();
+    let (mut out, mut register) = (input.to_vec(), vec![0; size]);
+    for (block, before) in out.chunks_mut(size).zip(input.chunks(size)) {
+        cipher.encrypt(&mut register);
+        xor(block, &register);
+        register[..before.len()].copy_from_slice(if encrypts { block } else { before });
+    }
+    out
+}
+
+fn hashed_bytes(coded: u8) -> usize {
+    (16 + usize::from(coded & 15)) << ((coded >> 4) + 6)
+}
+
+/// Reads a string-to-key specifier and makes the password's key by it.
+fn take_key(input: &mut &[u8], password: &str, key_bytes: usize) -> PgResult<Vec<u8>> {
+    let &[mode @ (0 | 1 | 3), digest] = take(input, 2)? else { return Err(corrupt()) };
+    let digest = DIGESTS.iter().find(|known| known.0 == digest);
+    let hash = hash_named(digest.ok_or_else(|| failure("Unsupported digest algorithm"))?.1)?;
+    let mut hashed = [take(input, if mode == 0 { 0 } else { 8 })?, password.as_bytes()].concat();
+    if mode == 3 {
+        let count = hashed_bytes(take(input, 1)?[0]).max(hashed.len());
+        hashed = hashed.repeat(count.div_ceil(hashed.len()));
+        hashed.truncate(count);
+    }
+    let mut key = hash(&hashed, None);
+    while key.len() < key_bytes {
+        hashed.insert(0, 0);
+        key.extend(hash(&hashed, None));
+    }
+    key.truncate(key_bytes);
+    Ok(key)
+}
+
+/// The first packet of a new message, and the cipher for its data.
+fn new_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
+    let outer = options.s2k_cipher.filter(|_| options.session_key).unwrap_or(options.cipher);
+    let mut body = vec![4, outer.number, options.s2k_mode, options.s2k_digest];
+    if options.s2k_mode != 0 {
+        body.extend(random_bytes::<8>()?);
+    }
+    if options.s2k_mode == 3 {
+        body.push((0..u8::MAX).find(|coded| hashed_bytes(*coded) >= options.s2k_count).unwrap_or(u8::MAX));
+    }
+    let mut cipher = (outer.keyed)(&take_key(&mut &body[2..], password, outer.key_bytes)?);
+    if options.session_key {
+        let key = &random_bytes::<32>()?[..options.cipher.key_bytes];
+        body.extend(feedback(&*cipher, &[&[options.cipher.number], key].concat(), true));
+        cipher = (options.cipher.keyed)(key);
+    }
+    Ok((packet(SESSION_KEY, &[&body]), cipher))
+}
+
+/// The cipher for the data, from the body of a message's first packet.
+fn open_session(mut body: &[u8], password: &str) -> PgResult<Box<dyn Cipher>> {
+    let &[4, number] = take(&mut body, 2)? else { return Err(corrupt()) };
+    let outer = Algorithm::numbered(number)
+        .ok_or_else(|| PgError::unsupported(format!("OpenPGP cipher {number}")))?;
+    let cipher = (outer.keyed)(&take_key(&mut body, password, outer.key_bytes)?);
+    let session = feedback(&*cipher, body, false);
+    let Some((number, key)) = session.split_first() else { return Ok(cipher) };
+    let inner =
+        Algorithm::numbered(*number).filter(|inner| inner.key_bytes == key.len()).ok_or_else(corrupt)?;
+    Ok((inner.keyed)(key))
+}
+
+fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let options = options_of(args)?;
+    let text_format = if options.unicode { b'u' } else { b't' };
+    let (format, data) = match arg::<&Datum>(args, 0)? {
+        Datum::Text(text) if options.convert_crlf => (text_format, &Datum::text(text.replace('\n', "\r\n"))),
+        text @ Datum::Text(_) => (text_format, text),
+        bytes => (b'b', bytes),
+    };
+    let now_s = (ctx.env.clock_timestamp_us() / 1_000_000 + EPOCH_S) as u32;
+    let literal = packet(LITERAL, &[&[format, 0], &now_s.to_be_bytes(), bytes_of(data)?]);
+    let content = match (options.compression, options.compression_level) {
+        (0, _) | (_, 0) => literal,
+        (1, level) => packet(COMPRESSED, &[&[1], &deflate::compress_to_vec(&literal, level)]),
+        (_, level) => packet(COMPRESSED, &[&[2], &deflate::compress_to_vec_zlib(&literal, level)]),
+    };
+    let (session, cipher) = new_session(arg(args, 1)?, &options)?;
+    let prefix = &random_bytes::<16>()?[..cipher.block_bytes()];
+    let mut plain = [prefix, &prefix[prefix.len() - 2..], &content, &CHECK_HEADER].concat();
+    plain.extend(Sha1::digest(&plain));
+    [session, packet(PROTECTED, &[&[1], &feedback(&*cipher, &plain, true)])].concat().into_datum()
+}
+
+/// The format and the bytes of a message's data. Nothing inside is read before the check has passed.
+fn decrypt(args: &[Datum]) -> PgResult<(u8, Vec<u8>)> {
+    let mut message: &[u8] = arg(args, 0)?;
+    let (SESSION_KEY, session) = take_packet(&mut message)? else { return Err(corrupt()) };
+    let cipher = open_session(&session, arg(args, 1)?)?;
+    let plain = match take_packet(&mut message)? {
+        (PROTECTED, body) if body.first() == Some(&1) && message.is_empty() => {
+            feedback(&*cipher, &body[1..], false)
+        }
+        (UNPROTECTED, _) => return Err(unprotected()),
+        _ => return Err(corrupt()),
+    };
+    let (checked, check) = plain.split_last_chunk::<20>().ok_or_else(corrupt)?;
+    if Sha1::digest(checked).iter().zip(check).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
+        return Err(corrupt());
+    }
+    let mut content = checked.strip_suffix(&CHECK_HEADER).ok_or_else(corrupt)?;
+    take(&mut content, cipher.block_bytes() + 2)?;
+    let mut inner = take_packet(&mut content)?;
+    if inner.0 == COMPRESSED {
+        inner = take_packet(&mut &inflated(&inner.1)?[..])?;
+    }
+    let (LITERAL, [format, name_bytes, rest @ ..]) = (inner.0, &inner.1[..]) else { return Err(corrupt()) };
+    Ok((*format, rest.get(usize::from(*name_bytes) + 4..).ok_or_else(corrupt)?.to_vec()))
+}
+
+fn inflated(body: &[u8]) -> PgResult<Vec<u8>> {
+    let inflated = match body {
+        [0, data @ ..] => Ok(data.to_vec()),
+        [1, data @ ..] => inflate::decompress_to_vec_with_limit(data, MAX_INFLATED_BYTES),
+        [2, data @ ..] => inflate::decompress_to_vec_zlib_with_limit(data, MAX_INFLATED_BYTES),
+        _ => return Err(failure("Unsupported compression algorithm")),
+    };
+    inflated.map_err(|_| corrupt())
+}
+
+fn decrypt_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let options = options_of(args)?;
+    let (b't' | b'u', bytes) = decrypt(args)? else { return Err(failure("Not text data")) };
+    let text = call(ctx, "pg_convert_from", &[bytes.into_datum()?, Datum::text("UTF8")])?;
+    if options.convert_crlf { text.as_str()?.replace("\r\n", "\n").into_datum() } else { Ok(text) }
+}
+
+fn key_id(mut message: &[u8]) -> PgResult<String> {
+    match take_packet(&mut message)? {
+        (SESSION_KEY, _) => Ok("SYMKEY".into()),
+        (PUBLIC_SESSION_KEY, body) => match take_number(&mut body.get(1..).unwrap_or_default(), 8)? {
+            0 => Ok("ANYKEY".into()),
+            id => Ok(format!("{id:016X}")),
+        },
+        _ => Err(PgError::unsupported("pgp_key_id of a key")),
+    }
+}

@@ -1,0 +1,61 @@
+//! `connectby`: the rows below one in a table that refers to itself, depth first.
+
+use super::{result_columns, result_row, select, wrong_result};
+use crate::calls::rows;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::arg;
+use redoubt_functions::{CallContext, Datum, Rows, TupleDesc, quote_literal, types};
+
+/// Takes the table, its key, its parent key, perhaps an order, the first key, the greatest depth or 0, and perhaps a
+/// delimiter of paths. The names are pieces of SQL, as in PostgreSQL, and run with the caller's privileges.
+pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let (table, key, parent): (&str, &str, &str) = (arg(args, 0)?, arg(args, 1)?, arg(args, 2)?);
+    let is_ordered = matches!(args.get(4), Some(Datum::Text(_)));
+    let order = if is_ordered { format!("ORDER BY {}", args[3].as_str()?) } else { String::new() };
+    let rest = &args[3 + usize::from(is_ordered)..];
+    let (start, max_depth): (&str, i32) = (arg(rest, 0)?, arg(rest, 1)?);
+    let delimiter = rest.get(2).map(Datum::as_str).transpose()?;
+    let desc = result_columns(ctx)?;
+    check_columns(&desc, delimiter.is_some(), is_ordered)?;
+    let (mut found, mut path) = (Vec::new(), Vec::new());
+    let mut waiting = vec![(0, vec![Some(start.to_owned()), None])];
+    while let Some((depth, mut row)) = waiting.pop() {
+        ctx.env.check_interrupts()?;
+        let own = row[0].clone().unwrap_or_default();
+        path.truncate(depth);
+        if path.contains(&own) {
+            return Err(PgError::new(code::INVALID_RECURSION, "infinite recursion detected"));
+        }
+        if max_depth <= 0 || depth < max_depth as usize {
+            let own = quote_literal(&own);
+            let query = format!(
+                "SELECT {key}, {parent} FROM {table} WHERE {parent} = {own} AND {key} <> {parent} {order}"
+            );
+            let (types, children) = select(ctx, &query)?;
+            if types != [desc.attrs[0].type_oid; 2] {
+                return Err(wrong_result("The key fields do not have the type of the first two columns."));
+            }
+            waiting.extend(children.into_iter().rev().map(|child| (depth + 1, child)));
+        }
+        path.push(own);
+        row.push(Some(depth.to_string()));
+        row.extend(delimiter.map(|delimiter| Some(path.join(delimiter))));
+        row.extend(is_ordered.then(|| Some((found.len() + 1).to_string())));
+        found.push(result_row(ctx, &desc, &row)?);
+    }
+    rows(found)
+}
+
+fn check_columns(desc: &TupleDesc, has_path: bool, is_ordered: bool) -> PgResult<()> {
+    let key = desc.attrs.first().map(|column| column.type_oid);
+    let expected =
+        [key, key, Some(types::INT4), has_path.then_some(types::TEXT), is_ordered.then_some(types::INT4)];
+    if desc.len() != expected.iter().flatten().count() {
+        return Err(wrong_result("Query-specified return tuple has wrong number of columns."));
+    }
+    match desc.attrs.iter().zip(expected.into_iter().flatten()).find(|(column, oid)| column.type_oid != *oid)
+    {
+        Some((column, _)) => Err(wrong_result(format!("Column \"{}\" has the wrong type.", column.name))),
+        None => Ok(()),
+    }
+}

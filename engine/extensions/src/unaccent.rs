@@ -1,0 +1,53 @@
+//! `unaccent`: Latin letters and signs without their diacritics.
+
+use crate::Extension;
+use crate::calls::{array, scalar};
+use crate::definition::Definition;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Env, RegKind, types};
+use rustc_hash::FxHashMap;
+use std::sync::LazyLock;
+
+pub(crate) const EXTENSION: Extension =
+    Extension { name: "unaccent", version: "1.1", comment: "text without diacritics", trusted: true, define };
+
+/// Each line of the file has a replacement, then the characters that PostgreSQL 15's `unaccent` gives it for.
+static REPLACEMENTS: LazyLock<FxHashMap<char, &str>> = LazyLock::new(|| {
+    let lines = include_str!("unaccent/replacements.tsv").lines().filter_map(|line| line.split_once('\t'));
+    lines.flat_map(|(plain, accented)| accented.chars().map(move |c| (c, plain))).collect()
+});
+
+fn define(x: &mut Definition) {
+    x.function("unaccent(text) text", scalar!(|text: &str| unaccent(text))).stable();
+    x.function(
+        "unaccent(regdictionary, text) text",
+        scalar!(ctx, |dictionary: &Datum, text: &str| by_dictionary(ctx.env, dictionary, text)),
+    )
+    .stable();
+    x.function(
+        "unaccent_lexize(internal, internal, internal, internal) internal",
+        scalar!(|token: &str| Some(unaccent(token))
+            .filter(|plain| plain != token)
+            .map(|plain| array(types::TEXT, [plain]))),
+    );
+    x.dictionaries.push(("unaccent", "rules = 'unaccent'"));
+}
+
+fn unaccent(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for c in text.chars() {
+        match REPLACEMENTS.get(&c) {
+            Some(replacement) => plain.push_str(replacement),
+            None => plain.push(c),
+        }
+    }
+    plain
+}
+
+fn by_dictionary(env: &dyn Env, dictionary: &Datum, text: &str) -> PgResult<String> {
+    let name = env.reg_name(RegKind::Dictionary, dictionary.as_oid()?)?.unwrap_or_default();
+    if name.rsplit('.').next() != Some("unaccent") {
+        return Err(PgError::unsupported(format!("unaccent with dictionary {name}")));
+    }
+    Ok(unaccent(text))
+}

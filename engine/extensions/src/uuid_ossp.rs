@@ -1,0 +1,72 @@
+//! `uuid-ossp`: UUIDs of versions 1, 3, 4 and 5 (RFC 4122).
+
+use crate::Extension;
+use crate::calls::{random_bytes, scalar};
+use crate::definition::Definition;
+use md5::{Digest, Md5};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env};
+use sha1::Sha1;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+pub(crate) const EXTENSION: Extension =
+    Extension { name: "uuid-ossp", version: "1.1", comment: "UUID generators", trusted: true, define };
+
+/// From 1582-10-15, where the clock of version 1 starts, to 2000-01-01.
+const EPOCH_US: i64 = 152_384 * 86_400_000_000;
+
+fn define(x: &mut Definition) {
+    x.function("uuid_nil() uuid", scalar!(|| Datum::Uuid([0; 16])));
+    x.function("uuid_ns_dns() uuid", scalar!(|| namespace(0)));
+    x.function("uuid_ns_url() uuid", scalar!(|| namespace(1)));
+    x.function("uuid_ns_oid() uuid", scalar!(|| namespace(2)));
+    x.function("uuid_ns_x500() uuid", scalar!(|| namespace(4)));
+    x.function("uuid_generate_v1() uuid", |ctx, _| Ok(timed(ctx.env, own_node()?))).volatile();
+    x.function("uuid_generate_v1mc() uuid", |ctx, _| Ok(timed(ctx.env, random_bytes()?))).volatile();
+    x.function(
+        "uuid_generate_v3(namespace uuid, name text) uuid",
+        scalar!(|space: &Datum, name: &str| named::<Md5>(3, space, name)),
+    );
+    x.function("uuid_generate_v4() uuid", scalar!(|| with_version(4, random_bytes()?))).volatile();
+    x.function(
+        "uuid_generate_v5(namespace uuid, name text) uuid",
+        scalar!(|space: &Datum, name: &str| named::<Sha1>(5, space, name)),
+    );
+}
+
+fn namespace(number: u128) -> Datum {
+    Datum::Uuid((0x6ba7_b810_9dad_11d1_80b4_00c0_4fd4_30c8 + (number << 96)).to_be_bytes())
+}
+
+fn with_version(version: u8, mut bytes: [u8; 16]) -> Datum {
+    bytes[6] = (bytes[6] & 0x0f) | (version << 4);
+    bytes[8] = (bytes[8] & 0x3f) | 0x80;
+    Datum::Uuid(bytes)
+}
+
+fn named<D: Digest>(version: u8, space: &Datum, name: &str) -> PgResult<Datum> {
+    let Datum::Uuid(space) = space else { return Err(space.mismatch("uuid")) };
+    let hash = D::new().chain_update(space).chain_update(name).finalize();
+    Ok(with_version(version, std::array::from_fn(|at| hash[at])))
+}
+
+/// The clock sequence and node of this process: random, in place of a network card's address.
+fn own_node() -> PgResult<[u8; 8]> {
+    static NODE: OnceLock<[u8; 8]> = OnceLock::new();
+    match NODE.get() {
+        Some(node) => Ok(*node),
+        None => random_bytes().map(|node| *NODE.get_or_init(|| node)),
+    }
+}
+
+fn timed(env: &dyn Env, mut node: [u8; 8]) -> Datum {
+    /// In units of 100 ns. No two calls get the same.
+    static NEXT_TICK: AtomicU64 = AtomicU64::new(0);
+    NEXT_TICK.fetch_max((env.clock_timestamp_us() + EPOCH_US).unsigned_abs() * 10, Relaxed);
+    let tick = NEXT_TICK.fetch_add(1, Relaxed);
+    let time = (tick << 32) | ((tick >> 16) & 0xffff_0000) | (tick >> 48);
+    // A local multicast address is no card's.
+    node[2] |= 3;
+    with_version(1, ((u128::from(time) << 64) | u128::from(u64::from_be_bytes(node))).to_be_bytes())
+}
