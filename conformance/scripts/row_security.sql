@@ -14,9 +14,10 @@ insert into doc values (1, 'rls_ann', 'a1', '{x}'), (2, 'rls_bob', 'b2', '{x}'),
 insert into share values (3, 'rls_ann'), (1, 'rls_bob');
 create view as_owner as select id from doc;
 create view as_invoker with (security_invoker) as select id from doc;
+create view around as table as_invoker;
 create function ids() returns text language plpgsql as $$ begin return (select string_agg(id::text, ',' order by id) from doc); end $$;
 create function owners_ids() returns text language sql security definer as 'select ids()';
-grant all on doc, share, as_owner, as_invoker to public;
+grant all on doc, share, as_owner, as_invoker, around to public;
 alter table doc enable row level security;
 set role rls_ann;
 select count(*), row_security_active('doc') from doc;
@@ -33,7 +34,7 @@ select id from doc where peek(body) order by 1;
 select id from doc where 1 / (id - 2) <> 7 order by 1;
 select k, id from generate_series(1, 4) k left join doc on id = k order by 1;
 select k from generate_series(1, 4) k where not exists (select from doc where id = k) order by 1;
-select (select max(id) from doc), (select count(*) from as_owner), (select count(*) from as_invoker);
+select (select max(id) from doc), (select count(*) from as_owner), (select count(*) from as_invoker), (select count(*) from around);
 select id from doc for update;
 -- One cached plan must not serve two users.
 select ids(), owners_ids(), ids();
@@ -101,6 +102,8 @@ insert into part values (12, 1) on conflict (k) do update set v = 1;
 reset role;
 -- A barrier view can be changed.
 create view barrier with (security_barrier) as select * from allowed where v % 2 = 1;
+select * from barrier where v > 1 and peek(v::text);
+explain (costs off) select * from barrier where v = 1;
 update barrier set v = v + 10 where peek(v::text) returning v;
 -- Definitions follow renames and hold on to what they name.
 create policy newest on allowed for delete using (not exists (select from allowed a where a.v > allowed.v) or v in (select v from allowed));

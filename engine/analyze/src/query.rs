@@ -147,6 +147,8 @@ pub struct RangeTblEntry {
     pub perms_relid: Oid,
     /// The role whose privileges count: 0 is the current user; inside a view it is the view's owner.
     pub check_as_user: Oid,
+    /// A view with `security_invoker` reads it: the current user's policies count, whatever view is around that one.
+    pub for_invoker: bool,
     /// TABLESAMPLE, of a table.
     pub sample: Option<Box<TableSample>>,
     /// ONLY: without the rows of the tables that inherit from it.

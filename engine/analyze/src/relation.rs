@@ -147,6 +147,7 @@ impl Analyzer<'_> {
             modified_columns: Vec::new(),
             perms_relid: 0,
             check_as_user: 0,
+            for_invoker: false,
             sample: None,
             only: false,
         });

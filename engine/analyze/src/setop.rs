@@ -388,6 +388,7 @@ pub(crate) fn wrap(query: Query) -> Query {
         modified_columns: Vec::new(),
         perms_relid: 0,
         check_as_user: 0,
+        for_invoker: false,
         sample: None,
         only: false,
     });

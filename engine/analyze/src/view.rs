@@ -60,8 +60,11 @@ impl Analyzer<'_> {
 /// What a view reads, it reads with its owner's privileges, unless it says otherwise.
 pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
     if !is_invoker(view) {
-        read_as(view.owner, query);
+        return read_as(view.owner, query);
     }
+    visit::each_query(query, 0, &mut |query, _| {
+        query.rtable.iter_mut().for_each(|entry| entry.for_invoker |= entry.check_as_user == 0);
+    });
 }
 
 /// Lets a role's privileges count for all that a query reads outside of views.

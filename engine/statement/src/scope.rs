@@ -82,7 +82,7 @@ impl<'a> StatementScope<'a> {
         let store = PageStore::new(
             &tx.facts.shared.engine,
             &tx.facts.shared.catalog,
-            &tx.catalog,
+            tx.catalog,
             tx.txn(),
             &catalog_snapshot,
         );
@@ -131,7 +131,7 @@ impl<'a> StatementScope<'a> {
 
     /// What functions may know about the session.
     pub fn facts(&self) -> &SessionFacts {
-        &self.tx.facts
+        self.tx.facts
     }
 
     /// The name of the session's database.
@@ -144,7 +144,7 @@ impl<'a> StatementScope<'a> {
         StatementEnv {
             tx: self.tx,
             scope: self,
-            facts: &self.tx.facts,
+            facts: self.tx.facts,
             catalog: self.catalog(),
             path: &self.path,
             formats: None,
@@ -187,7 +187,7 @@ impl<'a> StatementScope<'a> {
         let store = PageStore::new(
             &self.tx.facts.shared.engine,
             &self.tx.facts.shared.catalog,
-            &self.tx.catalog,
+            self.tx.catalog,
             self.tx.txn(),
             &self.snapshot,
         );
@@ -282,7 +282,7 @@ impl<'a> StatementScope<'a> {
         schema: &redoubt_catalog::rows::PgNamespace,
         privilege: Privileges,
     ) -> PgResult<bool> {
-        let facts = &self.tx.facts;
+        let facts = self.tx.facts;
         // A session may do in its own temporary schema what it was allowed to have it for.
         if self.temporary_schema == Some(schema.oid) {
             return Ok(true);

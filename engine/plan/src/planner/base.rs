@@ -58,12 +58,12 @@ impl LevelPlanner<'_, '_> {
             }
             RteKind::Subquery(query) => {
                 let mut query = std::mem::replace(&mut **query, empty_query());
-                if !entry.security_barrier {
-                    base.restrictions
-                        .retain(|clause| !super::pushdown::push_down(&mut query, range, &clause.expr));
-                }
-                base.unique_column = unique_column(&query);
                 let is_barrier = entry.security_barrier;
+                base.restrictions.retain(|clause| {
+                    let may_leak = is_barrier && !self.builder.is_leakproof(&clause.expr);
+                    may_leak || !super::pushdown::push_down(&mut query, range, &clause.expr)
+                });
+                base.unique_column = unique_column(&query);
                 if self.is_repeatable(base, &query) {
                     if !base.lateral.is_empty() {
                         base.cache_keys = super::sublink::outer_columns(&query);

@@ -194,6 +194,7 @@ impl LevelPlanner<'_, '_> {
             modified_columns: Vec::new(),
             perms_relid: 0,
             check_as_user: 0,
+            for_invoker: false,
             sample: None,
             only: false,
         });

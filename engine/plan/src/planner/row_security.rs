@@ -57,7 +57,7 @@ impl Builder<'_> {
     }
 
     /// Whether an expression tells of a row by its result alone: not by an error, a notice or a side effect.
-    fn is_leakproof(&self, expr: &Expr) -> bool {
+    pub(super) fn is_leakproof(&self, expr: &Expr) -> bool {
         let catalog = self.ctx.catalog;
         !visit::any(expr, &mut |node, _| {
             let is_harmless = match node {

@@ -1,0 +1,63 @@
+//! GIN and BRIN indexes that are built, written, vacuumed and read at the same time, and after a crash.
+
+use redoubt_conformance::{OpenSession, Server, scratch_dir};
+
+const WRITERS: usize = 3;
+const ROUNDS: usize = 25;
+
+/// `agree` asks through an index and by a scan under one snapshot, and fails if the answers differ.
+const SETUP: &str = "
+    CREATE TABLE t (id serial, writer int, tags int[]);
+    CREATE INDEX t_gin ON t USING gin (tags);
+    CREATE INDEX t_brin ON t USING brin (id) WITH (pages_per_range = 1);
+    CREATE PROCEDURE agree(condition text) LANGUAGE plpgsql SET enable_seqscan = off AS $$
+    DECLARE
+        query text := format('SELECT array(SELECT id FROM t WHERE %1$s ORDER BY id)
+            = array(SELECT id FROM t WHERE (%1$s)::int = 1 ORDER BY id)', condition);
+        plan text;
+        same boolean;
+    BEGIN
+        EXECUTE 'EXPLAIN (FORMAT json) ' || query INTO plan;
+        EXECUTE query INTO same;
+        ASSERT same AND plan LIKE '%Bitmap Index Scan%' AND plan LIKE '%Seq Scan%';
+    END $$";
+
+fn questions(round: usize) -> [String; 2] {
+    [
+        format!("CALL agree('tags @> array[-1, {}]')", round % 7),
+        format!("CALL agree('id BETWEEN {0} AND {0} + 40')", round * 50),
+    ]
+}
+
+fn run(server: &Server, statements: impl Iterator<Item = String>) {
+    let mut session = OpenSession::start(server);
+    for text in statements {
+        assert_eq!(session.run(&format!("{text};")), "00000", "{text}");
+    }
+}
+
+fn changes(writer: usize, round: usize) -> [String; 2] {
+    [
+        format!(
+            "INSERT INTO t (writer, tags) SELECT {writer}, array[-1, i % 7, i] FROM generate_series(1, 30) i"
+        ),
+        format!("DELETE FROM t WHERE writer = {writer} AND id % {ROUNDS} = {round}"),
+    ]
+}
+
+#[test]
+fn indexes_find_what_a_scan_finds() {
+    let server = Server::start(&scratch_dir("index-methods").join("data"));
+    server.psql(SETUP);
+    std::thread::scope(|scope| {
+        let server = &server;
+        for writer in 0..WRITERS {
+            let rounds = (0..ROUNDS).flat_map(move |round| [changes(writer, round), questions(round)]);
+            scope.spawn(move || run(server, rounds.flatten()));
+        }
+        let upkeep = ["VACUUM t", "REINDEX TABLE CONCURRENTLY t"];
+        run(server, upkeep.repeat(4).into_iter().map(String::from));
+    });
+    let server = Server::start(&server.kill());
+    run(&server, (0..2 * ROUNDS).flat_map(questions));
+}
