@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use redoubt_protocol::Planted;
-use redoubt_sim::{FlushBug, Options, Script, Trace, Wrong, run};
+use redoubt_sim::{FlushBug, Options, Script, Trace, Wrong, run, run_leases, run_readers};
 
 /// The seeds that `tests/clean.rs` finds nothing in.
 const SEEDS: Range<u64> = 0..40;
@@ -54,4 +54,19 @@ fn wrong_flushes_are_caught() {
         let wrong = Wrong { planted: Planted::None, flush };
         assert!(caught_by(wrong, None, SEEDS).is_some(), "{flush:?} is not caught by seeds {SEEDS:?}");
     }
+}
+
+#[test]
+fn wrong_readers_and_leases_are_caught() {
+    let check = |planted, expect: &str| {
+        let wrong = Wrong { planted, flush: FlushBug::None };
+        let mut found = SEEDS.filter_map(|seed| run_readers(seed, wrong).and(run_leases(seed, wrong)).err());
+        assert!(found.any(|found| found == expect), "{planted:?} is not caught");
+    };
+    check(Planted::HalfMtrShown, "a reader shows half a mini-transaction");
+    check(Planted::AppliedAboveVdl, "a reader shows what is not durable");
+    check(Planted::FetchedBesideStream, "a reader's page is of another time");
+    check(Planted::FloorForgotten, "a reader reads below the floor");
+    check(Planted::LeaseCutShort, "an instance answers that is not the writer");
+    check(Planted::DeposedRenewed, "an instance answers that is not the writer");
 }

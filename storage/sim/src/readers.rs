@@ -1,0 +1,230 @@
+//! Readers under one seed: their machine and the writer's roster, over a model of the volume. Frames, reports and fetched
+//! pages arrive late, readers stand still, and writers end with records that are not durable.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader};
+use redoubt_page::{apply, decode_record, encode_record};
+use redoubt_protocol::{Floors, ReaderCore, Roster};
+
+use crate::rng::Rng;
+use crate::run::Wrong;
+
+const PAGES: u64 = 6;
+const STEPS: u64 = 3000;
+const TIMEOUT_MS: u64 = 400;
+const MAX_LAG_BYTES: u64 = 8000;
+
+/// Records and the VDL that they claim to end at.
+type Frame = (Vec<u8>, Lsn);
+
+struct Reader {
+    core: ReaderCore,
+    pages: BTreeMap<PageId, Page>,
+    fetches: BTreeMap<PageId, Lsn>,
+    frames: VecDeque<Frame>,
+    reports: VecDeque<Floors>,
+    paused_until_ms: u64,
+}
+
+/// The records that were not voided.
+#[derive(Default)]
+struct Log {
+    records: BTreeMap<Lsn, (RecordHeader, Vec<u8>)>,
+    allocated: Lsn,
+    vdl: Lsn,
+    read_floor: Lsn,
+}
+
+impl Log {
+    fn last(&self) -> Lsn {
+        self.records.keys().next_back().copied().unwrap_or_default()
+    }
+
+    fn page_lsn(&self, page: PageId, at: Lsn) -> Lsn {
+        self.records
+            .range(..=at)
+            .rev()
+            .find(|(_, (header, _))| header.page_id == page)
+            .map_or(Lsn::ZERO, |(lsn, _)| *lsn)
+    }
+
+    fn append(&mut self, page_id: PageId, flags: RecordFlags) {
+        self.allocated = self.allocated.next();
+        let (lsn, last, mut ops, mut bytes) = (self.allocated, self.last(), OpsBuf::new(), Vec::new());
+        let (pg, prev_page_lsn) = (PgId::new(0), self.page_lsn(page_id, lsn));
+        let header =
+            RecordHeader { lsn, page_id, pg, prev_pg_lsn: last, prev_page_lsn, prev_volume_lsn: last, flags };
+        ops.push(&Op::Initialise { kind: PageKind::new(7), special: &lsn.get().to_le_bytes() });
+        encode_record(&header, ops.as_bytes(), &mut bytes);
+        self.records.insert(lsn, (header, bytes));
+    }
+
+    fn between(&self, after: Lsn, upto: Lsn) -> Vec<u8> {
+        let records = self.records.range(after.next()..upto.next());
+        records.flat_map(|(_, (_, bytes))| bytes).copied().collect()
+    }
+
+    fn read(&self, id: PageId, at: Lsn) -> Result<Page, String> {
+        ensure(at >= self.read_floor, "a reader reads below the floor")?;
+        let mut page = Page::absent(id);
+        for (_, (_, bytes)) in self.records.range(..=at).filter(|(_, (header, _))| header.page_id == id) {
+            apply(&mut page, &decode_record(bytes).expect("a record")).expect("the page's chain is whole");
+        }
+        Ok(page)
+    }
+}
+
+pub(crate) fn ensure(holds: bool, otherwise: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.to_owned()) }
+}
+
+fn floors_at(lsn: Lsn) -> Floors {
+    Floors { read_point: lsn, snapshot: lsn, xmin: 0 }
+}
+
+impl Reader {
+    /// What a query that looks now would find.
+    fn check(&self, log: &Log, at: Lsn) -> Result<(), String> {
+        ensure(at <= log.vdl, "a reader shows what is not durable")?;
+        ensure(
+            log.records.get(&at).is_none_or(|(header, _)| header.flags.is_cpl()),
+            "a reader shows half a mini-transaction",
+        )?;
+        ensure(
+            self.pages.iter().all(|(id, page)| page.lsn() == log.page_lsn(*id, at)),
+            "a reader's page is of another time",
+        )
+    }
+
+    /// Returns whether the frame was accepted.
+    fn take(&mut self, (bytes, vdl): &Frame, log: &Log) -> Result<bool, String> {
+        let Ok(accepted) = self.core.accept(bytes, *vdl) else { return Ok(false) };
+        for mtr in accepted.mtrs() {
+            for record in mtr {
+                let applied = self.pages.get_mut(&record.page_id()).map(|page| apply(page, record));
+                applied.transpose().map_err(|error| error.to_string())?;
+            }
+            self.check(log, mtr[mtr.len() - 1].lsn())?;
+        }
+        self.reports.push_back(floors_at(self.fetches.values().copied().fold(*vdl, Lsn::min)));
+        Ok(true)
+    }
+
+    /// Takes a page one step round: absent, on its way, in memory.
+    fn turn(&mut self, id: PageId, log: &Log) -> Result<(), String> {
+        if let Some(at) = self.fetches.remove(&id) {
+            let mut page = log.read(id, at)?;
+            self.core.finish_fetch(&mut page).map_err(|error| error.to_string())?;
+            self.pages.insert(id, page);
+        } else if self.pages.remove(&id).is_none() {
+            self.core.begin_fetch(id);
+            self.fetches.insert(id, self.core.applied());
+        }
+        self.check(log, self.core.applied())
+    }
+}
+
+struct World {
+    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "planted only"))]
+    wrong: Wrong,
+    rng: Rng,
+    log: Log,
+    roster: Roster,
+    streamed: Lsn,
+    readers: BTreeMap<u64, Reader>,
+}
+
+impl World {
+    /// The next writer voids what is not durable, and gives the readers the rest from the nodes.
+    fn change_writer(&mut self, now_ms: u64) -> Result<(), String> {
+        let log = &mut self.log;
+        log.records.retain(|lsn, _| *lsn <= log.vdl);
+        (self.roster, self.streamed) = (Roster::new(floors_at(log.vdl), TIMEOUT_MS, MAX_LAG_BYTES), log.vdl);
+        #[cfg(feature = "planted-bugs")]
+        self.roster.plant(self.wrong.planted);
+        for (id, reader) in &mut self.readers {
+            ensure(
+                reader.core.applied() >= log.read_floor,
+                "the nodes have dropped a reader's next records",
+            )?;
+            self.roster.inherit(*id, now_ms);
+            reader.frames = [(log.between(reader.core.applied(), log.vdl), log.vdl)].into();
+            reader.reports.clear();
+        }
+        Ok(())
+    }
+
+    fn ship(&mut self, now_ms: u64) {
+        let frame = (self.log.between(self.streamed, self.log.vdl), self.log.vdl);
+        self.readers.values_mut().for_each(|reader| reader.frames.push_back(frame.clone()));
+        self.streamed = frame.1;
+        self.roster.on_streamed(floors_at(frame.1), frame.0.len() as u64);
+        for id in self.roster.overdue(now_ms) {
+            self.roster.remove(id);
+            self.readers.remove(&id);
+        }
+        self.log.read_floor = self.log.read_floor.max(self.roster.floors().read_point);
+    }
+
+    fn step_reader(&mut self, id: u64, now_ms: u64) -> Result<(), String> {
+        let reader = self.readers.entry(id).or_insert_with(|| {
+            self.roster.attach(id, now_ms);
+            let (pages, fetches, frames, reports, paused_until_ms) = Default::default();
+            Reader { core: ReaderCore::new(self.streamed), pages, fetches, frames, reports, paused_until_ms }
+        });
+        #[cfg(feature = "planted-bugs")]
+        reader.core.plant(self.wrong.planted);
+        let log = &self.log;
+        match self.rng.below(200) {
+            _ if now_ms < reader.paused_until_ms => {}
+            0 => reader.paused_until_ms = now_ms + self.rng.between(1, 2 * TIMEOUT_MS),
+            // A writer that is mistaken: it sends what is not durable, or leaves something out.
+            1..5 if log.last() > log.vdl => {
+                let after = reader.core.applied();
+                for frame in [(log.between(after, log.last()), log.vdl), (Vec::new(), log.last())] {
+                    ensure(!reader.take(&frame, log)?, "a wrong frame was accepted")?;
+                }
+            }
+            1..70 => {
+                let taken = reader.frames.pop_front().map(|frame| reader.take(&frame, log)).transpose()?;
+                ensure(taken != Some(false), "a good frame was refused")?;
+            }
+            70..130 => reader
+                .reports
+                .pop_front()
+                .into_iter()
+                .for_each(|floors| self.roster.on_report(id, floors, now_ms)),
+            _ => reader.turn(PageId::new(self.rng.next() % PAGES), log)?,
+        }
+        Ok(())
+    }
+}
+
+/// Runs a seed.
+///
+/// # Errors
+/// What a checker has found.
+pub fn run_readers(seed: u64, wrong: Wrong) -> Result<(), String> {
+    let (rng, roster) = (Rng::new(seed, 0), Roster::new(Floors::default(), TIMEOUT_MS, MAX_LAG_BYTES));
+    let mut world =
+        World { wrong, rng, roster, log: Log::default(), streamed: Lsn::ZERO, readers: BTreeMap::new() };
+    for now_ms in 0..STEPS {
+        match world.rng.next() % 400 {
+            0 => world.change_writer(now_ms)?,
+            1..40 => {
+                let first = world.rng.next() % PAGES;
+                for left in (0..world.rng.between(1, 3)).rev() {
+                    world.log.append(
+                        PageId::new((first + left) % PAGES),
+                        if left == 0 { RecordFlags::CPL } else { RecordFlags::NONE },
+                    );
+                }
+            }
+            40..60 => world.log.vdl = world.log.last(),
+            60..80 => world.ship(now_ms),
+            other => world.step_reader(other % 3, now_ms)?,
+        }
+    }
+    ensure(world.log.read_floor > Lsn::ZERO, "the floor has never moved")
+}
