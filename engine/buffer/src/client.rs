@@ -62,7 +62,7 @@ pub fn report(error: VolumeError) -> PgError {
         VolumeError::Unavailable(_) => (Severity::Fatal, code::CANNOT_CONNECT_NOW),
         VolumeError::Corrupt { .. } => (Severity::Error, code::DATA_CORRUPTED),
         VolumeError::ReadPointTooOld { .. } => (Severity::Error, code::SNAPSHOT_TOO_OLD),
-        VolumeError::OutOfSpace => (Severity::Error, code::DISK_FULL),
+        VolumeError::OutOfSpace | VolumeError::ZoneTooSmall => (Severity::Error, code::DISK_FULL),
         VolumeError::Metadata(_) => (Severity::Error, code::IO_ERROR),
     };
     PgError::report(severity, state, error.to_string())

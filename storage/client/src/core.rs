@@ -11,6 +11,7 @@ use redoubt_protocol::{
     WriterCore, WriterEvent,
 };
 
+use crate::confirmation::Confirmation;
 use crate::error::VolumeError;
 use crate::following::Fetches;
 use crate::membership::{Changes, Unreachable};
@@ -36,6 +37,7 @@ pub(crate) struct Core {
     pub(crate) metadata: Arc<dyn MetadataStore>,
     pub(crate) waiters: Waiters,
     pub(crate) reads: Reads,
+    pub(crate) confirmation: Confirmation,
     pub(crate) writing: Mutex<Writing>,
     /// Room may have become free for another mini-transaction.
     pub(crate) room: Condvar,
@@ -205,6 +207,7 @@ impl Core {
             metadata,
             waiters: Waiters::new(vdl),
             reads: Reads::default(),
+            confirmation: Confirmation::new(),
             writing: Mutex::new(writing),
             room: Condvar::new(),
             wanted: AtomicU64::new(u64::MAX),
@@ -333,11 +336,11 @@ impl Core {
             writing.announce = true;
         }
         // A newer writer has sealed a read quorum of every group, and a write quorum of the first.
-        let first = PgId::new(0);
+        let (first, request) = (PgId::new(0), self.confirmation.request());
         let segments: Vec<_> = writing.writer.segments(first).collect();
         let questions = segments.iter().filter_map(|view| {
             let to = Address { pg: first, segment: view.segment };
-            let question = AskStatus { to, request: RequestId::new(0) };
+            let question = AskStatus { to, request };
             Some((*writing.nodes.get(&view.segment)?, Message::AskStatus(question)))
         });
         let questions: Vec<_> = questions.collect();
@@ -396,6 +399,9 @@ impl Core {
         let before = (writing.writer.vdl(), writing.writer.unacked_bytes());
         for message in messages.drain(..) {
             writing.note_sound(&message);
+            if let Message::Status(status) = &message {
+                self.confirmation.note(status, &writing.writer);
+            }
             match writing.writer.on_message(&message) {
                 WriterEvent::Nothing | WriterEvent::VdlAdvanced => {}
                 WriterEvent::Wake(address) => {

@@ -37,6 +37,9 @@ pub enum VolumeError {
     /// The nodes have no room for another protection group.
     #[error("no space left for another protection group")]
     OutOfSpace,
+    /// A change of the nodes would leave a zone without room for its segments.
+    #[error("every zone needs two active nodes; add another first")]
+    ZoneTooSmall,
     /// The metadata store failed.
     #[error(transparent)]
     Metadata(#[from] MetadataError),

@@ -13,6 +13,7 @@ use redoubt_protocol::{
 use crate::core::{CREATE_REQUEST, Core};
 use crate::error::{MetadataError, VolumeError};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord, group_key};
+use crate::placement::Placement;
 
 /// How long nodes are waited for that have not answered, once a write quorum has.
 const STRAGGLERS: Duration = Duration::from_secs(2);
@@ -26,9 +27,10 @@ pub(crate) fn next_create_request() -> RequestId {
     RequestId::new(CREATE_REQUEST | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
 }
 
-/// A protection group to be made, one segment on every node.
+/// A protection group to be made.
 pub(crate) struct Plan {
     pub(crate) pg: PgId,
+    volume_epoch: VolumeEpoch,
     pub(crate) membership: Arc<Membership>,
 }
 
@@ -37,14 +39,14 @@ pub(crate) fn plan_group(
     metadata: &dyn MetadataStore,
     epoch: Option<VolumeEpoch>,
 ) -> Result<(Plan, VolumeRecord), VolumeError> {
-    let (mut record, revision) = read_volume(metadata)?;
-    if let Some(by) = epoch.and_then(|epoch| (record.volume_epoch > epoch).then_some(record.volume_epoch)) {
-        return Err(VolumeError::Fenced { by });
-    }
-    let first = record.next_segment;
-    record.next_segment += record.nodes.len() as u64;
-    metadata.compare_and_set(VOLUME_KEY, Some(revision), &record.encode())?;
-    let members = record.nodes.iter().zip(first..).map(|((node, zone), segment)| Member {
+    let nodes = Placement::read(metadata)?.for_new_group();
+    let record = change_volume(metadata, |record| {
+        record.next_segment += nodes.len() as u64;
+        let by = record.volume_epoch;
+        if epoch.is_some_and(|epoch| by > epoch) { Err(VolumeError::Fenced { by }) } else { Ok(()) }
+    })?;
+    let first = record.next_segment - nodes.len() as u64;
+    let members = nodes.iter().zip(first..).map(|((node, zone), segment)| Member {
         segment: SegmentId::new(segment),
         node: *node,
         zone: *zone,
@@ -52,7 +54,11 @@ pub(crate) fn plan_group(
     });
     let membership = Membership::uniform(MembershipEpoch::new(1), members.collect())
         .map_err(|error| MetadataError::Damaged(error.to_string()))?;
-    let plan = Plan { pg: PgId::new(record.groups), membership: Arc::new(membership) };
+    let plan = Plan {
+        pg: PgId::new(record.groups),
+        volume_epoch: record.volume_epoch,
+        membership: Arc::new(membership),
+    };
     Ok((plan, record))
 }
 
@@ -81,14 +87,30 @@ pub(crate) fn name_group(metadata: &dyn MetadataStore, plan: &Plan) -> Result<()
     let key = group_key(plan.pg.get());
     // A group that was planned earlier and not counted has left its name; its segments hold nothing.
     let before = metadata.read(&key)?.map(|revised| revised.revision);
+    // A deposed writer must not overwrite a group that the next one has made.
+    let is_ours = |record: &VolumeRecord| match record.volume_epoch {
+        by if by > plan.volume_epoch => Err(VolumeError::Fenced { by }),
+        _ if record.groups != plan.pg.get() => Err(MetadataError::Conflict.into()),
+        _ => Ok(()),
+    };
+    is_ours(&read_volume(metadata)?.0)?;
     metadata.compare_and_set(&key, before, &encode_membership(plan.pg, &plan.membership))?;
-    let (mut record, revision) = read_volume(metadata)?;
-    if record.groups != plan.pg.get() {
-        return Err(MetadataError::Conflict.into());
+    change_volume(metadata, |record| is_ours(record).map(|()| record.groups += 1)).map(drop)
+}
+
+/// Changes the volume's record, again if somebody else was faster. Returns it as it is afterwards.
+pub(crate) fn change_volume(
+    metadata: &dyn MetadataStore,
+    change: impl Fn(&mut VolumeRecord) -> Result<(), VolumeError>,
+) -> Result<VolumeRecord, VolumeError> {
+    loop {
+        let (mut record, revision) = read_volume(metadata)?;
+        change(&mut record)?;
+        match metadata.compare_and_set(VOLUME_KEY, Some(revision), &record.encode()) {
+            Err(MetadataError::Conflict) => {}
+            set => return Ok(set.map(|_| record)?),
+        }
     }
-    record.groups += 1;
-    metadata.compare_and_set(VOLUME_KEY, Some(revision), &record.encode())?;
-    Ok(())
 }
 
 /// The volume's record and its revision.
@@ -216,5 +238,47 @@ impl Core {
             }
             self.creation_answered.wait_until(&mut created, begun + patience);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::MemoryMetadata;
+    use redoubt_protocol::{NodeId, VolumeId, Zone};
+
+    fn volume() -> MemoryMetadata {
+        let (metadata, nodes) = (MemoryMetadata::default(), vec![(NodeId::new(1), Zone::new(0))]);
+        let (volume, volume_epoch) = (VolumeId::new([1; 16]), VolumeEpoch::new(1));
+        let record = VolumeRecord {
+            volume,
+            segment_pages: 8,
+            allocation_limit: 8,
+            volume_epoch,
+            next_segment: 1,
+            groups: 0,
+            nodes,
+        };
+        metadata.compare_and_set(VOLUME_KEY, None, &record.encode()).expect("set");
+        metadata
+    }
+
+    #[test]
+    fn a_change_that_is_overtaken_is_made_again() {
+        let metadata = volume();
+        let changed = change_volume(&metadata, |record| {
+            record.next_segment += 10;
+            if record.next_segment == 11 { plan_group(&metadata, None).map(drop) } else { Ok(()) }
+        });
+        assert_eq!(changed.map(|record| record.next_segment), Ok(12));
+    }
+
+    #[test]
+    fn a_late_plan_leaves_the_group_that_was_made_meanwhile() {
+        let metadata = volume();
+        let [(late, _), (made, _)] = [(); 2].map(|()| plan_group(&metadata, None).expect("planned"));
+        name_group(&metadata, &made).expect("named");
+        assert!(name_group(&metadata, &late).is_err());
+        assert_eq!(read_groups(&metadata, 1), Ok(vec![made.membership]));
     }
 }

@@ -5,6 +5,7 @@
 //! messages over a [`Transport`], wakes those who wait, and asks a second segment when the first is slow. It
 //! knows nothing of disks, and nothing of what the engine keeps in its pages. See this crate's README.
 
+mod confirmation;
 mod core;
 mod error;
 mod following;
@@ -12,6 +13,7 @@ mod growth;
 mod membership;
 mod metadata;
 mod opening;
+mod placement;
 mod read_only;
 mod reads;
 mod tail;
@@ -24,6 +26,7 @@ pub use following::{Follower, STRETCH_BYTES, Stretch};
 pub use membership::{ChangeStatus, ChangeStep};
 pub use metadata::{MemoryMetadata, MetadataStore, Revised};
 pub use opening::{Receiver, VolumeShape, WriterOptions};
+pub use placement::{Placement, SEGMENTS_PER_ZONE};
 pub use read_only::ReadOnlyVolume;
 pub use redoubt_protocol::{ReaderCore, StreamError};
 pub use transport::{Load, Transport};

@@ -1,4 +1,5 @@
-//! Replacing segments that their nodes have lost: the driver of the protocol's replacement machine.
+//! Replacing segments that their nodes have lost, or whose nodes are drained: the
+//! driver of the protocol's replacement machine.
 //!
 //! A thread of its own looks at an interval, because the steps wait for the metadata store and the way of the data must
 //! not. What a step was, and whether it came about, is in the machine; this only carries it out, once more at every
@@ -13,21 +14,27 @@ use parking_lot::Mutex;
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
     Address, CreateSegment, Member, Membership, Message, NewSegment, NodeId, Refusal, ReplacementCore,
-    ReplacementState, RequestId, SegmentId, SegmentView,
+    ReplacementState, RequestId, SegmentId, SegmentView, Zone,
 };
 
 use crate::core::{Core, Writing};
 use crate::error::{MetadataError, VolumeError};
-use crate::growth::{next_create_request, read_group, read_volume, write_group};
-use crate::metadata::{VOLUME_KEY, VolumeRecord};
+use crate::growth::{change_volume, next_create_request, read_group, read_volume, write_group};
+use crate::metadata::VolumeRecord;
+use crate::placement::Placement;
 
 /// How often it is looked whether there is something to do.
 const LOOK: Duration = Duration::from_millis(250);
+
+/// Segments that are moved at a time.
+const MOVES: usize = 4;
 
 /// Changes of membership under way, and what was said about those that cannot be made.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     under_way: Mutex<BTreeMap<PgId, Change>>,
+    /// The nodes that are to hold segments; all, until that has been read.
+    pub(crate) active: Mutex<Option<Vec<(NodeId, Zone)>>>,
     /// A failure of the metadata store was logged, and nothing has succeeded since.
     pub(crate) has_complained: AtomicBool,
 }
@@ -116,13 +123,14 @@ impl Core {
     /// Takes every change a step further, and begins those that are needed.
     fn look_after_members(&self) {
         let mut under_way = self.changes.under_way.lock();
+        let drained = self.drained_segments();
         let lost = self.writing.lock().lost_segments();
-        for address in &lost {
+        for address in lost.iter().chain(drained.iter().take(MOVES)) {
             match under_way.get_mut(&address.pg) {
                 // It was lost as well: the change goes back, and another one is begun.
                 Some(change) if change.core.joining() == address.segment => change.core.give_up(),
                 Some(_) => {}
-                None => match self.begin_change(*address) {
+                None => match self.begin_change(*address, drained.contains(address)) {
                     Ok(Some(change)) => {
                         under_way.insert(address.pg, change);
                     }
@@ -134,7 +142,7 @@ impl Core {
         for change in under_way.values_mut() {
             // The old one is back, with everything that it held.
             let leaving = Address { pg: change.core.pg(), segment: change.core.leaving() };
-            if self.writing.lock().is_ready(leaving) {
+            if self.writing.lock().is_ready(leaving) && !drained.contains(&leaving) {
                 change.core.give_up();
             }
         }
@@ -147,6 +155,29 @@ impl Core {
         });
     }
 
+    /// Those on nodes that are to hold none.
+    fn drained_segments(&self) -> Vec<Address> {
+        let Some(active) = self.changes.active.lock().clone() else { return Vec::new() };
+        let writer = &self.writing.lock().writer;
+        let mut drained = Vec::new();
+        for pg in (0..writer.group_count() as u32).map(PgId::new) {
+            let members = writer.membership(pg).into_iter().flat_map(|membership| membership.members());
+            let members = members.filter(|member| !active.contains(&(member.node, member.zone)));
+            drained.extend(members.map(|member| Address { pg, segment: member.segment }));
+        }
+        drained
+    }
+
+    /// The emptiest node of a zone that is reachable and has no segment of this group.
+    fn destination(&self, zone: Zone, membership: &Membership) -> Result<Option<NodeId>, VolumeError> {
+        let mut nodes = Placement::read(&*self.metadata)?.emptiest(zone).into_iter();
+        let writing = self.writing.lock();
+        Ok(nodes.find(|node| {
+            !writing.unreachable.contains(node)
+                && membership.members().iter().all(|member| member.node != *node)
+        }))
+    }
+
     /// Says once that the metadata store does not serve; it is tried again at every look.
     fn complain(&self, error: &VolumeError) {
         let said = self.changes.has_complained.swap(true, std::sync::atomic::Ordering::Relaxed);
@@ -156,28 +187,35 @@ impl Core {
         }
     }
 
-    /// Begins to replace a segment that its node does not know. Nothing when the metadata store names another
+    /// Begins to replace a segment, on another node if its own is drained. Nothing when the metadata store names another
     /// membership than this writer's: a writer that is over has named that one, and the next opening goes on with it.
-    fn begin_change(&self, lost: Address) -> Result<Option<Change>, VolumeError> {
+    fn begin_change(&self, lost: Address, is_drained: bool) -> Result<Option<Change>, VolumeError> {
         let stored = read_group(&*self.metadata, lost.pg.get())?;
         let Some(member) = stored.membership.member(lost.segment).copied() else { return Ok(None) };
         let known = self.writing.lock().writer.membership(lost.pg).map(|known| known.epoch());
         if known != Some(stored.membership.epoch()) {
             return Ok(None);
         }
+        let node =
+            if is_drained { self.destination(member.zone, &stored.membership)? } else { Some(member.node) };
+        let Some(node) = node else { return Ok(None) };
         let record = self.take_segment_number()?;
         let segment = SegmentId::new(record.next_segment - 1);
-        let joining = Member { segment, ..member };
+        let joining = Member { segment, node, ..member };
         let request = next_create_request();
         let new = NewSegment { volume: record.volume, segment_pages: record.segment_pages, request };
         let mut writing = self.writing.lock();
         // It may have been found in the meantime: a node that was starting, say.
-        if !writing.lost_segments().contains(&lost) {
+        if !is_drained && !writing.lost_segments().contains(&lost) {
             return Ok(None);
         }
         let begun = ReplacementCore::begin(&mut writing.writer, lost.pg, lost.segment, joining, new);
         drop(writing);
         match begun {
+            Ok(core) if is_drained => {
+                tracing::info!(pg = %lost.pg, from = %member.node, to = %node, "a segment is moved");
+                Ok(Some(Change { core, request, step: ChangeStep::Creating }))
+            }
             Ok(core) => {
                 tracing::warn!(
                     pg = %lost.pg, node = %member.node, leaving = %lost.segment, joining = %segment,
@@ -194,11 +232,7 @@ impl Core {
 
     /// Takes an identity that nobody had, and makes sure that this writer is still the newest.
     fn take_segment_number(&self) -> Result<VolumeRecord, VolumeError> {
-        let (mut record, revision) = read_volume(&*self.metadata)?;
-        self.check_newest(&record)?;
-        record.next_segment += 1;
-        self.metadata.compare_and_set(VOLUME_KEY, Some(revision), &record.encode())?;
-        Ok(record)
+        change_volume(&*self.metadata, |record| self.check_newest(record).map(|()| record.next_segment += 1))
     }
 
     fn check_newest(&self, record: &VolumeRecord) -> Result<(), VolumeError> {

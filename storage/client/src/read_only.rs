@@ -89,7 +89,10 @@ impl ReadOnlyVolume {
                     if begun.elapsed() < GIVE_UP_AFTER =>
                 {
                     std::thread::park_timeout(RETRY_AFTER.max(begun.elapsed() / 8));
-                    *self.layout.write() = Layout::read(&*self.metadata)?;
+                    // Without the metadata store the layout cannot have changed.
+                    if let Ok(layout) = Layout::read(&*self.metadata) {
+                        *self.layout.write() = layout;
+                    }
                 }
                 read => return read,
             }

@@ -234,6 +234,25 @@ impl Volume {
         self.core.page_count.load(Ordering::Acquire)
     }
 
+    /// For how long another writer may have had the volume. Over a network the nodes are asked four times a second.
+    pub fn unconfirmed_for(&self) -> std::time::Duration {
+        self.core.confirmation.age()
+    }
+
+    /// Asks them now.
+    pub fn ask_for_confirmation(&self) {
+        self.core.tick(false);
+    }
+
+    /// Reads which nodes are to hold segments, and moves those of all others from now on.
+    ///
+    /// # Errors
+    /// When the metadata store fails.
+    pub fn follow_placement(&self) -> Result<(), VolumeError> {
+        *self.core.changes.active.lock() = Some(crate::growth::read_volume(&*self.core.metadata)?.0.nodes);
+        Ok(())
+    }
+
     /// The writer's incarnation.
     pub fn volume_epoch(&self) -> VolumeEpoch {
         self.core.writing.lock().writer.volume_epoch()

@@ -1,7 +1,7 @@
 //! Where members can be reached.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::{fmt, io};
 
@@ -46,6 +46,11 @@ impl fmt::Display for NodeAddress {
 pub trait Addresses: Send + Sync {
     /// The node's address; nothing while it is not known.
     fn address(&self, node: NodeId) -> Option<NodeAddress>;
+
+    /// The address that an instance sends from. It is of the nodes' family.
+    fn source(&self) -> IpAddr {
+        Ipv4Addr::UNSPECIFIED.into()
+    }
 }
 
 /// Asks for addresses on a thread of its own, so that no commit waits for the metadata store. Clones share it.

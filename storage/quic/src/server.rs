@@ -147,7 +147,12 @@ impl Outbound for ShardServer {
     }
 
     fn peer(&self, node: NodeId, pg: PgId) -> Option<Origin> {
-        self.0.borrow().peers.iter().find(|peer| peer.node == node)?.link_for(pg)
+        let peers = &mut self.0.borrow_mut().peers;
+        if peers.iter().all(|peer| peer.node != node) {
+            // It has joined the cluster since this node started.
+            peers.push(Dialler::new(node));
+        }
+        peers.iter().find(|peer| peer.node == node)?.link_for(pg)
     }
 
     fn before_turn(&self, context: &mut Context<'_>) {

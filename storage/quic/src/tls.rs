@@ -72,15 +72,34 @@ pub struct Identity {
 /// # Errors
 /// When files exist already or cannot be written.
 pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> {
+    let key = new_authority_key()?;
+    fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
+    write_file(file(directory, AUTHORITY, "key"), &key, 0o600)?;
+    issue_under(directory, &key, members)
+}
+
+/// All that an authority is, as PEM.
+///
+/// # Errors
+/// When the system has no random numbers.
+pub fn new_authority_key() -> Result<String, QuicError> {
+    Ok(KeyPair::generate().map_err(certificates)?.serialize_pem())
+}
+
+/// As [`issue`], by an authority whose key is kept elsewhere.
+///
+/// # Errors
+/// As there, and when the key is none.
+pub fn issue_under(directory: &Path, authority_key: &str, members: &[MemberName]) -> Result<(), QuicError> {
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
     let failure = |error: rcgen::Error| QuicError::Certificates(error.to_string());
-    let key = KeyPair::generate().map_err(failure)?;
+    let key = KeyPair::from_pem(authority_key).map_err(failure)?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "redoubt cluster");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     let certificate = params.self_signed(&key).map_err(failure)?;
-    write_pair(directory, AUTHORITY, &certificate.pem(), &key.serialize_pem())?;
+    write_file(file(directory, AUTHORITY, "pem"), &certificate.pem(), 0o644)?;
     let authority = Issuer::new(params, key);
     for member in members {
         let name = member.to_string();
@@ -88,24 +107,21 @@ pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> 
         let mut params = CertificateParams::new(vec![name.clone()]).map_err(failure)?;
         params.distinguished_name.push(DnType::CommonName, &name);
         let certificate = params.signed_by(&key, &authority).map_err(failure)?;
-        write_pair(directory, &name, &certificate.pem(), &key.serialize_pem())?;
+        write_file(file(directory, &name, "pem"), &certificate.pem(), 0o644)?;
+        write_file(file(directory, &name, "key"), &key.serialize_pem(), 0o600)?;
     }
     File::open(directory)
         .and_then(|directory| directory.sync_all())
         .map_err(|source| QuicError::File { path: directory.to_owned(), source })
 }
 
-fn write_pair(directory: &Path, name: &str, certificate: &str, key: &str) -> Result<(), QuicError> {
-    for (kind, text, mode) in [("pem", certificate, 0o644), ("key", key, 0o600)] {
-        let path = file(directory, name, kind);
-        let mut options = OpenOptions::new();
-        let written = options.write(true).create_new(true).mode(mode).open(&path).and_then(|mut file| {
+fn write_file(path: PathBuf, text: &str, mode: u32) -> Result<(), QuicError> {
+    let written =
+        OpenOptions::new().write(true).create_new(true).mode(mode).open(&path).and_then(|mut file| {
             file.write_all(text.as_bytes())?;
             file.sync_all()
         });
-        written.map_err(|source| QuicError::File { path, source })?;
-    }
-    Ok(())
+    written.map_err(|source| QuicError::File { path, source })
 }
 
 fn file(directory: &Path, name: &str, kind: &str) -> PathBuf {
@@ -144,6 +160,14 @@ impl Identity {
 
     /// How this member dials others.
     pub(crate) fn client_config(&self) -> Result<QuicClientConfig, QuicError> {
+        self.tls_client_config()?.try_into().map_err(certificates)
+    }
+
+    /// The same over TCP.
+    ///
+    /// # Errors
+    /// When its certificate or key does not serve.
+    pub fn tls_client_config(&self) -> Result<rustls::ClientConfig, QuicError> {
         let mut config = rustls::ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(certificates)?
@@ -151,11 +175,19 @@ impl Identity {
             .with_client_auth_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificates)?;
         config.alpn_protocols = vec![ALPN.to_vec()];
-        QuicClientConfig::try_from(config).map_err(certificates)
+        Ok(config)
     }
 
     /// How this member is dialled: by members of the cluster only.
     pub(crate) fn server_config(&self) -> Result<QuicServerConfig, QuicError> {
+        self.tls_server_config()?.try_into().map_err(certificates)
+    }
+
+    /// The same over TCP.
+    ///
+    /// # Errors
+    /// When its certificate or key does not serve.
+    pub fn tls_server_config(&self) -> Result<rustls::ServerConfig, QuicError> {
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider())
             .build()
             .map_err(certificates)?;
@@ -168,7 +200,7 @@ impl Identity {
         config.alpn_protocols = vec![ALPN.to_vec()];
         // Nothing is sent before the handshake is complete: an append that is replayed would be one too many.
         config.max_early_data_size = 0;
-        QuicServerConfig::try_from(config).map_err(certificates)
+        Ok(config)
     }
 }
 
@@ -176,7 +208,12 @@ impl Identity {
 pub(crate) fn is_certified(connection: &quinn_proto::Connection, name: MemberName) -> bool {
     let identity = connection.crypto_session().peer_identity();
     let chain = identity.and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
-    let Some(certificate) = chain.as_ref().and_then(|chain| chain.first()) else { return false };
+    chain.is_some_and(|chain| names(&chain, name))
+}
+
+/// Whether a chain that has been verified is that of this member.
+pub fn names(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
+    let Some(certificate) = chain.first() else { return false };
     let text = name.to_string();
     let (Ok(certificate), Ok(name)) =
         (webpki::EndEntityCert::try_from(certificate), ServerName::try_from(text.as_str()))

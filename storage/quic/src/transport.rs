@@ -6,7 +6,6 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
@@ -80,7 +79,7 @@ impl QuicTransport {
         addresses: Arc<dyn Addresses>,
         receiver: &Receiver,
     ) -> Result<Arc<Self>, QuicError> {
-        let socket = Socket::bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+        let socket = Socket::bind((addresses.source(), 0).into())?;
         nodes.iter().for_each(|node| receiver.disconnected(*node));
         let connections = Mutex::new(Connections {
             endpoint: Endpoint::new(identity, &socket, None)?,
@@ -206,7 +205,8 @@ impl Shared {
 impl Connections {
     fn queue(&mut self, node: NodeId, message: Message) {
         let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.node == node) else {
-            return;
+            // It has joined the cluster since this transport started.
+            return self.nodes.push((Dialler::new(node), vec![message]));
         };
         let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(&link));
         match (link, &message) {

@@ -1,0 +1,112 @@
+//! Which nodes are to hold segments. The volume's record lists them; the writer moves segments off all others.
+
+use std::collections::BTreeMap;
+
+use redoubt_protocol::{NodeId, Zone};
+
+use crate::error::{MetadataError, VolumeError};
+use crate::growth::{change_volume, read_groups};
+use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
+
+/// Segments of a protection group in each zone.
+pub const SEGMENTS_PER_ZONE: usize = 2;
+
+/// Where segments are, and where they may go.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Placement {
+    /// The nodes that get segments.
+    pub nodes: Vec<(NodeId, Zone)>,
+    /// How many each node holds that holds any.
+    pub segments: BTreeMap<NodeId, usize>,
+}
+
+impl Placement {
+    /// Whether a volume has been made.
+    ///
+    /// # Errors
+    /// When the metadata store fails.
+    pub fn exists(metadata: &dyn MetadataStore) -> Result<bool, MetadataError> {
+        metadata
+            .read(VOLUME_KEY)?
+            .map_or(Ok(false), |stored| Ok(VolumeRecord::decode(&stored.value)?.groups > 0))
+    }
+
+    /// Empty while there is no volume.
+    ///
+    /// # Errors
+    /// When the metadata store fails.
+    pub fn read(metadata: &dyn MetadataStore) -> Result<Self, MetadataError> {
+        let Some(stored) = metadata.read(VOLUME_KEY)? else { return Ok(Self::default()) };
+        let (record, mut segments) = (VolumeRecord::decode(&stored.value)?, BTreeMap::new());
+        for member in read_groups(metadata, record.groups)?.iter().flat_map(|group| group.members()) {
+            *segments.entry(member.node).or_default() += 1;
+        }
+        Ok(Self { nodes: record.nodes, segments })
+    }
+
+    /// Lets a node get segments.
+    ///
+    /// # Errors
+    /// When the volume is not in its zone, or the metadata store fails.
+    pub fn add(metadata: &dyn MetadataStore, node: NodeId, zone: Zone) -> Result<(), VolumeError> {
+        Self::change(metadata, |nodes| {
+            nodes.retain(|(known, _)| *known != node);
+            nodes.push((node, zone));
+        })
+    }
+
+    /// Has the writer move a node's segments to others of its zone.
+    ///
+    /// # Errors
+    /// When too few would be left there, or the metadata store fails.
+    pub fn drain(metadata: &dyn MetadataStore, node: NodeId) -> Result<(), VolumeError> {
+        Self::change(metadata, |nodes| nodes.retain(|(known, _)| *known != node))
+    }
+
+    fn change(
+        metadata: &dyn MetadataStore,
+        change: impl Fn(&mut Vec<(NodeId, Zone)>),
+    ) -> Result<(), VolumeError> {
+        let checked = |VolumeRecord { nodes, .. }: &mut VolumeRecord| {
+            change(nodes);
+            let is_whole =
+                |zone| nodes.iter().filter(|(_, other)| other == zone).count() >= SEGMENTS_PER_ZONE;
+            if nodes.iter().all(|(_, zone)| is_whole(zone)) { Ok(()) } else { Err(VolumeError::ZoneTooSmall) }
+        };
+        change_volume(metadata, checked).map(drop)
+    }
+
+    /// The nodes of a zone, the emptiest first.
+    pub(crate) fn emptiest(&self, zone: Zone) -> Vec<NodeId> {
+        let mut nodes: Vec<_> =
+            self.nodes.iter().filter(|(_, of)| *of == zone).map(|(node, _)| *node).collect();
+        nodes.sort_by_key(|node| self.segments.get(node));
+        nodes
+    }
+
+    /// Where a new group goes.
+    pub(crate) fn for_new_group(&self) -> Vec<(NodeId, Zone)> {
+        let is_chosen = |(node, zone): &(NodeId, Zone)| {
+            self.emptiest(*zone).iter().take(SEGMENTS_PER_ZONE).any(|n| n == node)
+        };
+        self.nodes.iter().copied().filter(is_chosen).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_groups_go_to_the_emptiest_of_each_zone() {
+        let check = |held: &[(u16, usize)], expect: [u16; 4]| {
+            let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
+                .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
+            let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
+            let chosen = Placement { nodes: nodes.into(), segments }.for_new_group();
+            assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
+        };
+        check(&[], [1, 2, 3, 4]);
+        check(&[(1, 2), (2, 1), (3, 9)], [2, 3, 4, 5]);
+    }
+}
