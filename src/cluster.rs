@@ -4,6 +4,7 @@ mod addresses;
 mod feed;
 mod instance;
 mod link;
+pub(crate) mod machine;
 mod orders;
 mod replay;
 mod router;
@@ -25,8 +26,8 @@ pub(crate) const MAX_INSTANCES: u16 = 16;
 /// The number in `instance-N`, or in `N`.
 pub(crate) fn parse_instance(name: &str) -> Result<u16, String> {
     let number = name.strip_prefix("instance-").unwrap_or(name).parse().ok();
-    let number = number.filter(|number| (1..=MAX_INSTANCES).contains(number));
-    number.ok_or_else(|| format!("\"{name}\" is not one of instance-1 to instance-{MAX_INSTANCES}"))
+    let number = number.filter(|number| *number > 0);
+    number.ok_or_else(|| format!("\"{name}\" is not the name of an instance"))
 }
 
 /// The instances of a cluster that runs with readers.

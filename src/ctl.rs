@@ -38,6 +38,8 @@ enum What {
         #[arg(long, value_name = "INSTANCE", value_parser = cluster::parse_instance)]
         to: Option<u16>,
     },
+    /// Adds, drains and removes the storage nodes of a cluster on several machines.
+    Node(crate::draining::Arguments),
     /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
     Inspect(inspect::Arguments),
     /// The archive.
@@ -58,6 +60,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
         What::Failover { directory, to } => {
             format!("{} is the writer\n", cluster::failover(directory, *to)?.name())
         }
+        What::Node(arguments) => crate::draining::run(arguments).map_err(|error| error.to_string())?,
         What::Inspect(arguments) => inspect::run(arguments)?,
         What::Backup(arguments) => return backup::run(arguments).map_err(|error| error.to_string()),
         What::Snapshot(arguments) => return backup::snapshot(arguments).map_err(|error| error.to_string()),
@@ -130,6 +133,14 @@ pub(crate) fn status(directory: &Path) -> Result<Value, String> {
     let mode = Mode::of(directory).unwrap_or(Mode::Embedded);
     if directory::examine(directory, mode)? != Found::Cluster {
         return Err(format!("directory \"{}\" holds no cluster", directory.display()));
+    }
+    if let Some(machine) = crate::joining::Machine::read(directory)? {
+        let [writer, node] = [MemberName::Writer, MemberName::Node(NodeId::new(machine.id))]
+            .map(|member| control::ask(&directory.join(member.to_string())));
+        let instances = cluster::members(directory).unwrap_or_default();
+        return Ok(
+            json!({ "mode": "machine", "writer": writer, "instances": instances, "nodes": node.as_slice() }),
+        );
     }
     match mode {
         Mode::Embedded => {
@@ -206,7 +217,11 @@ fn table(status: &Value) -> String {
     };
     let writer = &status["writer"];
     if writer.is_null() {
-        out.push_str("writer      not running\n");
+        out.push_str(if status["mode"] == "machine" {
+            "writer      not here\n"
+        } else {
+            "writer      not running\n"
+        });
     } else {
         for (label, key) in [
             ("writer", "pid"),

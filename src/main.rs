@@ -9,8 +9,10 @@ mod config;
 mod control;
 mod ctl;
 mod directory;
+mod draining;
 mod group_commit;
 mod inspect;
+mod joining;
 mod members;
 mod metrics;
 mod node;
@@ -52,6 +54,9 @@ enum Command {
     Writer(WriterArguments),
     /// Adds a reader to a cluster that was started with --readers.
     Reader(cluster::ReaderArguments),
+    /// A cluster on several machines.
+    #[command(subcommand)]
+    Cluster(joining::Arguments),
     /// Shows what a cluster is doing.
     Ctl(ctl::Arguments),
     /// Makes a new data directory from an archive, as of any moment in it.
@@ -89,8 +94,8 @@ struct Start {
     #[arg(long, value_name = "N", default_value_t = 0, requires = "processes", conflicts_with_all = ["node", "writer"])]
     #[arg(value_parser = clap::value_parser!(u16).range(..i64::from(cluster::MAX_INSTANCES)))]
     readers: u16,
-    /// With --readers: a further port, which leads to these instances; may be given several times.
-    #[arg(long, value_name = "NAME:PORT=INSTANCE,...", requires = "readers")]
+    /// With --readers or --join: a further port, which leads to these instances; may be given several times.
+    #[arg(long, value_name = "NAME:PORT=INSTANCE,...")]
     endpoint: Vec<cluster::CustomEndpoint>,
     /// With --processes: starts this storage node again, in the foreground.
     #[arg(long, value_name = "N", requires = "processes", conflicts_with = "writer")]
@@ -98,17 +103,21 @@ struct Start {
     /// With --processes: starts the writer again, in the foreground.
     #[arg(long, requires = "processes")]
     writer: bool,
+    #[command(flatten)]
+    joining: joining::Joining,
 }
 
 /// Arguments of `redoubt node`.
-#[derive(Args)]
+#[derive(Args, Default)]
 struct NodeArguments {
     /// The cluster's directory.
     #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
     directory: PathBuf,
-    /// The node's number.
+    /// The node's number. One that joins is given the next.
     #[arg(long)]
-    id: u16,
+    id: Option<u16>,
+    #[command(flatten)]
+    joining: joining::Joining,
     /// Its availability zone; must be the one the cluster knows.
     #[arg(long)]
     zone: Option<char>,
@@ -137,6 +146,17 @@ struct WriterArguments {
     owned: bool,
 }
 
+fn start(start: &Start) -> Result<(), String> {
+    match start.joining.enter(&start.directory, joining::Part::Instance)? {
+        Some(machine) => processes::run_machine(start, &machine),
+        None if start.readers == 0 && !start.endpoint.is_empty() => {
+            Err("--endpoint needs --readers or --join".into())
+        }
+        None if start.processes => processes::run(start),
+        None => server::run(start),
+    }
+}
+
 fn main() -> ExitCode {
     redoubt_extensions::register();
     let arguments = Arguments::parse();
@@ -144,11 +164,11 @@ fn main() -> ExitCode {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(is_terminal).with_target(false).init();
     let done = match &arguments.command {
         Command::Start(start @ Start { print: Some(name), .. }) => settings::print(start, name),
-        Command::Start(start) if start.processes => processes::run(start),
-        Command::Start(start) => server::run(start),
+        Command::Start(arguments) => start(arguments),
         Command::Node(arguments) => node::run(arguments),
         Command::Writer(arguments) => writer::run(arguments),
         Command::Reader(arguments) => cluster::run_instance(arguments),
+        Command::Cluster(arguments) => joining::run(arguments).map_err(|error| error.to_string()),
         Command::Ctl(arguments) => ctl::run(arguments),
         Command::Restore(arguments) => restore::run(arguments),
         Command::Backtrack(arguments) => backtrack::run(arguments).map_err(|error| error.to_string()),

@@ -11,6 +11,7 @@
 //! DIR/router            with readers: the socket at which instances join
 //! ```
 
+use crate::joining::Machine;
 use redoubt_client::MetadataStore;
 use redoubt_embedded::SharedFileMetadata;
 use redoubt_io::{DirectoryLock, LockError};
@@ -18,6 +19,7 @@ use redoubt_protocol::{NodeId, Zone};
 use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, tls};
 use serde::{Deserialize, Serialize};
 use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -55,13 +57,15 @@ pub struct Cluster {
     directory: PathBuf,
     /// Its storage nodes.
     pub nodes: Vec<NodeEntry>,
+    /// Which member the directory is, if the others are on other machines.
+    pub(crate) machine: Option<Machine>,
 }
 
 impl Cluster {
     /// Makes the description, the certificates and the metadata store in a directory that is being initialised.
     /// What an earlier attempt left is removed.
     pub fn make(directory: &Path) -> Result<Self, String> {
-        let cluster = Self { directory: directory.to_path_buf(), nodes: default_nodes() };
+        let cluster = Self { directory: directory.to_path_buf(), nodes: default_nodes(), machine: None };
         let left = ["tls".into(), "meta".into(), "writer".into()];
         for name in left.into_iter().chain(cluster.nodes.iter().map(|node| format!("node-{}", node.id))) {
             let path = directory.join(name);
@@ -81,12 +85,16 @@ impl Cluster {
 
     /// Reads the description.
     pub fn read(directory: &Path) -> Result<Self, String> {
+        if let Some(machine) = Machine::read(directory)? {
+            let nodes = machine.registry(&machine.etcd()?)?.nodes;
+            return Ok(Self { directory: directory.to_path_buf(), nodes, machine: Some(machine) });
+        }
         let path = directory.join(CLUSTER_FILE);
         let text = fs::read_to_string(&path)
             .map_err(|error| format!("could not read \"{}\": {error}", path.display()))?;
         let nodes =
             serde_json::from_str(&text).map_err(|error| format!("\"{}\": {error}", path.display()))?;
-        Ok(Self { directory: directory.to_path_buf(), nodes })
+        Ok(Self { directory: directory.to_path_buf(), nodes, machine: None })
     }
 
     /// A node of the cluster.
@@ -114,16 +122,27 @@ impl Cluster {
         Identity::load(&self.tls_dir(), member).map_err(|error| error.to_string())
     }
 
+    /// Where the nodes listen.
+    pub fn endpoints(&self) -> Result<Arc<Endpoints>, String> {
+        let source = self.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address);
+        Ok(Arc::new(Endpoints(self.metadata()?, source)))
+    }
+
     /// The metadata store.
-    pub fn metadata(&self) -> Result<Arc<SharedFileMetadata>, String> {
+    pub fn metadata(&self) -> Result<Arc<dyn MetadataStore>, String> {
+        if let Some(machine) = &self.machine {
+            return Ok(Arc::new(machine.etcd()?));
+        }
         let path = self.directory.join("meta");
         let store = SharedFileMetadata::open(&path);
-        store.map(Arc::new).map_err(|error| format!("metadata in \"{}\": {error}", path.display()))
+        store
+            .map(|store| Arc::new(store) as _)
+            .map_err(|error| format!("metadata in \"{}\": {error}", path.display()))
     }
 }
 
 /// Where nodes listen, as they said when they started.
-pub struct Endpoints(pub Arc<SharedFileMetadata>);
+pub struct Endpoints(pub Arc<dyn MetadataStore>, IpAddr);
 
 fn endpoint_key(node: NodeId) -> String {
     format!("endpoint-{}", node.get())
@@ -141,6 +160,10 @@ impl Endpoints {
 }
 
 impl Addresses for Endpoints {
+    fn source(&self) -> IpAddr {
+        self.1
+    }
+
     fn address(&self, node: NodeId) -> Option<NodeAddress> {
         let stored = self.0.read(&endpoint_key(node)).ok()??;
         NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)

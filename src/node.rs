@@ -1,7 +1,8 @@
 //! `redoubt node`: one storage node in a process of its own.
 
 use crate::control::Control;
-use crate::members::{Cluster, Endpoints, MemberLock, NodeEntry};
+use crate::joining::Part;
+use crate::members::{Cluster, MemberLock, NodeEntry};
 use crate::{NodeArguments, directory, settings, signals};
 use redoubt_embedded::{ShardPlan, Shards};
 use redoubt_io::portable::PortableOptions;
@@ -15,9 +16,16 @@ use std::sync::Arc;
 
 /// Runs a node until it is told to stop. The error is the one line that the user sees.
 pub(crate) fn run(arguments: &NodeArguments) -> Result<(), String> {
+    let machine = arguments.joining.enter(&arguments.directory, Part::Node { zone: arguments.zone })?;
     directory::examine(&arguments.directory, directory::Mode::Processes)?;
     let cluster = Cluster::read(&arguments.directory)?;
-    let entry = cluster.node(arguments.id)?.clone();
+    let id = match (machine, arguments.id) {
+        (Some(machine), Some(id)) if id != machine.id => {
+            return Err(format!("this is node {}, not {id}", machine.id));
+        }
+        (machine, id) => id.or(machine.map(|machine| machine.id)).ok_or("--id or --join is needed")?,
+    };
+    let entry = cluster.node(id)?.clone();
     if let Some(zone) = arguments.zone.filter(|zone| *zone != entry.zone) {
         return Err(format!("node {} is in zone {}, not in {zone}", entry.id, entry.zone));
     }
@@ -55,7 +63,8 @@ pub(crate) fn start(
     let (node, member) = (entry.node(), MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
     let storage_error = |error: &dyn std::fmt::Display| format!("node {}: {error}", entry.id);
-    let listen = listen.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let own = cluster.machine.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |machine| machine.address);
+    let listen = listen.unwrap_or(SocketAddr::new(own, 0));
     // Nodes that are reached over the loopback interface are all on this machine.
     let is_alone = !listen.ip().is_loopback();
     let executors = settings::shards(settings, if is_alone { 1 } else { cluster.nodes.len() });
@@ -64,7 +73,7 @@ pub(crate) fn start(
             .map_err(|error| storage_error(&error))?;
     // New, or its disk was lost: whatever it held before, it holds no segment now, and gets new ones.
     let is_new = block_on(ShardIdentity::read(&storage)).map_err(|error| storage_error(&error))?.is_none();
-    let endpoints = Arc::new(Endpoints(cluster.metadata()?));
+    let endpoints = cluster.endpoints()?;
     let mut server =
         NodeServer::new(cluster.identity(member)?, listen, &cluster.node_ids(), Arc::clone(&endpoints) as _)
             .map_err(|error| storage_error(&error))?;

@@ -4,8 +4,9 @@
 //! It stays in the foreground, and stops everybody when it is told to stop. With readers it starts an instance again that has
 //! failed. Any other member may be killed and started again by hand; the log says how.
 
-use crate::cluster::{Router, RouterHandle};
+use crate::cluster::{self, Router, RouterHandle};
 use crate::directory::{self, Found, Mode};
+use crate::joining::Machine;
 use crate::members::{Cluster, NodeEntry};
 use crate::server;
 use crate::{NodeArguments, Start, WriterArguments, node, signals, writer};
@@ -29,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(50);
 pub(crate) fn run(start: &Start) -> Result<(), String> {
     if let Some(id) = start.node {
         let (directory, settings) = (start.directory.clone(), start.settings.clone());
-        let arguments = NodeArguments { directory, id, zone: None, listen: None, settings, owned: false };
+        let arguments = NodeArguments { directory, id: Some(id), settings, ..NodeArguments::default() };
         return node::run(&arguments);
     }
     if start.writer {
@@ -38,14 +39,23 @@ pub(crate) fn run(start: &Start) -> Result<(), String> {
     }
     let found = directory::examine(&start.directory, Mode::Processes)?;
     let settings = server::check_start(start, &found)?;
-    if start.readers == 0 && !start.endpoint.is_empty() {
-        return Err("--endpoint needs at least one reader".into());
-    }
     let router = (start.readers > 0).then(|| Router::bind(start, &settings)).transpose()?;
     let (cluster, _lock) = prepare(&start.directory, &found)?;
     let router = router.map(|router| router.spawn(&start.directory)).transpose();
     let router = router.map_err(|error| format!("could not start the router: {error}"))?;
     Members::start(start, &cluster, router)?.attend(start, &cluster)
+}
+
+/// Runs the router and the instance of one machine among several.
+pub(crate) fn run_machine(start: &Start, machine: &Machine) -> Result<(), String> {
+    if start.processes {
+        return Err("a directory that has joined a cluster is started without --processes".into());
+    }
+    let found = directory::examine(&start.directory, Mode::Processes)?;
+    let settings = server::check_start(start, &found)?;
+    let (cluster, _lock) = prepare(&start.directory, &found)?;
+    let router = cluster::machine::spawn(start, machine, &cluster.identity(MemberName::Writer)?, &settings);
+    Members::start(start, &cluster, Some(router.map_err(|error| error.to_string())?))?.attend(start, &cluster)
 }
 
 /// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
@@ -93,8 +103,9 @@ impl Members {
     fn start(start: &Start, cluster: &Cluster, router: Option<RouterHandle>) -> Result<Self, String> {
         let binary =
             std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
+        let id = cluster.machine.as_ref().map_or(1, |machine| machine.id);
         let first = match router {
-            Some(_) => (Owned::Instance(1), instance_line(start, 1)),
+            Some(_) => (Owned::Instance(id), instance_line(start, id)),
             None => (Owned::Member(MemberName::Writer), writer_line(start)),
         };
         let mut members = Self { binary, running: Vec::new(), router };
@@ -102,7 +113,7 @@ impl Members {
             .nodes
             .iter()
             .map(|entry| (Owned::Member(MemberName::Node(entry.node())), node_line(start, entry)));
-        for (member, line) in nodes.chain([first]) {
+        for (member, line) in nodes.filter(|_| cluster.machine.is_none()).chain([first]) {
             members.spawn(member, &line).inspect_err(|_| members.stop())?;
         }
         Ok(members)
@@ -132,7 +143,7 @@ impl Members {
         let writer_home = cluster.member_dir(MemberName::Writer);
         // Readers come when there is a volume.
         let mut due: Vec<_> = (2..=start.readers + 1).map(|id| (id, Instant::now())).collect();
-        let mut was_ready = false;
+        let mut was_ready = cluster.machine.is_some();
         loop {
             match reloads.recv_timeout(LOOK) {
                 Ok(()) if was_ready => self.reload(),

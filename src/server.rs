@@ -16,7 +16,6 @@ use redoubt_embedded::EmbeddedCluster;
 use redoubt_node::ShardHandle;
 use redoubt_page::Lsn;
 use redoubt_protocol::NodeId;
-use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Durability, Instance};
 use redoubt_wire::{DEFAULT_HBA_FILE, Door, Host, Listeners};
@@ -74,7 +73,7 @@ pub(crate) fn serve(
     home: &Path,
     open: impl FnOnce(&Found, &Settings) -> Result<Storage, String>,
 ) -> Result<(), String> {
-    let front = Front::bind(start, found, None)?;
+    let front = Front::bind(start, found, "", 0)?;
     let storage = open(found, &front.settings)?;
     let (volume, nodes) = (storage.volume.clone(), storage.nodes.clone());
     let engine = open_engine(&volume, &front.settings)?;
@@ -120,11 +119,16 @@ fn no_threads(error: std::io::Error) -> String {
 }
 
 impl Front {
-    /// `member` is the instance, in a cluster with readers.
-    pub(crate) fn bind(start: &Start, found: &Found, member: Option<&Member>) -> Result<Self, String> {
+    /// Only in a cluster with readers has the instance a name, and may its metrics be at a later port.
+    pub(crate) fn bind(
+        start: &Start,
+        found: &Found,
+        name: &str,
+        metrics_offset: u16,
+    ) -> Result<Self, String> {
         let started = Instant::now();
         let (mut settings, rules) = settings::load(start, found)?;
-        settings.set_fact(Parameter::InstanceName, &member.map(Member::name).unwrap_or_default());
+        settings.set_fact(Parameter::InstanceName, name);
         settings::warn_of_unknown(&settings);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -134,9 +138,7 @@ impl Front {
         let listeners = runtime.block_on(bind(&settings))?;
         let metrics = match settings.text(Parameter::MetricsAddress) {
             "" => None,
-            address => Some(
-                runtime.block_on(MetricsServer::bind(address, member.map_or(0, |member| member.id - 1)))?,
-            ),
+            address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset))?),
         };
         let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
         Ok(Self { settings, started, door, listeners, metrics, runtime })

@@ -1,11 +1,12 @@
 //! `redoubt writer`: the engine in a process of its own, over storage nodes that are reached by QUIC.
 
 use crate::directory::{self, Found, Mode};
-use crate::members::{Cluster, Endpoints, MemberLock};
+use crate::joining::Machine;
+use crate::members::{Cluster, MemberLock};
 use crate::server::{self, Storage};
 use crate::{Start, WriterArguments};
 use redoubt_client::{
-    MetadataStore, OpenError, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
+    MetadataStore, OpenError, Placement, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
 };
 use redoubt_embedded::random;
 use redoubt_page::Lsn;
@@ -25,7 +26,9 @@ pub(crate) fn run(arguments: &WriterArguments) -> Result<(), String> {
         let dir = arguments.start.directory.display();
         return Err(format!("directory \"{dir}\" holds no cluster; make one with redoubt start --processes"));
     }
-    if crate::cluster::members(&arguments.start.directory).is_some() {
+    if crate::cluster::members(&arguments.start.directory).is_some()
+        || Machine::read(&arguments.start.directory)?.is_some()
+    {
         return Err(
             "this cluster runs with readers and chooses its writer itself; see redoubt ctl failover".into()
         );
@@ -53,8 +56,8 @@ pub(crate) struct Nodes {
 impl Nodes {
     /// Every instance has the writer's certificate, for any may become the writer.
     pub(crate) fn dial(cluster: &Cluster) -> Result<Self, String> {
-        let (metadata, receiver) = (cluster.metadata()?, Receiver::new());
-        let addresses = Arc::new(Endpoints(Arc::clone(&metadata)));
+        let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
+        let metadata = addresses.0.clone();
         let identity = cluster.identity(MemberName::Writer)?;
         let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)
             .map_err(|error| error.to_string())?;
@@ -75,6 +78,13 @@ impl Nodes {
     ) -> Result<Storage, String> {
         let Self { cluster, receiver, .. } = self;
         let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
+        let (mut found, mut nodes) = (found, cluster.nodes.clone());
+        // A directory that has joined does not know whether any other has made the volume.
+        if let Some(machine) = &cluster.machine
+            && !Placement::exists(&*metadata).map_err(|error| error.to_string())?
+        {
+            (found, nodes) = (&Found::Unfinished, machine.registry(&*metadata)?.nodes);
+        }
         let options = WriterOptions::default();
         let volume = match found {
             Found::Cluster => Volume::open(options, metadata, Arc::clone(&transport) as _, receiver),
@@ -84,13 +94,13 @@ impl Nodes {
                     segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                     allocation_limit: LSN_ALLOCATION_LIMIT,
                     base_lsn,
-                    nodes: cluster.nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
+                    nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
                 };
                 Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, receiver)
             }
         };
         let volume = volume.map_err(|error: OpenError| error.to_string())?;
-        let zones = cluster.nodes.iter().map(|node| (node.node(), node.zone)).collect();
+        let zones = nodes.iter().map(|node| (node.node(), node.zone)).collect();
         let written = volume.clone();
         let stop = Box::new(move || {
             // Commits that were answered without waiting may still be behind a batch that is under way.

@@ -54,7 +54,11 @@ impl Message {
 impl RawClient {
     /// A connection that has said nothing yet.
     pub fn connect(port: u16) -> RawClient {
-        let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
+        RawClient::over(TcpStream::connect(("127.0.0.1", port)).expect("the server listens"))
+    }
+
+    /// The same over a socket that is connected.
+    pub fn over(stream: TcpStream) -> RawClient {
         stream.set_read_timeout(Some(ANSWER_LIMIT)).expect("a timeout");
         stream.set_write_timeout(Some(ANSWER_LIMIT)).expect("a timeout");
         stream.set_nodelay(true).expect("no delay");

@@ -47,10 +47,21 @@ pub fn psql_version() -> String {
 
 /// The path of pgbench: PostgreSQL's server package, unpacked privately.
 pub fn pgbench() -> PathBuf {
+    fetched("").join("pgbench")
+}
+
+/// The path of etcd: Debian's, unpacked privately.
+pub fn etcd() -> PathBuf {
+    static PATH: std::sync::LazyLock<PathBuf> =
+        std::sync::LazyLock::new(|| fetched("etcd").join("usr/bin/etcd"));
+    PATH.clone()
+}
+
+fn fetched(what: &str) -> PathBuf {
     let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fetch-postgresql");
-    let output = Command::new(tool).output().expect("bash runs");
+    let output = Command::new(tool).arg(what).output().expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Path::new(String::from_utf8_lossy(&output.stdout).trim()).join("pgbench")
+    String::from_utf8_lossy(&output.stdout).trim().into()
 }
 
 /// A running server. It is killed when dropped, if it is a process of its own.

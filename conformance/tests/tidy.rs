@@ -15,6 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("node", &["page", "protocol", "io"]),
     ("client", &["page", "protocol"]),
     ("embedded", &["page", "protocol", "io", "node", "client"]),
+    ("etcd", &["client"]),
     ("quic", &["page", "protocol", "io", "node", "client"]),
     ("archive", &["page", "io", "client"]),
     ("sim", &["page", "protocol", "io", "node"]),

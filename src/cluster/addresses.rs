@@ -1,8 +1,9 @@
 //! The ports that stay, and the clients that wait there for an instance.
 
-use crate::server;
+use super::MAX_INSTANCES;
+use crate::{Start, server};
 use redoubt_session::cluster::{Member, Role};
-use redoubt_session::settings::Settings;
+use redoubt_session::settings::{Parameter, Settings};
 use redoubt_wire::{SocketFile, bind_sockets};
 use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use std::collections::VecDeque;
@@ -44,7 +45,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    fn among(&self, serving: &[&Member]) -> Vec<u16> {
+    pub(super) fn among(&self, serving: &[&Member]) -> Vec<u16> {
         let is_wanted = |member: &Member| match self {
             Self::Writer => member.role == Role::Writer,
             Self::Readers => member.role == Role::Reader && member.lag_us <= MAX_LAG_US,
@@ -52,7 +53,12 @@ impl Target {
         };
         let found: Vec<u16> =
             serving.iter().filter(|member| is_wanted(member)).map(|member| member.id).collect();
-        if found.is_empty() && matches!(self, Self::Readers) { Self::Writer.among(serving) } else { found }
+        if !found.is_empty() || !matches!(self, Self::Readers) {
+            return found;
+        }
+        // Without a writer every reader falls behind.
+        let writer = Self::Writer.among(serving);
+        if writer.is_empty() { serving.iter().map(|member| member.id).collect() } else { writer }
     }
 }
 
@@ -66,7 +72,7 @@ pub(super) struct Waiting {
 
 pub(super) struct Address {
     name: String,
-    target: Target,
+    pub(super) target: Target,
     listeners: Vec<OwnedFd>,
     _files: Vec<SocketFile>,
     pub(super) waiting: VecDeque<Waiting>,
@@ -74,7 +80,31 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self, String> {
+    /// The cluster address first.
+    pub(super) fn bind_all(start: &Start, settings: &Settings) -> Result<Vec<Self>, String> {
+        let port = settings.int(Parameter::Port) as u16;
+        let last = port
+            .checked_add(1 + MAX_INSTANCES)
+            .ok_or("the port is too high to leave room for the instances' own")?;
+        let mut addresses = vec![
+            Self::bind("cluster", port, Target::Writer, settings)?,
+            Self::bind("reader", port + 1, Target::Readers, settings)?,
+        ];
+        for custom in &start.endpoint {
+            if (port..=last).contains(&custom.port) {
+                return Err(format!("{} address: ports {port} to {last} are the cluster's own", custom.name));
+            }
+            addresses.push(Self::bind(
+                &custom.name,
+                custom.port,
+                Target::Chosen(custom.instances.clone()),
+                settings,
+            )?);
+        }
+        Ok(addresses)
+    }
+
+    fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self, String> {
         let (tcp, unix) =
             bind_sockets(&server::listen_addresses(settings)?, &server::socket_directories(settings), port)
                 .map_err(|error| format!("{name} address: {error}"))?;
@@ -115,12 +145,16 @@ impl Address {
         while let Some(client) =
             self.waiting.pop_front_if(|client| client.since_ms < came_ms && client.instance.is_none())
         {
-            let refusal =
-                redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name));
-            // Closing a socket with unread bytes would reset it. A client that cannot be told has gone.
-            let _ = rustix::net::recv(&client.files[0], &mut [0; 8192], RecvFlags::DONTWAIT);
-            let _ = rustix::net::send(&client.files[0], &refusal, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+            self.refuse(&client.files[0]);
         }
+    }
+
+    pub(super) fn refuse(&self, socket: &OwnedFd) {
+        let refusal =
+            redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name));
+        // Closing a socket with unread bytes would reset it. A client that cannot be told has gone.
+        let _ = rustix::net::recv(socket, &mut [0; 8192], RecvFlags::DONTWAIT);
+        let _ = rustix::net::send(socket, &refusal, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
     }
 }
 
@@ -139,6 +173,7 @@ mod tests {
         check(Target::Writer, &[&reader], &[]);
         check(Target::Readers, &[&writer, &reader, &late], &[2]);
         check(Target::Readers, &[&writer, &late], &[1]);
+        check(Target::Readers, &[&late], &[3]);
         check(Target::Chosen(vec![1, 3]), &[&writer, &reader, &late], &[1, 3]);
         check(Target::Chosen(vec![3]), &[&writer, &reader], &[]);
     }

@@ -2,11 +2,11 @@
 //!
 //! A reader becomes the writer as it runs. Every other change of role is a new start of the same process.
 
-use super::feed::{self, Events, Log};
+use super::feed::{self, Log};
 use super::link::{Link, Order, Request};
-use super::orders::{self, Assignment};
+use super::orders::{self, Assignment, Lead};
 use super::replay::{self, Replay};
-use super::state::{End, State};
+use super::state::{End, READ_LEASE_MS, State};
 use super::stream;
 use super::volume::Leased;
 use crate::directory::{self, Found, Mode};
@@ -17,6 +17,7 @@ use crate::{Start, signals};
 use parking_lot::Mutex;
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
+use redoubt_client::Volume;
 use redoubt_error::PgError;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
@@ -28,6 +29,9 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
+
+/// A writer that no quorum of nodes has answered for so long lets another machine try.
+const CUT_OFF: Duration = Duration::from_secs(10);
 
 /// Arguments of `redoubt reader`.
 #[derive(clap::Args)]
@@ -78,7 +82,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
         ..Start::default()
     };
     let found = directory::examine(&start.directory, Mode::Processes)?;
-    let front = Front::bind(&start, &found, Some(&own))?;
+    let front =
+        Front::bind(&start, &found, &own.name(), if state.admission.is_alone { 0 } else { own.id - 1 })?;
     let cluster = Cluster::read(&start.directory)?;
     let nodes = Nodes::dial(&cluster)?;
     let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
@@ -89,6 +94,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
     let mut again = std::process::Command::new(binary);
     again.args(std::env::args_os().skip(1)).args(arguments.id.is_none().then(|| format!("--id={}", own.id)));
     Err(format!("could not start again: {}", again.exec()))
+}
+
+/// On several machines nodes are drained, and a writer may reach etcd but not them.
+fn watch_nodes(state: &State, volume: &Volume) -> Result<(), String> {
+    let begun = std::time::Instant::now();
+    while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF || state.status().members.len() < 2 {
+        let _reported_by_the_router = volume.follow_placement();
+        std::thread::park_timeout(CUT_OFF / 20);
+    }
+    Err("the storage nodes do not answer".into())
 }
 
 fn plain(error: PgError) -> String {
@@ -104,9 +119,7 @@ impl Run {
     ) -> Result<Server, String> {
         loop {
             let stream = match assignments.recv().map_err(|_| "the router has closed its link")? {
-                Assignment::Lead { readers, events } => {
-                    return self.start_as_writer(front, found, &readers, events);
-                }
+                Assignment::Lead(lead) => return self.start_as_writer(front, found, lead),
                 Assignment::Follow(stream) => stream,
             };
             // A writer that ends before it has answered is followed by another assignment.
@@ -134,18 +147,25 @@ impl Run {
         Ok(server)
     }
 
-    fn start_as_writer(
-        &self,
-        front: Front,
-        found: &Found,
-        readers: &[u64],
-        events: Events,
-    ) -> Result<Server, String> {
+    /// Fences the writer before. Nothing is written unless this instance is still the writer afterwards: one that was deposed
+    /// before it got here does not know its readers.
+    fn open(&self, found: &Found, lead: &Lead) -> Result<(Storage, Log), String> {
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO)?;
-        let log = Log::of(&storage.volume);
+        let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
+        if state.admission.is_alone {
+            volume.ask_for_confirmation();
+            self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume));
+        }
+        std::thread::sleep(Duration::from_millis(if lead.must_wait { READ_LEASE_MS } else { 0 }));
+        self.state.confirm_appointment()?;
+        Ok((storage, log))
+    }
+
+    fn start_as_writer(&self, front: Front, found: &Found, lead: Lead) -> Result<Server, String> {
+        let (storage, log) = self.open(found, &lead)?;
         self.state.written.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
-        feed::start(&self.state, log, engine.txns(), readers, events, &front.settings);
+        feed::start(&self.state, log, engine.txns(), &lead.readers, lead.events, &front.settings);
         server::prepare_catalogs(&self.start, found, Mode::Processes, &engine)?;
         let server = self.assemble(front, &engine, Catalog::new())?;
         self.write(storage, &engine, &server.instance)?;
@@ -160,19 +180,18 @@ impl Run {
         instance: &Arc<Instance>,
         assignments: &mpsc::Receiver<Assignment>,
     ) -> Result<(), String> {
-        let (readers, events) = loop {
+        let lead = loop {
             replay.follow(&stream, instance).map_err(plain)?;
             stream = match assignments.recv().map_err(|_| "the writer has dropped this reader")? {
                 Assignment::Follow(stream) => stream,
-                Assignment::Lead { readers, events } => break (readers, events),
+                Assignment::Lead(lead) => break lead,
             };
             replay::hello(&stream, Some(self.state.vdl()));
         };
         let begun_ms = self.state.now_ms();
-        let storage = self.nodes.open(&Found::Cluster, None, Lsn::ZERO)?;
-        let log = Log::of(&storage.volume);
+        let (storage, log) = self.open(&Found::Cluster, &lead)?;
         replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at).map_err(plain)?;
-        feed::start(&self.state, log, replay.engine.txns(), &readers, events, &instance.settings());
+        feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
         self.state.written.get_or_init(|| storage.volume.clone());
         replay.engine.promote().map_err(plain)?;
         self.write(storage, &replay.engine, instance)?;

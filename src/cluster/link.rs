@@ -1,6 +1,8 @@
 //! What instances and the router say to each other: JSON in the packets of a Unix-domain socket, with open files attached.
 
+use crate::Start;
 use redoubt_session::cluster::Member;
+use redoubt_session::settings::{Parameter, Settings};
 use rustix::io::retry_on_intr;
 use rustix::net::{
     self, AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -56,7 +58,7 @@ pub(super) enum Request {
 pub(super) enum Order {
     Admitted(Admission),
     Refused(String),
-    /// The lease runs from the heartbeat that was sent then.
+    /// It was still the writer when the heartbeat that was sent then arrived.
     Renewed {
         sent_ms: u64,
     },
@@ -64,6 +66,8 @@ pub(super) enum Order {
     /// Become the writer of these readers.
     Lead {
         readers: Vec<u64>,
+        /// The writer before may still answer from its cache.
+        must_wait: bool,
     },
     /// With the reader's end of a new stream.
     Follow,
@@ -79,7 +83,9 @@ pub(super) enum Order {
     /// There are clients. They are handed over only after the answer, so that an instance that hangs gets none.
     Offer,
     /// With a client's socket, and the description of its session if it has one.
-    Client,
+    Client {
+        ends: Option<redoubt_wire::Ends>,
+    },
     Cancel {
         pid: i32,
         secret: i32,
@@ -93,11 +99,23 @@ pub(super) enum Order {
 pub(super) struct Admission {
     pub(super) id: u16,
     pub(super) run: u64,
-    pub(super) cluster_port: u16,
+    /// Its own.
+    pub(super) port: u16,
+    /// The others are on other machines.
+    pub(super) is_alone: bool,
     pub(super) lease_ms: u64,
     pub(super) listen: Vec<IpAddr>,
     pub(super) settings: Vec<String>,
     pub(super) segment_pages: Option<u64>,
+}
+
+impl Admission {
+    pub(super) fn of(start: &Start, settings: &Settings) -> Self {
+        let (port, lease_ms) =
+            (settings.int(Parameter::Port) as u16, settings.int(Parameter::WriterLease) as u64);
+        let Start { listen, settings, segment_pages, .. } = start.clone();
+        Self { port, lease_ms, listen, settings, segment_pages, ..Self::default() }
+    }
 }
 
 /// One end of a connection to the router.

@@ -3,16 +3,28 @@
 use super::feed::{Event, Events};
 use super::link::{Order, Request};
 use super::state::{End, State};
+use redoubt_wire::Ends;
 use std::io::{self, Read, Seek, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
+
+/// How long an instance that has failed may take to end its sessions. Some may wait for storage that does not answer.
+const ENDING: std::time::Duration = std::time::Duration::from_secs(25);
 
 /// The role that the instance is to take next.
 pub(super) enum Assignment {
     Follow(Arc<UnixStream>),
-    Lead { readers: Vec<u64>, events: Events },
+    Lead(Lead),
+}
+
+/// [`Order::Lead`], and what arrives for the feed from then on.
+pub(super) struct Lead {
+    pub(super) readers: Vec<u64>,
+    pub(super) must_wait: bool,
+    pub(super) events: Events,
 }
 
 /// Obeys the router from now on. The assignments end when the link does.
@@ -20,13 +32,16 @@ pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
     let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
     let (beating, admitting, listening) = (state.clone(), state.clone(), state.clone());
     state.spawn("redoubt-lease", move || {
-        loop {
+        while !matches!(*beating.end.borrow(), Some(End::Failed(_))) {
             beating.heartbeat();
             std::thread::park_timeout(beating.heartbeat_interval());
         }
+        std::thread::sleep(ENDING);
+        tracing::error!(reason = ?*beating.end.borrow(), "this instance has failed and did not start again in time");
+        std::process::exit(1)
     });
     state.spawn("redoubt-clients", move || {
-        clients.into_iter().for_each(|files| take_client(&admitting, files));
+        clients.into_iter().for_each(|(files, ends)| take_client(&admitting, files, ends));
         Ok(())
     });
     state.spawn("redoubt-orders", move || listen(&listening, &assign, &admit));
@@ -36,7 +51,7 @@ pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
 fn listen(
     state: &State,
     assign: &mpsc::Sender<Assignment>,
-    admit: &mpsc::Sender<Vec<OwnedFd>>,
+    admit: &mpsc::Sender<(Vec<OwnedFd>, Option<Ends>)>,
 ) -> Result<(), String> {
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
@@ -47,13 +62,12 @@ fn listen(
         let mut stream = || files.pop().map(UnixStream::from).ok_or("a stream could not be received");
         let instance = state.server.get().map(|(instance, _)| instance);
         match order {
-            Order::Renewed { sent_ms } => state.renew_lease(sent_ms),
+            Order::Renewed { sent_ms } => state.renewed_ms.store(sent_ms, Ordering::Release),
             Order::Members(members) => state.update(|status| status.members = members),
-            Order::Lead { readers } => {
+            Order::Lead { readers, must_wait } => {
                 followed.change(None);
-                state.heartbeat();
                 let events = events.take().ok_or("it was appointed twice")?;
-                drop(assign.send(Assignment::Lead { readers, events }));
+                drop(assign.send(Assignment::Lead(Lead { readers, must_wait, events })));
             }
             Order::Follow => {
                 let stream = Arc::new(stream()?);
@@ -64,7 +78,7 @@ fn listen(
             Order::Release { reader } => drop(feed.send(Event::Released(reader))),
             Order::StepDown => state.finish(End::StepDown),
             Order::Offer => state.tell_router(&Request::Ready),
-            Order::Client => drop(admit.send(files)),
+            Order::Client { ends } => drop(admit.send((files, ends))),
             Order::Cancel { pid, secret } => {
                 instance.into_iter().for_each(|instance| instance.cancel_here(pid, secret))
             }
@@ -91,22 +105,29 @@ impl Drop for Followed {
     }
 }
 
-fn take_client(state: &State, files: Vec<OwnedFd>) {
+fn take_client(state: &State, files: Vec<OwnedFd>, ends: Option<Ends>) {
     let mut files = files.into_iter();
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
-    let Some(file) = files.next() else { return host.receive(Ok(socket)) };
-    let mut session = Vec::new();
-    if let Err(error) =
-        std::fs::File::from(file).read_to_end(&mut session).and_then(|_| host.resume(socket, &session))
-    {
+    let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
+    if let Err(error) = contents_of(file).and_then(|session| host.resume(socket, &session)) {
         tracing::warn!(%error, "a session of the writer before could not be continued");
     }
 }
 
 /// Gives a session to the router, for the next writer.
 pub(super) fn give_client(state: &State, socket: OwnedFd, session: &[u8]) -> io::Result<()> {
+    state.link.send(&Request::Session, &[socket, file_of(session)?])
+}
+
+/// A session's description may be longer than a packet, so it travels as a file in memory.
+pub(super) fn file_of(session: &[u8]) -> io::Result<OwnedFd> {
     let mut file = std::fs::File::from(rustix::fs::memfd_create("session", rustix::fs::MemfdFlags::CLOEXEC)?);
     file.write_all(session)?;
     file.rewind()?;
-    state.link.send(&Request::Session, &[socket, file.into()])
+    Ok(file.into())
+}
+
+pub(super) fn contents_of(file: OwnedFd) -> io::Result<Vec<u8>> {
+    let mut session = Vec::new();
+    std::fs::File::from(file).read_to_end(&mut session).map(|_| session)
 }

@@ -126,7 +126,8 @@ impl Replay {
         }
         self.state.update(|status| {
             self.state.visible.store(vdl.get(), Ordering::Release);
-            status.own.lag_us = now_us().abs_diff(sent_us);
+            status.own.at_us = now_us();
+            status.own.lag_us = status.own.at_us.abs_diff(sent_us);
             status.last_commit_us = outcomes.commit_time_us.or(status.last_commit_us);
         });
         Ok(())

@@ -2,7 +2,7 @@
 //! accepted socket to an instance. No byte of a session passes through it, and it never waits for an instance.
 
 use super::MAX_INSTANCES;
-use super::addresses::{Address, Target, Waiting};
+use super::addresses::{Address, Waiting};
 use super::link::{Admission, Link, Order, Request};
 use crate::Start;
 use redoubt_page::Lsn;
@@ -37,10 +37,10 @@ struct Peer {
 }
 
 #[derive(Default)]
-struct Wishes {
-    reload: AtomicBool,
-    wind_down: AtomicBool,
-    end: AtomicBool,
+pub(super) struct Wishes {
+    pub(super) reload: AtomicBool,
+    pub(super) wind_down: AtomicBool,
+    pub(super) end: AtomicBool,
 }
 
 /// See the module.
@@ -65,6 +65,10 @@ pub(crate) struct Router {
 pub(crate) struct RouterHandle(Arc<Wishes>, Option<JoinHandle<()>>);
 
 impl RouterHandle {
+    pub(super) fn new(wishes: Arc<Wishes>, thread: JoinHandle<()>) -> Self {
+        Self(wishes, Some(thread))
+    }
+
     /// Has all instances read the configuration again.
     pub(crate) fn reload(&self) {
         self.0.reload.store(true, Ordering::SeqCst);
@@ -86,43 +90,15 @@ impl Drop for RouterHandle {
 impl Router {
     /// Takes the addresses. Touches nothing in the directory.
     pub(crate) fn bind(start: &Start, settings: &Settings) -> Result<Self, String> {
-        let port = settings.int(Parameter::Port) as u16;
-        let last = port
-            .checked_add(1 + MAX_INSTANCES)
-            .ok_or("the port is too high to leave room for the instances' own")?;
-        let mut addresses = vec![
-            Address::bind("cluster", port, Target::Writer, settings)?,
-            Address::bind("reader", port + 1, Target::Readers, settings)?,
-        ];
-        for custom in &start.endpoint {
-            if (port..=last).contains(&custom.port) {
-                return Err(format!("{} address: ports {port} to {last} are the cluster's own", custom.name));
-            }
-            addresses.push(Address::bind(
-                &custom.name,
-                custom.port,
-                Target::Chosen(custom.instances.clone()),
-                settings,
-            )?);
-        }
-        let lease_ms = settings.int(Parameter::WriterLease) as u64;
-        let Start { listen, settings: given, segment_pages, .. } = start.clone();
+        let admission = Admission::of(start, settings);
         Ok(Self {
-            addresses,
+            addresses: Address::bind_all(start, settings)?,
             peers: BTreeMap::new(),
             last_peer: 0,
-            lease: LeaseCore::new(lease_ms),
+            lease: LeaseCore::new(admission.lease_ms),
             term: 0,
             is_stepping_down: false,
-            admission: Admission {
-                id: 0,
-                run: 0,
-                cluster_port: port,
-                lease_ms,
-                listen,
-                settings: given,
-                segment_pages,
-            },
+            admission,
             owned: start.readers + 1,
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
             now_ms: 0,
@@ -139,7 +115,7 @@ impl Router {
                 self.route();
             }
         })?;
-        Ok(RouterHandle(wishes, Some(thread)))
+        Ok(RouterHandle::new(wishes, thread))
     }
 
     /// Waits for something to happen, and takes one message of each peer.
@@ -201,14 +177,17 @@ impl Router {
             return Err("the cluster is stopping".into());
         }
         let unused = || (self.owned + 1..=MAX_INSTANCES).find(|id| self.find(*id).is_none());
-        let id = id.or_else(unused).ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?;
+        let id = id
+            .or_else(unused)
+            .filter(|id| *id <= MAX_INSTANCES)
+            .ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?;
         let member = Member { id, run: key, ..Member::default() };
         if self.find(id).is_some() {
             return Err(format!("{} is running already", member.name()));
         }
         self.lease.on_joined(id, self.now_ms);
         self.peers.entry(key).and_modify(|peer| peer.member = Some(member));
-        Ok(Admission { id, run: key, ..self.admission.clone() })
+        Ok(Admission { id, run: key, port: self.admission.port + 1 + id, ..self.admission.clone() })
     }
 
     fn on_heartbeat(&mut self, key: u64, sent_ms: u64, said: Member) {
@@ -302,7 +281,11 @@ impl Router {
         (self.term, self.is_stepping_down) = (self.term + 1, false);
         let writer = self.find(writer).expect("candidates are peers");
         let readers = self.peers.iter().filter(|(key, peer)| **key != writer && peer.fed_in_term > 0);
-        if !self.tell(writer, &Order::Lead { readers: readers.map(|(key, _)| *key).collect() }, &[]) {
+        if !self.tell(
+            writer,
+            &Order::Lead { readers: readers.map(|(key, _)| *key).collect(), must_wait: false },
+            &[],
+        ) {
             self.remove(writer);
         }
     }
@@ -336,7 +319,7 @@ impl Router {
             address.waiting.retain(|client| {
                 let is_taken = room > 0
                     && client.instance == Some(member.id)
-                    && link.send(&Order::Client, &client.files).is_ok();
+                    && link.send(&Order::Client { ends: None }, &client.files).is_ok();
                 room -= usize::from(is_taken);
                 !is_taken
             });

@@ -16,6 +16,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
+/// On several machines a writer answers for so long after the nodes last confirmed its epoch. The same for all of them.
+pub(super) const READ_LEASE_MS: u64 = 1000;
+/// A reader that has shown no frame for so long counts that time as its lag.
+const SILENCE_US: u64 = 1_000_000;
+
 /// Why an instance ends its sessions and starts again.
 #[derive(Clone, Debug)]
 pub(super) enum End {
@@ -29,7 +34,8 @@ pub(super) struct State {
     pub(super) admission: Admission,
     pub(super) link: Link,
     started: Instant,
-    lease_until_ms: AtomicU64,
+    /// When the last heartbeat was sent that found it the writer.
+    pub(super) renewed_ms: AtomicU64,
     /// What snapshots see while it is a reader.
     pub(super) visible: AtomicU64,
     /// The volume, once it is the writer.
@@ -49,13 +55,13 @@ pub(super) struct State {
 
 impl State {
     pub(super) fn new(link: Link, admission: Admission) -> Arc<Self> {
-        let (id, port) = (admission.id, admission.cluster_port + 1 + admission.id);
+        let (id, port) = (admission.id, admission.port);
         let own = Member { id, run: admission.run, pid: std::process::id(), port, ..Member::default() };
         Arc::new(Self {
             admission,
             link,
             started: Instant::now(),
-            lease_until_ms: AtomicU64::default(),
+            renewed_ms: AtomicU64::default(),
             visible: AtomicU64::default(),
             written: Arc::default(),
             server: OnceLock::new(),
@@ -77,12 +83,31 @@ impl State {
         self.written.get().map_or_else(|| Lsn::new(self.visible.load(Ordering::Acquire)), Volume::vdl)
     }
 
+    /// On several machines it is the nodes' word that counts, so that etcd may be down.
     pub(super) fn has_lease(&self) -> bool {
-        self.now_ms() < self.lease_until_ms.load(Ordering::Acquire)
+        match self.written.get() {
+            Some(volume) if self.admission.is_alone => {
+                volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
+            }
+            _ => {
+                self.now_ms()
+                    < self.renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.admission.lease_ms)
+            }
+        }
     }
 
-    pub(super) fn renew_lease(&self, sent_ms: u64) {
-        self.lease_until_ms.fetch_max(sent_ms + usable_lease_ms(self.admission.lease_ms), Ordering::AcqRel);
+    /// Waits for the router's word that it is still the writer now.
+    pub(super) fn confirm_appointment(&self) -> Result<(), String> {
+        let (asked_ms, mut pause) = (self.now_ms(), Duration::from_millis(1));
+        while self.renewed_ms.load(Ordering::Acquire) <= asked_ms {
+            if self.end.borrow().is_some() {
+                return Err("another instance was appointed meanwhile".into());
+            }
+            self.heartbeat();
+            std::thread::park_timeout(pause);
+            pause = self.heartbeat_interval().min(pause * 3 / 2);
+        }
+        Ok(())
     }
 
     pub(super) fn heartbeat_interval(&self) -> Duration {
@@ -98,17 +123,23 @@ impl State {
     fn own(&self, status: &ClusterStatus) -> Member {
         let (lsn, at_us) = (self.vdl().get(), now_us());
         let unapplied = status.receiver.as_ref().filter(|receiver| receiver.received_lsn > lsn);
+        let silence_us = at_us.abs_diff(status.own.at_us);
+        let lag_us = if status.own.role == Role::Reader && silence_us > SILENCE_US {
+            silence_us
+        } else {
+            status.own.lag_us
+        };
         Member {
             lsn,
             at_us,
-            lag_us: unapplied.map_or(status.own.lag_us, |receiver| at_us.abs_diff(receiver.sent_us)),
+            lag_us: unapplied.map_or(lag_us, |receiver| at_us.abs_diff(receiver.sent_us)),
             connections: self.server.get().map_or(0, |(instance, _)| instance.session_count()),
             ..status.own
         }
     }
 
     pub(super) fn take_role(&self, role: Role) {
-        self.update(|status| (status.own.role, status.own.lag_us) = (role, 0));
+        self.update(|status| status.own = Member { role, lag_us: 0, at_us: now_us(), ..status.own });
         self.heartbeat();
     }
 

@@ -23,6 +23,6 @@ pub use door::{Door, Rules};
 pub use encode::{Drain, Output, Receive};
 pub use entry::unavailable;
 pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
-pub use listener::{Host, Listeners};
+pub use listener::{Ends, Host, Listeners, ends_of};
 pub use tls::Tls;
 pub use workers::Workers;

@@ -10,7 +10,7 @@ use crate::socket::Socket;
 use crate::workers::{Spawner, Workers};
 use redoubt_session::{Instance, Session};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl Host {
         let (Luggage { session, input }, ticket) = (Luggage::decode(description)?, self.handover.ticket());
         let session = Session::resume(&self.instance, session).map_err(io::Error::other)?;
         let _context = self.spawner.enter();
-        let (socket, _) = register(socket)?;
+        let (socket, _) = register(socket, None)?;
         socket.serves(&session);
         let (lookout, instance) = (socket.lookout(), self.instance.clone());
         let mut connection = Connection::new(socket.clone(), input[..].into(), session, instance, ticket);
@@ -87,10 +87,10 @@ impl Host {
         Ok(())
     }
 
-    /// Serves a socket on the workers.
-    pub fn receive(&self, accepted: io::Result<OwnedFd>) {
+    /// Serves a socket on the workers. `carried` is the connection that it stands for, if another machine has accepted that.
+    pub fn receive(&self, accepted: io::Result<OwnedFd>, carried: Option<Ends>) {
         let _context = self.spawner.enter();
-        match accepted.and_then(register) {
+        match accepted.and_then(|socket| register(socket, carried)) {
             Ok((socket, origin)) => {
                 let lookout = socket.lookout();
                 self.spawner.spawn(
@@ -105,23 +105,36 @@ impl Host {
     }
 }
 
+/// The client's and the server's address of a TCP connection.
+pub type Ends = (SocketAddr, SocketAddr);
+
+/// Nothing for a Unix-domain socket.
+pub fn ends_of(socket: &OwnedFd) -> io::Result<Option<Ends>> {
+    let socket = socket2::SockRef::from(socket);
+    Ok(socket.peer_addr()?.as_socket().zip(socket.local_addr()?.as_socket()))
+}
+
 /// Gives a socket to the current reactor.
-fn register(accepted: OwnedFd) -> io::Result<(Socket, Origin)> {
-    let socket = socket2::Socket::from(accepted);
+fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Origin)> {
+    let (own, socket) = (ends_of(&accepted)?, socket2::Socket::from(accepted));
+    let origin = own.or(carried).map_or(Origin::Local, |(client, server)| Origin::Host {
+        address: client.ip(),
+        port: client.port(),
+        tls: false,
+        accepted_on: Some(server),
+    });
     socket.set_nonblocking(true)?;
-    let Some(peer) = socket.peer_addr()?.as_socket() else {
-        return Ok((Socket::new(UnixStream::from_std(socket.into())?), Origin::Local));
-    };
+    if own.is_none() {
+        return Ok((Socket::new(UnixStream::from_std(socket.into())?), origin));
+    }
     socket.set_tcp_nodelay(true)?;
-    let accepted_on = socket.local_addr()?.as_socket();
-    let origin = Origin::Host { address: peer.ip(), port: peer.port(), tls: false, accepted_on };
     Ok((Socket::new(TcpStream::from_std(socket.into())?), origin))
 }
 
 async fn accept_tcp(listener: TcpListener, host: Host) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => host.receive(stream.into_std().map(OwnedFd::from)),
+            Ok((stream, _)) => host.receive(stream.into_std().map(OwnedFd::from), None),
             Err(error) => pause_after(error).await,
         }
     }
@@ -130,7 +143,7 @@ async fn accept_tcp(listener: TcpListener, host: Host) {
 async fn accept_unix(listener: UnixListener, host: Host) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => host.receive(stream.into_std().map(OwnedFd::from)),
+            Ok((stream, _)) => host.receive(stream.into_std().map(OwnedFd::from), None),
             Err(error) => pause_after(error).await,
         }
     }

@@ -1,6 +1,6 @@
 //! Where the ports lead, and how clients and load balancers find a role.
 
-use crate::{Client, Cluster, WHO};
+use crate::{Client, Cluster, WHO, wait};
 use redoubt_conformance::members;
 use redoubt_conformance::raw_client::{RawClient, packet};
 use std::collections::BTreeSet;
@@ -59,9 +59,7 @@ fn roles_are_found_before_and_after_a_failover() {
     }
     cluster.writer().run("ALTER SYSTEM SET work_mem = '9MB'");
     Command::new("kill").args(["-HUP", &cluster.server.pid().to_string()]).status().expect("kill runs");
-    cluster.wait("all have reloaded", || {
-        [1, 2].map(|id| cluster.instance(id).run("SHOW work_mem")) == ["9MB"; 2]
-    });
+    wait("all have reloaded", || [1, 2].map(|id| cluster.instance(id).run("SHOW work_mem")) == ["9MB"; 2]);
 }
 
 #[test]
@@ -92,9 +90,9 @@ fn a_custom_endpoint_leads_to_its_instances_or_nowhere() {
     let port = cluster.server.port + 20;
     (0..3).for_each(|_| Client::connect(port).check(WHO, "instance-3|t"));
     members::signal(&cluster.server.dir, "instance-3", "-TERM");
-    cluster.wait("it has stopped", || cluster.with_role("reader").len() == 1);
+    wait("it has stopped", || cluster.with_role("reader").len() == 1);
     assert_eq!(
-        Client::connect_to(port, "postgres").err().as_deref(),
+        Client::connect_at(crate::local(port), "postgres").err().as_deref(),
         Some("57P03 no instance is available at the reports address")
     );
 }

@@ -1,6 +1,6 @@
 //! Changes of the writer: by its death, by its silence, and on request.
 
-use crate::{Cluster, WHO};
+use crate::{Cluster, WHO, wait};
 use redoubt_conformance::members;
 use redoubt_conformance::raw_client::packet;
 
@@ -50,7 +50,7 @@ fn a_deposed_writer_answers_nothing() {
     cluster.writer().run("CREATE TABLE t AS SELECT 1 AS n");
     let mut stale: Vec<_> = (0..20).map(|_| cluster.writer().after("TABLE t")).collect();
     let paused = cluster.pause("instance-1");
-    cluster.wait("its lease runs out", || cluster.instance(2).run(WHO) == "instance-2|f");
+    wait("its lease runs out", || cluster.instance(2).run(WHO) == "instance-2|f");
     cluster.writer().run("UPDATE t SET n = 2");
     stale.iter_mut().for_each(|client| client.send("TABLE t"));
     drop(paused);
@@ -97,7 +97,7 @@ fn sessions_move_in_a_switchover() {
         "postgres|f",
     );
     moving.send("SELECT pg_sleep(100)");
-    cluster.wait("it sleeps", || {
+    wait("it sleeps", || {
         busy.run("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'") == "1"
     });
     crate::RawClient::connect(cluster.server.port).send_bytes(&packet(80_877_102, &moving.cancel_key));

@@ -3,7 +3,8 @@
 //!
 //! `REDOUBT_FAILOVERS` is how often each accident happens (`make failover`).
 
-use crate::{Client, Cluster};
+use crate::{Client, Cluster, local, wait};
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 const LISTS: usize = 4;
 /// Lists are cut to so many elements, so that vacuum has work and a look stays short.
 const KEPT: u64 = 300;
-const SCHEMA: &str =
+pub const SCHEMA: &str =
     "CREATE TABLE lists (list int, n bigint, pad text DEFAULT repeat('x', 900), PRIMARY KEY (list, n));
                       CREATE TABLE register AS SELECT 0::bigint AS total";
 const LOOK: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
@@ -22,7 +23,7 @@ const LOOK: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ;
 type Lengths = [u64; LISTS];
 
 #[derive(Default)]
-struct History {
+pub struct History {
     acknowledged: [AtomicU64; LISTS],
     seen: Mutex<Vec<Lengths>>,
     /// The last acknowledgement, and the longest time without one since this was last taken.
@@ -45,15 +46,18 @@ impl History {
     }
 
     /// Repeats a step, with a new session whenever an accident has ended the last.
-    fn repeat(&self, port: u16, step: impl Fn(&mut Client) -> Result<(), String>) {
+    fn repeat(&self, address: SocketAddr, step: impl Fn(&mut Client) -> Result<(), String>) {
         let _ending = Ending(self);
         while !self.is_over.load(SeqCst) {
-            let session = Client::connect_to(port, "postgres").and_then(|mut client| {
+            let session = Client::connect_at(address, "postgres").and_then(|mut client| {
                 (0..500).take_while(|_| !self.is_over.load(SeqCst)).try_for_each(|_| step(&mut client))
             });
             if let Err(error) = session {
+                std::thread::park_timeout(Duration::from_millis(2));
                 assert!(
-                    ["closed", "57P0", "72000"].iter().any(|accident| error.starts_with(accident)),
+                    ["closed", "57P0", "72000", "57014 this reader"]
+                        .iter()
+                        .any(|accident| error.starts_with(accident)),
                     "{error}"
                 );
             }
@@ -92,17 +96,64 @@ impl History {
         Ok(())
     }
 
-    fn wait_for_progress(&self, cluster: &Cluster) {
-        let goal = self.acknowledged().map(|length| length + 20);
-        cluster.wait("all clients go on", || {
-            self.is_over.load(SeqCst) || is_prefix(&goal, &self.acknowledged())
+    /// Runs clients at these cluster addresses, and at their reader addresses, while accidents happen.
+    pub fn record(&self, addresses: &[SocketAddr], accidents: impl FnOnce()) {
+        std::thread::scope(|scope| {
+            let _ending = Ending(self);
+            for (list, address) in (0..LISTS).zip(addresses.iter().cycle()) {
+                scope.spawn(move || self.repeat(*address, |client| self.append(list, client)));
+            }
+            for address in addresses {
+                scope.spawn(|| self.repeat(*address, |client| self.look(client, "session")));
+            }
+            for (consistency, address) in
+                ["session", "eventual", "eventual"].into_iter().zip(addresses.iter().cycle())
+            {
+                let readers = SocketAddr::new(address.ip(), address.port() + 1);
+                scope.spawn(move || self.repeat(readers, |client| self.look(client, consistency)));
+            }
+            accidents();
         });
+    }
+
+    /// Takes a last look at each instance, and compares all that was seen.
+    pub fn check(&self, instances: &[SocketAddr]) {
+        for address in instances {
+            wait("a last look", || {
+                Client::connect_at(*address, "postgres")
+                    .and_then(|mut client| self.look(&mut client, "session"))
+                    .is_ok()
+            });
+        }
+        let mut seen = self.seen.lock().expect("no panic");
+        seen.sort_unstable();
+        assert_eq!(seen.windows(2).find(|pair| !is_prefix(&pair[0], &pair[1])), None, "a long fork");
+        println!("{} commits, {} snapshots", self.acknowledged().iter().sum::<u64>(), seen.len());
+    }
+
+    pub fn wait_for_progress(&self) {
+        self.wait_for_lists(LISTS);
+    }
+
+    pub fn wait_for_some_progress(&self) {
+        self.wait_for_lists(1);
+    }
+
+    fn wait_for_lists(&self, count: usize) {
+        let before = self.acknowledged();
+        let grown =
+            || before.iter().zip(self.acknowledged()).filter(|(before, now)| *now >= *before + 20).count();
+        wait("clients go on", || self.is_over.load(SeqCst) || grown() >= count);
         assert!(!self.is_over.load(SeqCst), "a client has failed");
     }
 
-    fn take_silence(&self) -> Duration {
+    pub fn take_silence(&self) -> Duration {
         std::mem::take(&mut self.silence.lock().expect("no panic").1)
     }
+}
+
+pub fn rounds() -> usize {
+    std::env::var("REDOUBT_FAILOVERS").map_or(3, |rounds| rounds.parse().expect("a number"))
 }
 
 fn is_prefix(earlier: &Lengths, later: &Lengths) -> bool {
@@ -113,58 +164,37 @@ type Accident = (&'static str, fn(&Cluster));
 
 const ACCIDENTS: [Accident; 4] = [
     ("writer killed", |cluster| cluster.kill("writer")),
-    ("switchover", |cluster| {
-        cluster.wait("a switchover", || cluster.run("ctl failover").contains("the writer"))
-    }),
+    ("switchover", |cluster| wait("a switchover", || cluster.run("ctl failover").contains("the writer"))),
     ("reader killed", |cluster| cluster.kill(&format!("instance-{}", cluster.with_role("reader")[0]["id"]))),
     ("writer paused", |cluster| {
         let paused = cluster.pause("writer");
         let pid_file = cluster.server.dir.join("writer/pid");
-        cluster.wait("it is deposed", || {
-            std::fs::read_to_string(&pid_file).is_ok_and(|pid| pid.trim() != paused.0)
-        });
+        wait("it is deposed", || std::fs::read_to_string(&pid_file).is_ok_and(|pid| pid.trim() != paused.0));
     }),
 ];
 
 #[test]
 fn everybody_sees_one_history() {
-    let rounds = std::env::var("REDOUBT_FAILOVERS").map_or(3, |rounds| rounds.parse().expect("a number"));
+    let rounds = rounds();
     let defaults = ["redoubt.writer_lease_ms=1500", "redoubt.switchover_wait_ms=250"];
     let cluster =
         Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
     let (history, port) = (&History::default(), cluster.server.port);
-    cluster.writer().run(SCHEMA);
-    cluster.server.psql("SET synchronous_commit = remote_apply; UPDATE register SET total = 0");
+    cluster.writer().after("SET synchronous_commit = remote_apply").run(SCHEMA);
     let mut silences = ACCIDENTS.map(|_| Vec::new());
-    std::thread::scope(|scope| {
-        let _ending = Ending(history);
-        for list in 0..LISTS {
-            scope.spawn(move || history.repeat(port, |client| history.append(list, client)));
-        }
-        for (port, consistency) in
-            [(port, "session"), (port + 1, "session"), (port + 1, "eventual"), (port + 1, "eventual")]
-        {
-            scope.spawn(move || history.repeat(port, |client| history.look(client, consistency)));
-        }
+    history.record(&[local(port)], || {
         for at in (0..rounds).flat_map(|_| 0..ACCIDENTS.len()) {
-            cluster.wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
-            history.wait_for_progress(&cluster);
+            wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
+            history.wait_for_progress();
             history.take_silence();
             ACCIDENTS[at].1(&cluster);
-            history.wait_for_progress(&cluster);
+            history.wait_for_progress();
             silences[at].push(history.take_silence());
             cluster.wait_until_whole();
         }
     });
-    (1..=3).for_each(|id| history.look(&mut cluster.instance(id), "session").expect("a last look"));
-    let mut seen = history.seen.lock().expect("no panic");
-    seen.sort_unstable();
-    assert_eq!(seen.windows(2).find(|pair| !is_prefix(&pair[0], &pair[1])), None, "a long fork");
-    println!(
-        "{} commits, {} snapshots. Longest time without a commit:",
-        history.acknowledged().iter().sum::<u64>(),
-        seen.len()
-    );
+    history.check(&[2, 3, 4].map(|own| local(port + own)));
+    println!("The longest time without a commit:");
     for ((accident, _), mut times) in ACCIDENTS.into_iter().zip(silences) {
         times.sort_unstable();
         let [p50, p99, most] =

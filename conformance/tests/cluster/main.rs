@@ -3,22 +3,41 @@
 mod addresses;
 mod failover;
 mod histories;
+mod machines;
 mod readers;
 
 use redoubt_conformance::raw_client::{Message, RawClient, startup};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use serde_json::Value;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
+use std::sync::{RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 /// A cluster's own ports, then those that tests give to endpoints and metrics, then the one that reserves them.
 const PORTS: u16 = 40;
 
+/// The test with etcd has the processors to itself.
+static MACHINE: RwLock<()> = RwLock::new(());
+
+#[track_caller]
+fn wait(what: &str, mut is_so: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !is_so() {
+        assert!(begun.elapsed() < Duration::from_secs(90), "not in time: {what}");
+        std::thread::park_timeout(Duration::from_millis(10));
+    }
+}
+
+fn local(port: u16) -> SocketAddr {
+    ([127, 0, 0, 1], port).into()
+}
+
 struct Cluster {
     server: Server,
     readers: usize,
     _reserved: TcpListener,
+    _turn: RwLockReadGuard<'static, ()>,
 }
 
 /// Consecutive ports, below those that the kernel gives to clients.
@@ -38,6 +57,7 @@ impl Cluster {
 
     /// Unless a test says otherwise, nobody is given up for being slow.
     fn start_with(readers: usize, arguments: impl FnOnce(u16) -> Vec<String>) -> Self {
+        let _turn = MACHINE.read().expect("no panic");
         let ((port, _reserved), dir) = (reserve_ports(), scratch_dir("cluster").join("data"));
         let mut command = Server::command(&dir, port, &["--processes", "--readers", &readers.to_string()]);
         command.args([
@@ -46,7 +66,7 @@ impl Cluster {
             "-credoubt.switchover_wait_ms=60s",
         ]);
         command.args(arguments(port));
-        let cluster = Self { server: Server::start_by(command, &dir, port), readers, _reserved };
+        let cluster = Self { server: Server::start_by(command, &dir, port), readers, _reserved, _turn };
         cluster.wait_until_whole();
         cluster
     }
@@ -77,19 +97,7 @@ impl Cluster {
 
     fn wait_until_whole(&self) {
         let streams = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
-        self.wait("all readers follow", || self.server.try_psql(streams) == Ok(self.readers.to_string()));
-    }
-
-    fn wait(&self, what: &str, mut is_so: impl FnMut() -> bool) {
-        let begun = Instant::now();
-        while !is_so() {
-            assert!(
-                begun.elapsed() < Duration::from_secs(120),
-                "not in time: {what}\n{}",
-                self.server.log_tail()
-            );
-            std::thread::park_timeout(Duration::from_millis(10));
-        }
+        wait("all readers follow", || self.server.try_psql(streams) == Ok(self.readers.to_string()));
     }
 
     fn kill(&self, member: &str) {
@@ -122,7 +130,7 @@ impl Drop for Cluster {
         if std::thread::panicking() {
             return eprintln!("{}", self.server.log_tail());
         }
-        self.wait("it stops", || !members::is_running(self.server.pid()));
+        wait("it stops", || !members::is_running(self.server.pid()));
         let log = Server::log(&self.server.dir);
         assert!(
             !["panicked", "did not stop in time", "cannot be applied"].iter().any(|bad| log.contains(bad)),
@@ -147,11 +155,11 @@ struct Client {
 
 impl Client {
     fn connect(port: u16) -> Self {
-        Self::connect_to(port, "postgres").expect("a session")
+        Self::connect_at(local(port), "postgres").expect("a session")
     }
 
-    fn connect_to(port: u16, database: &str) -> Result<Self, String> {
-        let mut raw = RawClient::connect(port);
+    fn connect_at(address: SocketAddr, database: &str) -> Result<Self, String> {
+        let mut raw = RawClient::over(TcpStream::connect(address).map_err(|_| "closed")?);
         raw.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
         let greeting = raw.until_ready();
         text_of(&greeting)?;

@@ -1,6 +1,6 @@
 //! What a reader shows, and what it refuses.
 
-use crate::{Client, Cluster, WHO};
+use crate::{Client, Cluster, WHO, wait};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int, pad text DEFAULT repeat('x', 500));
                      INSERT INTO t SELECT g, 1 FROM generate_series(1, 4000) g";
@@ -112,8 +112,7 @@ fn vacuum_waits_for_readers_under_every_writer() {
     }
     old.check("COMMIT; SELECT sum(n) FROM t", "12000");
     writer.run("DELETE FROM t");
-    cluster
-        .wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
+    wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
 }
 
 #[test]
@@ -123,7 +122,7 @@ fn a_reader_that_attaches_late_knows_who_had_committed() {
     let mut slow = cluster.writer().after("BEGIN; INSERT INTO t VALUES (1)");
     writer.run("INSERT INTO t VALUES (10)");
     cluster.kill("instance-2");
-    cluster.wait("it is back", || cluster.reader().run(WHO) == "instance-2|t");
+    wait("it is back", || cluster.reader().run(WHO) == "instance-2|t");
     let mut reader = cluster.reader().after("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     slow.run("COMMIT");
     cluster.reader().check("SELECT sum(id) FROM t", "11");
@@ -137,12 +136,12 @@ fn exclusive_locks_wait_for_readers_and_then_end_them() {
     let mut holder = cluster.reader().after("BEGIN; SELECT FROM t LIMIT 1");
     let mut observer = cluster.instance(2);
     writer.run("TRUNCATE t");
-    cluster.wait("replay waits", || observer.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    wait("replay waits", || observer.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
     holder.check("SELECT count(*) FROM t", "4000");
     observer.after("ALTER SYSTEM SET max_standby_streaming_delay = 0").run("SELECT pg_reload_conf()");
     assert_eq!(holder.answer(), Err(CONFLICT.into()));
     cluster.reader().check("SELECT count(*) FROM t", "0");
-    let mut inside = Client::connect_to(cluster.server.port + 1, "other").expect("a session");
+    let mut inside = Client::connect_at(crate::local(cluster.server.port + 1), "other").expect("a session");
     writer.run("DROP DATABASE other");
     assert_eq!(inside.answer(), Err(CONFLICT.into()));
 }
@@ -154,8 +153,7 @@ fn a_silent_reader_expires_and_comes_back() {
     let mut old = cluster.reader().after("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1");
     let paused = cluster.pause("instance-2");
     writer.run("DELETE FROM t");
-    cluster
-        .wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
+    wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
     cluster.reader().check(WHO, "instance-1|f");
     drop(paused);
     assert_eq!(old.answer(), Err("72000 snapshot too old".into()));

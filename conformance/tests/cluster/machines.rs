@@ -1,0 +1,301 @@
+//! Three machines made of network namespaces, over IPv6. Each has an etcd, two storage nodes and an instance. The test's
+//! own thread is in a fourth namespace, with the bridge.
+
+use crate::histories::{History, SCHEMA, rounds};
+use crate::{Client, wait};
+use redoubt_conformance::{etcd, members, redoubt_binary, say_skipped, scratch_dir};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Instant;
+
+const MACHINES: [usize; 3] = [1, 2, 3];
+const CLIENTS: usize = 9;
+
+fn host(machine: usize) -> String {
+    format!("fd77::{machine}")
+}
+
+fn address(machine: usize, port: u16) -> SocketAddr {
+    SocketAddr::new(host(machine).parse().expect("an address"), port)
+}
+
+fn namespace(machine: usize) -> String {
+    format!("redoubt-{}-{machine}", std::process::id())
+}
+
+/// What a command prints, or why it failed.
+fn output(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn ip(words: &str) -> Result<String, String> {
+    output(Command::new("ip").args(words.split(' ')))
+}
+
+fn ask(machine: usize, sql: &str) -> Result<String, String> {
+    Client::connect_at(address(machine, 5432), "postgres")?.attempt(sql)
+}
+
+struct Network {
+    home: PathBuf,
+    token: String,
+    /// By their directories.
+    running: BTreeMap<String, Child>,
+}
+
+impl Network {
+    fn make() -> Result<Self, String> {
+        let network = Self { home: scratch_dir("machines"), token: String::new(), running: BTreeMap::new() };
+        let hub = namespace(CLIENTS);
+        ip(&format!("netns add {hub}"))?;
+        ip(&format!(
+            "-n {hub} link add eth0 address 02:00:00:00:00:0{CLIENTS} type bridge mcast_snooping 0"
+        ))?;
+        for machine in MACHINES {
+            let name = namespace(machine);
+            ip(&format!("netns add {name}"))?;
+            ip(&format!(
+                "-n {hub} link add to{machine} master eth0 up type veth peer eth0 address 02:00:00:00:00:0{machine} netns {name}"
+            ))?;
+        }
+        for machine in MACHINES.into_iter().chain([CLIENTS]) {
+            for step in [
+                "link set lo up",
+                "link set eth0 up",
+                &format!("addr add {}/64 dev eth0 nodad", host(machine)),
+            ] {
+                ip(&format!("-n {} {step}", namespace(machine)))?;
+            }
+        }
+        let hub = File::open(format!("/run/netns/{hub}")).map_err(|error| error.to_string())?;
+        rustix::thread::move_into_link_name_space(hub.as_fd(), None).map_err(|error| error.to_string())?;
+        Ok(network)
+    }
+
+    /// While it is cut off, packets between a machine and the others go to nobody. Clients still reach it.
+    fn set_cut_off(&self, machine: usize, is_cut_off: bool) {
+        let others = MACHINES.into_iter().filter(|other| *other != machine);
+        for (from, to) in others.flat_map(|other| [(machine, other), (other, machine)]) {
+            let (name, wrong) = (namespace(from), u8::from(is_cut_off));
+            ip(&format!("-n {name} neigh replace {} lladdr 02:00:00:00:0{wrong}:0{to} dev eth0", host(to)))
+                .expect("set");
+        }
+    }
+
+    fn spawn(&mut self, machine: usize, name: &str, program: &Path, words: &str) {
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.home.join(format!("{name}.log")))
+            .expect("a log");
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &namespace(machine)]).arg(program).args(words.split_whitespace());
+        command.env("REDOUBT_JOIN", &self.token).current_dir(&self.home).stderr(log);
+        self.running.insert(name.to_owned(), command.spawn().expect("it starts"));
+    }
+
+    fn kill(&mut self, name: &str) {
+        let _ended = self.running.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
+    }
+
+    fn start_etcd(&mut self, machine: usize) {
+        let all =
+            MACHINES.map(|machine| format!("etcd{machine}=http://{}", address(machine, 2380))).join(",");
+        let [clients, peers] = [2379, 2380].map(|port| format!("http://{}", address(machine, port)));
+        let words = format!(
+            "--name etcd{machine} --initial-cluster {all} --pre-vote --listen-client-urls {clients}
+             --advertise-client-urls {clients} --listen-peer-urls {peers} --initial-advertise-peer-urls {peers}"
+        );
+        self.spawn(machine, &format!("etcd{machine}"), &etcd(), &words);
+    }
+
+    fn start_node(&mut self, machine: usize, id: usize, zone: char) {
+        self.spawn(
+            machine,
+            &format!("node{id}"),
+            &redoubt_binary(),
+            &format!("node -D node{id} --zone {zone} -credoubt.shards=1"),
+        );
+        wait("a node runs", || self.home.join(format!("node{id}/node-{id}/control")).exists());
+    }
+
+    fn start_instance(&mut self, machine: usize) {
+        let name = format!("instance{machine}");
+        let words = format!(
+            "start -D {name} --listen {} -cunix_socket_directories= -cshared_buffers=1MB -credoubt.file_cache_size=0",
+            host(machine)
+        );
+        self.spawn(machine, &name, &redoubt_binary(), &words);
+        wait("an instance runs", || self.home.join(format!("{name}/instance-{machine}/pid")).exists());
+    }
+
+    fn redoubt(&self, words: &str) -> Result<String, String> {
+        output(Command::new(redoubt_binary()).args(words.split(' ')).current_dir(&self.home))
+    }
+
+    /// Instances come first, and wait for the nodes.
+    fn start_cluster(&mut self) {
+        MACHINES.into_iter().for_each(|machine| self.start_etcd(machine));
+        let init = format!(
+            "cluster init --segment-pages 4096 --metadata etcd://{}",
+            MACHINES.map(|machine| format!("[{}]", host(machine))).join(",")
+        );
+        wait("etcd serves", || self.redoubt(&init).map(|token| self.token = token).is_ok());
+        assert!(self.redoubt(&init).is_err_and(|error| error.ends_with("holds a cluster already")));
+        for machine in MACHINES {
+            self.start_instance(machine);
+            fs::write(
+                self.home.join(format!("instance{machine}/pg_hba.conf")),
+                format!("host all all {}/128 trust", host(CLIENTS)),
+            )
+            .expect("written");
+            members::kill_9(&self.home.join(format!("instance{machine}")), &format!("instance-{machine}"));
+        }
+        (1..=6)
+            .zip("aabbcc".chars())
+            .for_each(|(id, zone)| self.start_node(usize::div_ceil(id, 2), id, zone));
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        for machine in MACHINES {
+            let pids = ip(&format!("netns pids {}", namespace(machine))).unwrap_or_default();
+            let _none = output(Command::new("kill").arg("-9").args(pids.lines()));
+        }
+        self.running.values_mut().for_each(|child| drop(child.wait()));
+        MACHINES
+            .into_iter()
+            .chain([CLIENTS])
+            .for_each(|machine| drop(ip(&format!("netns del {}", namespace(machine)))));
+        for machine in MACHINES.into_iter().filter(|_| std::thread::panicking()) {
+            eprintln!(
+                "{}",
+                fs::read_to_string(self.home.join(format!("instance{machine}.log"))).unwrap_or_default()
+            );
+        }
+    }
+}
+
+/// Waits for a writer other than `not` with so many readers, asking through one machine. Returns the writer's machine.
+fn writer(through: usize, not: usize, readers: usize) -> usize {
+    let sql = format!(
+        "SELECT right(aurora_db_instance_identifier(), 1) FROM pg_stat_replication WHERE state = 'streaming' HAVING count(*) >= {readers}"
+    );
+    let mut found = not;
+    wait("a writer with its readers", || {
+        found = ask(through, &sql).ok().and_then(|text| text.parse().ok()).unwrap_or(not);
+        found != not
+    });
+    found
+}
+
+/// Each is given the writer's machine and another one.
+type Accident = (&'static str, fn(&mut Network, &History, usize, usize));
+
+const ACCIDENTS: [Accident; 4] = [
+    ("switchover", |network, _, _, other| {
+        wait("a session moves", || {
+            let Ok(mut client) = Client::connect_at(address(other, 5432), "postgres") else { return false };
+            client.attempt("SET my.own = kept").is_ok()
+                && network.redoubt(&format!("ctl failover -D instance{other}")).is_ok()
+                && client.attempt("SHOW my.own").as_deref() == Ok("kept")
+        });
+    }),
+    ("writer killed", |network, _, own, other| {
+        members::kill_9(&network.home.join(format!("instance{own}")), &format!("instance-{own}"));
+        writer(other, 0, 0);
+    }),
+    ("writer's machine cut off", |network, history, own, other| {
+        network.set_cut_off(own, true);
+        writer(other, own, 1);
+        history.wait_for_some_progress();
+        network.set_cut_off(own, false);
+    }),
+    ("etcd down", |network, history, _, _| {
+        MACHINES.into_iter().for_each(|machine| network.kill(&format!("etcd{machine}")));
+        let begun = Instant::now();
+        // For longer than any lease.
+        while begun.elapsed().as_secs() < 3 {
+            history.wait_for_some_progress();
+            assert_eq!(
+                MACHINES.map(|machine| ask(machine, "SELECT pg_is_in_recovery()")),
+                MACHINES.map(|_| Ok("f".into()))
+            );
+        }
+        MACHINES.into_iter().for_each(|machine| network.start_etcd(machine));
+    }),
+];
+
+/// Node 1 is replaced while it runs, and node 2 after its end. Then the volume has to do without machine 3.
+fn replace_nodes(network: &mut Network, history: &History) {
+    let change = |network: &Network, words: &str| network.redoubt(&format!("ctl node {words} -D instance2"));
+    wait("etcd serves", || change(network, "list").is_ok());
+    assert_eq!(
+        change(network, "drain 1"),
+        Err("redoubt: every zone needs two active nodes; add another first".into())
+    );
+    assert_eq!(change(network, "remove 1"), Err("redoubt: node 1 has to be drained first".into()));
+    network.start_node(1, 7, 'a');
+    for words in ["add 7", "drain 1", "add 1"] {
+        change(network, words).expect(words);
+    }
+    network.kill("node2");
+    change(network, "drain 2").expect("drained");
+    let table = change(network, "remove 2").expect("removed");
+    assert!(
+        table
+            .lines()
+            .skip(1)
+            .map(|row| (row[..4].trim(), row.ends_with("active")))
+            .eq(["1", "3", "4", "5", "6", "7"].map(|id| (id, true))),
+        "{table}"
+    );
+    ["node5", "node6", "etcd3", "instance3"].into_iter().for_each(|name| network.kill(name));
+    writer(1, 3, 1);
+    history.wait_for_some_progress();
+}
+
+fn survive(mut network: Network) {
+    network.start_cluster();
+    writer(1, 0, 2);
+    for machine in MACHINES {
+        let ends = format!("{}|{}", host(CLIENTS), host(machine));
+        wait("the client's address is known", || {
+            ask(machine, "SELECT inet_client_addr(), inet_server_addr()").is_ok_and(|found| found == ends)
+        });
+    }
+    ask(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA}")).expect("made");
+    let history = History::default();
+    history.record(&MACHINES.map(|machine| address(machine, 5432)), || {
+        for (name, accident) in (0..rounds().div_ceil(10)).flat_map(|_| ACCIDENTS) {
+            history.wait_for_progress();
+            let own = writer(1, 0, 2);
+            history.take_silence();
+            accident(&mut network, &history, own, own % 3 + 1);
+            history.wait_for_progress();
+            println!("{name}: {} ms without a commit", history.take_silence().as_millis());
+        }
+        replace_nodes(&mut network, &history);
+    });
+    history.check(&[address(1, 5434), address(2, 5434)]);
+}
+
+#[test]
+fn three_machines_survive_the_loss_of_one() {
+    // Fetched while this thread still has the real network.
+    etcd();
+    let alone = crate::MACHINE.write();
+    let test = std::thread::spawn(|| {
+        Network::make().map_or_else(|reason| say_skipped("several machines", &reason), survive)
+    });
+    let outcome = test.join();
+    drop(alone);
+    outcome.expect("no panic");
+}

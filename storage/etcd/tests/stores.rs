@@ -1,0 +1,93 @@
+//! What every metadata store promises, and etcd's leases.
+
+use redoubt_client::{MemoryMetadata, MetadataError, MetadataStore, Revised};
+use redoubt_conformance::{etcd, unused_port};
+use redoubt_embedded::SharedFileMetadata;
+use redoubt_etcd::Etcd;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+fn check_store(store: &dyn MetadataStore) {
+    assert_eq!(store.read("a"), Ok(None));
+    assert_eq!(store.compare_and_set("a", Some(1), b""), Err(MetadataError::Conflict));
+    let mut revision = None;
+    for value in [vec![0, 255], vec![], vec![0]] {
+        let next = store.compare_and_set("a", revision, &value).expect("set");
+        assert_eq!(store.compare_and_set("a", revision, b"late"), Err(MetadataError::Conflict));
+        assert_eq!(store.read("a"), Ok(Some(Revised { revision: next, value })));
+        assert!(revision.replace(next) < Some(next));
+    }
+    let read = || store.read("a").expect("read").expect("there");
+    let count = |seen: Revised| store.compare_and_set("a", Some(seen.revision), &[seen.value[0] + 1]);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (0..10).for_each(|_| while count(read()) == Err(MetadataError::Conflict) {}));
+        }
+    });
+    assert_eq!((read().value, store.read("ab")), (vec![40], Ok(None)));
+}
+
+#[test]
+fn memory_and_files() {
+    check_store(&MemoryMetadata::default());
+    check_store(&SharedFileMetadata::open(tempfile::tempdir().expect("a directory").path()).expect("opened"));
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+fn wait(is_so: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !is_so() {
+        assert!(begun.elapsed() < Duration::from_secs(120));
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn a_real_etcd() {
+    let (home, port) = (tempfile::tempdir().expect("a directory"), unused_port());
+    let clients = format!("http://127.0.0.1:{port}");
+    let mut command = Command::new(etcd());
+    command.args([
+        "--listen-client-urls",
+        &clients,
+        "--advertise-client-urls",
+        &clients,
+        "--listen-peer-urls",
+        "http://127.0.0.1:0",
+    ]);
+    let _server =
+        Running(command.current_dir(&home).stderr(std::process::Stdio::null()).spawn().expect("etcd starts"));
+    let store = Etcd::new(&format!("etcd://127.0.0.1:{port}")).expect("a URL");
+    wait(|| store.read("a").is_ok());
+    check_store(&store);
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let other = format!("etcd://{},127.0.0.1:{port}/other", silent.local_addr().expect("bound"));
+    assert_eq!(Etcd::new(&other).expect("a URL").read("a"), Ok(None));
+
+    let [long, short] = [600, 3].map(|seconds| store.grant(Duration::from_secs(seconds)).expect("a lease"));
+    store.put("live/short", b"1", short).and(store.put("live/long", b"2", long)).expect("put");
+    wait(|| store.list("live").is_ok_and(|keys| keys.keys().eq(["live/long"])));
+    assert_eq!([store.keep_alive(long), store.keep_alive(short)], [Ok(true), Ok(false)]);
+    wait(|| store.revoke(long).is_err() && store.list("live").is_ok_and(|keys| keys.is_empty()));
+}
+
+#[test]
+fn urls() {
+    let check = |url, expect: Option<&str>| {
+        assert_eq!(Etcd::new(url).ok().map(|etcd| etcd.servers().join(" ")).as_deref(), expect, "{url}")
+    };
+    check("etcd://a,b:1,[fd00::1]/x", Some("a:2379 b:1 [fd00::1]:2379"));
+    for wrong in
+        ["https://a", "etcd://", "etcd://a,", "etcd://a:x", "etcd://u@a", "etcd://a/", "etcd://a/x/y"]
+    {
+        check(wrong, None);
+    }
+}
