@@ -6,6 +6,7 @@ select c, to_tsvector(c::regconfig, t) from (values
   ('spanish', 'la evaluacion de canciones'), ('russian', 'и подъём книгами running'), ('swedish', 'och femtiotalet bilarna'),
   ('dutch', 'de mogelijkheden'), ('finnish', 'ja taloissa'), ('italian', 'il divano'), ('catalan', 'cantaven'),
   ('romanian', 'delicateţe'), ('hindi', 'लड़कियों'), ('greek', 'Ανθρώπων'), ('indonesian', 'membacakan')) v (c, t);
+select length(to_tsvector('greek', 'αντίθετε'));
 create text search dictionary stops (template = simple, stopwords = german, accept = false);
 create text search dictionary stems (template = pg_catalog.snowball, language = 'english');
 select ts_lexize('stops', 'Und'), ts_lexize('stops', 'cats') is null, ts_lexize('stems', 'Having');

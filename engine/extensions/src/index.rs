@@ -1,4 +1,5 @@
 //! The two kinds of operator class that extensions are indexed by. Both may say yes too often: rows are tested again.
 
 pub(crate) mod bounds;
-pub(crate) mod terms;
+
+pub(crate) use redoubt_functions::terms;

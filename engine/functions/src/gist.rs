@@ -7,6 +7,8 @@
 
 pub(crate) mod boxes;
 pub(crate) mod ranges;
+pub mod terms;
+mod text_search;
 
 use crate::extension::{self, Code};
 use crate::gist::boxes::BOXES;
@@ -63,6 +65,8 @@ pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
         | "spg_box_quad_config"
         | "spg_bbox_quad_config" => Some(&BOXES),
         "range_gist_consistent" | "multirange_gist_consistent" | "spg_range_quad_config" => Some(&RANGES),
+        "gtsvector_consistent" => Some(&text_search::VECTORS),
+        "gtsquery_consistent" => Some(&text_search::QUERIES),
         _ => match extension::code(symbol)? {
             Code::Gist(class) => Some(class),
             _ => None,

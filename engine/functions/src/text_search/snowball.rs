@@ -21,7 +21,8 @@ impl Stemmer {
             "english" => Stemmer::Older(Older::English),
             "french" => Stemmer::Older(Older::French),
             "german" => Stemmer::Older(Older::German),
-            "greek" => Stemmer::Older(Older::Greek),
+            // The older one panics on some words.
+            "greek" => Stemmer::Newer(Newer::Greek),
             "hungarian" => Stemmer::Older(Older::Hungarian),
             "italian" => Stemmer::Older(Older::Italian),
             "norwegian" => Stemmer::Older(Older::Norwegian),

@@ -2,50 +2,60 @@
 //!
 //! GIN has the terms for keys. A GiST key is a signature: one bit for each term, chosen by its CRC-32C.
 
+use crate::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
 
 const SIGNATURE_BYTES: usize = 128;
 /// Parts of a GIN query that are nested deeper are left to the test of the rows.
 const MAX_DEPTH: usize = 64;
 
-pub(crate) type Term = Vec<u8>;
+/// A part of a value that can be looked for.
+pub type Term = Vec<u8>;
 
+/// An operator class of both methods.
 #[derive(Debug)]
-pub(crate) struct Terms {
+pub struct Terms {
+    /// The terms of a value.
     pub of_value: fn(&Datum) -> PgResult<Vec<Term>>,
     /// What every value has that satisfies the operator of a strategy with this right operand.
     pub of_query: fn(&Datum, i16, &dyn Env) -> PgResult<Need>,
 }
 
 /// A condition in postfix order. More terms never make it false.
-pub(crate) struct Need(pub Vec<Step>);
+pub struct Need(pub Vec<Step>);
 
-pub(crate) enum Step {
+/// A part of a condition.
+pub enum Step {
+    /// The value has this term.
     Has(Term),
     /// So many of the last results are true.
     AtLeast {
+        /// How many must be true.
         needed: usize,
+        /// How many are taken.
         of: usize,
     },
 }
 
 impl Need {
-    pub(crate) fn at_least(needed: usize, terms: Vec<Term>) -> Need {
+    /// So many of the terms.
+    pub fn at_least(needed: usize, terms: Vec<Term>) -> Need {
         let count = Step::AtLeast { needed, of: terms.len() };
         Need(terms.into_iter().map(Step::Has).chain([count]).collect())
     }
 
-    pub(crate) fn all(terms: Vec<Term>) -> Need {
+    /// All of the terms.
+    pub fn all(terms: Vec<Term>) -> Need {
         Need::at_least(terms.len(), terms)
     }
 
-    pub(crate) fn any(terms: Vec<Term>) -> Need {
+    /// One of the terms.
+    pub fn any(terms: Vec<Term>) -> Need {
         Need::at_least(1, terms)
     }
 
     /// Any of several conditions.
-    pub(crate) fn either(needs: Vec<Need>) -> Need {
+    pub fn either(needs: Vec<Need>) -> Need {
         let count = Step::AtLeast { needed: 1, of: needs.len() };
         Need(needs.into_iter().flat_map(|need| need.0).chain([count]).collect())
     }

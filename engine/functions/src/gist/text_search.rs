@@ -1,0 +1,52 @@
+//! `tsvector_ops` and `tsquery_ops`: signatures of the lexemes.
+
+use super::terms::{Need, Step, Term, Terms};
+use crate::args::FromDatum;
+use crate::text_search::ops::words;
+use crate::text_search::tsquery::{Join, Node};
+use crate::{Datum, TsQuery, TsVector};
+use redoubt_error::PgResult;
+
+/// The strategy of `@>`. The other one, `<@`, requires no word of a row.
+const CONTAINS: i16 = 7;
+
+pub(super) static VECTORS: Terms = Terms {
+    of_value: |value| {
+        Ok(<&TsVector>::from_datum(value)?
+            .lexemes
+            .iter()
+            .map(|lexeme| lexeme.text.as_bytes().into())
+            .collect())
+    },
+    of_query: |query, _, _| {
+        Ok(<&TsQuery>::from_datum(query)?.0.as_ref().map_or(Need::any(Vec::new()), needed))
+    },
+};
+
+pub(super) static QUERIES: Terms = Terms {
+    of_value: terms,
+    of_query: |query, strategy, _| {
+        Ok(Need::all(if strategy == CONTAINS { terms(query)? } else { Vec::new() }))
+    },
+};
+
+fn terms(query: &Datum) -> PgResult<Vec<Term>> {
+    Ok(words(FromDatum::from_datum(query)?).into_iter().map(Term::from).collect())
+}
+
+/// A signature tells nothing of prefixes, or of what is absent.
+fn needed(query: &Node) -> Need {
+    let (mut steps, mut pending) = (Vec::new(), vec![query]);
+    while let Some(node) = pending.pop() {
+        steps.push(match node {
+            Node::Word(word) if !word.prefix => Step::Has(word.text.as_bytes().into()),
+            Node::Word(_) | Node::Not(_) => Step::AtLeast { needed: 0, of: 0 },
+            Node::Join(join, left, right) => {
+                pending.extend([&**left, right]);
+                Step::AtLeast { needed: if *join == Join::Or { 1 } else { 2 }, of: 2 }
+            }
+        });
+    }
+    steps.reverse();
+    Need(steps)
+}
