@@ -15,6 +15,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The format this binary writes. Since 3 a node may have several shards, and nodes may share page stores.
@@ -119,6 +120,12 @@ const UNFINISHED_FILE: &str = "REDOUBT_UNFINISHED";
 /// is removed first.
 pub fn begin(dir: &Path, postgresql_conf: &str, pg_hba_conf: &str) -> io::Result<()> {
     fs::create_dir_all(dir)?;
+    // Its own entry, and those of the directories that were made for it. One that may not be read was not made here.
+    for parent in dir.canonicalize()?.ancestors().skip(1).flat_map(File::open) {
+        if parent.metadata()?.dev() == dir.metadata()?.dev() {
+            parent.sync_all()?;
+        }
+    }
     write_durably(&dir.join(UNFINISHED_FILE), "This directory is being made.\n")?;
     let volume = volume_dir(dir);
     if volume.exists() {
@@ -152,14 +159,22 @@ pub fn move_up(folder: &Path, dir: &Path) -> io::Result<()> {
 pub fn upgrade(dir: &Path) -> Result<(), String> {
     let Some(mode) = Mode::of(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);
-    let mark = || {
+    let mark = || -> io::Result<()> {
         // The members of a cluster of processes start at the same time.
         let lock = File::open(dir)?;
         lock.lock()?;
         if fs::read_to_string(&path)? == version_text(mode) {
             Ok(())
         } else {
-            write_durably(&path, &version_text(mode))
+            write_durably(&path, &version_text(mode))?;
+            let nodes = (1..=6).map(|id| dir.join(format!("node-{id}")));
+            let folders = [volume_dir(dir), dir.join("meta")].into_iter().chain(nodes);
+            for folder in folders.filter(|folder| folder.exists()) {
+                if let Err(error) = redoubt_io::portable::double_control_files(&folder) {
+                    tracing::warn!(folder = %folder.display(), %error, "control files were left with one copy");
+                }
+            }
+            Ok(())
         }
     };
     mark().map_err(|error| format!("could not write \"{}\": {error}", path.display()))

@@ -167,6 +167,9 @@ fn describe() {
         "Records applied to make pages (nodes in this process)."
     );
     describe_counter!("redoubt_images_written_total", "Page images written (nodes in this process).");
+    describe_counter!("redoubt_images_scrubbed_total", "Page images checked (nodes in this process).");
+    describe_counter!("redoubt_damage_found_total", "Damaged copies found (nodes in this process).");
+    describe_counter!("redoubt_damage_repaired_total", "Damaged copies replaced (nodes in this process).");
     describe_gauge!("redoubt_vdl", "The durable end of the log (VDL), an LSN.");
     describe_gauge!("redoubt_unacked_bytes", "Bytes of redo that no write quorum has acknowledged.");
     describe_gauge!("redoubt_quorum_lag_records", "Records a node's segment is behind its group's quorum.");
@@ -205,6 +208,9 @@ impl Sources {
             gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
             counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
             counter!("redoubt_images_written_total").absolute(nodes.images_written);
+            counter!("redoubt_images_scrubbed_total").absolute(nodes.images_scrubbed);
+            counter!("redoubt_damage_found_total").absolute(nodes.damage_found);
+            counter!("redoubt_damage_repaired_total").absolute(nodes.damage_repaired);
         }
         if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().own) {
             gauge!("redoubt_is_writer").set(u8::from(own.role == Role::Writer));

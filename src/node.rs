@@ -144,6 +144,7 @@ fn describe(id: u16, zone: char, listen: SocketAddr, shards: &[ShardHandle]) -> 
         "images_written": counters.images_written,
         "chunks_in_use": counters.chunks_in_use,
         "chunks_recycled": counters.chunks_recycled,
+        "images_scrubbed": counters.images_scrubbed,
         "damage_found": counters.damage_found,
         "damage_repaired": counters.damage_repaired,
         "writer_record_bytes": counters.writer_record_bytes,

@@ -193,7 +193,9 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions, String>
         return Err("redoubt.log_lazy_size is more than half of redoubt.log_size".into());
     }
     let lazy_chunks = (lazy_bytes / defaults.chunk_bytes as u64) as usize;
-    Ok(ShardOptions { log_bytes, lazy_chunks, ..defaults })
+    // Shards are nudged once a second.
+    let scrub_nudges = settings.int(Parameter::ScrubDays) as u64 * 86_400;
+    Ok(ShardOptions { log_bytes, lazy_chunks, scrub_nudges, ..defaults })
 }
 
 /// How an embedded cluster is made and run.

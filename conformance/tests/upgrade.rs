@@ -68,7 +68,8 @@ fn format_2_is_archived_and_restored() {
         let server = Server::start_with(&dir, unused_port(), &[mode, &["-c", "archive_mode=on"]].concat());
         server.psql("SELECT pg_create_restore_point('p'); DROP SCHEMA shop CASCADE");
         assert_eq!(server.stop(), Some(0));
-        let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
+        let (new, mut restore) =
+            (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
         restore.args(["restore", "--name", "p", "--from"]).arg(&dir).arg("-D").arg(&new);
         assert!(restore.status().expect("the binary starts").success());
         let expected = fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed");

@@ -1,5 +1,7 @@
 //! Making and opening a volume: the driver of the protocol's opening machine.
 
+mod headway;
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -303,7 +305,7 @@ fn run_opening(
     transport: &dyn Transport,
     receiver: &Receiver,
 ) -> Result<(), OpenError> {
-    let give_up_at = Instant::now() + GIVE_UP_AFTER;
+    let mut headway = headway::Headway::new(Instant::now());
     let mut next_tick = Instant::now() + TICK;
     loop {
         while let Some((to, message)) = opening.poll_output() {
@@ -317,11 +319,14 @@ fn run_opening(
             OpeningState::Stuck(undecided) => return Err(undecided.clone().into()),
             OpeningState::Sealing | OpeningState::Copying | OpeningState::Voiding => {}
         }
-        if receiver.failure().is_some() || Instant::now() >= give_up_at {
+        if receiver.failure().is_some() || headway.moved_at.elapsed() >= GIVE_UP_AFTER {
             return Err(unavailable(receiver, &format!("recovery stands at {:?}", opening.state())));
         }
         match receiver.next(next_tick) {
-            Some(message) => opening.on_message(&message),
+            Some(message) => {
+                headway.note(&message, Instant::now());
+                opening.on_message(&message);
+            }
             None => {
                 opening.on_tick();
                 next_tick = Instant::now() + TICK;

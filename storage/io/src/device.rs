@@ -5,9 +5,16 @@
 
 use std::io;
 
+use rustix::io::Errno;
+
 use crate::buffer::IoBuf;
 use crate::event_loop::drive_by_poll;
 use crate::shipping::{Stretch, check_size};
+
+/// Whether a read failed for the place that it was of: the medium, or the file system's checksum.
+pub fn is_bad_sector(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::NODATA | Errno::BADMSG | Errno::ILSEQ))
+}
 
 /// A file of fixed length, written mostly forward and recycled from its start.
 ///

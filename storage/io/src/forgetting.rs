@@ -69,6 +69,11 @@ impl ForgettingStorage {
         self.disk().faults.insert((name.to_owned(), fault));
     }
 
+    /// Makes every read fail with EIO that includes this byte, until it is written again. A kill changes nothing.
+    pub fn spoil(&self, name: &str, offset: u64) {
+        self.disk().spoilt.push((name.to_owned(), offset));
+    }
+
     /// Limits the sum of the lengths of logs and page files; control files have reserved space. Nothing is
     /// taken away: a limit below what is used only prevents growth.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
@@ -259,6 +264,8 @@ impl Handle {
             }
             let written = if fault.is_err() { bytes.len() / 2 } else { bytes.len() };
             image.write(at, offset, &bytes[..written]);
+            let (name, range) = (disk.images[&id].name(), offset..offset + written as u64);
+            disk.spoilt.retain(|(file, at)| file != name || !range.contains(at));
             fault
         })
     }
@@ -280,6 +287,10 @@ impl Handle {
     fn read(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
         self.with(Fault::Read, |disk, id, fault| {
             fault?;
+            let (name, range) = (disk.images[&id].name(), offset..offset.saturating_add(len as u64));
+            if disk.spoilt.iter().any(|(file, at)| file == name && range.contains(at)) {
+                return Err(rustix::io::Errno::IO.into());
+            }
             let bytes = disk.image(id).read(offset, len);
             bytes
                 .map(IoBuf::from_slice)
@@ -343,6 +354,7 @@ struct Disk {
     time: u64,
     capacity_bytes: Option<u64>,
     faults: BTreeSet<(String, Fault)>,
+    spoilt: Vec<(String, u64)>,
     is_holding: bool,
     held: Vec<(Change, oneshot::Sender<io::Result<()>>)>,
     flush_count: u64,

@@ -32,7 +32,7 @@ mod watch;
 mod within;
 
 pub use buffer::{IO_ALIGNMENT, IoBuf, SpareBuffers};
-pub use device::{LogDevice, PageDevice, Storage};
+pub use device::{LogDevice, PageDevice, Storage, is_bad_sector};
 pub use disk::{Choice, Device, DiskLog, DiskPages, DiskStorage, IoMethod};
 pub use event_loop::drive_by_poll;
 pub use executor::block_on;

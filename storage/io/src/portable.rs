@@ -16,6 +16,7 @@ use std::sync::Arc;
 use crate::device::Storage;
 use crate::names::check_name;
 use control::ControlFiles;
+pub use control::double_control_files;
 pub(crate) use file::FileCore;
 pub use file::{LogFile, PageFile};
 pub(crate) use threads::Threads;

@@ -100,6 +100,8 @@ pub struct Counters {
     pub peer_record_bytes: u64,
     /// Page images that peers gave in the place of records.
     pub peer_images: u64,
+    /// Page images that were read only to be checked.
+    pub images_scrubbed: u64,
 }
 
 impl std::iter::Sum for Counters {
@@ -118,6 +120,7 @@ impl std::iter::Sum for Counters {
             writer_record_bytes: a.writer_record_bytes + b.writer_record_bytes,
             peer_record_bytes: a.peer_record_bytes + b.peer_record_bytes,
             peer_images: a.peer_images + b.peer_images,
+            images_scrubbed: a.images_scrubbed + b.images_scrubbed,
         })
     }
 }
@@ -131,6 +134,7 @@ struct Inbox {
     /// Origins whose records were left where they are because there was no space for them.
     held_back: Vec<Origin>,
     nudged: bool,
+    nudges: u64,
     quiet: Quiet,
     gossip: bool,
     looks: u64,
@@ -201,7 +205,7 @@ impl ShardHandle {
 
     /// Sends a message to the shard. After `close` it goes nowhere.
     pub fn send(&self, from: Origin, message: Message) {
-        if matches!(message, Message::ReadPage(_)) {
+        if matches!(message, Message::ReadPage(read) if read.read_point != Lsn::MAX) {
             return self.ask(from, std::iter::once(message));
         }
         let mut inbox = self.inbox();
@@ -249,6 +253,11 @@ impl ShardHandle {
     /// How often the shard was told to look at something: a clock of a kind.
     pub(crate) fn looks(&self) -> u64 {
         self.inbox().looks
+    }
+
+    /// How often it was nudged.
+    pub(crate) fn nudges(&self) -> u64 {
+        self.inbox().nudges
     }
 
     /// Whether it is time to ask peers.
@@ -308,6 +317,7 @@ impl ShardHandle {
         let mut inbox = self.inbox();
         inbox.quiet.look(&counters, company_time);
         inbox.nudged = true;
+        inbox.nudges += 1;
         inbox.looks += 1;
         let waiter = inbox.change_waiter.take();
         drop(inbox);

@@ -14,6 +14,7 @@ mod placement;
 mod shard;
 mod signal;
 mod state;
+mod unreadable;
 
 pub use error::ShardError;
 pub use inbox::{Cargo, Counters, Outbound, ShardHandle};

@@ -12,11 +12,13 @@ mod giving;
 mod gossip;
 mod imaging;
 mod materialise;
+mod mending;
 mod open;
 mod outgoing;
 mod pending;
 mod read_loop;
 mod repair;
+mod scrub;
 mod taking;
 mod write_loop;
 
@@ -57,6 +59,8 @@ pub struct ShardOptions {
     pub fresh_bytes: usize,
     /// How many nodes of its page index each storage node keeps in memory.
     pub cached_index_nodes: usize,
+    /// Within how many nudges every page image is read and checked; zero is never.
+    pub scrub_nudges: u64,
 }
 
 impl Default for ShardOptions {
@@ -69,6 +73,7 @@ impl Default for ShardOptions {
             cached_blocks: 128,
             fresh_bytes: 24 << 20,
             cached_index_nodes: 256,
+            scrub_nudges: 0,
         }
     }
 }
@@ -126,6 +131,8 @@ pub struct Shard<S: Storage> {
     reads: RefCell<std::collections::VecDeque<read_loop::Job>>,
     cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
     damage: RefCell<repair::Damage>,
+    mending: RefCell<mending::Mending>,
+    scrub: Cell<scrub::Scrub>,
     /// Pages with many records above their images.
     chains: RefCell<chains::Chains>,
     /// There are reads to serve.

@@ -258,8 +258,8 @@ impl Member {
         messages.retain(|message| match message {
             Message::Fill(fill) if self.is_asked => fill.source == FillSource::Peer,
             Message::Images(images) if self.is_asked => images.source == FillSource::Peer,
-            _ if self.is_asked => false,
-            Message::ReadPage(read) => self.reading.insert(read.request),
+            _ if self.is_asked => matches!(message, Message::PageReply(_)),
+            Message::ReadPage(read) if lane == Lane::Reads => self.reading.insert(read.request),
             // What a fill is answered with says nothing to a peer.
             message => !matches!(message, Message::AppendAck(_) | Message::Refused(_)),
         });
@@ -311,6 +311,7 @@ fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
         },
         (MemberName::Node(_), Lane::Changes) => match message {
             Message::AskImages(ask) => ask.source == FillSource::Peer,
+            Message::ReadPage(read) => read.read_point == redoubt_page::Lsn::MAX,
             Message::AskGaps(_) | Message::AppendAck(_) | Message::Refused(_) => true,
             _ => false,
         },

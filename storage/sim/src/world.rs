@@ -203,6 +203,7 @@ impl World {
             cached_blocks: 4,
             fresh_bytes: 4096,
             cached_index_nodes: 4,
+            scrub_nudges: 0,
         };
         let hosts = Rc::new(shape.hosts.clone());
         let place = move |at: usize| Place {

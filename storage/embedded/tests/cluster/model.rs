@@ -20,6 +20,7 @@ pub fn small_options() -> EmbeddedOptions {
             cached_blocks: 2,
             fresh_bytes: 1024,
             cached_index_nodes: 4,
+            scrub_nudges: 0,
         },
         on_failure: OnFailure::FailVolume,
         ..EmbeddedOptions::default()

@@ -1,12 +1,14 @@
 //! What was durable and rots: found, never believed, never taken for absent, and repaired from the other nodes.
 
+use std::time::Instant;
+
 use redoubt_client::Volume;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster};
 use redoubt_io::Storage;
 use redoubt_io::block_on;
 use redoubt_io::forgetting::ForgettingStorage;
 use redoubt_node::log::block::{BlockHeader, SECTOR_BYTES, block_bytes};
-use redoubt_page::{Lsn, PageId};
+use redoubt_page::{Lsn, Page, PageId};
 
 use crate::kills::Seeded;
 use crate::model::{Model, small_options};
@@ -210,4 +212,71 @@ fn a_page_store_that_fell_back_in_time_is_not_believed() {
     append(&mut random, &mut model, &volume, 3000);
     model.check_all(&volume, volume.vdl());
     cluster.shutdown().expect("a clean end");
+}
+
+/// Where a file has page images.
+fn images_in(storage: &ForgettingStorage, file: &str) -> Vec<u64> {
+    let bytes = storage.durable(file).expect("there");
+    let is_image = |slot: &[u8]| Page::from_slice(slot).is_ok_and(|page| page.verify(page.page_id()).is_ok());
+    (0..).step_by(8192).zip(bytes.chunks(8192)).filter(|(_, slot)| is_image(slot)).map(|(at, _)| at).collect()
+}
+
+#[test]
+fn unreadable_sectors_are_rot() {
+    let (mut random, mut model) = (Seeded::new(9), Model::default());
+    let (storage, volume, cluster) = start(&mut random, &mut model, 3000);
+    let last = volume.vdl();
+    cluster.shutdown().expect("a clean end");
+    // A lap that has only begun, so that no chunk's last block is next to its last write.
+    let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
+    model.check_all(&volume, last);
+    cluster.shutdown().expect("a clean end");
+    let stores = files(&storage, "pages/node-");
+    images_in(&storage, &stores[0]).into_iter().for_each(|at| storage.spoil(&stores[0], at + 5000));
+    [0, 8192].into_iter().for_each(|superblock| storage.spoil(&stores[1], superblock));
+    files(&storage, "log/").iter().for_each(|chunk| storage.spoil(chunk, (1 << 20) - 1));
+    let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
+    assert_eq!(volume.vdl(), last);
+    model.check_all(&volume, last);
+    append(&mut random, &mut model, &volume, 6000);
+    model.check_all(&volume, volume.vdl());
+    assert!(cluster.counters().damage_found > 0);
+    cluster.shutdown().expect("a clean end");
+}
+
+#[test]
+fn an_unreadable_last_write_is_no_torn_tail() {
+    let (mut random, mut model) = (Seeded::new(10), Model::default());
+    let (storage, _volume, cluster) = start(&mut random, &mut model, 20);
+    cluster.shutdown().expect("a clean end");
+    let chunk = &files(&storage, "log/")[0];
+    let end = storage.durable(chunk).expect("there").iter().rposition(|byte| *byte != 0).expect("written");
+    storage.spoil(chunk, end as u64);
+    let error = EmbeddedCluster::open_on(storage, small_options()).err().expect("a refusal").to_string();
+    assert!(error.contains(&format!("{chunk} has a bad sector")), "{error}");
+}
+
+#[test]
+fn scrubbing_repairs_what_nobody_reads() {
+    let (mut random, mut model) = (Seeded::new(11), Model::default());
+    let (storage, volume, cluster) = start(&mut random, &mut model, 10);
+    model.put(&volume, &(32..48).map(PageId::new).collect::<Vec<_>>(), b"never again");
+    append(&mut random, &mut model, &volume, 8000);
+    cluster.shutdown().expect("a clean end");
+    let mut options = small_options();
+    options.shard.scrub_nudges = 40;
+    // Every copy in turn.
+    for store in files(&storage, "pages/node-") {
+        images_in(&storage, &store).into_iter().for_each(|at| storage.damage(&store, at + 4000, b"rot"));
+        let (_volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options).expect("opened again");
+        let begun = Instant::now();
+        while cluster.counters().images_scrubbed < 4 * 3 * 48 {
+            assert!(begun.elapsed().as_secs() < 60, "{:?}", cluster.counters());
+            cluster.shards()[0].nudge(begun.elapsed());
+            std::thread::yield_now();
+        }
+        cluster.shutdown().expect("a clean end");
+    }
+    let (volume, _cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
+    model.check_all(&volume, volume.vdl());
 }

@@ -1,5 +1,7 @@
 //! Control files: small, replaced as a whole, possible to write on a full disk.
 //!
+//! A file is two copies of this, each padded to whole blocks of the device. They are replaced together, so neither is older.
+//!
 //! ```text
 //! 0   magic    8 bytes  "RDBTCTL" and the layout's version, 1
 //! 8   length   u64      of the payload, little endian
@@ -9,6 +11,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -39,26 +42,73 @@ impl ControlFiles {
 
     /// Replaces a control file.
     pub(super) fn write(&self, path: &Path, payload: &[u8]) -> io::Result<()> {
-        let framed = frame(payload);
+        let framed = padded_frame(payload).repeat(2);
         let mut reserve = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
         with_reserve(&mut *reserve, || create_atomically(path, |mut file, _| file.write_all(&framed)))
     }
 }
 
-/// Reads a control file; nothing when there is none.
+/// Reads a control file; nothing when there is none. A damaged copy is written again from the other.
 pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
+    let file = match File::options().read(true).write(true).open(path).or_else(|_| File::open(path)) {
+        Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    match payload(&bytes) {
-        Ok(payload) => Ok(Some(payload.to_vec())),
-        Err(what) => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("control file {}: {what}", path.display()),
-        )),
+    let len_bytes = file.metadata()?.len();
+    let half_bytes = len_bytes / 2;
+    let (sound, damaged) = match (read_copy(&file, 0, half_bytes), read_copy(&file, half_bytes, half_bytes)) {
+        (Ok(payload), Ok(_)) => return Ok(Some(payload)),
+        (Ok(payload), Err(_)) => (payload, 1),
+        (Err(_), Ok(payload)) => (payload, 0),
+        (Err(_), Err(_)) => {
+            // Directories of format 2 have one copy, not padded.
+            let named = |error: io::Error| {
+                io::Error::new(error.kind(), format!("control file {}: {error}", path.display()))
+            };
+            return read_copy(&file, 0, len_bytes).map(Some).map_err(named);
+        }
+    };
+    // In place, which needs no lock: a file that replaces this one meanwhile is another.
+    let copy = padded_frame(&sound);
+    let mended = file.write_all_at(&copy, damaged * copy.len() as u64).and_then(|()| file.sync_data());
+    tracing::warn!(file = %path.display(), is_repaired = mended.is_ok(), "one of two copies was damaged");
+    Ok(Some(sound))
+}
+
+/// Gives the control files below a directory their second copy, if they have none. Nobody may be using it.
+///
+/// # Errors
+/// When one is damaged, or cannot be written.
+pub fn double_control_files(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let (path, kind, mut magic) = (entry.path(), entry.file_type()?, [0; MAGIC.len()]);
+        if kind.is_dir() {
+            double_control_files(&path)?;
+        } else if kind.is_file()
+            && !entry.file_name().as_encoded_bytes().starts_with(b".")
+            && File::open(&path)?.read_exact_at(&mut magic, 0).is_ok()
+            && magic == MAGIC
+            && let Some(payload) = read(&path)?
+        {
+            let (copy, file) = (padded_frame(&payload), File::options().write(true).open(&path)?);
+            file.write_all_at(&copy, copy.len() as u64).and_then(|()| file.sync_data())?;
+        }
     }
+    Ok(())
+}
+
+fn read_copy(file: &File, offset: u64, len_bytes: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; len_bytes as usize];
+    file.read_exact_at(&mut bytes, offset)?;
+    payload(&bytes).map(<[u8]>::to_vec).map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))
+}
+
+fn padded_frame(payload: &[u8]) -> Vec<u8> {
+    let mut bytes = frame(payload);
+    bytes.resize(bytes.len().next_multiple_of(crate::IO_ALIGNMENT), 0);
+    bytes
 }
 
 fn frame(payload: &[u8]) -> Vec<u8> {
@@ -75,9 +125,8 @@ fn payload(bytes: &[u8]) -> Result<&[u8], &'static str> {
     if header[..8] != MAGIC {
         return Err("not a control file of a known version");
     }
-    if header[8..16] != (payload.len() as u64).to_le_bytes() {
-        return Err("not of the length it states");
-    }
+    let stated = u64::from_le_bytes(header[8..16].try_into().expect("eight bytes"));
+    let payload = payload.get(..stated as usize).ok_or("not of the length it states")?;
     if header[16..] != checksum(&header[..16], payload).to_le_bytes() {
         return Err("checksum mismatch");
     }

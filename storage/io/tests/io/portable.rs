@@ -78,13 +78,28 @@ fn a_log_occupies_its_blocks_from_the_start() {
 }
 
 #[test]
-fn a_damaged_control_file_is_an_error() {
+fn a_control_file_is_an_error_when_both_copies_are_damaged() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let storage = open(directory.path());
     let path = directory.path().join("epoch");
     block_on(storage.write_control("epoch", b"7")).expect("writes");
-    let mut bytes = fs::read(&path).expect("reads");
-    *bytes.last_mut().expect("not empty") ^= 1;
+    let sound = fs::read(&path).expect("reads");
+    let flipped = |places: &[usize]| {
+        let mut bytes = sound.clone();
+        places.iter().for_each(|at| bytes[*at] ^= 1);
+        bytes
+    };
+    let read = || block_on(storage.read_control("epoch")).expect("one copy will do");
+    for bytes in (0..21).chain(4096..4096 + 21).map(|at| flipped(&[at])).chain([sound[..4096].to_vec()]) {
+        fs::write(&path, bytes).expect("writes");
+        assert_eq!(read(), Some(b"7".to_vec()));
+        assert!(fs::read(&path).expect("reads") == sound, "it is mended");
+    }
+    fs::write(&path, &sound[..21]).expect("writes");
+    assert_eq!(read(), Some(b"7".to_vec()));
+    redoubt_io::portable::double_control_files(directory.path()).expect("doubles");
+    assert!(fs::read(&path).expect("reads") == sound);
+    let bytes = flipped(&[20, 4096 + 20]);
     fs::write(&path, &bytes).expect("writes");
     let error = block_on(storage.read_control("epoch")).expect_err("damaged");
     assert_eq!(error.kind(), ErrorKind::InvalidData);

@@ -5,7 +5,7 @@ use std::cell::Ref;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
-use redoubt_io::{IoBuf, LogDevice, Storage, Stretch};
+use redoubt_io::{IoBuf, LogDevice, Storage, Stretch, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
@@ -117,7 +117,7 @@ impl<S: Storage> Log<S> {
             return Ok(entries);
         }
         // The whole chunk's entries are in rising order as those of the block would be; the caller filters.
-        let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap).await?;
+        let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap, chunk.data_end.get()).await?;
         Ok(Rc::new(self.index_of_scan(&bytes, &scan).sorted()))
     }
 
@@ -143,15 +143,12 @@ impl<S: Storage> Log<S> {
     ) -> Result<Rc<BlockCopy>, LogError> {
         let (written, device) = (self.written(chunk, entry, slot), self.device(chunk));
         let (at, len) = (entry.block_at(slot), HEADER_BYTES + entry.payload_bytes as usize);
-        let read = {
-            let device = Rc::clone(&device);
-            async move { written.check(device.read_at(at as u64, len).await.ok()?).ok() }
-        };
+        let read = async move { written.check(device.read_at(at as u64, len).await.ok()?).ok() };
         if let Some(copy) = self.recent_copies.get((chunk.lap, at), read).await {
             return Ok(copy);
         }
         // Once more, for the reason; what failed in passing is there now.
-        let buffer = device.read_at(at as u64, len).await.map_err(LogError::Unreadable)?;
+        let (buffer, _) = self.read(chunk.place, at, len).await?;
         written.check(buffer).map(Rc::new)
     }
 
@@ -171,7 +168,15 @@ impl<S: Storage> Log<S> {
             len: HEADER_BYTES + entry.payload_bytes as usize,
         };
         let stretches: Vec<Stretch> = entries.iter().map(stretch).collect();
-        let read = self.device(chunk).read_stretches(&stretches).await.map_err(LogError::Unreadable)?;
+        let read = match self.device(chunk).read_stretches(&stretches).await {
+            Err(error) if is_bad_sector(&error) => {
+                return Ok(stream::iter(entries)
+                    .then(|entry| self.read_copy(chunk, entry, slot))
+                    .collect()
+                    .await);
+            }
+            read => read.map_err(LogError::Unreadable)?,
+        };
         let check = |(entry, bytes): (&IndexEntry, Vec<u8>)| {
             self.written(chunk, entry, slot).check(IoBuf::from_slice(&bytes)).map(Rc::new)
         };

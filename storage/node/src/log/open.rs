@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
-use redoubt_io::{IoBuf, LogDevice, SpareBuffers, Storage};
+use redoubt_io::{IO_ALIGNMENT, IoBuf, LogDevice, SpareBuffers, Storage};
 use redoubt_page::Lsn;
 use redoubt_protocol::NodeId;
 
@@ -19,6 +19,7 @@ use super::recent::Recent;
 use super::ring::{CHUNKS_AT_ONCE, Chunk, ChunkIndex, Cursor, Log, LogShape, Ring, chunk_name};
 use super::scan::{ChunkPlace, FoundBlock, Scan, scan};
 use super::sealed::{Footer, SealedIndex};
+use crate::unreadable::salvage;
 
 /// What is read of a chunk to see which lap it is in.
 const HEAD_BYTES: usize = 4096;
@@ -86,7 +87,7 @@ impl<S: Storage> Log<S> {
             let chunk = chunk(lap, place, &footer, ChunkIndex::Sealed(index));
             return Ok((place, Some((chunk, None))));
         }
-        let (bytes, scan) = self.scan_chunk(place, lap).await?;
+        let (bytes, scan) = self.scan_chunk(place, lap, self.shape.chunk_bytes).await?;
         let index = ChunkIndex::Open(self.index_of_scan(&bytes, &scan));
         let chunk = self.scanned_chunk(lap, place, &scan, index);
         Ok((place, Some((chunk, Some(Scanned { lap, bytes, scan })))))
@@ -104,6 +105,7 @@ impl<S: Storage> Log<S> {
             cursor: Cursor::default(),
             writable: false,
             dead: false,
+            is_device_full: false,
         };
         Self {
             storage,
@@ -131,13 +133,12 @@ impl<S: Storage> Log<S> {
 
     /// The lap a chunk was last begun in, or nothing when it never was. Reads one block where that suffices.
     async fn lap_of(&self, place: u32) -> Result<Option<Lap>, LogError> {
-        let device = Rc::clone(&self.ring.borrow().devices[place as usize]);
-        let mut head = device.read_at(0, HEAD_BYTES).await.map_err(LogError::Unreadable)?;
+        let mut head = self.read(place, 0, HEAD_BYTES).await?.0;
         // A node with segments of many groups begins a lap with a longer block.
         if let Some(bytes) = claimed_bytes(&head)
             && (HEAD_BYTES + 1..=self.shape.chunk_bytes).contains(&bytes)
         {
-            head = device.read_at(0, bytes).await.map_err(LogError::Unreadable)?;
+            head = self.read(place, 0, bytes).await?.0;
         }
         let chunk_at = self.chunk_at(place);
         if let Ok((header, _)) = BlockHeader::decode(&head)
@@ -149,11 +150,15 @@ impl<S: Storage> Log<S> {
         // A chunk begins with one write that holds the memory of every node, and is used only when that is durable. Where
         // there is not a trace of it, there is nothing behind it either.
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
-        if is_blank(&head) && is_blank(&device.read_at(0, FIRST_BYTES).await.map_err(LogError::Unreadable)?) {
+        if is_blank(&head) && is_blank(&self.read(place, 0, FIRST_BYTES).await?.0) {
             return Ok(None);
         }
         // The first block is damaged. Any other will do.
-        let bytes = self.read_chunk(place).await?;
+        let (bytes, bad) = self.read(place, 0, self.shape.chunk_bytes).await?;
+        // The first block of the device holds states alone. More may be all that a new lap had.
+        if bad.starts_with(&[0, IO_ALIGNMENT]) {
+            return Err(in_doubt(place));
+        }
         let mut newest = None;
         let mut at = 0;
         while at < bytes.len() {
@@ -170,29 +175,49 @@ impl<S: Storage> Log<S> {
 
     /// What to keep in memory of a full chunk's index, or nothing when it has none or a damaged one.
     async fn sealed_index(&self, place: u32, lap: Lap) -> Result<Option<(Footer, SealedIndex)>, LogError> {
-        let device = Rc::clone(&self.ring.borrow().devices[place as usize]);
-        let footer_at = (self.shape.chunk_bytes - SECTOR_BYTES) as u64;
-        let bytes = device.read_at(footer_at, SECTOR_BYTES).await.map_err(LogError::Unreadable)?;
+        let footer_at = self.shape.chunk_bytes - SECTOR_BYTES;
+        let bytes = self.read(place, footer_at, SECTOR_BYTES).await?.0;
         let Some(footer) = Footer::decode(&bytes, self.shape.chunk_bytes) else { return Ok(None) };
         if footer.lap != lap || footer.log_id != self.shape.log_id {
             return Ok(None);
         }
-        let summary = device.read_at(footer.summary_at() as u64, footer.summary_bytes as usize).await;
-        let summary = summary.map_err(LogError::Unreadable)?;
+        let summary = self.read(place, footer.summary_at(), footer.summary_bytes as usize).await?.0;
         Ok(SealedIndex::decode_summary(&footer, &summary).map(|index| (footer, index)))
     }
 
-    /// Reads a whole chunk.
-    async fn read_chunk(&self, place: u32) -> Result<IoBuf, LogError> {
+    /// Reads from a chunk; see [`salvage`].
+    pub(super) async fn read(
+        &self,
+        place: u32,
+        at: usize,
+        len: usize,
+    ) -> Result<(IoBuf, Vec<usize>), LogError> {
         let device = Rc::clone(&self.ring.borrow().devices[place as usize]);
-        device.read_at(0, self.shape.chunk_bytes).await.map_err(LogError::Unreadable)
+        salvage(at as u64, len, async |at, len| device.read_at(at, len).await)
+            .await
+            .map_err(LogError::Unreadable)
     }
 
-    /// Reads and scans a whole chunk.
-    pub(super) async fn scan_chunk(&self, place: u32, lap: Lap) -> Result<(IoBuf, Scan), LogError> {
-        let bytes = self.read_chunk(place).await?;
-        let place = ChunkPlace { log_id: self.shape.log_id, lap, file_offset: self.chunk_at(place) };
-        let scan = scan(&bytes, place);
+    /// Reads and scans a chunk up to `end`.
+    pub(super) async fn scan_chunk(
+        &self,
+        place: u32,
+        lap: Lap,
+        end: usize,
+    ) -> Result<(IoBuf, Scan), LogError> {
+        let (bytes, bad) = self.read(place, 0, end).await?;
+        let scan =
+            scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap, file_offset: self.chunk_at(place) });
+        // No later block says that the last write was flushed: its loss would pass for a torn tail.
+        let last = scan.blocks.iter().rev().take_while(|block| block.header.flushed == scan.flushed).count();
+        let before = scan.blocks.iter().rev().nth(last).map_or(0, |block| block.payload.end);
+        let tail = before.next_multiple_of(IO_ALIGNMENT)..=scan.end.next_multiple_of(IO_ALIGNMENT);
+        if bad.iter().any(|at| tail.contains(at)) {
+            return Err(in_doubt(place));
+        }
+        if !bad.is_empty() {
+            tracing::warn!(file = chunk_name(place), blocks = bad.len(), "sectors are unreadable");
+        }
         Ok((bytes, scan))
     }
 
@@ -201,7 +226,7 @@ impl<S: Storage> Log<S> {
     /// # Errors
     /// When the device fails.
     pub async fn rescan(&self, chunk: &Chunk) -> Result<Scanned, LogError> {
-        let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap).await?;
+        let (bytes, scan) = self.scan_chunk(chunk.place, chunk.lap, chunk.data_end.get()).await?;
         Ok(Scanned { lap: chunk.lap, bytes, scan })
     }
 
@@ -279,6 +304,11 @@ impl<S: Storage> Log<S> {
         }
         (copies, stride)
     }
+}
+
+fn in_doubt(place: u32) -> LogError {
+    let reason = format!("{} has a bad sector where its last acknowledged write may be", chunk_name(place));
+    LogError::Unreadable(std::io::Error::other(reason))
 }
 
 fn chunk(lap: Lap, place: u32, footer: &Footer, index: ChunkIndex) -> Chunk {

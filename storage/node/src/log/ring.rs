@@ -133,6 +133,8 @@ pub(super) struct Ring<D> {
     /// Whether the last chunk was begun by this opening.
     pub writable: bool,
     pub dead: bool,
+    /// The last file could not be made for lack of space.
+    pub(super) is_device_full: bool,
 }
 
 /// The log of one shard.
@@ -150,7 +152,7 @@ pub struct Log<S: Storage> {
 }
 
 /// The name of a chunk's file.
-pub(super) fn chunk_name(place: u32) -> String {
+pub(crate) fn chunk_name(place: u32) -> String {
     format!("log/chunk-{place:05}")
 }
 
@@ -334,7 +336,16 @@ impl<S: Storage> Log<S> {
             return Err(LogError::Full);
         }
         let device = self.storage.open_log(&chunk_name(place), self.shape.chunk_bytes as u64).await;
-        let device = device.map_err(LogError::from_growing)?;
+        let device = device.map_err(LogError::from_growing);
+        let is_full = matches!(device, Err(LogError::Full));
+        if is_full && !self.ring.borrow().is_device_full {
+            tracing::error!(
+                file = chunk_name(place),
+                "the disk is full; once the log is, writes wait until space is freed"
+            );
+        }
+        self.ring.borrow_mut().is_device_full = is_full;
+        let device = device?;
         let mut ring = self.ring.borrow_mut();
         // Two tasks may have grown the log at once; the file is the same one then.
         if ring.devices.len() == place as usize {

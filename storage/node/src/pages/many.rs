@@ -1,6 +1,7 @@
 //! Reading many images at once, for a peer that is catching up.
 
-use redoubt_io::{PageDevice, SHIPMENT_BYTES, Stretch};
+use futures_util::future::try_join_all;
+use redoubt_io::{IoBuf, PageDevice, SHIPMENT_BYTES, Stretch, is_bad_sector};
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 
 use super::error::StoreError;
@@ -30,7 +31,14 @@ impl<D: PageDevice> PageStore<D> {
             for (_, found) in some {
                 stretches.push(Stretch { offset: self.offset_of(found.slot)?, len: PAGE_BYTES });
             }
-            let read = self.device.read_stretches(&stretches).await?;
+            let read = match self.device.read_stretches(&stretches).await {
+                Err(error) if is_bad_sector(&error) => {
+                    let singly =
+                        try_join_all(some.iter().map(|(_, found)| self.read_slot(found.slot))).await?;
+                    singly.into_iter().map(IoBuf::into_vec).collect()
+                }
+                read => read?,
+            };
             for ((place, found), bytes) in some.iter().zip(read) {
                 images[*place] = Some(check_image(pages[*place], *found, bytes)?);
             }

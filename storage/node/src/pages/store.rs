@@ -14,6 +14,7 @@ use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::SegmentId;
 
 use crate::lru::Lru;
+use crate::unreadable::salvage;
 
 use super::error::StoreError;
 use super::index::{IndexNode, MAX_HEIGHT, capacity, step};
@@ -70,7 +71,7 @@ impl<D: PageDevice> PageStore<D> {
     pub async fn open(device: D, store_id: u64, cached_nodes: usize) -> Result<Self, StoreError> {
         let mut newest: Option<Superblock> = None;
         for turn in 0..u64::from(RESERVED_SLOTS) {
-            let bytes = device.read_at(turn * PAGE_BYTES as u64, PAGE_BYTES).await?;
+            let bytes = read_page_at(&device, turn * PAGE_BYTES as u64).await?;
             let Some(found) = Superblock::decode(&bytes) else { continue };
             if found.store_id == store_id && newest.as_ref().is_none_or(|best| best.sequence < found.sequence)
             {
@@ -309,7 +310,7 @@ impl<D: PageDevice> PageStore<D> {
 
     pub(super) async fn read_slot(&self, slot: Slot) -> Result<IoBuf, StoreError> {
         let offset = self.offset_of(slot)?;
-        Ok(self.device.read_at(offset, PAGE_BYTES).await?)
+        read_page_at(&self.device, offset).await
     }
 
     /// Where a slot begins in the file.
@@ -329,6 +330,10 @@ impl<D: PageDevice> PageStore<D> {
         }
         Ok(self.device.write_at(u64::from(first.get()) * PAGE_BYTES as u64, buffer).await?)
     }
+}
+
+async fn read_page_at(device: &impl PageDevice, offset: u64) -> Result<IoBuf, StoreError> {
+    Ok(salvage(offset, PAGE_BYTES, async |at, len| device.read_at(at, len).await).await?.0)
 }
 
 /// The image that a reference leads to, unsealed.

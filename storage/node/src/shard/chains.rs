@@ -115,7 +115,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// How far images may go now, for each group that some node can make images of.
-    fn present_limits(&self) -> BTreeMap<PgId, Lsn> {
+    pub(super) fn present_limits(&self) -> BTreeMap<PgId, Lsn> {
         let mut groups: Vec<PgId> = self
             .nodes
             .iter()

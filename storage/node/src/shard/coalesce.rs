@@ -48,6 +48,7 @@ impl<S: Storage> Shard<S> {
                 self.take_images().await?;
             }
             self.shorten_chains().await?;
+            self.scrub_some().await?;
         }
         Ok(())
     }

@@ -175,6 +175,8 @@ impl<S: Storage> Shard<S> {
             reads: Default::default(),
             cache: Lru::new(options.cached_pages).into(),
             damage: Default::default(),
+            mending: Default::default(),
+            scrub: Default::default(),
             chains: Default::default(),
             reads_waiting: Default::default(),
             background_wanted: Default::default(),

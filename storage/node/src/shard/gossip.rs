@@ -22,6 +22,7 @@ impl<S: Storage> Shard<S> {
         if !only_behind {
             self.gossip_round.set(round + 1);
             self.publish_statuses();
+            self.ask_for_pages(round);
         }
         for node in &self.nodes {
             for core in node.segments.borrow_mut().values_mut() {
@@ -65,7 +66,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// The connected peer whose turn it is.
-    fn peer_of(&self, core: &SegmentCore, round: u64) -> Option<(Origin, Address)> {
+    pub(super) fn peer_of(&self, core: &SegmentCore, round: u64) -> Option<(Origin, Address)> {
         let own = core.control().address;
         let members = core.control().membership.members().iter();
         let others = members.filter(|member| member.segment != own.segment);

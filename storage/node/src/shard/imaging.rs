@@ -287,6 +287,13 @@ impl<S: Storage> Shard<S> {
         if node.needs_rebuild.replace(true) {
             return;
         }
+        let file = self.identity.borrow().store_of(slot).0;
+        let remedy = if self.nodes.len() > 1 {
+            "it is made anew"
+        } else {
+            "empty this node's directory and start it again"
+        };
+        tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
         // While the shard opens, `settle_lost_stores` has yet to decide.
         for (_, node) in self.sharing(slot).filter(|_| self.is_running.get()) {
             node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));

@@ -26,8 +26,10 @@ const SINGLE_BLOCKS: usize = 8;
 /// Why a page could not be made from what one node holds.
 #[derive(Debug)]
 pub(super) enum MakeError {
-    /// The node's image is damaged, or newer than the read point, which damage to its positions would explain.
+    /// The node's image is damaged.
     DamagedImage,
+    /// It is newer than the read point: the read is late, or the node has forgotten its floor.
+    NewerImage,
     /// The node's copy of a block is damaged.
     DamagedBlock(Box<Found>),
     /// A record is missing, or cannot be applied.
@@ -109,7 +111,7 @@ impl<S: Storage> Shard<S> {
         let image = self.stored_image(slot, page).await?;
         let above = image.lsn();
         if above > upto {
-            return Err(MakeError::DamagedImage);
+            return Err(MakeError::NewerImage);
         }
         self.apply_records(slot, pg, image, above, upto).await
     }

@@ -16,12 +16,14 @@ use crate::error::ShardError;
 use crate::log::error::LogError;
 use crate::log::lookup::Found;
 use crate::log::positions::decode_positions;
+use crate::log::ring::chunk_name;
 use crate::pages::error::StoreError;
 use crate::pages::store::PageStore;
 use crate::pages::switch::Staged;
 
 /// Images copied together while a store is rebuilt.
 const COPY_PAGES: usize = 64;
+const LOGGED_DAMAGE: u64 = 100;
 
 /// Damage not repaired yet.
 #[derive(Default)]
@@ -33,6 +35,14 @@ pub(super) struct Damage {
 impl<S: Storage> Shard<S> {
     /// Takes note of what is wrong with one node's copies.
     pub(super) fn note_damage(&self, slot: usize, pg: PgId, page: PageId, damage: MakeError) {
+        // Saying it again would have the background try again at once, and without end.
+        if self.mending.borrow().contains_key(&page) {
+            return;
+        }
+        let file = match &damage {
+            MakeError::DamagedBlock(found) => chunk_name(found.chunk.place),
+            _ => self.identity.borrow().store_of(slot).0,
+        };
         let mut noted = self.damage.borrow_mut();
         let is_new = match damage {
             MakeError::DamagedImage | MakeError::BrokenChain => noted.images.insert((slot, pg, page)),
@@ -47,11 +57,17 @@ impl<S: Storage> Shard<S> {
                 }
                 !known
             }
+            MakeError::NewerImage => false,
             // It was counted when it was lost.
             MakeError::LostStore | MakeError::Shard(_) => false,
         };
         drop(noted);
         if is_new {
+            // The first ones, and fewer and fewer of the rest.
+            let count = self.handle.counters().damage_found + 1;
+            if count <= LOGGED_DAMAGE || count.is_power_of_two() {
+                tracing::warn!(node = self.nodes[slot].id.get(), file, %page, count, "a copy is damaged or unreadable");
+            }
             self.count(|counters| counters.damage_found += 1);
             self.background_wanted.set();
         }
@@ -64,15 +80,19 @@ impl<S: Storage> Shard<S> {
         for (slot, pg, found) in damage.blocks {
             self.repair_block(slot, pg, &found).await?;
         }
-        for (slot, _, page) in damage.images {
-            self.repair_image(slot, page).await?;
+        for (slot, pg, page) in damage.images {
+            self.repair_image(slot, pg, page).await?;
         }
+        self.store_given_pages().await?;
         self.trust_the_repaired();
         Ok(())
     }
 
     /// Appends a damaged block's records again, for the node that lost them.
     async fn repair_block(&self, slot: usize, pg: PgId, found: &Found) -> Result<(), ShardError> {
+        if self.nodes.len() == 1 {
+            return self.want_block_of_peers(pg, found).await;
+        }
         for other in found.entry.copies.slots().filter(|other| *other != slot) {
             let copy = match self.log.read_copy(&found.chunk, &found.entry, other).await {
                 Ok(copy) => copy,
@@ -93,7 +113,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Writes another node's image of a page in place of a damaged one.
-    async fn repair_image(&self, slot: usize, page: PageId) -> Result<(), ShardError> {
+    async fn repair_image(&self, slot: usize, pg: PgId, page: PageId) -> Result<(), ShardError> {
         if self.nodes[slot].needs_rebuild.get() {
             return Ok(());
         }
@@ -101,6 +121,9 @@ impl<S: Storage> Shard<S> {
         if let Ok(Some(_)) = store.read(page).await {
             // It has been replaced in the meantime, or it was the records that were at fault.
             return Ok(());
+        }
+        if self.nodes.len() == 1 {
+            self.want_of_peers(pg, page, Lsn::ZERO);
         }
         let others = (0..self.nodes.len()).filter(|other| *other != slot);
         for other in others.filter(|other| !self.nodes[*other].needs_rebuild.get()) {
@@ -110,26 +133,29 @@ impl<S: Storage> Shard<S> {
             }
             let Ok(Some(mut image)) = peer.read(page).await else { continue };
             image.seal(page);
-            let mut staged = Staged::default();
-            match store.stage(&mut staged, &[image]).await {
-                Ok(()) => {}
-                Err(StoreError::Full) => {
-                    store.abandon(staged);
-                    return Ok(());
-                }
-                Err(error) => return Err(error.into()),
-            }
-            match store.switch(staged, &[]).await {
-                Ok(()) => {}
-                Err(StoreError::Full) => return Ok(()),
-                Err(StoreError::Lost(_)) => {
-                    self.lose_store(slot);
-                    return Ok(());
-                }
-                Err(error) => return Err(error.into()),
-            }
-            self.count(|counters| counters.damage_repaired += 1);
+            return self.replace_images(slot, &[image]).await;
+        }
+        Ok(())
+    }
+
+    /// Makes sealed images current in one store. What there is no room for is met again.
+    pub(super) async fn replace_images(&self, slot: usize, images: &[Page]) -> Result<(), ShardError> {
+        if images.is_empty() || self.nodes[slot].needs_rebuild.get() {
             return Ok(());
+        }
+        let (store, mut staged) = (Rc::clone(&self.nodes[slot].store.borrow()), Staged::default());
+        let done = match store.stage(&mut staged, images).await {
+            Ok(()) => store.switch(staged, &[]).await,
+            failed => {
+                store.abandon(staged);
+                failed
+            }
+        };
+        match done {
+            Ok(()) => self.count(|counters| counters.damage_repaired += images.len() as u64),
+            Err(StoreError::Full) => {}
+            Err(StoreError::Lost(_)) => self.lose_store(slot),
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }

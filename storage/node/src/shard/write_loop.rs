@@ -2,6 +2,7 @@
 
 use futures_util::future::{Either, select};
 use redoubt_io::Storage;
+use redoubt_page::Lsn;
 use redoubt_protocol::{
     Address, ControlState, CreateSegment, Message, Origin, Output, Refusal, Refused, RequestId, RestorePoint,
     SegmentCore, SegmentId,
@@ -53,7 +54,7 @@ impl<S: Storage> Shard<S> {
             self.forget_givings();
             self.deliver();
             let is_idle = self.handle.is_quiet() && self.log.full_chunks().len() > 1
-                || is_tick && self.chains.borrow().has_made();
+                || is_tick && (self.chains.borrow().has_made() || self.pages_to_scrub() > 0);
             if self.awaits_progress.take() | self.was_filled.take() | self.starved.get() | is_idle {
                 self.background_wanted.set();
             }
@@ -94,13 +95,17 @@ impl<S: Storage> Shard<S> {
         let Some(slot) = self.slot_of_segment(to.segment) else {
             return match message {
                 Message::CreateSegment(create) => self.create_segment(from, *create),
+                Message::PageReply(reply) => self.take_page(&reply),
                 message if message.is_to_segment() => self.refuse_unknown(from, to),
                 _ => {}
             };
         };
         let mut segments = self.nodes[slot].segments.borrow_mut();
         let core = segments.get_mut(&to.segment).expect("the segment was just found");
-        core.on_message(from, message);
+        match message {
+            Message::ReadPage(read) if read.read_point == Lsn::MAX => self.give_page(slot, from, core, read),
+            message => core.on_message(from, message),
+        }
         self.take_outputs(slot, core);
     }
 

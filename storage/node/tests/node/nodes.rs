@@ -82,6 +82,7 @@ impl Nodes {
             cached_blocks: 0,
             fresh_bytes: 0,
             cached_index_nodes: 4,
+            scrub_nudges: 0,
         };
         let members = (0..NODES).map(|node| Member {
             segment: address(usize::from(node)).segment,

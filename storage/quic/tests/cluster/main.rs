@@ -6,6 +6,7 @@ mod gossip;
 #[path = "../../../embedded/tests/cluster/model.rs"]
 mod model;
 mod nodes;
+mod rot;
 mod shards;
 mod strangers;
 mod wiped;

@@ -34,7 +34,7 @@ impl Addresses for Listening {
 pub struct Nodes {
     tls: tempfile::TempDir,
     pub listening: Listening,
-    storages: HashMap<NodeId, ForgettingStorage>,
+    pub storages: HashMap<NodeId, ForgettingStorage>,
     running: HashMap<NodeId, Shards>,
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,

@@ -1,0 +1,68 @@
+//! Whether an opening gets anywhere. Copying to a node that was away for long may take any time.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::{Message, SegmentId};
+
+/// How often one that takes long says how far it is.
+const REPORT: Duration = Duration::from_secs(5);
+
+pub(super) struct Headway {
+    /// How far each segment has come: its SCL, and the page that it has asked for since.
+    reached: HashMap<SegmentId, (Lsn, PageId)>,
+    /// When one last came further.
+    pub(super) moved_at: Instant,
+    reported_at: Instant,
+}
+
+impl Headway {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { reached: HashMap::new(), moved_at: now, reported_at: now }
+    }
+
+    /// An answer that repeats an earlier one is no headway.
+    pub(super) fn note(&mut self, message: &Message, now: Instant) {
+        let (segment, scl, page) = match message {
+            Message::SealReport(report) => (report.from.segment, report.scl, PageId::default()),
+            Message::AppendAck(ack) => (ack.from.segment, ack.scl, PageId::default()),
+            Message::AskImages(ask) => (ask.from, Lsn::ZERO, ask.first_page),
+            _ => return,
+        };
+        let before = self.reached.get(&segment).copied();
+        let scl = scl.max(before.unwrap_or_default().0);
+        if before < Some((scl, page)) {
+            self.reached.insert(segment, (scl, page));
+            self.moved_at = now;
+            if now >= self.reported_at + REPORT {
+                self.reported_at = now;
+                tracing::info!(segment = segment.get(), %scl, %page, "the volume is being recovered");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_page::{PgId, VolumeEpoch};
+    use redoubt_protocol::{Address, AppendAck};
+
+    #[test]
+    fn only_news_is_headway() {
+        let mut now = Instant::now();
+        let mut headway = Headway::new(now);
+        for (segment, scl, is_news) in
+            [(1, 5, true), (1, 5, false), (2, 3, true), (1, 4, false), (1, 6, true)]
+        {
+            now += Duration::from_secs(20);
+            let from = Address { pg: PgId::new(0), segment: SegmentId::new(segment) };
+            headway.note(
+                &Message::AppendAck(AppendAck { from, volume_epoch: VolumeEpoch::ZERO, scl: Lsn::new(scl) }),
+                now,
+            );
+            assert_eq!(headway.moved_at == now, is_news);
+        }
+    }
+}
