@@ -24,6 +24,7 @@ pub(crate) struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
 /// Gives the pool its file cache, and begins to warm it.
 pub(crate) fn start(pool: &BufferPool, directory: &Path, settings: &Settings) -> io::Result<Prewarm> {
+    keep_read_floor_moving(pool.clone())?;
     let file_pages = add_file_cache(pool, directory, settings).unwrap_or_else(|error| {
         tracing::warn!(%error, "there is no file cache");
         0
@@ -63,6 +64,16 @@ impl Drop for Prewarm {
             let _ = thread.join();
         }
     }
+}
+
+/// Sessions raise the floor as they work. When they all wait for room in the log, which the nodes can make only below the
+/// floor, somebody else has to.
+fn keep_read_floor_moving(pool: BufferPool) -> io::Result<()> {
+    let raise = move || loop {
+        std::thread::park_timeout(Duration::from_millis(250));
+        pool.advance_read_floor();
+    };
+    std::thread::Builder::new().name("redoubt-floor".into()).spawn::<_, ()>(raise).map(drop)
 }
 
 struct Warmer {

@@ -1,6 +1,7 @@
 //! A writer and readers on one volume: what readers show, failover, and the addresses.
 
 mod addresses;
+mod archive;
 mod failover;
 mod histories;
 mod machines;
