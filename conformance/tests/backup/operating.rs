@@ -122,9 +122,12 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     assert_eq!(ask_restored(&home.0, &["--time", oldest.as_str().expect("a time")], rows), "200|1|t");
 
     let server = start(&home.0, &["redoubt.archive_retention=1s", "autovacuum=off"]);
-    wait_until("one base backup is left", || count(&home.0, "base_backups") == 1);
+    server.psql("CREATE TABLE news ()");
+    let log = folder(&home.0).join("log");
+    wait_until("one base backup is left, and hardly any log", || {
+        count(&home.0, "base_backups") == 1 && fs::read_dir(&log).expect("a folder").count() < 10
+    });
     assert_eq!(server.stop(), Some(0));
-    assert!(fs::read_dir(folder(&home.0).join("log")).expect("a folder").count() < 20);
     assert_eq!(ask_restored(&home.0, &[], rows), "200|1|f");
 
     snapshot("drop", "dropped").expect("dropped");
