@@ -79,8 +79,8 @@ fn settings_are_told_without_a_start() {
 #[test]
 fn an_unusable_setting_is_refused() {
     let dir = scratch_dir("setting").join("data");
-    let exit = Server::start_that_fails(&dir, unused_port(), &["-c", "archive_mode=on"]);
-    check(exit, "setting archive_mode to \"on\" is not supported yet");
+    let exit = Server::start_that_fails(&dir, unused_port(), &["-c", "archive_mode=always"]);
+    check(exit, "setting archive_mode to \"always\" is not supported yet");
     check(
         Server::start_that_fails(&dir, unused_port(), &["-c", "nonsense=1"]),
         "unrecognized configuration parameter \"nonsense\"",
