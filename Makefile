@@ -11,7 +11,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak package test-install advisories
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak failover package test-install advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=)"
@@ -26,6 +26,7 @@ help:
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
+	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make build          the binary alone: $(BIN)"
 	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=, REDOUBT_BIN= packs that binary)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
@@ -57,7 +58,7 @@ advisories:
 	@tools/check-dependencies --fetch
 
 check:
-	@tools/install-lints
+	@tools/install-test-tools
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo test --workspace --lib --bins
@@ -65,7 +66,7 @@ check:
 
 test:
 	@tools/install-client
-	@tools/install-lints
+	@tools/install-test-tools
 	@tools/run-tests
 
 conformance: build
@@ -99,6 +100,13 @@ MINUTES ?= 30
 soak:
 	@tools/install-client
 	SOAK_MINUTES=$(MINUTES) cargo test --release --package redoubt-conformance --test soak -- --nocapture
+
+FAILOVERS ?= 100
+failover: build
+	@tools/install-client
+	@tools/install-test-tools
+	REDOUBT_FAILOVERS=$(FAILOVERS) cargo test --release --package redoubt-conformance --test cluster -- --nocapture histories machines
+	REDOUBT_BIN=$(BIN) tools/bench-readers
 
 opening: build
 	@tools/install-client
