@@ -32,4 +32,5 @@ select populate_record(null::t, 'id=>x');
 create function audit() returns trigger language plpgsql as $$ begin raise notice '%', hstore(new) - hstore(old); return new #= 'h=>NULL'; end $$;
 create trigger audit before update on t for each row execute function audit();
 update t set id = 8 where id = 7 returning *;
+do $$ declare h hstore; begin h['a'] := 1; h[2] := null; raise notice '% %', h, h['a']; end $$;
 copy t to stdout;

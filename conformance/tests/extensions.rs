@@ -11,6 +11,7 @@ const SCHEMA: &str = "
         words ltxtquery, v vector(2), EXCLUDE USING gist (id WITH =));
     CREATE INDEX ON t USING gin (id, facts, name gin_trgm_ops);
     CREATE INDEX ON t USING gist (path);
+    CREATE INDEX ON t USING hnsw (v vector_cosine_ops);
     CREATE VIEW found AS SELECT name, v FROM t WHERE name = 'änn' AND facts ? 'a' AND path <@ 'top';
     GRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO pg_monitor;
     INSERT INTO t VALUES (DEFAULT, 'Änn', 'a=>NULL, b=>ü', 'top.x', '*.x@', 'a & !b', '[-0,1.5]')";
@@ -23,13 +24,15 @@ fn succeed(command: &mut Command) -> String {
 
 fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> Command {
     let mut command = Command::new(program);
-    command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
+    command
+        .args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"])
+        .env("PGDATABASE", "postgres");
     command
 }
 
 /// Without the lines that have a random key.
 fn dump(server: &Server) -> String {
-    let dump = succeed(client("pg_dump", server).arg("postgres"));
+    let dump = succeed(&mut client("pg_dump", server));
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }
 
@@ -43,7 +46,7 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
     let dumped = dump(&server);
     assert_eq!(
         dumped.matches("\nCREATE ").count() - dumped.matches("\nCREATE EXTENSION").count(),
-        4,
+        5,
         "{dumped}"
     );
     assert_eq!(dumped.matches("\nGRANT ").count(), 1, "{dumped}");
@@ -74,6 +77,32 @@ fn blowfish_gives_its_known_answer() {
 }
 
 #[test]
+fn vector_indexes_keep_the_rows_of_concurrent_writers_through_a_crash() {
+    let server = Server::start(&scratch_dir("extensions-vectors").join("data"));
+    server.psql("CREATE EXTENSION vector; CREATE TABLE t (id int, v vector(2))");
+    let insert = |id: i32| {
+        format!("INSERT INTO t SELECT i, ARRAY[i % 20, i / 20] FROM generate_series({id}, 400, 20) i")
+    };
+    std::thread::scope(|scope| {
+        for writer in 1..=2 {
+            let server = &server;
+            scope.spawn(move || (writer..=20).step_by(2).for_each(|id| drop(server.psql(&insert(id)))));
+        }
+        server.psql("CREATE INDEX CONCURRENTLY ON t USING hnsw (v vector_l1_ops)");
+        server.psql("CREATE INDEX CONCURRENTLY ON t USING ivfflat (v) WITH (lists = 4)");
+    });
+    let server = Server::start(&server.kill());
+    for operator in ["<+>", "<->"] {
+        let settings = "SET enable_sort = off; SET ivfflat.probes = 4; SET hnsw.ef_search = 500";
+        let nearest = format!("SELECT id FROM t ORDER BY v {operator} '[3,3]' LIMIT 999");
+        assert!(server.psql(&format!("{settings}; EXPLAIN {nearest}")).contains("Order By"));
+        let counts =
+            server.psql(&format!("{settings}; SELECT count(*), count(DISTINCT id) FROM ({nearest}) s"));
+        assert_eq!(counts.lines().last(), Some("400|400"), "{operator}");
+    }
+}
+
+#[test]
 fn what_is_not_built_says_so() {
     let server = Server::start(&scratch_dir("extensions-missing").join("data"));
     // Migrations that start together.
@@ -86,12 +115,10 @@ fn what_is_not_built_says_so() {
     for (statement, named) in [
         ("CREATE EXTENSION postgis", "postgis"),
         ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
-        ("CREATE INDEX ON t USING hnsw (v vector_l2_ops)", "hnsw"),
         ("CREATE INDEX ON t USING gist (s gist_trgm_ops(siglen = 32))", "gist_trgm_ops"),
         ("ALTER TABLE t ADD h halfvec(3)", "halfvec"),
         ("SELECT pgp_pub_encrypt('a', 'b')", "pgp_pub_encrypt"),
         ("SELECT crypt('a', 'ab')", "DES"),
-        ("DO $$ DECLARE h hstore; BEGIN h['a'] := 1; END $$", "hstore"),
     ] {
         let output = server.psql_command().args(["-v", "VERBOSITY=verbose", "-c", statement]).output();
         let error = String::from_utf8(output.expect("psql runs").stderr).expect("psql prints UTF-8");

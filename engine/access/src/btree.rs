@@ -52,6 +52,8 @@ pub struct BTree {
     /// The root as last seen: block and level. An old one is still a good place to start, only lower.
     root: AtomicU64,
     free: FreeBlocks,
+    /// Held by whoever changes the HNSW graph that the tree holds, if it holds one.
+    pub(crate) graph_writer: parking_lot::Mutex<()>,
 }
 
 impl BTree {
@@ -82,7 +84,14 @@ impl BTree {
 
     pub(crate) fn open(space: Arc<Space>, txns: TxnManager, node: RelNode) -> PgResult<Self> {
         let main = space.existing_relation(RelKey::main(node))?;
-        let tree = Self { space, txns, main, root: AtomicU64::new(0), free: FreeBlocks::default() };
+        let tree = Self {
+            space,
+            txns,
+            main,
+            root: AtomicU64::new(0),
+            free: FreeBlocks::default(),
+            graph_writer: ().into(),
+        };
         tree.reload_root()?;
         Ok(tree)
     }

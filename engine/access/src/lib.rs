@@ -28,6 +28,7 @@ mod free_blocks;
 mod gin;
 mod gist;
 mod heap;
+mod nearest;
 mod tuple;
 pub mod value;
 
@@ -44,4 +45,5 @@ pub use heap::{
     Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, MAX_TUPLE_BYTES, RowChain,
     RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
 };
+pub use nearest::{Nearest, NearestSearch};
 pub use tuple::{HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, deform, deform_needed, form_tuple, same_columns};

@@ -58,6 +58,8 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
         gives_rows: true,
         ..NOTHING
     },
+    IndexMethod { oid: HNSW, can_order_by_operator: true, gives_rows: true, ..NOTHING },
+    IndexMethod { oid: IVFFLAT, can_order_by_operator: true, gives_rows: true, ..NOTHING },
     IndexMethod { oid: GIN, can_have_columns: true, ..NOTHING },
     IndexMethod { oid: BRIN, can_have_columns: true, searches_nulls: true, ..NOTHING },
     IndexMethod {
@@ -74,6 +76,10 @@ pub const INDEX_METHODS: &[IndexMethod] = &[
 pub const GIN: Oid = 2742;
 /// `pg_am.oid` of BRIN.
 pub const BRIN: Oid = 3580;
+/// `pg_am.oid` of HNSW where the extension `vector` is installed: above what cannot be dropped, below what is given out.
+pub const HNSW: Oid = 16001;
+/// The same for IVFFlat.
+pub const IVFFLAT: Oid = 16002;
 
 const NOTHING: IndexMethod = IndexMethod {
     oid: 0,
@@ -98,7 +104,7 @@ impl IndexMethod {
     /// How its entries lie on pages; none if no index can be made with it yet.
     pub fn kind(&self) -> Option<IndexKind> {
         match self.oid {
-            BTREE | HASH | GIN | BRIN => Some(IndexKind::BTree),
+            BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT => Some(IndexKind::BTree),
             // See docs/decisions/0013-sp-gist-indexes.md.
             GIST | SPGIST => Some(IndexKind::Gist),
             _ => None,

@@ -5,7 +5,7 @@ use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
 use crate::spill::Work;
 use crate::triggers::Fired;
-use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap};
+use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap, Nearest};
 use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -125,6 +125,8 @@ pub(crate) enum OpenIndex {
     Gin(Arc<BTree>),
     /// An entry for each range of blocks.
     Brin(Brin),
+    /// Vectors, in a graph or in lists.
+    Nearest(Box<Nearest>),
 }
 
 impl Storage<'_> {
@@ -135,6 +137,10 @@ impl Storage<'_> {
             IndexForm::Inverted(_) => OpenIndex::Gin(self.open_index(index.storage)?),
             &IndexForm::Summarized(pages_per_range) => {
                 OpenIndex::Brin(Brin { tree: self.open_index(index.storage)?, pages_per_range })
+            }
+            &IndexForm::Nearest { method, class, .. } => {
+                let tree = self.open_index(index.storage)?;
+                OpenIndex::Nearest(Box::new(Nearest::new(tree, method, class, self.work.hash_bytes)))
             }
             _ => OpenIndex::BTree(self.open_index(index.storage)?),
         })

@@ -2,7 +2,7 @@
 //! has hash codes instead, which nothing can be had back from.
 
 use redoubt_access::value::{self, Values};
-use redoubt_access::{BrinSummary, IndexEntry, gin_keys, gist_key};
+use redoubt_access::{BrinSummary, IndexEntry, Nearest, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, key, types};
 use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
@@ -42,7 +42,7 @@ pub fn encode_key<'v>(
     match &index.form {
         IndexForm::Searched(classes) => return gist_key(classes, values, out).map(|()| Some(false)),
         IndexForm::Inverted(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
-        IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Summarized(_) => {}
+        IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Summarized(_) | IndexForm::Nearest { .. } => {}
     }
     for (column, value) in index.columns[..index.key_columns].iter().zip(values) {
         has_null |= value.is_null();
@@ -58,6 +58,7 @@ pub fn encode_key<'v>(
                 Some(bound) => BrinSummary::between(bound..=bound).write(out),
                 None => BrinSummary::NULL.write(out),
             },
+            IndexForm::Nearest { class, .. } => return Ok(Nearest::key(class, value, out)?.then_some(false)),
             _ => unreachable!("its key is made at once"),
         }
     }

@@ -24,8 +24,8 @@ pub(crate) struct Definition {
     pub classes: Vec<OperatorClass>,
     /// Text search templates, each with a dictionary of its name: that name, and the dictionary's options.
     pub dictionaries: Vec<(&'static str, &'static str)>,
-    /// Index access methods. None can be used yet; CREATE INDEX says so by name.
-    pub access_methods: Vec<&'static str>,
+    /// Index access methods, under the OIDs that the engine knows them by.
+    pub access_methods: Vec<(&'static str, Oid)>,
 }
 
 pub(crate) struct BaseType {
@@ -217,7 +217,7 @@ impl Definition {
         self.class(class, GIN, name, vec![(2, support)])
     }
 
-    fn class(
+    pub(crate) fn class(
         &mut self,
         name: &str,
         method: Oid,

@@ -78,15 +78,15 @@ impl Installer<'_> {
                 self.function(function)?;
             }
         }
-        definition.classes.iter().try_for_each(|class| self.operator_class(class))?;
         definition.dictionaries.iter().try_for_each(|(name, options)| self.dictionary(name, options))?;
-        for name in &definition.access_methods {
+        for &(name, oid) in &definition.access_methods {
             let amhandler = self.functions[&*format!("{name}handler")];
             let ties =
                 ObjectTies { needs: &[ObjectAddress::new(class::PROC, amhandler)], ..ObjectTies::default() };
-            self.create(&ties, |oid| PgAm { oid, amname: (*name).into(), amhandler, amtype: 'i' })?;
+            self.ddl.create_object(&PgAm { oid, amname: name.into(), amhandler, amtype: 'i' }, oid, &ties)?;
+            self.add_member(class::ACCESS_METHOD, oid)?;
         }
-        Ok(())
+        definition.classes.iter().try_for_each(|class| self.operator_class(class))
     }
 
     fn add_member(&self, class: Oid, oid: Oid) -> PgResult<()> {

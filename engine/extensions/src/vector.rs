@@ -5,8 +5,9 @@ mod value;
 use crate::Extension;
 use crate::calls::{array, call, invalid_parameter, scalar, without_nulls};
 use crate::definition::{Aggregate, COMPARISONS, Definition};
+use redoubt_catalog::{HNSW, IVFFLAT};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::extension::{ExtensionType, FromDatum, TypeIo};
+use redoubt_functions::extension::{Code, ExtensionType, FromDatum, TypeIo, VectorClass};
 use redoubt_functions::{ArrayValue, BitString, CallContext, Datum, Env, io, types};
 use value::{MAX_DIMENSIONS, Vector, check_expected, invalid};
 
@@ -70,9 +71,30 @@ fn define(x: &mut Definition) {
         x.base_type(code);
         x.function(&format!("{}_typmod_in(cstring[]) int4", code.name), |_, _| refuse());
     }
-    for method in ["hnsw", "ivfflat"] {
+    define_indexes(x);
+}
+
+fn define_indexes(x: &mut Definition) {
+    const L2: VectorClass = VectorClass {
+        numbers: |value| Ok(Vector::from_datum(value)?.0),
+        distance: |a, b| Ok(squared_distance(a, b)?.sqrt()),
+        by_direction: false,
+    };
+    static CLASSES: [(&str, &str, VectorClass); 4] = [
+        ("l2", "<->", L2),
+        ("ip", "<#>", VectorClass { distance: |a, b| Ok(-product(a, b)?), by_direction: true, ..L2 }),
+        ("cosine", "<=>", VectorClass { distance: cosine_distance, by_direction: true, ..L2 }),
+        ("l1", "<+>", VectorClass { distance: l1_distance, ..L2 }),
+    ];
+    for (method, oid, classes) in [("hnsw", HNSW, &CLASSES[..]), ("ivfflat", IVFFLAT, &CLASSES[..3])] {
         x.not_built(&format!("{method}handler(internal) index_am_handler"));
-        x.access_methods.push(method);
+        x.access_methods.push((method, oid));
+        for (name, operator, code) in classes {
+            let support = format!("{method}_{name}_support");
+            x.declare(&format!("{support}(internal) internal"), Some(Code::Vector(code)));
+            let class = x.class(&format!("vector_{name}_ops"), oid, "vector", vec![(1, support)]);
+            class.numbered(&[operator]).is_default = (oid, *name) == (IVFFLAT, "l2");
+        }
     }
 }
 
@@ -92,7 +114,7 @@ fn define_distances(x: &mut Definition) {
     .commuting("<#>", "<#>");
     x.function(&signature("cosine_distance"), scalar!(|a: Vector, b: Vector| cosine_distance(&a, &b)))
         .commuting("<=>", "<=>");
-    x.function(&signature("l1_distance"), scalar!(|a: Vector, b: Vector| sum(&a, &b, |a, b| (a - b).abs())))
+    x.function(&signature("l1_distance"), scalar!(|a: Vector, b: Vector| l1_distance(&a, &b)))
         .commuting("<+>", "<+>");
     x.function(
         "hamming_distance(bit, bit) float8",
@@ -159,16 +181,16 @@ fn of_array(ctx: &CallContext<'_>, list: &ArrayValue, typmod: i32) -> PgResult<D
     Vector(without_nulls(list)?.iter().map(number).collect::<PgResult<_>>()?).with_modifier(typmod)
 }
 
-fn check_alike(a: &Vector, b: &Vector) -> PgResult<()> {
-    let (a, b) = (a.0.len(), b.0.len());
+fn check_alike(a: &[f32], b: &[f32]) -> PgResult<()> {
+    let (a, b) = (a.len(), b.len());
     if a == b { Ok(()) } else { Err(invalid(format!("different vector dimensions {a} and {b}"))) }
 }
 
 /// Adds up in single precision, as pgvector does, and in lanes that the compiler can vectorise.
-fn sum(a: &Vector, b: &Vector, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
+fn sum(a: &[f32], b: &[f32], term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
     const LANES: usize = 16;
     check_alike(a, b)?;
-    let ((a, a_rest), (b, b_rest)) = (a.0.as_chunks::<LANES>(), b.0.as_chunks::<LANES>());
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let add = |lanes: [f32; LANES], (a, b): (&[f32; LANES], &[f32; LANES])| {
         std::array::from_fn(|at| lanes[at] + term(a[at], b[at]))
     };
@@ -176,15 +198,19 @@ fn sum(a: &Vector, b: &Vector, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> 
     Ok(lanes.into_iter().chain(a_rest.iter().zip(b_rest).map(|(a, b)| term(*a, *b))).sum::<f32>().into())
 }
 
-fn squared_distance(a: &Vector, b: &Vector) -> PgResult<f64> {
+fn squared_distance(a: &[f32], b: &[f32]) -> PgResult<f64> {
     sum(a, b, |a, b| (a - b) * (a - b))
 }
 
-fn product(a: &Vector, b: &Vector) -> PgResult<f64> {
+fn l1_distance(a: &[f32], b: &[f32]) -> PgResult<f64> {
+    sum(a, b, |a, b| (a - b).abs())
+}
+
+fn product(a: &[f32], b: &[f32]) -> PgResult<f64> {
     sum(a, b, |a, b| a * b)
 }
 
-fn cosine_distance(a: &Vector, b: &Vector) -> PgResult<f64> {
+fn cosine_distance(a: &[f32], b: &[f32]) -> PgResult<f64> {
     Ok(1.0 - (product(a, b)? / (product(a, a)? * product(b, b)?).sqrt()).clamp(-1.0, 1.0))
 }
 

@@ -231,7 +231,7 @@ pub trait Env {
         Ok(())
     }
 
-    /// The value of a configuration parameter of type real.
+    /// The value of a configuration parameter of type real or integer.
     ///
     /// # Errors
     /// `XX000` where there is no session, or no such parameter.

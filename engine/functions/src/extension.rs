@@ -25,6 +25,36 @@ pub enum Code {
     Gist(&'static dyn GistClass),
     /// The second support function of a GIN operator class, and with it the class.
     Gin(&'static dyn GinClass),
+    /// The first support function of an HNSW or IVFFlat operator class, and with it the class.
+    Vector(&'static VectorClass),
+}
+
+/// An operator class of nearest-neighbour indexes.
+#[derive(Debug)]
+pub struct VectorClass {
+    /// A value's coordinates: at least one.
+    pub numbers: fn(&Datum) -> PgResult<Vec<f32>>,
+    /// Exactly what the class's operator returns.
+    pub distance: fn(&[f32], &[f32]) -> PgResult<f64>,
+    /// Whether vectors are grouped by their direction alone.
+    pub by_direction: bool,
+}
+
+/// A method of nearest-neighbour indexes, with an index's storage parameters.
+#[derive(Clone, Copy, Debug)]
+pub enum NearestMethod {
+    /// A graph.
+    Hnsw {
+        /// Links of a node on each level; twice as many on the lowest.
+        m: usize,
+        /// Candidates for a new node's links.
+        ef_construction: usize,
+    },
+    /// Lists around centres.
+    IvfFlat {
+        /// How many.
+        lists: usize,
+    },
 }
 
 /// A base type whose values are [`Datum::Extension`].

@@ -18,8 +18,9 @@ pub use statistics::SampledTable;
 use crate::facts::*;
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
-use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, Index, Relation, SPGIST};
+use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{self, Code, NearestMethod};
 use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, gin_class, gist_class};
 use std::sync::Arc;
 
@@ -132,6 +133,7 @@ impl<'a> CatalogFacts<'a> {
                     index.options.iter().find_map(|text| text.strip_prefix("pages_per_range=")?.parse().ok());
                 Ok(IndexForm::Summarized(pages.unwrap_or(DEFAULT_PAGES_PER_RANGE).max(1)))
             }
+            HNSW | IVFFLAT => self.nearest_form(index),
             // `extractValue`.
             GIN => Ok(IndexForm::Inverted(self.classes(index, 2, gin_class)?)),
             method => {
@@ -140,6 +142,25 @@ impl<'a> CatalogFacts<'a> {
                 Err(PgError::unsupported(format!("index access method \"{name}\"")))
             }
         }
+    }
+
+    fn nearest_form(&self, index: &Index) -> PgResult<IndexForm> {
+        let option = |name: &str, default| {
+            index.options.iter().find_map(|text| text.strip_prefix(name)?.parse().ok()).unwrap_or(default)
+        };
+        let method = match index.method {
+            HNSW => {
+                NearestMethod::Hnsw { m: option("m=", 16), ef_construction: option("ef_construction=", 64) }
+            }
+            _ => NearestMethod::IvfFlat { lists: option("lists=", 100) },
+        };
+        let classes = self.classes(index, 1, |symbol| match extension::code(symbol)? {
+            Code::Vector(class) => Some(class),
+            _ => None,
+        })?;
+        let operator =
+            self.view.operators_of_family(index.columns[0].opfamily)?.first().map_or(0, |row| row.amopopr);
+        Ok(IndexForm::Nearest { method, class: classes[0], operator })
     }
 
     /// The operator classes of an index's key columns, found by the C symbol of one of their support functions.

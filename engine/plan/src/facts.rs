@@ -9,6 +9,7 @@ use redoubt_analyze::query::{BOOL_TYPE, Call, CallForm, ColumnType, Expr, Query}
 pub use redoubt_catalog::rows::PgTrigger;
 pub use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::{NearestMethod, VectorClass};
 use redoubt_functions::{Datum, Env, GinClass, GistClass, Oid, ScalarFn, SrfFn, TupleDesc};
 use std::sync::Arc;
 
@@ -64,6 +65,15 @@ pub enum IndexForm {
     Searched(Arc<[&'static dyn GistClass]>),
     /// Taken apart into keys, each with its rows: gin. The operator classes of the columns.
     Inverted(Arc<[&'static dyn GinClass]>),
+    /// As points, found by their distance from a value: hnsw, ivfflat.
+    Nearest {
+        /// Which of the two.
+        method: NearestMethod,
+        /// The column's operator class.
+        class: &'static VectorClass,
+        /// The operator of the distance.
+        operator: Oid,
+    },
     /// As the least and the greatest of each range of blocks: brin. How many blocks a range has.
     Summarized(u32),
 }
@@ -126,7 +136,7 @@ impl IndexFacts {
 
     /// Whether NULLs have entries and can be looked for.
     pub fn searches_nulls(&self) -> bool {
-        !matches!(self.form, IndexForm::Hashed(_) | IndexForm::Inverted(_))
+        !matches!(self.form, IndexForm::Hashed(_) | IndexForm::Inverted(_) | IndexForm::Nearest { .. })
     }
 
     /// Whether equality with each of a list of values can be looked for.

@@ -37,6 +37,7 @@ mod liveness;
 mod modify;
 mod modify_targets;
 mod modify_tree;
+mod nearest;
 mod order;
 mod outer_joins;
 pub(crate) mod path;

@@ -106,6 +106,8 @@ pub struct IndexScan {
     pub backward: bool,
     /// Columns come from the index entry where the page is all-visible: an index-only scan.
     pub index_only: bool,
+    /// For EXPLAIN, the distance that rows come by. The only condition then has the value that it is measured from.
+    pub order_by: Vec<Expr>,
 }
 
 /// Rows of the pages that a bitmap names, in page order.

@@ -2,7 +2,7 @@
 
 use crate::facts::SessionFacts;
 use crate::scope::StatementScope;
-use crate::settings::Parameter;
+use crate::settings::{Kind, Parameter};
 use crate::transaction::Transaction;
 use redoubt_analyze::RowSecurity;
 use redoubt_analyze::query::Query;
@@ -129,7 +129,10 @@ impl Env for StatementEnv<'_> {
     fn real_parameter(&self, name: &str) -> PgResult<f64> {
         let parameter =
             Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
-        Ok(self.tx.settings.real(parameter))
+        Ok(match parameter.definition().kind {
+            Kind::Int(..) => self.tx.settings.int(parameter) as f64,
+            _ => self.tx.settings.real(parameter),
+        })
     }
 
     fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {

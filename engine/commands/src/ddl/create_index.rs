@@ -88,8 +88,7 @@ pub(super) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgR
             Some(row) if row.amtype != 'i' => {
                 (code::WRONG_OBJECT_TYPE, format!("access method \"{name}\" is not of type INDEX"))
             }
-            Some(_) => return Err(PgError::unsupported(format!("index access method \"{name}\""))),
-            None => (code::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist")),
+            _ => (code::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist")),
         };
         return Err(PgError::new(code, message));
     };

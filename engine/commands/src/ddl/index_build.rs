@@ -6,8 +6,8 @@
 
 use super::index_pair::Pair;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, RowVersions, Tid,
-    TupleRef, Unique, deform, gin_entries,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, Nearest, RowVersions,
+    Tid, TupleRef, Unique, deform, gin_entries,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -15,6 +15,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{
     ExecContext, ExternalSort, OpenTable, Relations, RowEvaluator, encode_key, encode_payload, find_rival,
 };
+use redoubt_functions::extension::NearestMethod;
 use redoubt_functions::{Datum, Oid, TupleDesc, io};
 use redoubt_plan::facts::{IndexFacts, IndexForm, PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
@@ -82,6 +83,13 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
                 let entries = fill_searched(tx, (&tree, columns), fillfactor, keys)?;
                 (tree.nblocks(), entries)
             }
+            &IndexForm::Nearest { method, class, .. } => {
+                let tree = scope.engine().btree(catalog_index.node)?;
+                let cache_bytes = tx.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
+                let entries =
+                    fill_nearest(tx, Nearest::new(tree.clone(), method, class, cache_bytes), method, keys)?;
+                (tree.nblocks(), entries)
+            }
             &IndexForm::Summarized(pages_per_range) => {
                 let (brin, mut entries) =
                     (Brin { tree: scope.engine().btree(catalog_index.node)?, pages_per_range }, 0);
@@ -138,6 +146,36 @@ pub(crate) fn with_sorted_keys<R>(
     let counted = collect_keys(scope.tx, &ctx, rows, &mut maker, &mut pairs)?;
     pairs.finish(&mut Pair::order)?;
     with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
+}
+
+/// Fills an HNSW or IVFFlat index, and says how many rows it has.
+fn fill_nearest(
+    tx: Transaction<'_>,
+    mut index: Nearest,
+    method: NearestMethod,
+    keys: &mut SortedKeys,
+) -> PgResult<u64> {
+    match method {
+        NearestMethod::Hnsw { m, ef_construction } if ef_construction < 2 * m => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                "ef_construction must be greater than or equal to 2 * m",
+            ));
+        }
+        NearestMethod::Hnsw { .. } => {}
+        NearestMethod::IvfFlat { lists } => {
+            let next =
+                || Some(keys.pairs.next(&mut Pair::order).transpose()?.map(|pair| pair.key().to_vec()));
+            index.train(lists, std::iter::from_fn(next))?;
+            keys.pairs.rewind(&mut Pair::order)?;
+        }
+    }
+    let mut entries = 0_u64;
+    while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
+        index.insert(pair.key(), pair.tid)?;
+        count_entry(tx, &mut entries)?;
+    }
+    Ok(entries)
 }
 
 /// Fills a GiST index, and says how many entries it has.

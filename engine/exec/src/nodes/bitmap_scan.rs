@@ -101,6 +101,9 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
             let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
             let found = match &node.index.form {
                 IndexForm::Ordered | IndexForm::Hashed(_) => search_btree(x, node, &mut bitmap)?,
+                IndexForm::Nearest { .. } => {
+                    return Err(redoubt_error::PgError::internal("an index by distance gives no bitmaps"));
+                }
                 IndexForm::Searched(columns) => search_gist(x, node, columns, &mut bitmap)?,
                 IndexForm::Inverted(classes) => search_gin(x, node, classes, &mut bitmap)?,
                 IndexForm::Summarized(pages_per_range) => {

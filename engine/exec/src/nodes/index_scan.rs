@@ -4,6 +4,7 @@
 //! Equalities on leading columns, then a range on the next, bound what is read; what other
 //! conditions ask is tested on the rows. Lists of values are read one after the other.
 
+mod nearest;
 mod only;
 mod search;
 
@@ -14,7 +15,7 @@ use crate::index_key::{encode_column, hash_code, key_type};
 use crate::node::Node;
 use crate::table::TableReader;
 use only::IndexOnly;
-use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, KeyRange};
+use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, KeyRange, NearestSearch};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, ScalarFn, types};
 use redoubt_plan::explain::NodeDetail;
@@ -29,6 +30,7 @@ pub(crate) struct IndexScanState {
     scan: Option<BTreeScan>,
     /// In place of a scan, in an index that is searched.
     search: Option<GistSearch>,
+    nearest: Option<Box<NearestSearch>>,
     /// Ranges still to be read, the next one last.
     ranges: Vec<KeyRange>,
     started: bool,
@@ -43,6 +45,7 @@ impl IndexScanState {
             table: None,
             scan: None,
             search: None,
+            nearest: None,
             ranges: Vec::new(),
             started: false,
             buf: FetchBuf::default(),
@@ -100,6 +103,9 @@ impl Node for IndexScanState {
         let NodeKind::IndexScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if let IndexForm::Searched(columns) = &node.index.form {
             return self.next_found(x, node, columns);
+        }
+        if let IndexForm::Nearest { method, .. } = node.index.form {
+            return self.next_nearest(x, node, method);
         }
         if !self.started {
             self.start(x, node)?;

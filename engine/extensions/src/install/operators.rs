@@ -4,9 +4,12 @@ use super::Installer;
 use crate::definition::{Operator, OperatorClass};
 use redoubt_catalog::ddl::{FIRST_UNPINNED_OID, NewOperator, ObjectAddress, ObjectTies, OperatorKey, class};
 use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass, PgOperator, PgOpfamily, PgProc};
-use redoubt_catalog::{BTREE, HASH};
+use redoubt_catalog::{BTREE, HASH, HNSW, IVFFLAT};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+
+/// The B-tree family that orders distances.
+const FLOAT_OPS: Oid = 1970;
 
 impl Installer<'_> {
     pub(super) fn operator(&self, operator: &Operator, function: &PgProc) -> PgResult<()> {
@@ -53,13 +56,14 @@ impl Installer<'_> {
 
     pub(super) fn operator_class(&self, class: &OperatorClass) -> PgResult<()> {
         let (name, method, input) = (class.name.as_str(), class.method, self.type_oid(class.type_name)?);
-        let family = self.create(&self.ties(&[]), |oid| PgOpfamily {
-            oid,
-            opfmethod: method,
-            opfname: name.into(),
-            opfnamespace: self.schema,
-            opfowner: self.owner,
-        })?;
+        let family =
+            self.create(&self.ties(&[ObjectAddress::new(class::ACCESS_METHOD, method)]), |oid| PgOpfamily {
+                oid,
+                opfmethod: method,
+                opfname: name.into(),
+                opfnamespace: self.schema,
+                opfowner: self.owner,
+            })?;
         let (needs, goes_with) =
             (&[ObjectAddress::type_(input)], &[ObjectAddress::new(class::OPFAMILY, family)]);
         let oid = self.create(&ObjectTies { goes_with, ..self.ties(needs) }, |oid| PgOpclass {
@@ -75,6 +79,8 @@ impl Installer<'_> {
         })?;
         let part =
             ObjectTies { part_of: Some(ObjectAddress::new(class::OPCLASS, oid)), ..ObjectTies::default() };
+        let (amoppurpose, amopsortfamily) =
+            if matches!(method, HNSW | IVFFLAT) { ('o', FLOAT_OPS) } else { ('s', 0) };
         for &(amopstrategy, name, right) in &class.operators {
             let left = if right == "anyarray" { right } else { class.left };
             let (amoplefttype, amoprighttype) = (self.type_oid(left)?, self.type_oid(right)?);
@@ -86,10 +92,10 @@ impl Installer<'_> {
                 amoplefttype,
                 amoprighttype,
                 amopstrategy,
-                amoppurpose: 's',
+                amoppurpose,
                 amopopr,
                 amopmethod: method,
-                amopsortfamily: 0,
+                amopsortfamily,
             })?;
         }
         for (number, name) in &class.support {

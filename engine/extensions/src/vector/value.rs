@@ -38,6 +38,14 @@ fn check_dimensions(count: usize) -> PgResult<()> {
     }
 }
 
+impl std::ops::Deref for Vector {
+    type Target = [f32];
+
+    fn deref(&self) -> &[f32] {
+        &self.0
+    }
+}
+
 impl Vector {
     pub(super) fn with_modifier(self, typmod: i32) -> PgResult<Datum> {
         check_dimensions(self.0.len())?;

@@ -102,7 +102,7 @@ impl LevelPlanner<'_, '_> {
             // Hash codes lead to their page at once, as PostgreSQL reckons.
             IndexForm::Hashed(_) => return Ok(IndexCost { startup, total, selectivity, correlation: 0.0 }),
             IndexForm::Ordered => self.index_correlation(base, index)?,
-            IndexForm::Searched(_) | IndexForm::Summarized(_) => 0.0,
+            IndexForm::Searched(_) | IndexForm::Summarized(_) | IndexForm::Nearest { .. } => 0.0,
             IndexForm::Inverted(ref classes) => {
                 // Each key costs what one scan does; without any, the whole table is read.
                 let lookups = self.gin_lookups(classes, conditions)?;

@@ -33,6 +33,9 @@ impl LevelPlanner<'_, '_> {
             if !self.predicate_holds(range, index, clauses)? {
                 continue;
             }
+            if let Some(path) = self.nearest_path(range, index, clauses)? {
+                self.add(paths, path);
+            }
             let own = self.match_clauses(range, index, clauses)?;
             self.add_index_scans(range, index, &own, clauses, RelSet::new(), paths)?;
             // What drives the scans of a tree's tables is the same for all of them.
@@ -159,6 +162,7 @@ impl LevelPlanner<'_, '_> {
         let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
         Ok(strategy.and_then(|strategy| match &index.form {
             IndexForm::Ordered | IndexForm::Summarized(_) => u8::try_from(strategy).ok(),
+            IndexForm::Nearest { .. } => None,
             // A hash family has one operator.
             IndexForm::Hashed(_) => Some(EQUAL),
             // Every family has numbers of its own.
@@ -366,7 +370,18 @@ impl LevelPlanner<'_, '_> {
             (PathKind::BitmapHeap { range, bitmap, filter }, settings.enable_bitmapscan)
         } else {
             let enabled = if index_only { settings.enable_indexonlyscan } else { settings.enable_indexscan };
-            (PathKind::IndexScan { range, index, conditions, filter, backward, index_only }, enabled)
+            (
+                PathKind::IndexScan {
+                    range,
+                    index,
+                    conditions,
+                    filter,
+                    backward,
+                    index_only,
+                    by_distance: None,
+                },
+                enabled,
+            )
         };
         if !enabled {
             cost.startup += DISABLE_COST;

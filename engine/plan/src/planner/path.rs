@@ -49,6 +49,14 @@ pub(crate) struct SortItem {
     pub operator: Oid,
 }
 
+/// The order of a scan that returns the nearest rows first.
+#[derive(Clone, Debug)]
+pub(crate) struct ByDistance {
+    pub distance: Expr,
+    /// The operand that is not the index's column.
+    pub from: Expr,
+}
+
 /// One index condition: the clause it stands for and what the index is asked.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexClause {
@@ -88,6 +96,7 @@ pub(crate) enum PathKind {
         filter: Vec<Rc<Clause>>,
         backward: bool,
         index_only: bool,
+        by_distance: Option<Box<ByDistance>>,
     },
     BitmapHeap {
         range: usize,

@@ -6,6 +6,7 @@ use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 use redoubt_analyze::query::ColumnType;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::limits::reserve_elements;
 use redoubt_functions::{
     ArrayValue, Attribute, Datum, MAX_ARRAY_SIZE, Oid, RecordValue, TupleDesc, assign_element, assign_slice,
@@ -29,8 +30,16 @@ impl Machine<'_> {
         if target.path.is_empty() {
             return self.set(target.slot, value);
         }
-        let places = self.places(&target.path)?;
         let ty = self.type_of(target.slot);
+        if let [Step::Subscript { slice: false, upper: Some(key), .. }] = &target.path[..]
+            && let Some(subscript) = self.text_subscript(ty)?
+        {
+            let key = self.value(key)?;
+            let [key, part] = [key, value].map(|value| self.cast(value.datum, value.ty, (types::TEXT, -1)));
+            self.values[target.slot] = (subscript.assign)(&self.values[target.slot], &key?, &part?)?;
+            return Ok(());
+        }
+        let places = self.places(&target.path)?;
         // Taken out, so that a large array or row need not be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
         let name = self.function.variables[target.slot].name.clone();
@@ -92,6 +101,18 @@ impl Machine<'_> {
         }
         self.values[slot] = new;
         Ok(())
+    }
+
+    fn text_subscript(&mut self, ty: ColumnType) -> PgResult<Option<TextSubscript>> {
+        if ty.type_oid < FIRST_USER_OID {
+            return Ok(None);
+        }
+        Ok(self
+            .kept_access()?
+            .catalog()
+            .type_info_must(ty.type_oid)?
+            .extension
+            .and_then(|code| code.subscript))
     }
 
     fn places(&mut self, path: &[Step]) -> PgResult<Vec<Place>> {

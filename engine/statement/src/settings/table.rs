@@ -159,6 +159,7 @@ parameters! {
     GinPendingListLimit "gin_pending_list_limit" Kind::Int(64, MAX_INT, Unit::KB), "4096", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
     HashMemMultiplier "hash_mem_multiplier" Kind::Real(1.0, 1000.0, Unit::None), "2", User, [Explain], "Resource Usage / Memory", "How many times work_mem a hash table may take.";
     HbaFile "hba_file" Kind::Text, "", Internal, [SuperuserOnly], "File Locations", "The server's host-based authentication file.";
+    HnswEfSearch "hnsw.ef_search" Kind::Int(1, 1000, Unit::None), "40", User, [], "Customized Options", "Candidates with which a search of an HNSW index begins.";
     HotStandby "hot_standby" Kind::Bool, "on", Postmaster, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     HotStandbyFeedback "hot_standby_feedback" Kind::Bool, "off", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     HugePageSize "huge_page_size" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
@@ -173,6 +174,7 @@ parameters! {
     IntegerDatetimes "integer_datetimes" Kind::Bool, "on", Internal, [Report NotInSample], "Preset Options", "Times are stored as integers.";
     IntervalStyle "IntervalStyle" Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]), "postgres", User, [Report], "Client Connection Defaults / Locale and Formatting", "Text form of intervals.";
     IsSuperuser "is_superuser" Kind::Bool, "off", Internal, [Report NoShowAll NotInSample], "Ungrouped", "Whether the current user is a superuser.";
+    IvfflatProbes "ivfflat.probes" Kind::Int(1, 32768, Unit::None), "1", User, [], "Customized Options", "Lists with which a search of an IVFFlat index begins.";
     Jit "jit" Kind::Bool, "off", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_JIT;
     JitAboveCost "jit_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "100000", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_JIT;
     JitDebuggingSupport "jit_debugging_support" Kind::Bool, "off", SuperuserBackend, [NotInSample Inert], "Developer Options", NO_JIT;

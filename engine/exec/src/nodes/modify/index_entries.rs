@@ -61,7 +61,8 @@ pub(super) fn enter(
     waits: bool,
 ) -> PgResult<Option<Refused>> {
     let facts = &index.index;
-    let tree = match &target.indexes[at] {
+    let tree = match &mut target.indexes[at] {
+        OpenIndex::Nearest(index) => return index.insert(key, tid).map(|()| None),
         OpenIndex::BTree(tree) => tree,
         OpenIndex::Gist(tree, columns) => return tree.insert(columns, key, tid, 0).map(|()| None),
         OpenIndex::Brin(brin) => return brin.add(tid, key).map(|()| None),

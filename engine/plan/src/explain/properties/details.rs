@@ -20,6 +20,7 @@ impl Explainer<'_> {
             NodeKind::IndexScan(scan) => {
                 let prefix = self.own_prefix(scan.scan.range);
                 self.condition(&mut list, "Index Cond", &scan.recheck.exprs, prefix)?;
+                self.condition(&mut list, "Order By", &scan.order_by, prefix)?;
                 self.filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapHeapScan(scan) => {

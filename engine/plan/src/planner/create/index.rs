@@ -10,12 +10,20 @@ use std::rc::Rc;
 
 impl Builder<'_> {
     pub(super) fn create_index_scan(&mut self, path: &Path) -> PgResult<NodeId> {
-        let PathKind::IndexScan { range, index, conditions, filter, backward, index_only } = &path.kind
+        let PathKind::IndexScan { range, index, conditions, filter, backward, index_only, by_distance } =
+            &path.kind
         else {
             return Err(PgError::internal("not an index scan"));
         };
         let filter = self.clause_filter(filter)?;
-        let tests = self.index_conditions(conditions)?;
+        let mut tests = self.index_conditions(conditions)?;
+        if let Some(order) = by_distance {
+            let (value, type_oid) = (self.compile(&order.from)?, order.from.ty().type_oid);
+            tests.push(IndexCondition {
+                column: 0,
+                test: IndexTest::Compare { strategy: 1, value, type_oid },
+            });
+        }
         let recheck = self.recheck(conditions)?;
         let scan = self.scan_of(*range)?;
         let id = self.node(NodeKind::IndexScan(IndexScan {
@@ -25,6 +33,7 @@ impl Builder<'_> {
             recheck,
             backward: *backward,
             index_only: *index_only,
+            order_by: by_distance.iter().map(|order| order.distance.clone()).collect(),
         }));
         self.node_mut(id).filter = filter;
         Ok(id)

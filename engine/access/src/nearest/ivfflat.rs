@@ -1,0 +1,114 @@
+//! Inverted lists: each row lies in the list of the nearest centre, and k-means finds the centres.
+
+use super::{Distance, NO_ROW, Nearest, Round, bytes_of, numbers_of};
+use crate::tuple::Tid;
+use redoubt_error::PgResult;
+use redoubt_functions::extension::VectorClass;
+use redoubt_functions::interrupts;
+use redoubt_functions::random::Prng;
+
+// The first byte of a key.
+const CENTRE: u8 = b'C';
+const MEMBER: u8 = b'L';
+
+/// The list of rows that came while there were no centres. Every search reads it.
+const UNASSIGNED: usize = 0xffff;
+const SAMPLES_PER_LIST: usize = 50;
+const ITERATIONS: usize = 10;
+
+impl Nearest {
+    /// Gives a new index up to `lists` centres, from a sample of the keys that it is going to hold.
+    ///
+    /// # Errors
+    /// Those of `keys`, and of [`Nearest::insert`].
+    pub fn train(&mut self, lists: usize, keys: impl Iterator<Item = PgResult<Vec<u8>>>) -> PgResult<()> {
+        let (mut sample, mut random) = (Vec::new(), Prng::from_seed(0));
+        for (seen, key) in (1..).zip(keys) {
+            // A shuffle of all keys, of which only the beginning is kept.
+            let (key, place, last) = (key?, (random.next_u64() % seen) as usize, sample.len());
+            sample.push(scaled(self.class, numbers_of(&key).collect()));
+            sample.swap(place.min(last), last);
+            sample.truncate((self.cache_bytes / key.len()).clamp(lists, lists * SAMPLES_PER_LIST));
+        }
+        let mut centres = sample[..lists.min(sample.len())].to_vec();
+        for _ in 0..ITERATIONS {
+            let mut members = vec![Vec::new(); centres.len()];
+            for vector in &sample {
+                members[by_distance(self.class, &centres, vector, 1)?[0]].push(vector);
+            }
+            for (centre, members) in
+                centres.iter_mut().zip(members).filter(|(_, members)| !members.is_empty())
+            {
+                let mean =
+                    |at: usize| members.iter().map(|member| member[at] / members.len() as f32).sum::<f32>();
+                *centre = scaled(self.class, (0..centre.len()).map(mean).collect());
+            }
+        }
+        centres.iter().enumerate().try_for_each(|(list, centre)| {
+            self.write_vector(&key(CENTRE, list), NO_ROW, &Vec::from_iter(bytes_of(centre)))
+        })
+    }
+
+    pub(super) fn add_to_list(&mut self, bytes: &[u8], row: Tid) -> PgResult<()> {
+        let list = self.nearest_lists(&Vec::from_iter(numbers_of(bytes)), 1)?.pop().unwrap_or(UNASSIGNED);
+        self.write_vector(
+            &[&key(MEMBER, list)[..], &row.block.to_be_bytes(), &row.slot.to_be_bytes()].concat(),
+            row,
+            bytes,
+        )
+    }
+
+    /// Offers the rows of the nearest lists, and says whether there were fewer than that.
+    pub(super) fn search_lists(&mut self, query: &[f32], probes: usize, round: &mut Round) -> PgResult<bool> {
+        let lists = self.nearest_lists(query, probes)?;
+        for list in lists.iter().chain(&[UNASSIGNED]) {
+            self.read_vectors(&key(MEMBER, *list), |_, row, vector| {
+                Distance::between(self.class, vector, query).map(|distance| round.offer(distance, row))
+            })?;
+        }
+        Ok(lists.len() < probes)
+    }
+
+    fn nearest_lists(&mut self, vector: &[f32], count: usize) -> PgResult<Vec<usize>> {
+        if self.centres.is_none() {
+            let mut centres = Vec::new();
+            self.read_vectors(&[CENTRE], |_, _, centre| {
+                centres.push(centre.to_vec());
+                Ok(())
+            })?;
+            self.centres = Some(centres);
+        }
+        by_distance(self.class, self.centres.as_deref().unwrap_or_default(), vector, count)
+    }
+}
+
+fn key(kind: u8, list: usize) -> [u8; 3] {
+    let [high, low] = (list as u16).to_be_bytes();
+    [kind, high, low]
+}
+
+/// The numbers of the `count` nearest centres, in no order.
+fn by_distance(
+    class: &VectorClass,
+    centres: &[Vec<f32>],
+    vector: &[f32],
+    count: usize,
+) -> PgResult<Vec<usize>> {
+    interrupts::check()?;
+    let distances =
+        centres.iter().zip(0..).map(|(centre, list)| Ok((Distance::between(class, centre, vector)?, list)));
+    let mut distances: Vec<(Distance, usize)> = distances.collect::<PgResult<_>>()?;
+    if count < distances.len() {
+        distances.select_nth_unstable(count);
+    }
+    Ok(distances.into_iter().take(count).map(|(_, list)| list).collect())
+}
+
+/// Of length one, if the class groups vectors by direction.
+fn scaled(class: &VectorClass, mut vector: Vec<f32>) -> Vec<f32> {
+    let length = vector.iter().map(|number| number * number).sum::<f32>().sqrt();
+    if class.by_direction && length.is_normal() {
+        vector.iter_mut().for_each(|number| *number /= length);
+    }
+    vector
+}

@@ -1,0 +1,45 @@
+//! Rows of an HNSW or IVFFlat index, by their distance from a value.
+
+use super::IndexScanState;
+use crate::context::OpenIndex;
+use crate::exec::Exec;
+use redoubt_access::NearestSearch;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::extension::NearestMethod;
+use redoubt_plan::scan::{IndexScan, IndexTest};
+
+impl IndexScanState {
+    pub(super) fn next_nearest<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a IndexScan,
+        method: NearestMethod,
+    ) -> PgResult<bool> {
+        if !self.started {
+            self.open_table(x, node)?;
+            let (OpenIndex::Nearest(index), IndexTest::Compare { value, .. }) =
+                (x.ctx.storage.open_for_entries(&node.index)?, &node.conditions[0].test)
+            else {
+                return Err(PgError::internal("a scan by distance has no value to start from"));
+            };
+            let width = x.ctx.env.real_parameter(match method {
+                NearestMethod::Hnsw { .. } => "hnsw.ef_search",
+                NearestMethod::IvfFlat { .. } => "ivfflat.probes",
+            })?;
+            self.nearest = Some(Box::new(NearestSearch::new(*index, x.value(value)?, width as usize)?));
+            self.started = true;
+        }
+        let (search, table) =
+            self.nearest.as_mut().zip(self.table.as_ref()).expect("both are made at the start");
+        while let Some(root) = search.next_tid()? {
+            x.ctx.check_for_interrupts()?;
+            if let Some(tid) =
+                table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
+            {
+                table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

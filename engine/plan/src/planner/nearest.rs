@@ -1,0 +1,80 @@
+//! `ORDER BY column <-> value LIMIT n` through an index that returns rows by distance.
+
+use super::clause::{Clause, operator_of};
+use super::index_cost::IndexCost;
+use super::index_paths::matches_column;
+use super::inspect;
+use super::level::LevelPlanner;
+use super::order::DISABLE_COST;
+use super::path::{ByDistance, Path, PathKind};
+use super::relset::RelSet;
+use crate::facts::{IndexFacts, IndexForm};
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use redoubt_functions::extension::NearestMethod;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// The default of `hnsw.ef_search`.
+const USUAL_CANDIDATES: f64 = 40.0;
+
+impl LevelPlanner<'_, '_> {
+    /// The scan of such an index, if the query asks for its order.
+    pub(super) fn nearest_path(
+        &self,
+        range: usize,
+        index: &Arc<IndexFacts>,
+        filter: &[Rc<Clause>],
+    ) -> PgResult<Option<Path>> {
+        let IndexForm::Nearest { method, operator, .. } = index.form else { return Ok(None) };
+        let Some(order) = self.wanted_distance(range, index, operator) else { return Ok(None) };
+        let (settings, base) = (self.builder.ctx.settings, &self.bases[&range]);
+        let compared = match method {
+            NearestMethod::Hnsw { m, .. } => USUAL_CANDIDATES * m as f64,
+            NearestMethod::IvfFlat { lists } => lists as f64 + base.tuples / lists as f64,
+        };
+        let per_vector = settings.cpu_index_tuple_cost + settings.cpu_operator_cost;
+        let startup = compared * per_vector + if settings.enable_indexscan { 0.0 } else { DISABLE_COST };
+        let total = startup + base.tuples * per_vector + f64::from(index.pages) * settings.random_page_cost;
+        let cost = IndexCost { startup, total, selectivity: 1.0, correlation: 0.0 };
+        let cost = self.index_scan_cost(base, index, &cost, filter, (false, 1.0))?;
+        Ok(Some(Path {
+            kind: PathKind::IndexScan {
+                range,
+                index: index.clone(),
+                conditions: Vec::new(),
+                filter: filter.to_vec(),
+                backward: false,
+                index_only: false,
+                by_distance: Some(Box::new(order)),
+            },
+            relids: RelSet::single(range),
+            outer: base.lateral.clone(),
+            rows: base.rows,
+            startup: cost.startup,
+            total: cost.total,
+            width: base.width,
+            order: self.wanted_order.clone(),
+        }))
+    }
+
+    /// The index may miss rows. So it serves only a query for the first few, in which no row's value depends on others.
+    fn wanted_distance(&self, range: usize, index: &IndexFacts, operator: Oid) -> Option<ByDistance> {
+        let (query, [key]) = (&self.query, &self.wanted_order[..]) else { return None };
+        let combines_rows = query.has_aggs
+            || !query.group_by.is_empty()
+            || !query.windows.is_empty()
+            || query.distinct.is_some()
+            || self.special.iter().any(|join| join.min_right.contains(range));
+        if query.limit_count.is_none() || combines_rows || key.descending || key.nulls_first {
+            return None;
+        }
+        self.classes[key.class].members.iter().find_map(|member| {
+            let (call, _) = operator_of(&member.expr).filter(|(_, found)| *found == operator)?;
+            let column = call.args.iter().position(|arg| matches_column(range, &index.columns[0], arg))?;
+            let from = &call.args[1 - column];
+            (self.local_relids(from).is_empty() && !inspect::is_volatile(from))
+                .then(|| ByDistance { distance: member.expr.clone(), from: from.clone() })
+        })
+    }
+}
