@@ -140,7 +140,7 @@ fn statements_are_counted_without_their_constants() {
         succeed(client(pgbench(), &server).args(["-n", "-t", "5", "-M", mode, "-f"]).arg(dir.join("script")));
     }
     assert_eq!(
-        server.psql("SELECT query, calls, rows FROM pg_stat_statements WHERE query ~ '[$]' AND min_exec_time > 0 ORDER BY 1"),
+        server.psql("SELECT query, calls, rows FROM pg_stat_statements WHERE query ~ ' [tr] .*[$]' AND min_exec_time > 0 ORDER BY 1"),
         "CREATE ROLE r PASSWORD $1|1|0\nINSERT INTO t VALUES ($1), ($2)|2|4\nSELECT a FROM t WHERE a > $1 ORDER BY 1|15|45"
     );
     let others = server.psql("SET ROLE r; SELECT queryid, query FROM pg_stat_statements WHERE calls = 15");

@@ -13,8 +13,10 @@ pub(crate) struct Bounds {
     /// Bytes in the order of the values.
     pub ordered: fn(&Datum) -> PgResult<Vec<u8>>,
     /// What to look for with strategies above the five of B-trees.
-    pub search: fn(&Datum, i16) -> PgResult<(Search, Vec<u8>)>,
+    pub search: fn(&Datum, i16) -> PgResult<Sought>,
 }
+
+type Sought = (Search, Vec<u8>);
 
 /// How the strings that are looked for relate to a given one.
 #[derive(Clone, Copy)]
