@@ -33,6 +33,11 @@ fn check(name: &str, arguments: &[&str]) {
     let server = Server::start_with(&dir, unused_port(), arguments);
     assert_eq!(dump(&server), fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed"));
     assert_eq!(server.psql("INSERT INTO shop.customers (name) VALUES (' new ') RETURNING name"), "new");
+    assert_eq!(
+        server.psql("SELECT aurora_db_instance_identifier()"),
+        "instance-1",
+        "newer functions are added"
+    );
     for (sql, error) in [
         ("INSERT INTO shop.customers (name) VALUES ('customer 7')", "violates unique constraint"),
         ("INSERT INTO shop.orders VALUES (0, 999, '2026-05-05', 1)", "violates foreign key constraint"),

@@ -56,7 +56,8 @@ impl InProcess {
         let instance = Instance::new(engine, Catalog::new(), settings, Box::new(End(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let listeners = runtime.block_on(Listeners::bind(&[here], &[], port)).expect("the port is free");
-        runtime.spawn(listeners.serve(instance.clone(), door, std::future::pending()));
+        let host = listeners.host(instance.clone(), door);
+        runtime.spawn(listeners.serve(host, std::future::pending()));
         let server = Server::in_this_process(&home.join("volume"), port);
         InProcess { server, instance, runtime: Some(runtime), _nodes: nodes }
     }

@@ -128,8 +128,7 @@ impl Network {
     fn start_instance(&mut self, machine: usize) {
         let name = format!("instance{machine}");
         let words = format!(
-            "start -D {name} --listen {} -cunix_socket_directories= -cshared_buffers=1MB -credoubt.file_cache_size=0",
-            host(machine)
+            "start -D {name} -clisten_addresses=* -cunix_socket_directories= -cshared_buffers=1MB -credoubt.file_cache_size=0"
         );
         self.spawn(machine, &name, &redoubt_binary(), &words);
         wait("an instance runs", || self.home.join(format!("{name}/instance-{machine}/pid")).exists());
@@ -284,6 +283,12 @@ fn survive(mut network: Network) {
         }
         replace_nodes(&mut network, &history);
     });
+    for name in ["instance1", "instance2"] {
+        let child = network.running.get_mut(name).expect("it runs");
+        output(Command::new("kill").arg(child.id().to_string())).expect("told to stop");
+        assert!(child.wait().expect("it ends").success());
+    }
+    [2, 1].into_iter().for_each(|machine| network.start_instance(machine));
     history.check(&[address(1, 5434), address(2, 5434)]);
 }
 

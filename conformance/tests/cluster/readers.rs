@@ -95,6 +95,31 @@ fn a_reader_shows_what_the_writer_does() {
 }
 
 #[test]
+fn indexes_of_every_kind_grow_under_a_reader_and_after_its_promotion() {
+    let cluster = Cluster::start(1, &["enable_seqscan=off"]);
+    let mut writer = cluster.writer().after(
+        "CREATE TABLE t (b int, r int, a int[], p point); CREATE INDEX ON t (b); CREATE INDEX ON t USING brin (r);
+         CREATE INDEX ON t USING gin (a); CREATE INDEX ON t USING gist (p)",
+    );
+    let mut reader = cluster.reader();
+    for round in 0..4 {
+        if round == 3 {
+            reader.check("SELECT pg_promote()", "t");
+        }
+        let (first, last) = (round * 1500, round * 1500 + 1499);
+        writer.run(&format!("DELETE FROM t; INSERT INTO t SELECT g, g, ARRAY[g], point(g, 0) FROM generate_series({first}, {last}) g"));
+        reader.run("SELECT 1");
+        writer.run("VACUUM t");
+        for condition in ["b = N", "r = N", "a @> ARRAY[N]", "p ~= point(N, 0)"] {
+            reader.check(
+                &format!("SELECT b FROM t WHERE {}", condition.replace('N', &last.to_string())),
+                &last.to_string(),
+            );
+        }
+    }
+}
+
+#[test]
 fn vacuum_waits_for_readers_under_every_writer() {
     let cluster = Cluster::start(2, &["redoubt.read_consistency=session"]);
     let mut writer = cluster.writer().after(TABLE);
