@@ -20,6 +20,7 @@ fn a_reader_takes_over_with_its_sessions() {
     cluster.writer().check(WHO, "instance-2|f");
     assert_eq!(members::pid(&cluster.server.dir, "writer"), members::pid(&cluster.server.dir, "instance-2"));
     stays.check("SHOW in_hot_standby; SHOW transaction_read_only", "off\noff");
+    stays.check("SELECT count(*) FROM t", "3000");
     stays.check("INSERT INTO t VALUES (-1), (DEFAULT) RETURNING id > 3000", "f\nt");
     stays.check("SELECT count(*) FROM pg_class WHERE relname = 'left_over'", "0");
     cluster.wait_until_whole();
