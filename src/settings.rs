@@ -46,7 +46,7 @@ pub(crate) fn print(start: &Start, name: &str) -> Result<(), String> {
 /// The files are there unless the directory is still to be made.
 fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules), String> {
     let mut settings = Settings::default();
-    set(&mut settings, "shared_buffers", &default_shared_buffers(), Source::Default, "")?;
+    set(&mut settings, "shared_buffers", &default_shared_buffers(start.readers + 1), Source::Default, "")?;
     if made {
         load_file(&mut settings, &start.directory)?;
     }
@@ -70,7 +70,8 @@ fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules), String> {
 
 /// A quarter of the memory that this process may have, and no less than PostgreSQL's default. PostgreSQL can do with less:
 /// what is not in its buffers is in the kernel's cache, one system call away. Here it is on storage nodes.
-fn default_shared_buffers() -> String {
+/// The instances of one machine divide it among them.
+fn default_shared_buffers(instances: u16) -> String {
     const MIB: u64 = 1 << 20;
     const LEAST_MIB: u64 = 128;
     // Where the system does not tell, the least will do.
@@ -79,7 +80,7 @@ fn default_shared_buffers() -> String {
         let limit_bytes = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
         system.total_memory().min(limit_bytes)
     });
-    format!("{}MB", (memory_bytes / 4 / MIB).max(LEAST_MIB))
+    format!("{}MB", (memory_bytes / 4 / u64::from(instances) / MIB).max(LEAST_MIB))
 }
 
 /// Who may connect, and the certificate they may see.

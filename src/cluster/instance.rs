@@ -77,6 +77,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
     let start = Start {
         directory: arguments.directory.clone(),
         port: Some(own.port),
+        readers: state.admission.readers,
         listen: state.admission.listen.clone(),
         settings: [&state.admission.settings[..], &arguments.settings].concat(),
         ..Start::default()

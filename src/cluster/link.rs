@@ -103,6 +103,7 @@ pub(super) struct Admission {
     pub(super) port: u16,
     /// The others are on other machines.
     pub(super) is_alone: bool,
+    pub(super) readers: u16,
     pub(super) lease_ms: u64,
     pub(super) listen: Vec<IpAddr>,
     pub(super) settings: Vec<String>,
@@ -113,8 +114,8 @@ impl Admission {
     pub(super) fn of(start: &Start, settings: &Settings) -> Self {
         let (port, lease_ms) =
             (settings.int(Parameter::Port) as u16, settings.int(Parameter::WriterLease) as u64);
-        let Start { listen, settings, segment_pages, .. } = start.clone();
-        Self { port, lease_ms, listen, settings, segment_pages, ..Self::default() }
+        let Start { readers, listen, settings, segment_pages, .. } = start.clone();
+        Self { port, readers, lease_ms, listen, settings, segment_pages, ..Self::default() }
     }
 }
 

@@ -54,8 +54,6 @@ pub(crate) struct Router {
     term: u64,
     is_stepping_down: bool,
     admission: Admission,
-    /// Instances up to this number are `redoubt start`'s own.
-    owned: u16,
     failover_wait_ms: u64,
     now_ms: u64,
     wishes: Arc<Wishes>,
@@ -99,7 +97,6 @@ impl Router {
             term: 0,
             is_stepping_down: false,
             admission,
-            owned: start.readers + 1,
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
             now_ms: 0,
             wishes: Arc::default(),
@@ -176,7 +173,8 @@ impl Router {
         if self.wishes.wind_down.load(Ordering::SeqCst) {
             return Err("the cluster is stopping".into());
         }
-        let unused = || (self.owned + 1..=MAX_INSTANCES).find(|id| self.find(*id).is_none());
+        // The first numbers are for `redoubt start`'s own instances.
+        let unused = || (self.admission.readers + 2..=MAX_INSTANCES).find(|id| self.find(*id).is_none());
         let id = id
             .or_else(unused)
             .filter(|id| *id <= MAX_INSTANCES)

@@ -70,6 +70,11 @@ fn fifteen_readers_share_the_reader_address() {
     cluster.readers = 15;
     cluster.wait_until_whole();
     assert_eq!(cluster.run("reader"), "redoubt: a cluster has at most 15 readers");
+    let alone: u64 = cluster.run("start --processes -C shared_buffers").parse().expect("pages");
+    let share = format!(
+        "SELECT setting::bigint <= greatest({alone} / 15, 16384) FROM pg_settings WHERE name = 'shared_buffers'"
+    );
+    cluster.reader().check(&share, "t");
     cluster.writer().run("CREATE TABLE t AS SELECT 7 AS n");
     let answers: BTreeSet<_> = (0..15).map(|_| cluster.reader().run(&format!("{WHO}, n FROM t"))).collect();
     assert_eq!(answers, (2..=16).map(|id| format!("instance-{id}|t|7")).collect());
