@@ -39,6 +39,9 @@ pub fn read_query(
             tx.plan_by_rows(scope, query, &params)
         })?;
         if !planned.plan.read_only {
+            if planned.columns.is_empty() {
+                return Err(no_query());
+            }
             let message = format!("{} is not allowed in a non-volatile function", statement.kind.tag());
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }

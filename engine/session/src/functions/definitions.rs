@@ -53,7 +53,7 @@ type Context<'a> = CallContext<'a>;
 
 /// A printer whose names are qualified as far as the search path asks.
 fn printer<'a>(env: &'a StatementEnv<'_>, pretty: bool) -> DeparseContext<'a> {
-    DeparseContext { catalog: env.catalog, env: env, path: env.path, pretty }
+    DeparseContext { catalog: env.catalog, env, path: env.path, pretty }
 }
 
 /// The `pretty` argument at a place, if there is one.
