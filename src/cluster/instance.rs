@@ -157,8 +157,7 @@ impl Run {
             volume.ask_for_confirmation();
             self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume));
         }
-        std::thread::sleep(Duration::from_millis(if lead.must_wait { READ_LEASE_MS } else { 0 }));
-        self.state.confirm_appointment()?;
+        self.state.confirm_appointment(if lead.must_wait { READ_LEASE_MS } else { 0 })?;
         Ok((storage, log))
     }
 

@@ -10,9 +10,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 /// How long an instance that has failed may take to end its sessions. Some may wait for storage that does not answer.
-const ENDING: std::time::Duration = std::time::Duration::from_secs(25);
+const ENDING: Duration = Duration::from_secs(25);
 
 /// The role that the instance is to take next.
 pub(super) enum Assignment {
@@ -32,11 +33,15 @@ pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
     let ((assign, assignments), (admit, clients)) = (mpsc::channel(), mpsc::channel());
     let (beating, admitting, listening) = (state.clone(), state.clone(), state.clone());
     state.spawn("redoubt-lease", move || {
-        while !matches!(*beating.end.borrow(), Some(End::Failed(_))) {
-            beating.heartbeat();
+        let mut failed_for = Duration::ZERO;
+        while failed_for < ENDING {
+            if matches!(*beating.end.borrow(), Some(End::Failed(_))) {
+                failed_for += beating.heartbeat_interval();
+            } else {
+                beating.heartbeat();
+            }
             std::thread::park_timeout(beating.heartbeat_interval());
         }
-        std::thread::sleep(ENDING);
         tracing::error!(reason = ?*beating.end.borrow(), "this instance has failed and did not start again in time");
         std::process::exit(1)
     });

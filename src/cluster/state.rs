@@ -96,16 +96,16 @@ impl State {
         }
     }
 
-    /// Waits for the router's word that it is still the writer now.
-    pub(super) fn confirm_appointment(&self) -> Result<(), String> {
-        let (asked_ms, mut pause) = (self.now_ms(), Duration::from_millis(1));
+    /// Waits for the router's word that it is still the writer `after_ms` from now.
+    pub(super) fn confirm_appointment(&self, after_ms: u64) -> Result<(), String> {
+        let (asked_ms, mut pause) = (self.now_ms() + after_ms, Duration::from_millis(1));
         while self.renewed_ms.load(Ordering::Acquire) <= asked_ms {
             if self.end.borrow().is_some() {
                 return Err("another instance was appointed meanwhile".into());
             }
             self.heartbeat();
             std::thread::park_timeout(pause);
-            pause = self.heartbeat_interval().min(pause * 3 / 2);
+            pause = (self.heartbeat_interval() / 4).min(pause * 3 / 2);
         }
         Ok(())
     }
