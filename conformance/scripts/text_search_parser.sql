@@ -22,9 +22,5 @@ select to_tsquery('well-known:A & Main_Page'), websearch_to_tsquery('e-mail -1.5
 select 'a<->b<2>c'::tsquery, websearch_to_tsquery('x<y (or z)');
 select to_tsvector('short ' || repeat('x', 2047) || ' end');
 select cardinality(positions) from unnest(to_tsvector(repeat('again2 ', 300)));
--- Queries too deep to walk are refused.
-\set VERBOSITY sqlstate
-select plainto_tsquery(repeat('x ', 300000));
-select (repeat('x|', 300000) || 'x')::tsquery;
 select length(q::text), 'x' @@ q, numnode(ts_rewrite(q, 'y', 'z')), length(querytree(q))
   from phraseto_tsquery(repeat('x ', 10000)) q;

@@ -38,3 +38,21 @@ fn a_value_too_large_ends_only_its_statement() {
     }
     assert!(server.is_ready(), "{}", server.log_tail());
 }
+
+#[test]
+fn long_chains_in_a_tsquery() {
+    let server = Server::start(&scratch_dir("tsquery").join("data"));
+    server.psql("CREATE TABLE t AS SELECT to_tsquery('simple', repeat('x|', 500000) || 'y') AS q");
+    let walks = "SELECT numnode(!!q), 'y' @@ q, q = q, q @> 'y', length(q::text), ts_rank('y', q) > 0, ts_headline('y', q) FROM t";
+    assert_eq!(server.psql(walks), "1000002|t|t|t|3000003|t|<b>y</b>");
+    for refused in [
+        "(repeat('x|', 600000) || 'x')::tsquery",
+        "plainto_tsquery(repeat('x ', 600000))",
+        "ts_rewrite(q, 'x', 'z') FROM t",
+    ] {
+        assert!(
+            server.try_psql(&format!("SELECT {refused}")).is_err_and(|error| error.contains("stack depth")),
+            "{refused}"
+        );
+    }
+}

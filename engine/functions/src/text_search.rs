@@ -4,6 +4,7 @@ pub(crate) mod dictionary;
 pub(crate) mod documents;
 pub(crate) mod headline;
 pub(crate) mod matching;
+mod operand;
 pub(crate) mod ops;
 mod options;
 mod parser;

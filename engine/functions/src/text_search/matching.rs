@@ -53,6 +53,7 @@ impl Document for TsVector {
 }
 
 /// Whether the document satisfies the query.
+#[recursive::recursive]
 pub(crate) fn matches(document: &impl Document, node: &Node) -> bool {
     match node {
         Node::Word(word) => document.has(word),

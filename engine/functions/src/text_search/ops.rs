@@ -234,6 +234,7 @@ fn phrase_at(a: &TsQuery, b: &TsQuery, distance: i32) -> PgResult<TsQuery> {
 
 /// The words of a query, in the order of their bytes.
 pub(crate) fn words(query: &TsQuery) -> Vec<&str> {
+    #[recursive::recursive]
     fn collect<'a>(node: &'a Node, words: &mut Vec<&'a str>) {
         match node {
             Node::Word(word) => words.push(&word.text),

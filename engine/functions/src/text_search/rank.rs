@@ -61,6 +61,7 @@ fn text_length(vector: &TsVector) -> usize {
 }
 
 /// The words of a query in the order in which PostgreSQL keeps them: right operands first.
+#[recursive::recursive]
 fn words_of<'q>(node: &'q Node, words: &mut Vec<&'q QueryWord>) {
     match node {
         Node::Word(word) => words.push(word),

@@ -11,6 +11,8 @@ use std::cmp::{Ordering, Reverse};
 
 /// The most words and operators of a rewritten query: each rule may multiply them.
 const MAX_NODES: usize = 1 << 20;
+/// The highest query that is rewritten.
+const MAX_HEIGHT: usize = 10_000;
 
 /// Operands stand from right to left.
 enum Term {
@@ -163,9 +165,11 @@ pub fn rewrite_by_rules<'r>(
     query: &TsQuery,
     rules: impl IntoIterator<Item = (&'r TsQuery, &'r TsQuery)>,
 ) -> PgResult<TsQuery> {
+    check_heights(&[query])?;
     let (mut term, mut room) = (query.0.as_ref().map(normal), MAX_NODES);
     for (target, substitute) in rules {
         ctx.env.check_interrupts()?;
+        check_heights(&[target, substitute])?;
         let Some(target) = target.0.as_ref().map(normal) else { continue };
         let Some(before) = term.take() else { break };
         term =
@@ -181,10 +185,19 @@ fn normal(node: &Node) -> Term {
 }
 
 fn check_height(term: Option<&Term>) -> PgResult<()> {
-    super::tsquery::above(term.map_or(0, Term::height).saturating_sub(1)).map(drop)
+    allow_height(term.map_or(0, Term::height))
+}
+
+fn check_heights(queries: &[&TsQuery]) -> PgResult<()> {
+    queries.iter().try_for_each(|query| allow_height(query.0.as_ref().map_or(0, Node::height)))
+}
+
+fn allow_height(height: usize) -> PgResult<()> {
+    if height <= MAX_HEIGHT { Ok(()) } else { Err(crate::json::parse::too_deep()) }
 }
 
 fn ts_rewrite(query: &TsQuery, target: &TsQuery, substitute: &TsQuery) -> PgResult<TsQuery> {
+    check_heights(&[query, target, substitute])?;
     let (Some(node), Some(target)) = (&query.0, &target.0) else { return Ok(query.clone()) };
     let mut room = MAX_NODES;
     let term = Rule { target: normal(target), substitute, room: &mut room }.apply(normal(node))?;

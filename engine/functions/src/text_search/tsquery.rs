@@ -4,6 +4,7 @@ use crate::io::TypeIo;
 use crate::io::binary::{BinaryReader, client_text};
 use crate::json::parse::too_deep;
 use crate::text::is_c_space;
+use crate::text_search::operand::Operand;
 use crate::text_search::tsvector::{MAX_LEXEME_BYTES, MAX_POSITION, read_word, weight_of, write_quoted};
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -11,7 +12,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 /// How deeply a query may nest.
 const MAX_DEPTH: usize = 1000;
 /// How many operators may stand above a word. A chain nests nothing in its text, but all that walks it recurses.
-const MAX_HEIGHT: usize = 10_000;
+const MAX_HEIGHT: usize = 1 << 19;
 
 /// A `tsquery`; `None` is the empty one.
 #[derive(Clone, Debug, Default)]
@@ -21,8 +22,8 @@ pub struct TsQuery(pub(crate) Option<Node>);
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
     Word(QueryWord),
-    Not(Box<Node>),
-    Join(Join, Box<Node>, Box<Node>),
+    Not(Operand<Node>),
+    Join(Join, Operand<Node>, Operand<Node>),
 }
 
 /// A word to look for.
@@ -299,6 +300,7 @@ pub(crate) fn legacy_crc(text: &str) -> u32 {
 }
 
 impl Node {
+    #[recursive::recursive]
     pub(crate) fn count(&self) -> usize {
         match self {
             Node::Word(_) => 1,
@@ -307,6 +309,7 @@ impl Node {
         }
     }
 
+    #[recursive::recursive]
     pub(crate) fn height(&self) -> usize {
         match self {
             Node::Word(_) => 0,
@@ -315,6 +318,7 @@ impl Node {
         }
     }
 
+    #[recursive::recursive]
     fn text_bytes(&self) -> usize {
         match self {
             Node::Word(word) => word.text.len() + 1,
@@ -323,6 +327,7 @@ impl Node {
         }
     }
 
+    #[recursive::recursive]
     fn encode_key(&self, out: &mut Vec<u8>) {
         match self {
             Node::Word(word) => {
@@ -346,6 +351,7 @@ impl Node {
         }
     }
 
+    #[recursive::recursive]
     fn to_bytes(&self, out: &mut Vec<u8>) {
         match self {
             Node::Word(word) => {

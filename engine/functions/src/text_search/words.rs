@@ -3,6 +3,7 @@
 
 use crate::args::{OidArg, builtins};
 use crate::text::is_c_space;
+use crate::text_search::operand::Operand;
 use crate::text_search::text::Reader;
 use crate::text_search::tsquery::{Join, Node, QueryWord, TsQuery, above};
 use crate::{CallContext, Oid};
@@ -13,8 +14,8 @@ enum Draft {
     Stop,
     Word(QueryWord),
     /// Operators end with their height.
-    Not(Box<Draft>, usize),
-    Join(Join, Box<Draft>, Box<Draft>, usize),
+    Not(Operand<Draft>, usize),
+    Join(Join, Operand<Draft>, Operand<Draft>, usize),
 }
 
 impl Draft {
@@ -74,10 +75,10 @@ fn cleaned(draft: Draft) -> Cleaned {
         Draft::Stop => return Cleaned { node: None, before: 0, behind: 0 },
         Draft::Word(word) => return Cleaned { node: Some(Node::Word(word)), before: 0, behind: 0 },
         Draft::Not(operand, _) => {
-            let inner = cleaned(*operand);
+            let inner = cleaned(operand.into_inner());
             return Cleaned { node: inner.node.map(|node| Node::Not(node.into())), ..inner };
         }
-        Draft::Join(by, left, right, _) => (by, cleaned(*left), cleaned(*right)),
+        Draft::Join(by, left, right, _) => (by, cleaned(left.into_inner()), cleaned(right.into_inner())),
     };
     let distance = if let Join::Phrase(distance) = by { Some(distance) } else { None };
     let sum = |a: u16, b, c| a.saturating_add(b).saturating_add(c);

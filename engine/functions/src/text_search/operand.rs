@@ -1,0 +1,39 @@
+//! A box for trees that may be deeper than the stack.
+
+/// Cloning and dropping it grow the stack as needed. It is empty only while it goes.
+#[derive(Debug)]
+pub(crate) struct Operand<T>(Option<Box<T>>);
+
+impl<T> Operand<T> {
+    pub(crate) fn into_inner(mut self) -> T {
+        *self.0.take().expect("an operand is taken once")
+    }
+}
+
+impl<T> From<T> for Operand<T> {
+    fn from(value: T) -> Self {
+        Self(Some(Box::new(value)))
+    }
+}
+
+impl<T> std::ops::Deref for Operand<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.0.as_ref().expect("an operand has its value")
+    }
+}
+
+impl<T: Clone> Clone for Operand<T> {
+    #[recursive::recursive]
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> Drop for Operand<T> {
+    #[recursive::recursive]
+    fn drop(&mut self) {
+        self.0 = None;
+    }
+}
