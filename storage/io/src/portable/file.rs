@@ -161,13 +161,16 @@ impl FileCore {
 
     fn over(path: &Path, cached: File, direct: Option<File>) -> io::Result<Self> {
         // What a killed process had not flushed is about to be read, and believed. Dirty pages would not be dropped below.
-        cached.sync_data()?;
+        let len_bytes = cached.metadata()?.len();
+        if len_bytes > 0 {
+            cached.sync_data()?;
+        }
         // After a failed write-back the page cache may show what the medium never got, as if it were clean. What
         // the last process left there is dropped, so that opening sees what is stored. Some file systems cannot.
         let _ = fadvise(&cached, 0, None, Advice::DontNeed);
         Ok(Self {
             name: path.display().to_string(),
-            len_bytes: AtomicU64::new(cached.metadata()?.len()),
+            len_bytes: AtomicU64::new(len_bytes),
             cached,
             direct,
             flushing: Mutex::new(()),
