@@ -4,7 +4,7 @@
 use crate::CalledFunction;
 use crate::analyzer::{Analyzer, Place};
 use crate::candidate::Candidate;
-use crate::coerce::{Coercion, Pathway};
+use crate::coerce::{Coercion, Pathway, is_polymorphic};
 use crate::func_match::arrange;
 use crate::query::{Aggregate, Call, CallForm, Expr, OrderKey, WindowFunc};
 use redoubt_catalog::rows::PgProc;
@@ -419,7 +419,16 @@ impl Analyzer<'_> {
     fn default_args(&mut self, proc: &PgProc) -> PgResult<Vec<Expr>> {
         let Some(text) = &proc.proargdefaults else { return Ok(Vec::new()) };
         let raw = crate::text::parse_expressions(text)?;
-        raw.iter().map(|expr| self.expr(expr, Place::Other)).collect()
+        let declared = &proc.proargtypes[proc.proargtypes.len().saturating_sub(raw.len())..];
+        let typed = raw.iter().zip(declared).map(|(raw, &target)| {
+            let expr = self.expr(raw, Place::Other)?;
+            if is_polymorphic(target) {
+                return Ok(expr);
+            }
+            // The stored text leaves out an assignment cast, which an argument would not get.
+            self.coerce(expr, target, -1, Coercion::Assignment, false, None)
+        });
+        typed.collect()
     }
 
     /// The arguments from `first` on become one array.
