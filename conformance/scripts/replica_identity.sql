@@ -26,3 +26,9 @@ ALTER TABLE followed REPLICA IDENTITY DEFAULT;
 SELECT relreplident FROM pg_class WHERE relname = 'followed';
 CREATE VIEW seen AS TABLE followed;
 ALTER TABLE seen REPLICA IDENTITY FULL;
+-- pg_dump names a partitioned table's index while it is still invalid.
+CREATE TABLE split (id int NOT NULL) PARTITION BY RANGE (id);
+CREATE TABLE split_low PARTITION OF split FOR VALUES FROM (0) TO (10);
+CREATE UNIQUE INDEX split_id ON ONLY split (id);
+ALTER TABLE ONLY split REPLICA IDENTITY USING INDEX split_id;
+SELECT indisvalid, indisreplident FROM pg_index WHERE indexrelid = 'split_id'::regclass;

@@ -60,9 +60,6 @@ fn identifying_index(scope: &StatementScope<'_>, table: &Relation, name: &Ident)
     if index.predicate.is_some() {
         return refuse(code::FEATURE_NOT_SUPPORTED, unfit("partial"));
     }
-    if !index.row.indisvalid {
-        return refuse(code::WRONG_OBJECT_TYPE, unfit("invalid"));
-    }
     if let Some(column) = nullable_column(table, &index) {
         let message = format!(
             "index \"{shown}\" cannot be used as replica identity because column \"{column}\" is nullable"
