@@ -42,6 +42,9 @@ enum What {
     Node(crate::draining::Arguments),
     /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
     Inspect(inspect::Arguments),
+    /// Master keys of encryption at rest, which REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND gives.
+    #[command(subcommand)]
+    Key(crate::encryption::Arguments),
     /// The archive.
     #[command(subcommand)]
     Backup(backup::Arguments),
@@ -61,6 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
             format!("{} is the writer\n", cluster::failover(directory, *to)?.name())
         }
         What::Node(arguments) => crate::draining::run(arguments).map_err(|error| error.to_string())?,
+        What::Key(arguments) => crate::encryption::run(arguments)?,
         What::Inspect(arguments) => inspect::run(arguments)?,
         What::Backup(arguments) => return backup::run(arguments).map_err(|error| error.to_string()),
         What::Snapshot(arguments) => return backup::snapshot(arguments).map_err(|error| error.to_string()),

@@ -4,6 +4,7 @@
 //! DIR/REDOUBT_VERSION   format version and mode, written last when the directory is made
 //! DIR/postgresql.conf   settings
 //! DIR/pg_hba.conf       who may connect
+//! DIR/keys/             with encryption at rest: the nodes' key, encrypted
 //! DIR/pgsql_tmp/        what statements hold back: files without names, nothing of it durable
 //! DIR/prewarm           which pages were cached: a hint for the next start
 //! DIR/archive/          the archive, unless it is kept elsewhere
@@ -131,6 +132,7 @@ pub fn begin(dir: &Path, postgresql_conf: &str, pg_hba_conf: &str) -> io::Result
     if volume.exists() {
         fs::remove_dir_all(&volume)?;
     }
+    crate::encryption::make_key(dir)?;
     write_durably(&dir.join("postgresql.conf"), postgresql_conf)?;
     write_durably(&dir.join("pg_hba.conf"), pg_hba_conf)
 }

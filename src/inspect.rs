@@ -51,6 +51,7 @@ enum Held {
 /// Describes what was asked for. The error is the one line that the user sees.
 pub(crate) fn run(arguments: &Arguments) -> Result<String, String> {
     let (_held, files) = take(&arguments.directory, arguments.node)?;
+    let cipher = crate::encryption::cipher_of(&arguments.directory)?;
     let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
     let storage = PortableStorage::open(&files, options)
         .map_err(|error| format!("\"{}\": {error}", files.display()))?;
@@ -59,7 +60,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, String> {
     let read = async {
         let mut shards = Vec::new();
         for storage in storages? {
-            shards.push(Inspector::open(Rc::new(storage)).await?);
+            shards.push(Inspector::open(Rc::new(storage), cipher).await?);
         }
         let mut text = String::new();
         let count = shards.len();

@@ -10,6 +10,7 @@ mod control;
 mod ctl;
 mod directory;
 mod draining;
+mod encryption;
 mod group_commit;
 mod inspect;
 mod joining;
@@ -39,6 +40,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// A PostgreSQL-compatible database whose log is the database.
 #[derive(Parser)]
 #[command(name = "redoubt", version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")"))]
+#[command(
+    after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
+)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -54,7 +54,7 @@ pub fn default_nodes() -> Vec<NodeEntry> {
 /// A cluster of processes.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Its storage nodes.
     pub nodes: Vec<NodeEntry>,
     /// Which member the directory is, if the others are on other machines.

@@ -59,7 +59,8 @@ pub(crate) fn start(
     listen: Option<SocketAddr>,
     settings: &Settings,
 ) -> Result<Running, String> {
-    let (device, options) = (settings::device(settings)?, settings::shard_options(settings)?);
+    let (device, mut options) = (settings::device(settings)?, settings::shard_options(settings)?);
+    options.cipher = crate::encryption::cipher_of(&cluster.directory)?;
     let (node, member) = (entry.node(), MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);
     let storage_error = |error: &dyn std::fmt::Display| format!("node {}: {error}", entry.id);

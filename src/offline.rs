@@ -31,7 +31,8 @@ pub(crate) fn with_volume<T>(
         (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
     if mode == Mode::Embedded {
         let options = settings::embedded_options(segment_pages, settings, &settings::device(settings)?)?;
-        let options = EmbeddedOptions { base_lsn, on_failure: OnFailure::FailVolume, ..options };
+        let mut options = EmbeddedOptions { base_lsn, on_failure: OnFailure::FailVolume, ..options };
+        options.shard.cipher = crate::encryption::cipher_of(dir)?;
         let open = if new.is_some() { EmbeddedCluster::create } else { EmbeddedCluster::open };
         let (volume, cluster) = open(&directory::volume_dir(dir), options)?;
         let done = work(&volume)?;

@@ -250,6 +250,7 @@ impl Writing {
 
 /// Reads settings and rules again. What cannot be read leaves everything as it was.
 fn reload(start: &Start, instance: &Instance, door: &Door) {
+    crate::encryption::reload();
     match settings::load_again(start) {
         Ok((settings, rules)) => {
             settings::warn_of_unknown(&settings);
@@ -305,18 +306,16 @@ async fn bind(settings: &Settings) -> Result<Listeners, String> {
 fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<Storage, String> {
     let dir = &start.directory;
     let device = settings::device(settings)?;
-    let options = settings::embedded_options(start.segment_pages, settings, &device)?;
+    let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
     directory::upgrade(dir)?;
     let volume = directory::volume_dir(dir);
-    let opened = match found {
-        Found::Cluster => EmbeddedCluster::open(&volume, options),
-        Found::Empty | Found::Unfinished => {
-            directory::begin(dir, DEFAULT_CONFIGURATION, DEFAULT_HBA_FILE)
-                .map_err(|error| format!("could not make directory \"{}\": {error}", dir.display()))?;
-            EmbeddedCluster::create(&volume, options)
-        }
-    };
-    let (volume, cluster) = opened.map_err(|error| match error {
+    if *found != Found::Cluster {
+        directory::begin(dir, DEFAULT_CONFIGURATION, DEFAULT_HBA_FILE)
+            .map_err(|error| format!("could not make directory \"{}\": {error}", dir.display()))?;
+    }
+    options.shard.cipher = crate::encryption::cipher_of(dir)?;
+    let open = if *found == Found::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
+    let (volume, cluster) = open(&volume, options).map_err(|error| match error {
         redoubt_embedded::ClusterError::Lock(_) => {
             format!("directory \"{}\" is in use by another server", dir.display())
         }

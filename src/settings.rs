@@ -23,6 +23,9 @@ pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules), St
             "directory \"{directory}\" holds a volume already; --segment-pages is for a new one"
         ));
     }
+    if *found == Found::Cluster && start.print.is_none() {
+        crate::encryption::cipher_of(&start.directory)?;
+    }
     load_all(start, *found == Found::Cluster)
 }
 

@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use redoubt_crypto::ScratchFile;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 use rustix::io::{ReadWriteFlags, preadv2};
@@ -17,7 +18,7 @@ use rustix::io::{ReadWriteFlags, preadv2};
 use crate::blocking::blocking;
 
 pub(crate) struct FileCache {
-    file: File,
+    file: ScratchFile,
     index: Mutex<Index>,
     hits: AtomicU64,
 }
@@ -45,7 +46,7 @@ pub(crate) struct Unwritten {
 impl FileCache {
     pub(crate) fn new(file: File, capacity_pages: usize) -> Self {
         let index = Index { capacity_pages, places: FxHashMap::default(), slots: Vec::new(), hand: 0 };
-        Self { file, index: Mutex::new(index), hits: AtomicU64::new(0) }
+        Self { file: ScratchFile::new(file, PAGE_BYTES), index: Mutex::new(index), hits: AtomicU64::new(0) }
     }
 
     /// Notes the version in which a page leaves the pool. Called before anybody can miss it there: from then on no older
@@ -61,7 +62,7 @@ impl FileCache {
     /// Writes a page. A disk that fails or is full gets its space back, and the cache starts again at half its size.
     pub(crate) fn write(&self, Unwritten { place, mut page }: Unwritten) {
         page.seal(page.page_id());
-        if self.file.write_all_at(page.bytes(), (place * PAGE_BYTES) as u64).is_ok() {
+        if self.file.write(place as u64, page.bytes()).is_ok() {
             return;
         }
         let mut index = self.index.lock();
@@ -71,7 +72,7 @@ impl FileCache {
             index.slots.clear();
             drop(index);
             // If even that fails, the space comes back when the process ends.
-            let _ = self.file.set_len(0);
+            let _ = self.file.clear();
         }
     }
 
@@ -83,11 +84,17 @@ impl FileCache {
             index.slots[place].was_read = true;
             (place, index.slots[place].lsn?)
         };
-        let (mut bytes, offset) = (Page::absent(id).into_box(), (place * PAGE_BYTES) as u64);
-        let is_read =
-            preadv2(&self.file, &mut [IoSliceMut::new(&mut *bytes)], offset, ReadWriteFlags::NOWAIT)
-                == Ok(PAGE_BYTES)
-                || blocking(|| self.file.read_exact_at(&mut *bytes, offset)).is_ok();
+        let mut bytes = Page::absent(id).into_box();
+        let read = |file: &File, bytes: &mut [u8], offset| match preadv2(
+            file,
+            &mut [IoSliceMut::new(bytes)],
+            offset,
+            ReadWriteFlags::NOWAIT,
+        ) {
+            Ok(count) if count == bytes.len() => Ok(()),
+            _ => blocking(|| file.read_exact_at(bytes, offset)),
+        };
+        let is_read = self.file.read_by(place as u64, &mut *bytes, read).is_ok();
         let mut page = Page::from_box(bytes);
         if is_read && page.unseal(id).is_ok() && page.lsn() == lsn {
             self.hits.fetch_add(1, Ordering::Relaxed);

@@ -21,6 +21,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
         },
         DataFusionError::ArrowError(inner, _) => from_arrow(inner),
         DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => from_datafusion(inner),
+        DataFusionError::IoError(inner) => from_io(inner),
         DataFusionError::Shared(inner) => from_datafusion(inner),
         DataFusionError::Collection(errors) if !errors.is_empty() => from_datafusion(&errors[0]),
         DataFusionError::ResourcesExhausted(what) => {
@@ -41,6 +42,12 @@ fn from_arrow(error: &ArrowError) -> PgError {
                 None => PgError::internal(format!("Arrow: {inner}")),
             },
         },
+        ArrowError::IoError(_, inner) => from_io(inner),
         other => PgError::internal(format!("Arrow: {other}")),
     }
+}
+
+fn from_io(error: &std::io::Error) -> PgError {
+    let ours = error.get_ref().and_then(|inner| inner.downcast_ref::<PgError>());
+    ours.cloned().unwrap_or_else(|| PgError::new(code::IO_ERROR, error.to_string()))
 }

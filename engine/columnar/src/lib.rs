@@ -18,6 +18,7 @@ mod predicate;
 mod program_exec;
 mod repr;
 mod run;
+mod spill;
 mod transition;
 mod translate;
 mod verified;

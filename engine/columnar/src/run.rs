@@ -9,6 +9,7 @@ use crate::error::from_datafusion;
 use crate::evaluate::Surroundings;
 use crate::heap_scan::{Hold, Holders, Source};
 use crate::repr::{Reader, Repr};
+use crate::spill::SpillFiles;
 use crate::translate::{Refusal, Translator};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
@@ -21,13 +22,12 @@ use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::metrics::MetricValue;
 use futures_util::StreamExt;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Offload, OffloadedRows};
+use redoubt_exec::{ExecContext, Offload, OffloadedRows, Work};
 use redoubt_functions::{Datum, PlainEnv};
 use redoubt_plan::explain::NodeStats;
 use redoubt_plan::{NodeId, Plan, Slot};
 use redoubt_txn::Backend;
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -48,11 +48,9 @@ pub struct DataFusion {
     /// spilled goes to disk beyond it.
     pub memory_bytes: usize,
     /// Where it spills to.
-    pub spill_directory: PathBuf,
+    pub work: Work,
     /// It must run what it is given: a lack of memory is the statement's error, and not the row executor's to cope with.
     pub forced: bool,
-    /// Bytes of temporary files that a statement may have (`temp_file_limit`), if that is limited.
-    pub spill_bytes: Option<u64>,
 }
 
 /// The pool's threads, one per core, at most 16.
@@ -76,26 +74,14 @@ fn runtime() -> PgResult<&'static Runtime> {
 }
 
 impl DataFusion {
-    /// The error to report; the disk manager only has words for what exceeds its limit.
-    fn error(&self, error: &DataFusionError) -> PgError {
-        match self.spill_bytes {
-            Some(limit) if error.to_string().contains("exceeded the allowable limit") => {
-                let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
-                PgError::new(code::CONFIGURATION_LIMIT_EXCEEDED, message)
-            }
-            _ => from_datafusion(error),
-        }
-    }
-
     fn task_context(&self) -> PgResult<TaskContext> {
         let disk = DiskManagerBuilder::default()
-            .with_mode(DiskManagerMode::Directories(vec![self.spill_directory.clone()]))
-            .with_max_temp_directory_size(self.spill_bytes.unwrap_or(u64::MAX));
+            .with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles(self.work.clone()))));
         let env = RuntimeEnvBuilder::new()
             .with_memory_pool(Arc::new(FairSpillPool::new(self.memory_bytes)))
             .with_disk_manager_builder(disk)
             .build_arc()
-            .map_err(|error| self.error(&error))?;
+            .map_err(|error| from_datafusion(&error))?;
         // What a sort keeps back for merging what it has spilled.
         let for_merging = (self.memory_bytes / 16).clamp(64 << 10, 10 << 20);
         let config = SessionConfig::new()
@@ -136,7 +122,6 @@ impl Offload for DataFusion {
         let task = runtime()?.spawn(run(built.exec, Arc::new(self.task_context()?), sender));
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
         Ok(Box::new(Running {
-            limits: self.clone(),
             columns: built.columns,
             nodes: std::mem::take(&mut translator.built),
             backend,
@@ -178,7 +163,6 @@ async fn run(
 
 /// A subtree that runs.
 struct Running {
-    limits: DataFusion,
     columns: Vec<Option<(Slot, Repr)>>,
     /// What each node of the plan has become, for measurements.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
@@ -215,7 +199,7 @@ impl Running {
                 Ok(Some(Err(error))) => {
                     // Our own interrupt says what it was: a cancel, a timeout, the end of the connection.
                     self.backend.check_for_interrupts()?;
-                    return Err(self.limits.error(&error));
+                    return Err(from_datafusion(&error));
                 }
                 Ok(None) => return self.end(),
             }

@@ -38,5 +38,5 @@ pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows};
 pub use referential::{DeferredEvents, Event};
 pub use row_evaluator::RowEvaluator;
-pub use spill::{Account, ExternalSort, Sortable, Work, WorkSpace};
+pub use spill::{Account, ExternalSort, Sortable, TempFile, Work, WorkSpace};
 pub use triggers::{ChangedRows, Fired};

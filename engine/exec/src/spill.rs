@@ -14,5 +14,5 @@ pub(crate) mod tuple_store;
 mod work;
 
 pub use external_sort::{ExternalSort, Sortable};
-pub use work::{Account, Work, WorkSpace};
+pub use work::{Account, TempFile, Work, WorkSpace};
 pub(crate) use work::{Reservation, row_bytes};

@@ -27,9 +27,8 @@ impl Transaction<'_> {
         let memory_kib = self.settings.int(Parameter::RedoubtDatafusionMem);
         DataFusion {
             memory_bytes: memory_kib as usize * 1024,
-            spill_directory: crate::work::directory(&self.settings.borrow()),
+            work: self.work(),
             forced: self.datafusion_only(),
-            spill_bytes: self.work().file_bytes,
         }
     }
 

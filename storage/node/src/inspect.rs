@@ -6,6 +6,7 @@
 use std::fmt::Write;
 use std::rc::Rc;
 
+use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId, apply, decode_record_prefix, describe, describe_page};
 use redoubt_protocol::NodeId;
@@ -25,6 +26,7 @@ use crate::state::SegmentState;
 pub struct Inspector<S: Storage> {
     storage: Rc<S>,
     identity: ShardIdentity,
+    cipher: Option<Cipher>,
     log: Log<S>,
     scanned: Vec<Scanned>,
 }
@@ -34,11 +36,11 @@ impl<S: Storage> Inspector<S> {
     ///
     /// # Errors
     /// `Absent`, or when the storage fails.
-    pub async fn open(storage: Rc<S>) -> Result<Self, ShardError> {
+    pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
-        let shape = identity.shape(&ShardOptions::default());
+        let shape = identity.shape(&ShardOptions { cipher, ..ShardOptions::default() });
         let (log, scanned) = Log::open(Rc::clone(&storage), shape).await?;
-        Ok(Self { storage, identity, log, scanned })
+        Ok(Self { storage, identity, cipher, log, scanned })
     }
 
     /// The nodes whose files these are.
@@ -76,7 +78,7 @@ impl<S: Storage> Inspector<S> {
             return Err(ShardError::Unusable(format!("its page store {name} is missing")));
         }
         let device = self.storage.open_pages(&name).await?;
-        let store = PageStore::open(device, store_id, 0).await?;
+        let store = PageStore::open(device, store_id, 0, self.cipher).await?;
         let applied = store.applied(segment.control.address.segment);
         let image = store.read(page).await?;
         let _ = writeln!(text, "images of the group contain every record up to {applied}");
@@ -233,7 +235,7 @@ fn describe_chunk(text: &mut String, chunk: &Chunk, scanned: &Scanned, node: Nod
             "  block {} of node {node} at sector {}, {} sectors, segment {}, flushed up to {}: epoch {}, VDL {}, tail {}, read floor {}",
             header.sequence,
             block.at / SECTOR_BYTES,
-            block_bytes(block.payload.len()) / SECTOR_BYTES,
+            block_bytes(block.header.length as usize) / SECTOR_BYTES,
             header.segment,
             header.flushed.get(),
             positions.volume_epoch,

@@ -3,6 +3,7 @@
 pub mod error;
 pub mod index;
 mod many;
+mod slot_file;
 pub mod slots;
 pub mod store;
 pub mod superblock;

@@ -26,6 +26,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
 use redoubt_protocol::{NodeId, Origin, SegmentCore, SegmentId};
@@ -61,6 +62,8 @@ pub struct ShardOptions {
     pub cached_index_nodes: usize,
     /// Within how many nudges every page image is read and checked; zero is never.
     pub scrub_nudges: u64,
+    /// What log and page stores are encrypted with; fixed when the shard is made.
+    pub cipher: Option<Cipher>,
 }
 
 impl Default for ShardOptions {
@@ -74,6 +77,7 @@ impl Default for ShardOptions {
             fresh_bytes: 24 << 20,
             cached_index_nodes: 256,
             scrub_nudges: 0,
+            cipher: None,
         }
     }
 }

@@ -204,6 +204,7 @@ impl World {
             fresh_bytes: 4096,
             cached_index_nodes: 4,
             scrub_nudges: 0,
+            cipher: (seed % 4 == 3).then_some(redoubt_crypto::Cipher::new([3; 32])),
         };
         let hosts = Rc::new(shape.hosts.clone());
         let place = move |at: usize| Place {

@@ -5,9 +5,8 @@
 //! it. So merging needs no more disk than its input, and a holder needs one file however many
 //! streams it has.
 
-use super::work::{TempFile, Work, file_error};
+use super::work::{TempFile, Work};
 use redoubt_error::{PgError, PgResult};
-use std::os::unix::fs::FileExt;
 
 /// Bytes in a block.
 pub(crate) const BLOCK_BYTES: usize = 8192;
@@ -22,7 +21,7 @@ pub(crate) struct BlockFile {
 
 impl BlockFile {
     pub(crate) fn new(work: &Work) -> PgResult<BlockFile> {
-        Ok(BlockFile { file: work.make_file()?, blocks: 0, free: Vec::new() })
+        Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
     }
 
     /// Kibibytes of disk.
@@ -42,14 +41,12 @@ impl BlockFile {
                 self.blocks - 1
             }
         };
-        let at = u64::from(block) * BLOCK_BYTES as u64;
-        self.file.file.write_all_at(bytes, at).map_err(|error| file_error(&error, "write to"))?;
+        self.file.write(block.into(), bytes)?;
         Ok(block)
     }
 
     fn read(&self, block: u32, bytes: &mut [u8]) -> PgResult<()> {
-        let at = u64::from(block) * BLOCK_BYTES as u64;
-        self.file.file.read_exact_at(bytes, at).map_err(|error| file_error(&error, "read from"))
+        self.file.read(block.into(), bytes)
     }
 }
 

@@ -1,8 +1,9 @@
 //! How much a statement may hold, in memory and in temporary files.
 
+use redoubt_crypto::ScratchFile;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -86,7 +87,10 @@ impl Work {
 
     /// Makes a temporary file. It has no name by the time this returns, so that it goes with its last user,
     /// however that ends.
-    pub(crate) fn make_file(&self) -> PgResult<TempFile> {
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn make_file(&self, block_bytes: usize) -> PgResult<TempFile> {
         let files = &self.space.files;
         let number = files.made.fetch_add(1, Ordering::Relaxed);
         let path = files.directory.join(format!("pgsql_tmp{}.{number}", files.owner));
@@ -100,7 +104,12 @@ impl Work {
         let file = opened
             .and_then(|file| fs::remove_file(&path).map(|()| file))
             .map_err(|error| file_error(&error, "create"))?;
-        Ok(TempFile { file, bytes: 0, limit: self.file_bytes, files: files.clone() })
+        Ok(TempFile {
+            file: ScratchFile::new(file, block_bytes),
+            bytes: 0,
+            limit: self.file_bytes,
+            files: files.clone(),
+        })
     }
 }
 
@@ -200,14 +209,30 @@ struct Files {
 
 /// A file without a name.
 #[derive(Debug)]
-pub(crate) struct TempFile {
-    pub file: File,
+pub struct TempFile {
+    file: ScratchFile,
     bytes: u64,
     limit: Option<u64>,
     files: Arc<Files>,
 }
 
 impl TempFile {
+    /// Writes a block.
+    ///
+    /// # Errors
+    /// `53100`, and the others of the file system.
+    pub fn write(&self, block: u64, bytes: &[u8]) -> PgResult<()> {
+        self.file.write(block, bytes).map_err(|error| file_error(&error, "write to"))
+    }
+
+    /// Reads a block, as long as it was written.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn read(&self, block: u64, bytes: &mut [u8]) -> PgResult<()> {
+        self.file.read(block, bytes).map_err(|error| file_error(&error, "read from"))
+    }
+
     /// Its length.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
@@ -217,7 +242,7 @@ impl TempFile {
     ///
     /// # Errors
     /// `53400` when the session's files are larger than they may be.
-    pub(crate) fn extend(&mut self, bytes: u64) -> PgResult<()> {
+    pub fn extend(&mut self, bytes: u64) -> PgResult<()> {
         let all = self.files.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         self.bytes += bytes;
         match self.limit {
@@ -237,7 +262,7 @@ impl Drop for TempFile {
 }
 
 /// What the file system says, as the client hears it.
-pub(crate) fn file_error(error: &io::Error, action: &str) -> PgError {
+fn file_error(error: &io::Error, action: &str) -> PgError {
     let code = if error.kind() == io::ErrorKind::StorageFull { code::DISK_FULL } else { code::IO_ERROR };
     PgError::new(code, format!("could not {action} temporary file: {error}"))
 }

@@ -23,7 +23,7 @@ fn a_page_and_a_stretch_of_the_log_in_words() {
     cluster.shutdown().expect("a clean end");
 
     let before = contents(&storage);
-    let mut inspector = block_on(Inspector::open(Rc::new(storage.clone()))).expect("it opens");
+    let mut inspector = block_on(Inspector::open(Rc::new(storage.clone()), None)).expect("it opens");
     let nodes: Vec<NodeId> = inspector.nodes().collect();
     assert_eq!(nodes.len(), 6);
     for node in nodes {

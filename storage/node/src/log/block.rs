@@ -4,6 +4,7 @@
 //! decide whether it is what it claims to be is in its header, so that a scan trusts nothing else: not a
 //! directory, not the block before it. The byte diagram is in this crate's README.
 
+use redoubt_crypto::{Cipher, TRAILER_BYTES};
 use redoubt_protocol::{NodeId, SegmentId};
 
 use super::bytes::{u16_at, u32_at, u64_at};
@@ -60,7 +61,7 @@ pub struct BlockHeader {
     pub node: NodeId,
     /// What the payload is.
     pub kind: BlockKind,
-    /// Bytes of payload.
+    /// Bytes of payload, with the cipher's trailer if it is encrypted.
     pub length: u32,
     /// How many blocks this node had in this lap before this one.
     pub sequence: u32,
@@ -90,11 +91,24 @@ pub fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
         .then(|| block_bytes(u32_at(bytes, 52) as usize))
 }
 
+/// What a log's cipher adds to each payload.
+pub fn trailer_bytes(cipher: Option<&Cipher>) -> usize {
+    cipher.map_or(0, |_| TRAILER_BYTES)
+}
+
+/// Decrypts the payload of a block that was decoded, in place, and says how long it is then. Nothing if it is not the one that
+/// was written under this header.
+pub fn decrypt(cipher: Option<&Cipher>, block: &mut [u8]) -> Option<usize> {
+    let (header, payload) = block.split_at_mut(HEADER_BYTES);
+    let Some(cipher) = cipher else { return Some(payload.len()) };
+    cipher.decrypt(&header[CHECKED_FROM..], payload).ok().map(|plain| plain.len())
+}
+
 impl BlockHeader {
     /// Writes header and payload, which is given in two parts, to `out`, which must be exactly as long as
     /// `block_bytes` says.
-    pub fn encode(&self, payload: [&[u8]; 2], out: &mut [u8]) {
-        let payload_bytes = payload[0].len() + payload[1].len();
+    pub fn encode(&self, payload: [&[u8]; 2], cipher: Option<&Cipher>, out: &mut [u8]) {
+        let payload_bytes = payload[0].len() + payload[1].len() + trailer_bytes(cipher);
         assert_eq!(out.len(), block_bytes(payload_bytes), "a block fills its sectors");
         assert_eq!(self.length as usize, payload_bytes, "a block's header states its payload's length");
         out[0..4].copy_from_slice(&MAGIC.to_le_bytes());
@@ -114,7 +128,11 @@ impl BlockHeader {
         }
         let (middle, end) = (HEADER_BYTES + payload[0].len(), HEADER_BYTES + payload_bytes);
         out[HEADER_BYTES..middle].copy_from_slice(payload[0]);
-        out[middle..end].copy_from_slice(payload[1]);
+        out[middle..middle + payload[1].len()].copy_from_slice(payload[1]);
+        if let Some(cipher) = cipher {
+            let (header, payload) = out[..end].split_at_mut(HEADER_BYTES);
+            cipher.encrypt(&header[CHECKED_FROM..], payload);
+        }
         out[end..].fill(0);
         let crc = crc32c::crc32c(&out[CHECKED_FROM..end]);
         out[CRC_AT..CHECKED_FROM].copy_from_slice(&crc.to_le_bytes());

@@ -5,11 +5,12 @@ use std::cell::Ref;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
+use redoubt_crypto::Cipher;
 use redoubt_io::{IoBuf, LogDevice, Storage, Stretch, is_bad_sector};
 use redoubt_page::{Lsn, PageId, PgId};
 use redoubt_protocol::NodeId;
 
-use super::block::{BlockError, BlockHeader, HEADER_BYTES};
+use super::block::{BlockError, BlockHeader, HEADER_BYTES, decrypt};
 use super::entry::IndexEntry;
 use super::error::LogError;
 use super::packing::unpack;
@@ -191,6 +192,7 @@ impl<S: Storage> Log<S> {
             offset: self.chunk_at(chunk.place) + entry.block_at(slot) as u64,
             node: self.shape.nodes[slot],
             payload_bytes: entry.payload_bytes as usize,
+            cipher: self.shape.cipher,
         }
     }
 }
@@ -203,10 +205,11 @@ struct Written {
     offset: u64,
     node: NodeId,
     payload_bytes: usize,
+    cipher: Option<Cipher>,
 }
 
 impl Written {
-    fn check(self, buffer: IoBuf) -> Result<BlockCopy, LogError> {
+    fn check(self, mut buffer: IoBuf) -> Result<BlockCopy, LogError> {
         let (header, payload) = match BlockHeader::decode(&buffer) {
             Ok(block) => block,
             Err(BlockError::NotABlock | BlockError::Damaged) => return Err(LogError::Rot),
@@ -219,9 +222,10 @@ impl Written {
         if !is_it {
             return Err(LogError::Rot);
         }
-        match unpack(payload, header.plain_bytes).ok_or(LogError::Rot)? {
+        let payload_bytes = decrypt(self.cipher.as_ref(), &mut buffer).ok_or(LogError::Rot)?;
+        match unpack(&buffer[HEADER_BYTES..][..payload_bytes], header.plain_bytes).ok_or(LogError::Rot)? {
             Cow::Owned(unpacked) => Ok(BlockCopy::Unpacked(unpacked)),
-            Cow::Borrowed(_) => Ok(BlockCopy::Plain(buffer, self.payload_bytes)),
+            Cow::Borrowed(_) => Ok(BlockCopy::Plain(buffer, payload_bytes)),
         }
     }
 }

@@ -205,8 +205,8 @@ impl<S: Storage> Log<S> {
         lap: Lap,
         end: usize,
     ) -> Result<(IoBuf, Scan), LogError> {
-        let (bytes, bad) = self.read(place, 0, end).await?;
-        let scan =
+        let (mut bytes, bad) = self.read(place, 0, end).await?;
+        let mut scan =
             scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap, file_offset: self.chunk_at(place) });
         // No later block says that the last write was flushed: its loss would pass for a torn tail.
         let last = scan.blocks.iter().rev().take_while(|block| block.header.flushed == scan.flushed).count();
@@ -218,6 +218,7 @@ impl<S: Storage> Log<S> {
         if !bad.is_empty() {
             tracing::warn!(file = chunk_name(place), blocks = bad.len(), "sectors are unreadable");
         }
+        scan.decrypt(self.shape.cipher.as_ref(), &mut bytes);
         Ok((bytes, scan))
     }
 
@@ -238,10 +239,11 @@ impl<S: Storage> Log<S> {
         let (entries, end) = (self.entries(chunk).await?, chunk.data_end.get());
         let above = entries.iter().filter(|entry| entry.lsn > lsn);
         let from = above.map(|entry| entry.first_sector as usize * SECTOR_BYTES).fold(end, usize::min);
-        let bytes =
+        let mut bytes =
             self.device(chunk).read_at(from as u64, end - from).await.map_err(LogError::Unreadable)?;
         let file_offset = self.chunk_at(chunk.place) + from as u64;
-        let scan = scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap: chunk.lap, file_offset });
+        let mut scan = scan(&bytes, ChunkPlace { log_id: self.shape.log_id, lap: chunk.lap, file_offset });
+        scan.decrypt(self.shape.cipher.as_ref(), &mut bytes);
         Ok(Scanned { lap: chunk.lap, bytes, scan })
     }
 
@@ -289,7 +291,7 @@ impl<S: Storage> Log<S> {
         let mut copies = CopySet::default();
         let Some(slot) = self.slot_of(first.header.node) else { return (copies, 0) };
         copies.insert(slot);
-        let stride = super::block::block_bytes(first.payload.len());
+        let stride = super::block::block_bytes(first.header.length as usize);
         let mut last_slot = slot;
         for (step, block) in blocks.iter().enumerate().skip(1) {
             let Some(slot) = self.slot_of(block.header.node) else { break };
@@ -342,7 +344,7 @@ fn index_block_copies(
             copies,
             first_sector: (block.at / SECTOR_BYTES) as u32,
             stride_sectors: (stride / SECTOR_BYTES) as u32,
-            payload_bytes: block.payload.len() as u32,
+            payload_bytes: block.header.length,
             record_at: record_at as u32,
         };
         index.add(record.header().pg, entry);

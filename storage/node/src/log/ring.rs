@@ -8,12 +8,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use redoubt_crypto::Cipher;
 use redoubt_io::{IO_ALIGNMENT, IoBuf, LogDevice, SpareBuffers, Storage};
 use redoubt_page::{PageId, PgId};
 use redoubt_protocol::{NodeId, Positions, SegmentId, SharedBytes};
 
 use super::active::ActiveIndex;
-use super::block::{BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES, block_bytes};
+use super::block::{
+    BlockHeader, BlockKind, HEADER_BYTES, MAX_NODES, SECTOR_BYTES, block_bytes, trailer_bytes,
+};
 use super::entry::{CopySet, IndexEntry};
 use super::error::LogError;
 use super::fresh::Fresh;
@@ -48,6 +51,8 @@ pub struct LogShape {
     pub cached_blocks: usize,
     /// How many bytes of the records that were appended last are kept in memory.
     pub fresh_bytes: usize,
+    /// What payloads are encrypted with.
+    pub cipher: Option<Cipher>,
 }
 
 /// One payload and the nodes that store it, each in a block of its own.
@@ -76,16 +81,18 @@ impl Group {
         self.packed.as_ref().unwrap_or(&self.body)
     }
 
-    fn payload_bytes(&self) -> usize {
-        self.stored().len() + if self.positions.is_some() { POSITIONS_BYTES } else { 0 }
+    fn payload_bytes(&self, shape: &LogShape) -> usize {
+        self.stored().len()
+            + trailer_bytes(shape.cipher.as_ref())
+            + if self.positions.is_some() { POSITIONS_BYTES } else { 0 }
     }
 
-    fn stride_bytes(&self) -> usize {
-        block_bytes(self.payload_bytes())
+    fn stride_bytes(&self, shape: &LogShape) -> usize {
+        block_bytes(self.payload_bytes(shape))
     }
 
-    fn bytes(&self) -> usize {
-        self.stride_bytes() * self.copies.len()
+    fn bytes(&self, shape: &LogShape) -> usize {
+        self.stride_bytes(shape) * self.copies.len()
     }
 }
 
@@ -190,11 +197,11 @@ impl<S: Storage> Log<S> {
         };
         let mut at = at;
         for group in &groups[..count] {
-            add_to_index(index, group, at);
+            add_to_index(index, group, at, &self.shape);
             if group.kind == BlockKind::Records {
                 self.fresh.borrow_mut().add(chunk.lap, (at / SECTOR_BYTES) as u32, &group.body);
             }
-            at += group.bytes();
+            at += group.bytes(&self.shape);
         }
         Ok(count)
     }
@@ -209,7 +216,7 @@ impl<S: Storage> Log<S> {
         let (mut end, mut entries) = (ring.cursor.end, index.entry_count());
         let mut pgs = index.group_count();
         let fits = |group: &&Group| {
-            end += group.bytes();
+            end += group.bytes(&self.shape);
             entries += group.record_count as usize;
             pgs += 1;
             end.next_multiple_of(IO_ALIGNMENT) + index_room(entries, pgs) <= self.shape.chunk_bytes
@@ -222,14 +229,14 @@ impl<S: Storage> Log<S> {
         let chunk = ring.chunks.back().expect("a chunk is being written");
         // What is written together ends on the boundary that direct I/O wants, so that no later write touches
         // a device block that holds something durable.
-        let bytes: usize = groups.iter().map(Group::bytes).sum();
+        let bytes: usize = groups.iter().map(|group| group.bytes(&self.shape)).sum();
         let mut buffer = self.buffers.take(bytes.next_multiple_of(IO_ALIGNMENT));
         buffer[bytes..].fill(0);
         let chunk_at = self.chunk_at(chunk.place);
         let (lap, flushed, flushed_blocks) = (chunk.lap, ring.cursor.flushed, ring.cursor.flushed_blocks);
         let mut out_at = 0;
         for group in groups {
-            let stride = group.stride_bytes();
+            let stride = group.stride_bytes(&self.shape);
             for slot in group.copies.slots() {
                 let header = BlockHeader {
                     log_id: self.shape.log_id,
@@ -239,7 +246,7 @@ impl<S: Storage> Log<S> {
                     segment: group.segments[slot],
                     node: self.shape.nodes[slot],
                     kind: group.kind,
-                    length: group.payload_bytes() as u32,
+                    length: group.payload_bytes(&self.shape) as u32,
                     sequence: ring.cursor.node_blocks[slot],
                     plain_bytes: group.packed.as_ref().map_or(0, |_| group.body.len() as u32),
                     flushed_blocks,
@@ -247,7 +254,11 @@ impl<S: Storage> Log<S> {
                 ring.cursor.node_blocks[slot] += 1;
                 let positions = group.positions.as_ref().map(encode_positions);
                 let head: &[u8] = positions.as_ref().map_or(&[], |positions| positions);
-                header.encode([head, group.stored()], &mut buffer[out_at..out_at + stride]);
+                header.encode(
+                    [head, group.stored()],
+                    self.shape.cipher.as_ref(),
+                    &mut buffer[out_at..out_at + stride],
+                );
                 out_at += stride;
             }
         }
@@ -292,7 +303,7 @@ impl<S: Storage> Log<S> {
             let counts = if ring.writable { ring.cursor.node_blocks } else { self.last_counts(&ring) };
             state_groups(states, &counts)
         };
-        let bytes: usize = groups.iter().map(Group::bytes).sum();
+        let bytes: usize = groups.iter().map(|group| group.bytes(&self.shape)).sum();
         if bytes + index_room(0, 0) > self.shape.chunk_bytes / 2 {
             return Err(LogError::ChunkTooSmall(bytes));
         }
@@ -507,7 +518,7 @@ fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Ve
 }
 
 /// Adds a durable group's records to the index.
-fn add_to_index(index: &mut ActiveIndex, group: &Group, at: usize) {
+fn add_to_index(index: &mut ActiveIndex, group: &Group, at: usize, shape: &LogShape) {
     if group.kind != BlockKind::Records {
         return;
     }
@@ -521,8 +532,8 @@ fn add_to_index(index: &mut ActiveIndex, group: &Group, at: usize) {
             lsn: record.lsn(),
             copies: group.copies,
             first_sector: (at / SECTOR_BYTES) as u32,
-            stride_sectors: (group.stride_bytes() / SECTOR_BYTES) as u32,
-            payload_bytes: group.payload_bytes() as u32,
+            stride_sectors: (group.stride_bytes(shape) / SECTOR_BYTES) as u32,
+            payload_bytes: group.payload_bytes(shape) as u32,
             record_at: record_at as u32,
         };
         index.add(group.pg, entry);

@@ -14,9 +14,10 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use redoubt_crypto::Cipher;
 use redoubt_protocol::NodeId;
 
-use super::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES, block_bytes};
+use super::block::{BlockHeader, BlockKind, MAX_NODES, SECTOR_BYTES, block_bytes, decrypt};
 use super::bytes::u32_at;
 use super::packing::unpack;
 use super::position::{Lap, LogId, LogPosition};
@@ -100,6 +101,15 @@ fn accepted(bytes: &[u8], place: ChunkPlace, at: usize) -> Option<(BlockHeader, 
 }
 
 impl Scan {
+    /// Decrypts the payloads in the scanned bytes. A block that does not decrypt is missing, like a rotten one.
+    pub(super) fn decrypt(&mut self, cipher: Option<&Cipher>, bytes: &mut [u8]) {
+        self.blocks.retain_mut(|block| {
+            let plain_bytes = decrypt(cipher, &mut bytes[block.at..block.payload.end]);
+            block.payload.end = block.payload.start + plain_bytes.unwrap_or(0);
+            plain_bytes.is_some()
+        });
+    }
+
     /// Whether a block of this node was flushed in this lap and cannot be read now.
     ///
     /// `slot` is the node's place in the log's list of nodes. `flushed_at_least` is what a later lap or a

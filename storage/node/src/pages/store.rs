@@ -9,21 +9,23 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
-use redoubt_io::{IoBuf, PageDevice};
+use redoubt_crypto::Cipher;
+use redoubt_io::PageDevice;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 use redoubt_protocol::SegmentId;
 
 use crate::lru::Lru;
-use crate::unreadable::salvage;
+use crate::signal::step_back;
 
 use super::error::StoreError;
 use super::index::{IndexNode, MAX_HEIGHT, capacity, step};
+use super::slot_file::SlotFile;
 use super::slots::{RESERVED_SLOTS, Slot, SlotMap};
 use super::superblock::{PageRef, Superblock, decode_table};
 
 /// The page images of one node. One task changes it, any number read.
 pub struct PageStore<D> {
-    pub(super) device: D,
+    pub(super) file: SlotFile<D>,
     pub(super) current: RefCell<Superblock>,
     pub(super) applied: RefCell<BTreeMap<SegmentId, Lsn>>,
     pub(super) slots: RefCell<SlotMap>,
@@ -53,14 +55,24 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// When the device fails or has no room.
-    pub async fn create(device: D, store_id: u64, cached_nodes: usize) -> Result<Self, StoreError> {
-        let store = Self::with(device, Superblock::first(store_id), BTreeMap::new(), cached_nodes);
-        store.device.grow(u64::from(RESERVED_SLOTS) * PAGE_BYTES as u64).await?;
+    pub async fn create(
+        device: D,
+        store_id: u64,
+        cached_nodes: usize,
+        cipher: Option<Cipher>,
+    ) -> Result<Self, StoreError> {
+        let store = Self::with(
+            SlotFile { device, store_id, cipher },
+            Superblock::first(store_id),
+            BTreeMap::new(),
+            cached_nodes,
+        );
+        store.file.grow(RESERVED_SLOTS).await?;
         // The other superblock may be left from an earlier life of the file; it must not win.
-        store.write_run(Slot::new(1), &[&[0; PAGE_BYTES]]).await?;
+        store.file.write_run(Slot::new(1), &[&[0; PAGE_BYTES]]).await?;
         let first = store.current.borrow().encode();
-        store.write_run(Slot::new(0), &[&first]).await?;
-        store.device.flush().await.map_err(StoreError::FlushFailed)?;
+        store.file.write_run(Slot::new(0), &[&first]).await?;
+        store.file.device.flush().await.map_err(StoreError::FlushFailed)?;
         Ok(store)
     }
 
@@ -68,10 +80,16 @@ impl<D: PageDevice> PageStore<D> {
     ///
     /// # Errors
     /// `Lost` when neither superblock is whole or it belongs to another store, `Io` when the device fails.
-    pub async fn open(device: D, store_id: u64, cached_nodes: usize) -> Result<Self, StoreError> {
+    pub async fn open(
+        device: D,
+        store_id: u64,
+        cached_nodes: usize,
+        cipher: Option<Cipher>,
+    ) -> Result<Self, StoreError> {
         let mut newest: Option<Superblock> = None;
-        for turn in 0..u64::from(RESERVED_SLOTS) {
-            let bytes = read_page_at(&device, turn * PAGE_BYTES as u64).await?;
+        let file = SlotFile { device, store_id, cipher };
+        for turn in 0..RESERVED_SLOTS {
+            let bytes = file.read(Slot::new(turn)).await?;
             let Some(found) = Superblock::decode(&bytes) else { continue };
             if found.store_id == store_id && newest.as_ref().is_none_or(|best| best.sequence < found.sequence)
             {
@@ -79,20 +97,20 @@ impl<D: PageDevice> PageStore<D> {
             }
         }
         let superblock = newest.ok_or(StoreError::Lost("neither superblock can be read"))?;
-        let store = Self::with(device, superblock, BTreeMap::new(), cached_nodes);
+        let store = Self::with(file, superblock, BTreeMap::new(), cached_nodes);
         store.load_table().await?;
         Ok(store)
     }
 
     fn with(
-        device: D,
+        file: SlotFile<D>,
         superblock: Superblock,
         applied: BTreeMap<SegmentId, Lsn>,
         cached_nodes: usize,
     ) -> Self {
         let slots = SlotMap::new(superblock.slot_count);
         Self {
-            device,
+            file,
             current: RefCell::new(superblock),
             applied: RefCell::new(applied),
             slots: RefCell::new(slots),
@@ -104,8 +122,10 @@ impl<D: PageDevice> PageStore<D> {
     async fn load_table(&self) -> Result<(), StoreError> {
         let table = self.current.borrow().table.clone();
         for page in table {
-            let bytes = self.read_slot(page.slot).await?;
-            let entries = decode_table(&bytes).ok_or(StoreError::Lost("the table of applied records"))?;
+            let bytes = self.file.read(page.slot).await?;
+            let entries = decode_table(&bytes)
+                .filter(|_| crate::log::bytes::u32_at(&bytes, 0) == page.checksum)
+                .ok_or(StoreError::Lost("the table of applied records"))?;
             self.applied.borrow_mut().extend(entries);
         }
         Ok(())
@@ -121,7 +141,7 @@ impl<D: PageDevice> PageStore<D> {
     /// # Errors
     /// `FlushFailed`, after which this store must not be used.
     pub async fn flush(&self) -> Result<(), StoreError> {
-        self.device.flush().await.map_err(StoreError::FlushFailed)
+        self.file.device.flush().await.map_err(StoreError::FlushFailed)
     }
 
     /// The numbers of all pages that have an image, ascending.
@@ -215,8 +235,8 @@ impl<D: PageDevice> PageStore<D> {
     pub async fn read(&self, page: PageId) -> Result<Option<Page>, StoreError> {
         let _reading = self.begin_reading();
         let Some(found) = self.locate(page).await? else { return Ok(None) };
-        let bytes = self.read_slot(found.slot).await?;
-        check_image(page, found, bytes.into_vec()).map(Some)
+        let bytes = self.file.read(found.slot).await?;
+        check_image(page, found, bytes).map(Some)
     }
 
     /// The checksum that the image of a page must have, or nothing when there is no image. Two stores with the same one
@@ -269,7 +289,7 @@ impl<D: PageDevice> PageStore<D> {
         if let Some(node) = self.nodes.borrow_mut().get(at.slot) {
             return Ok(Rc::clone(node));
         }
-        let bytes = self.read_slot(at.slot).await?;
+        let bytes = self.file.read(at.slot).await?;
         let node = IndexNode::decode(&bytes, level, number, at.checksum);
         let node = Rc::new(node.ok_or(StoreError::Lost("a node of the page index"))?);
         self.nodes.borrow_mut().insert(at.slot, Rc::clone(&node));
@@ -295,7 +315,8 @@ impl<D: PageDevice> PageStore<D> {
             pending.push((root, height, 0));
         }
         while let Some((at, level, number)) = pending.pop() {
-            let bytes = self.read_slot(at.slot).await?;
+            step_back().await;
+            let bytes = self.file.read(at.slot).await?;
             let node = IndexNode::decode(&bytes, level, number, at.checksum);
             for (place, child) in node.ok_or(StoreError::Lost("a node of the page index"))?.present() {
                 slots.mark(child.slot);
@@ -307,33 +328,6 @@ impl<D: PageDevice> PageStore<D> {
         *self.slots.borrow_mut() = slots;
         Ok(())
     }
-
-    pub(super) async fn read_slot(&self, slot: Slot) -> Result<IoBuf, StoreError> {
-        let offset = self.offset_of(slot)?;
-        read_page_at(&self.device, offset).await
-    }
-
-    /// Where a slot begins in the file.
-    pub(super) fn offset_of(&self, slot: Slot) -> Result<u64, StoreError> {
-        let offset = u64::from(slot.get()) * PAGE_BYTES as u64;
-        if offset + PAGE_BYTES as u64 > self.device.len_bytes() {
-            return Err(StoreError::Lost("a reference leads past the end of the page file"));
-        }
-        Ok(offset)
-    }
-
-    /// Writes neighbouring slots in one go.
-    pub(super) async fn write_run(&self, first: Slot, images: &[&[u8]]) -> Result<(), StoreError> {
-        let mut buffer = IoBuf::zeroed(images.len() * PAGE_BYTES);
-        for (image, out) in images.iter().zip(buffer.chunks_exact_mut(PAGE_BYTES)) {
-            out.copy_from_slice(image);
-        }
-        Ok(self.device.write_at(u64::from(first.get()) * PAGE_BYTES as u64, buffer).await?)
-    }
-}
-
-async fn read_page_at(device: &impl PageDevice, offset: u64) -> Result<IoBuf, StoreError> {
-    Ok(salvage(offset, PAGE_BYTES, async |at, len| device.read_at(at, len).await).await?.0)
 }
 
 /// The image that a reference leads to, unsealed.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 use redoubt_io::PageDevice;
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
+use redoubt_page::{Lsn, Page, PageId};
 use redoubt_protocol::SegmentId;
 
 use crate::log::bytes::u32_at;
@@ -93,10 +93,10 @@ impl<D: PageDevice> PageStore<D> {
         let writes: Vec<(Slot, &[u8])> =
             change.writes.iter().map(|(slot, bytes)| (*slot, bytes.as_slice())).collect();
         self.write_slots(&writes).await?;
-        self.device.flush().await.map_err(StoreError::FlushFailed)?;
+        self.file.device.flush().await.map_err(StoreError::FlushFailed)?;
         let turn = Slot::new((next.sequence % 2) as u32);
-        self.write_run(turn, &[&next.encode()]).await?;
-        self.device.flush().await.map_err(StoreError::FlushFailed)?;
+        self.file.write_run(turn, &[&next.encode()]).await?;
+        self.file.device.flush().await.map_err(StoreError::FlushFailed)?;
         let sequence = next.sequence;
         *self.current.borrow_mut() = next;
         for (segment, lsn) in applied {
@@ -222,7 +222,7 @@ impl<D: PageDevice> PageStore<D> {
         let count = self.slots.borrow().count();
         let more = (count / 8).clamp(MIN_GROWTH_SLOTS, MAX_GROWTH_SLOTS);
         let grown = count.checked_add(more).ok_or(StoreError::Full)?;
-        self.device.grow(u64::from(grown) * PAGE_BYTES as u64).await?;
+        self.file.grow(grown).await?;
         let mut slots = self.slots.borrow_mut();
         slots.grow_to(grown);
         Ok(slots.take().expect("the file has just grown"))
@@ -239,7 +239,7 @@ impl<D: PageDevice> PageStore<D> {
                 .take_while(|(at, (slot, _))| slot.get() as usize == first.get() as usize + at)
                 .count();
             let images: Vec<&[u8]> = rest[..neighbours].iter().map(|(_, bytes)| *bytes).collect();
-            runs.push(async move { self.write_run(*first, &images).await });
+            runs.push(async move { self.file.write_run(*first, &images).await });
             rest = &rest[neighbours..];
         }
         // All are waited for, whatever becomes of one: no write is under way when its slot is given back.

@@ -95,6 +95,7 @@ impl ShardIdentity {
             nodes: self.nodes.iter().map(|(node, _)| *node).collect(),
             cached_blocks: options.cached_blocks,
             fresh_bytes: options.fresh_bytes,
+            cipher: options.cipher,
         }
     }
 
@@ -133,7 +134,8 @@ impl<S: Storage> Shard<S> {
         let mut nodes = Vec::new();
         for (id, store_id) in &identity.nodes[..identity.stores] {
             let device = storage.open_pages(&pages_name(*id, *store_id)).await?;
-            let store = PageStore::create(device, *store_id, options.cached_index_nodes).await?;
+            let store =
+                PageStore::create(device, *store_id, options.cached_index_nodes, options.cipher).await?;
             let node = Node::new(*id, nodes.len(), store);
             node.knows_slots.set(true);
             nodes.push(node);

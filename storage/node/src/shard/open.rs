@@ -199,7 +199,7 @@ async fn open_node<S: Storage>(
 ) -> Result<Node<S>, ShardError> {
     let (id, store_id) = identity.nodes[slot];
     let device = storage.open_pages(&pages_name(id, store_id)).await?;
-    let opened = PageStore::open(device, store_id, options.cached_index_nodes).await;
+    let opened = PageStore::open(device, store_id, options.cached_index_nodes, options.cipher).await;
     let known = memories.iter().skip(slot).step_by(identity.stores).map(|memory| memory.state.store);
     let known_sequence =
         known.filter(|(known_id, _)| *known_id == store_id).map(|(_, sequence)| sequence).max();
@@ -208,7 +208,7 @@ async fn open_node<S: Storage>(
         Ok(_) | Err(StoreError::Lost(_)) => {
             // A place-holder: the store that replaces it is made from a peer's, under a new identity.
             let device = storage.open_pages(&format!("pages/lost-{}", id.get())).await?;
-            let store = PageStore::create(device, store_id, 0).await?;
+            let store = PageStore::create(device, store_id, 0, options.cipher).await?;
             let node = Node::new(id, slot, store);
             node.needs_rebuild.set(true);
             Ok(node)

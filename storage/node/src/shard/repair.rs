@@ -194,7 +194,9 @@ impl<S: Storage> Shard<S> {
         // What an earlier attempt left is of no use.
         self.storage.remove(&name).await?;
         let device = self.storage.open_pages(&name).await?;
-        let store = PageStore::create(device, *store_id, self.options.cached_index_nodes).await?;
+        let store =
+            PageStore::create(device, *store_id, self.options.cached_index_nodes, self.options.cipher)
+                .await?;
         let mut staged = Staged::default();
         let mut images: Vec<Page> = Vec::new();
         let pages = peer.page_ids().await;

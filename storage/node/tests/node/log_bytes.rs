@@ -21,6 +21,7 @@ const NODES: usize = 6;
 
 fn shape() -> LogShape {
     LogShape {
+        cipher: None,
         log_id: LogId::new(4711),
         chunk_bytes: MIN_CHUNK_BYTES,
         max_chunks: 12,

@@ -37,7 +37,7 @@ fn image(page: PageId, version: Lsn) -> Page {
 
 fn open(storage: &ForgettingStorage) -> PageStore<ForgettingPages> {
     let device = now(storage.open_pages(NAME)).expect("the file is there");
-    let store = now(PageStore::open(device, STORE, 4)).expect("a superblock is whole");
+    let store = now(PageStore::open(device, STORE, 4, None)).expect("a superblock is whole");
     now(store.find_free_slots()).expect("the index is whole");
     store
 }
@@ -89,7 +89,7 @@ fn change(random: &mut Seeded, model: &Model, version: u64) -> (Vec<Page>, Model
 fn run(seed: u64) {
     let (mut random, storage) = (Seeded::new(seed), ForgettingStorage::new());
     let device = now(storage.open_pages(NAME)).expect("created");
-    let mut store = now(PageStore::create(device, STORE, 4)).expect("created");
+    let mut store = now(PageStore::create(device, STORE, 4, None)).expect("created");
     let mut model = Model::default();
     for version in 1..30 {
         let (images, next) = change(&mut random, &model, version);
@@ -135,7 +135,7 @@ fn a_switch_is_there_whole_or_not_at_all() {
 fn the_file_stops_growing() {
     let storage = ForgettingStorage::new();
     let device = now(storage.open_pages(NAME)).expect("created");
-    let store = now(PageStore::create(device, STORE, 4)).expect("created");
+    let store = now(PageStore::create(device, STORE, 4, None)).expect("created");
     let mut slots = Vec::new();
     for version in 1..200_u64 {
         let pages = (0..100).map(|page| image(PageId::new(page * 37 % 500), Lsn::new(version)));
@@ -153,7 +153,7 @@ fn the_file_stops_growing() {
 fn a_slot_is_not_used_again_while_it_is_read() {
     let storage = ForgettingStorage::new();
     let device = now(storage.open_pages(NAME)).expect("created");
-    let store = now(PageStore::create(device, STORE, 0)).expect("created");
+    let store = now(PageStore::create(device, STORE, 0, None)).expect("created");
     let put = |version: u64| {
         let mut staged = Staged::default();
         now(store.stage(&mut staged, &[image(PageId::new(5), Lsn::new(version))])).expect("staged");
@@ -174,7 +174,7 @@ fn a_slot_is_not_used_again_while_it_is_read() {
 fn rot_is_found_and_is_not_absence() {
     let storage = ForgettingStorage::new();
     let device = now(storage.open_pages(NAME)).expect("created");
-    let store = now(PageStore::create(device, STORE, 0)).expect("created");
+    let store = now(PageStore::create(device, STORE, 0, None)).expect("created");
     let mut staged = Staged::default();
     let images: Vec<Page> = (0..20).map(|page| image(PageId::new(page), Lsn::new(1))).collect();
     now(store.stage(&mut staged, &images)).expect("staged");
@@ -203,7 +203,7 @@ fn rot_is_found_and_is_not_absence() {
 fn a_lost_write_is_found() {
     let storage = ForgettingStorage::new();
     let device = now(storage.open_pages(NAME)).expect("created");
-    let store = now(PageStore::create(device, STORE, 0)).expect("created");
+    let store = now(PageStore::create(device, STORE, 0, None)).expect("created");
     let put = |page: u64, version: u64| {
         let mut staged = Staged::default();
         let image = image(PageId::new(page), Lsn::new(version));
@@ -227,10 +227,10 @@ fn a_lost_write_is_found() {
 fn without_superblocks_a_store_is_lost_and_not_empty() {
     let storage = ForgettingStorage::new();
     let device = now(storage.open_pages(NAME)).expect("created");
-    drop(now(PageStore::create(device, STORE, 0)).expect("created"));
+    drop(now(PageStore::create(device, STORE, 0, None)).expect("created"));
     let open = |store_id: u64| {
         let device = now(storage.open_pages(NAME)).expect("there");
-        now(PageStore::open(device, store_id, 0)).map(|store| store.sequence())
+        now(PageStore::open(device, store_id, 0, None)).map(|store| store.sequence())
     };
     assert_eq!(open(STORE).expect("whole"), 0);
     assert!(matches!(open(STORE + 1), Err(StoreError::Lost(_))), "it is another store");
@@ -242,7 +242,7 @@ fn without_superblocks_a_store_is_lost_and_not_empty() {
 fn a_full_device_leaves_everything_as_it_was() {
     let storage = ForgettingStorage::new();
     let device = now(storage.open_pages(NAME)).expect("created");
-    let store = now(PageStore::create(device, STORE, 4)).expect("created");
+    let store = now(PageStore::create(device, STORE, 4, None)).expect("created");
     let images = |count: u64, version: u64| -> Vec<Page> {
         (0..count).map(|page| image(PageId::new(page * 3000), Lsn::new(version))).collect()
     };

@@ -1,0 +1,79 @@
+//! Files that end with the process. When encryption is on, each has a key of its own that is stored nowhere.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+
+use crate::cipher::{Cipher, TRAILER_BYTES};
+use crate::master::is_on;
+
+/// A file of numbered blocks. A block is read with the length that it was written with; a hole reads as zeroes.
+#[derive(Debug)]
+pub struct ScratchFile {
+    file: File,
+    cipher: Option<Cipher>,
+    stride_bytes: u64,
+}
+
+impl ScratchFile {
+    /// Takes a file for blocks of up to `block_bytes`.
+    pub fn new(file: File, block_bytes: usize) -> Self {
+        Self::with_cipher(file, block_bytes, is_on().then(Cipher::random))
+    }
+
+    /// The same, whatever the environment says.
+    pub fn with_cipher(file: File, block_bytes: usize, cipher: Option<Cipher>) -> Self {
+        Self { file, cipher, stride_bytes: (block_bytes + cipher.map_or(0, |_| TRAILER_BYTES)) as u64 }
+    }
+
+    /// Writes a block.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn write(&self, block: u64, bytes: &[u8]) -> io::Result<()> {
+        let offset = block * self.stride_bytes;
+        let Some(cipher) = &self.cipher else { return self.file.write_all_at(bytes, offset) };
+        let mut stored = [bytes, &[0; TRAILER_BYTES]].concat();
+        cipher.encrypt(&block.to_le_bytes(), &mut stored);
+        self.file.write_all_at(&stored, offset)
+    }
+
+    /// Reads a block.
+    ///
+    /// # Errors
+    /// Those of the file system; `InvalidData` when an encrypted block is damaged.
+    pub fn read(&self, block: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.read_by(block, bytes, File::read_exact_at)
+    }
+
+    /// Reads a block by a function that fills a buffer from an offset.
+    ///
+    /// # Errors
+    /// As [`ScratchFile::read`].
+    pub fn read_by(
+        &self,
+        block: u64,
+        bytes: &mut [u8],
+        read: impl FnOnce(&File, &mut [u8], u64) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let offset = block * self.stride_bytes;
+        let Some(cipher) = &self.cipher else { return read(&self.file, bytes, offset) };
+        let mut stored = vec![0; bytes.len() + TRAILER_BYTES];
+        read(&self.file, &mut stored, offset)?;
+        if stored.iter().any(|byte| *byte != 0) {
+            cipher
+                .decrypt(&block.to_le_bytes(), &mut stored)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        }
+        bytes.copy_from_slice(&stored[..bytes.len()]);
+        Ok(())
+    }
+
+    /// Gives all space back.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    pub fn clear(&self) -> io::Result<()> {
+        self.file.set_len(0)
+    }
+}
