@@ -91,7 +91,7 @@ impl GroupCommit {
         if is_full || is_first && tokio::time::timeout(HOLD, self.volume.watch_durable(lsn)).await.is_err() {
             member.release();
         }
-        self.volume.watch_durable(lsn).await.map_err(redoubt_buffer::report_volume_error)
+        self.volume.watch_commit(lsn).await.map_err(redoubt_buffer::report_volume_error)
     }
 }
 

@@ -223,6 +223,8 @@ impl Writing {
         home: &Path,
     ) -> Result<Self, String> {
         let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
+        let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
+        volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
         engine.sweep_storage().map_err(|error| format!("storage could not be freed: {}", error.message()))?;
         if let Err(error) = instance.sweep_temporary() {
             tracing::warn!(

@@ -4,7 +4,7 @@ use redoubt_client::{Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::{Lsn, Page, PageId};
 
-use crate::blocking::blocking;
+use crate::blocking::{blocking, check_interrupts};
 use crate::volume::{Appended, Budget, PageChange, PageVolume};
 
 impl PageVolume for Volume {
@@ -17,8 +17,12 @@ impl PageVolume for Volume {
     }
 
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {
-        let reservation = Volume::reserve(self, records, bytes).map_err(report)?;
-        Ok(Budget { records, bytes, reservation: Some(reservation) })
+        loop {
+            match self.reserve_while_moving(records, bytes).map_err(report)? {
+                None => check_interrupts()?,
+                reservation => return Ok(Budget { records, bytes, reservation }),
+            }
+        }
     }
 
     fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
@@ -62,8 +66,17 @@ pub fn report(error: VolumeError) -> PgError {
         VolumeError::Unavailable(_) => (Severity::Fatal, code::CANNOT_CONNECT_NOW),
         VolumeError::Corrupt { .. } => (Severity::Error, code::DATA_CORRUPTED),
         VolumeError::ReadPointTooOld { .. } => (Severity::Error, code::SNAPSHOT_TOO_OLD),
-        VolumeError::OutOfSpace | VolumeError::ZoneTooSmall => (Severity::Error, code::DISK_FULL),
+        VolumeError::DiskFullInDoubt => (Severity::Fatal, code::DISK_FULL),
+        VolumeError::DiskFull | VolumeError::OutOfSpace | VolumeError::ZoneTooSmall => {
+            (Severity::Error, code::DISK_FULL)
+        }
         VolumeError::Metadata(_) => (Severity::Error, code::IO_ERROR),
     };
-    PgError::report(severity, state, error.to_string())
+    let report = PgError::report(severity, state, error.to_string());
+    match error {
+        VolumeError::DiskFull | VolumeError::DiskFullInDoubt => {
+            report.hint("Free disk space on the storage nodes. Writes resume without a restart.")
+        }
+        _ => report,
+    }
 }

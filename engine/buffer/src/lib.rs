@@ -28,7 +28,7 @@ mod reader;
 mod space;
 mod volume;
 
-pub use blocking::{BlockingHook, blocking, set_blocking_hook};
+pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
 pub use client::report as report_volume_error;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, PgId};
 use redoubt_protocol::{
-    Address, Append, AskStatus, Message, NodeId, Refusal, RequestId, SegmentId, SegmentView, Status,
-    WriterCore, WriterEvent,
+    Address, Append, AskStatus, Budget, DISK_FULL_NOTICE, Message, NodeId, Refusal, RequestId, SegmentId,
+    SegmentView, Status, WriterCore, WriterEvent,
 };
 
 use crate::confirmation::Confirmation;
+use crate::disk_full::DiskFull;
 use crate::error::VolumeError;
 use crate::following::Fetches;
 use crate::membership::{Changes, Unreachable};
@@ -96,9 +97,15 @@ pub(crate) struct Writing {
     /// Nodes to which there is no connection.
     pub(crate) unreachable: Unreachable,
     pub(crate) tail: Tail,
+    pub(crate) disk_full: DiskFull,
 }
 
 impl Writing {
+    /// Leave to append, unless too much is not durable yet or disks are full.
+    pub(crate) fn reserve(&mut self, records: u32, bytes: u32) -> Option<Budget> {
+        self.disk_full.since.is_none().then(|| self.writer.reserve(records, bytes.into()))?
+    }
+
     /// A group has something to send, records perhaps.
     pub(crate) fn mark(&mut self, pg: PgId, has_records: bool) {
         let at = pg.get() as usize;
@@ -200,6 +207,7 @@ impl Core {
             failed: Vec::new(),
             unreachable: Unreachable::new(),
             tail: Tail::default(),
+            disk_full: DiskFull::default(),
         };
         (0..groups).for_each(|pg| writing.connect_group(PgId::new(pg as u32)));
         Self {
@@ -422,6 +430,7 @@ impl Core {
         }
         let after = (writing.writer.vdl(), writing.writer.unacked_bytes());
         if after.0 > before.0 {
+            writing.disk_full.since = None;
             // Under the lock, so that the end rises in order.
             due = self.waiters.advance(after.0);
             self.announce_if_wanted(&mut writing);
@@ -450,6 +459,10 @@ impl Core {
             Message::Records(records) => records.request,
             _ => return false,
         };
+        if request == DISK_FULL_NOTICE {
+            self.note_disk_full();
+            return true;
+        }
         if request.get() & READ_REQUEST != 0 {
             self.reads.answer(request, message);
             return true;

@@ -37,6 +37,12 @@ pub enum VolumeError {
     /// The nodes have no room for another protection group.
     #[error("no space left for another protection group")]
     OutOfSpace,
+    /// The nodes have had no room for records for some time. Nothing was appended.
+    #[error("could not write to the volume: No space left on device")]
+    DiskFull,
+    /// The same for records that were appended. They become durable if space is freed while this writer lives.
+    #[error("a commit is not durable yet and its outcome is unknown: No space left on device")]
+    DiskFullInDoubt,
     /// A change of the nodes would leave a zone without room for its segments.
     #[error("every zone needs two active nodes; add another first")]
     ZoneTooSmall,

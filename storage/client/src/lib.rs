@@ -7,6 +7,7 @@
 
 mod confirmation;
 mod core;
+mod disk_full;
 mod error;
 mod following;
 mod growth;

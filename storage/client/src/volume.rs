@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use redoubt_page::{Lsn, OpsBuf, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, Budget, NewRecord, NodeId, SegmentView};
@@ -13,6 +14,9 @@ use crate::membership::ChangeStatus;
 use crate::reads::Source;
 
 pub use redoubt_protocol::AppendedMtr;
+
+/// A log in which nothing has become durable for so long stands still.
+const STANDSTILL: Duration = Duration::from_millis(80);
 
 /// A record of a mini-transaction before it has a number: the page, the version of the page it changes, and
 /// what it changes.
@@ -90,20 +94,42 @@ impl Volume {
     /// for before any page is latched.
     ///
     /// # Errors
-    /// When this instance is fenced or its volume has failed.
+    /// When this instance is fenced, its volume has failed, or the nodes' disks have been full for too long.
     pub fn reserve(&self, records: u32, bytes: u32) -> Result<Reservation, VolumeError> {
+        loop {
+            if let Some(reservation) = self.reserve_while_moving(records, bytes)? {
+                return Ok(reservation);
+            }
+        }
+    }
+
+    /// As `reserve`, but nothing when the log has stood still for a moment: the caller may have a reason to give up.
+    ///
+    /// # Errors
+    /// As `reserve`.
+    pub fn reserve_while_moving(&self, records: u32, bytes: u32) -> Result<Option<Reservation>, VolumeError> {
         let mut writing = self.core.writing.lock();
         loop {
             if let Some(error) = self.core.waiters.ended() {
                 return Err(error);
             }
-            if let Some(budget) = writing.writer.reserve(records, u64::from(bytes)) {
-                return Ok(Reservation { core: Arc::clone(&self.core), budget: Some(budget) });
+            if let Some(budget) = writing.reserve(records, bytes) {
+                return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
+            }
+            if writing.disk_full.is_overdue() {
+                return Err(VolumeError::DiskFull);
             }
             // Room comes from records that became durable, and some may not have been sent.
             self.core.ring();
-            self.core.room.wait(&mut writing);
+            if self.core.room.wait_for(&mut writing, STANDSTILL).timed_out() {
+                return Ok(None);
+            }
         }
+    }
+
+    /// Sets how long reservations and commits wait while the nodes' disks are full.
+    pub fn set_disk_full_patience(&self, patience: Duration) {
+        self.core.writing.lock().disk_full.patience = patience;
     }
 
     /// As `reserve`, but nothing instead of waiting.
@@ -114,7 +140,7 @@ impl Volume {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
         }
-        let budget = self.core.writing.lock().writer.reserve(records, u64::from(bytes));
+        let budget = self.core.writing.lock().reserve(records, bytes);
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
 
@@ -192,10 +218,18 @@ impl Volume {
         self.core.waiters.wait(lsn).await
     }
 
+    /// As `watch_durable`, for a client that is not to wait for ever.
+    ///
+    /// # Errors
+    /// As `wait_durable`, and when the nodes' disks have been full for too long.
+    pub async fn watch_commit(&self, lsn: Lsn) -> Result<(), VolumeError> {
+        self.core.waiters.wait_for_commit(lsn).await
+    }
+
     /// As `wait_durable`, blocking the thread.
     ///
     /// # Errors
-    /// As `wait_durable`.
+    /// As `watch_commit`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.send_for(lsn);
         self.core.waiters.wait_blocking(lsn)
@@ -235,7 +269,7 @@ impl Volume {
     }
 
     /// For how long another writer may have had the volume. Over a network the nodes are asked four times a second.
-    pub fn unconfirmed_for(&self) -> std::time::Duration {
+    pub fn unconfirmed_for(&self) -> Duration {
         self.core.confirmation.age()
     }
 

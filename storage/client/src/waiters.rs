@@ -31,6 +31,8 @@ struct Queue {
     arrivals: u64,
     /// Why nothing becomes durable any more.
     ended: Option<VolumeError>,
+    /// Full disks have kept the end from moving for too long.
+    is_stalled: bool,
 }
 
 /// Those whose record is durable now.
@@ -59,8 +61,16 @@ impl Waiters {
     pub(crate) fn advance(&self, vdl: Lsn) -> Due {
         self.vdl.store(vdl.get(), Ordering::Release);
         let mut queue = self.queue.lock();
+        queue.is_stalled = false;
         let later = queue.waiting.split_off(&(vdl.next(), 0));
         Due(std::mem::replace(&mut queue.waiting, later))
+    }
+
+    /// Commits wait no longer, until the end moves again. Everyone has to look whether that concerns them.
+    pub(crate) fn stall(&self) -> Due {
+        let mut queue = self.queue.lock();
+        queue.is_stalled = true;
+        Due(std::mem::take(&mut queue.waiting))
     }
 
     /// Nothing becomes durable any more: everyone is told why.
@@ -79,17 +89,22 @@ impl Waiters {
 
     /// Waits until the durable end has reached `lsn`.
     pub(crate) fn wait(&self, lsn: Lsn) -> DurableWait<'_> {
-        DurableWait { waiters: self, lsn, place: None }
+        DurableWait { waiters: self, lsn, place: None, gives_up: false }
     }
 
-    /// As `wait`, blocking the thread.
+    /// As `wait`, but not beyond a stall.
+    pub(crate) fn wait_for_commit(&self, lsn: Lsn) -> DurableWait<'_> {
+        DurableWait { waiters: self, lsn, place: None, gives_up: true }
+    }
+
+    /// As `wait_for_commit`, blocking the thread.
     pub(crate) fn wait_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         if self.vdl() >= lsn {
             return Ok(());
         }
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         let mut context = Context::from_waker(&waker);
-        let mut wait = self.wait(lsn);
+        let mut wait = self.wait_for_commit(lsn);
         loop {
             match Pin::new(&mut wait).poll(&mut context) {
                 Poll::Ready(result) => return result,
@@ -113,6 +128,7 @@ pub(crate) struct DurableWait<'a> {
     waiters: &'a Waiters,
     lsn: Lsn,
     place: Option<u64>,
+    gives_up: bool,
 }
 
 impl Future for DurableWait<'_> {
@@ -129,6 +145,9 @@ impl Future for DurableWait<'_> {
         }
         if let Some(error) = &queue.ended {
             return Poll::Ready(Err(error.clone()));
+        }
+        if self.gives_up && queue.is_stalled {
+            return Poll::Ready(Err(VolumeError::DiskFullInDoubt));
         }
         let place = self.place.unwrap_or(queue.arrivals);
         queue.arrivals = queue.arrivals.max(place + 1);

@@ -231,6 +231,11 @@ impl ShardHandle {
         inbox.cargo.push((from, cargo));
     }
 
+    /// Who is connected.
+    pub(crate) fn origins(&self) -> Vec<Origin> {
+        self.inbox().cargo.iter().map(|(origin, _)| *origin).collect()
+    }
+
     /// Forgets an origin that will send nothing more. What it sent before and was not fetched is dropped.
     pub fn forget(&self, from: Origin) {
         let mut inbox = self.inbox();

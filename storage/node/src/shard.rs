@@ -8,6 +8,7 @@
 mod chains;
 mod coalesce;
 mod create;
+mod disk_full;
 mod giving;
 mod gossip;
 mod imaging;
@@ -121,6 +122,8 @@ pub struct Shard<S: Storage> {
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     is_running: Cell<bool>,
+    /// The indexes of the page stores have been walked, and those found lost dealt with.
+    are_stores_settled: Cell<bool>,
     handle: ShardHandle,
     outbound: Box<dyn Outbound>,
     outgoing: RefCell<outgoing::Outgoing>,
@@ -147,6 +150,10 @@ pub struct Shard<S: Storage> {
     write_wanted: Signal,
     /// The write loop waits for space.
     starved: Cell<bool>,
+    /// The last attempt to make images of a chunk found no room for them.
+    is_store_full: Cell<bool>,
+    /// The nudge at which writers were last told that the disk is full.
+    disk_full_told_at: Cell<Option<u64>>,
     /// Records that wait for a gap were given up for want of space, and none are taken for now.
     is_cramped: Cell<bool>,
     /// It is in the log that the page stores have switched.
@@ -159,6 +166,8 @@ pub struct Shard<S: Storage> {
     gossip_round: Cell<u64>,
     /// Where each segment stood when it last had the turn to ask a peer on a guess.
     guessed_at: RefCell<BTreeMap<SegmentId, Lsn>>,
+    /// Questions to peers that no records have answered yet.
+    asked: RefCell<BTreeMap<SegmentId, gossip::Asked>>,
     closed: Cell<bool>,
     #[cfg(feature = "planted-bugs")]
     planted: Cell<redoubt_protocol::Planted>,

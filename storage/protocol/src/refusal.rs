@@ -2,6 +2,11 @@
 
 use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
 
+use crate::ids::RequestId;
+
+/// The request number of a refusal that answers nothing: the node has records that its disk has no room for.
+pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
+
 /// A segment's reason for refusing a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {

@@ -9,8 +9,8 @@ use crate::error::LinkError;
 
 /// Records and images shorter than this are copied behind their frame's head: cheaper than a chunk of their own.
 const COPY_BELOW_BYTES: usize = 4096;
-/// Chunks that may wait for a stream's window. Messages beyond them are dropped: the machines ask again.
-const MAX_CHUNKS: usize = 16 * 1024;
+/// Bytes that may wait for a stream's window. Messages beyond them are dropped: the machines ask again.
+const MAX_WAITING_BYTES: usize = 16 << 20;
 /// So much of what a frame's head promises is allocated before it has come.
 const TRUSTED_BYTES: usize = 64 << 10;
 
@@ -20,20 +20,32 @@ pub(crate) struct FrameWriter {
     chunks: VecDeque<Bytes>,
     /// What follows the chunks.
     last: Vec<u8>,
+    waiting_bytes: usize,
     /// The stream did not take all chunks.
     pub(crate) is_blocked: bool,
 }
 
 impl FrameWriter {
     pub(crate) fn push(&mut self, message: &Message) {
-        if self.is_blocked && self.chunks.len() >= MAX_CHUNKS {
+        if self.is_blocked && self.waiting_bytes >= MAX_WAITING_BYTES {
             return;
         }
-        match message.encode(&mut self.last) {
+        let before = self.last.len();
+        let rest = message.encode(&mut self.last);
+        self.waiting_bytes += self.last.len() - before + rest.as_ref().map_or(0, |rest| rest.len());
+        match rest {
             None => {}
             Some(rest) if rest.len() < COPY_BELOW_BYTES => self.last.extend_from_slice(&rest),
             Some(rest) => self.chunks().push_back(Bytes::from_owner(rest)),
         }
+    }
+
+    /// The stream has taken so many bytes, of which so many chunks whole.
+    pub(crate) fn on_written(&mut self, bytes: usize, chunks: usize) {
+        self.chunks.drain(..chunks);
+        // A greeting is not counted.
+        self.waiting_bytes = self.waiting_bytes.saturating_sub(bytes);
+        self.is_blocked = !self.chunks.is_empty();
     }
 
     /// Everything that waits.
@@ -97,6 +109,20 @@ mod tests {
         let chunks = writer.chunks().make_contiguous();
         assert_eq!(chunks.len(), 3, "only the image is a chunk of its own");
         chunks.concat()
+    }
+
+    #[test]
+    fn what_waits_for_a_slow_peer_is_bounded_in_bytes() {
+        let (mut writer, reply) = (FrameWriter::default(), &sent()[1]);
+        for _ in 0..2 {
+            for _ in 0..5000 {
+                writer.push(reply);
+                writer.on_written(0, 0);
+            }
+            let (bytes, chunks) = (writer.chunks().iter().map(Bytes::len).sum(), writer.chunks().len());
+            assert!((MAX_WAITING_BYTES..MAX_WAITING_BYTES + 9000).contains(&bytes), "{bytes}");
+            writer.on_written(bytes, chunks);
+        }
     }
 
     #[test]

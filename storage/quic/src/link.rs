@@ -244,11 +244,10 @@ impl Link {
                 continue;
             }
             match self.connection.send_stream(lane.stream()).write_chunks(chunks.make_contiguous()) {
-                Ok(written) => drop(chunks.drain(..written.chunks)),
-                Err(WriteError::Blocked) => {}
+                Ok(written) => writer.on_written(written.bytes, written.chunks),
+                Err(WriteError::Blocked) => writer.on_written(0, 0),
                 Err(_) => return self.close(LinkError::Closed),
             }
-            writer.is_blocked = !chunks.is_empty();
         }
     }
 }

@@ -67,7 +67,8 @@ impl BTree {
                 dead.push(*key);
             }
         }
-        if dead.is_empty() {
+        // Queries come here too, and must go on while the log has no room.
+        if dead.is_empty() || self.pool().volume().try_reserve(1, 256 + dead.len() as u32 * 8)?.is_none() {
             return Ok(false);
         }
         let mut mtr = self.pool().begin_mtr(1, 256 + dead.len() * 8)?;

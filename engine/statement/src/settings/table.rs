@@ -309,6 +309,7 @@ parameters! {
     RedoubtDatafusionMem "redoubt.datafusion_mem" Kind::Int(1024, MAX_INT, Unit::KB), "262144", User, [], "Resource Usage / Memory", "The most memory that a query may take in DataFusion.";
     RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";
     FailoverWait "redoubt.failover_wait_s" Kind::Int(1, 3600, Unit::S), "30", Postmaster, [], "Redoubt", "How long a client is held while no instance can serve it.";
+    DiskFullNotice "redoubt.disk_full_notice_s" Kind::Int(1, MAX_INT, Unit::None), "10", Postmaster, [], "Redoubt", "Seconds that writes wait for space on the storage nodes before they fail.";
     FileCacheSize "redoubt.file_cache_size" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Redoubt", "Size of the local file that keeps pages which shared_buffers drops; -1 is a tenth of the free space, 0 is off.";
     InstanceName "redoubt.instance" Kind::Text, "", Internal, [NotInSample], "Redoubt", "The name of this instance in a cluster with readers.";
     IoMethod "redoubt.io_method" Kind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes reach their disk: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";

@@ -21,6 +21,7 @@ pub fn small_options() -> EmbeddedOptions {
             fresh_bytes: 1024,
             cached_index_nodes: 4,
             scrub_nudges: 0,
+            cipher: None,
         },
         on_failure: OnFailure::FailVolume,
         ..EmbeddedOptions::default()

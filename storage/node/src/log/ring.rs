@@ -435,6 +435,11 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().free.len()
     }
 
+    /// Whether the last file that was wanted could not be made for lack of space.
+    pub fn is_device_full(&self) -> bool {
+        self.ring.borrow().is_device_full
+    }
+
     /// Whether so much of the current chunk is written that a file for the next one should be at hand.
     pub fn is_well_begun(&self) -> bool {
         self.ring.borrow().cursor.end >= self.shape.chunk_bytes / 8

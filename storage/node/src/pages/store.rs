@@ -23,6 +23,9 @@ use super::slot_file::SlotFile;
 use super::slots::{RESERVED_SLOTS, Slot, SlotMap};
 use super::superblock::{PageRef, Superblock, decode_table};
 
+/// Nodes of the index that a walk reads before the shard's other work has its turn.
+const NODES_AT_ONCE: u64 = 16;
+
 /// The page images of one node. One task changes it, any number read.
 pub struct PageStore<D> {
     pub(super) file: SlotFile<D>,
@@ -315,7 +318,9 @@ impl<D: PageDevice> PageStore<D> {
             pending.push((root, height, 0));
         }
         while let Some((at, level, number)) = pending.pop() {
-            step_back().await;
+            if number % NODES_AT_ONCE == NODES_AT_ONCE - 1 {
+                step_back().await;
+            }
             let bytes = self.file.read(at.slot).await?;
             let node = IndexNode::decode(&bytes, level, number, at.checksum);
             for (place, child) in node.ok_or(StoreError::Lost("a node of the page index"))?.present() {

@@ -36,6 +36,8 @@ impl<S: Storage> Shard<S> {
     /// Works whenever there is something to do in the background, until the handle is closed.
     pub(super) async fn background_loop(&self) -> Result<(), ShardError> {
         self.learn_free_slots().await?;
+        self.settle_lost_stores().await?;
+        self.are_stores_settled.set(true);
         while !self.closed.get() {
             self.background_wanted.wait().await;
             self.keep_house().await?;
@@ -145,6 +147,7 @@ impl<S: Storage> Shard<S> {
         if self.make_images(pages, applied).await? == Outcome::NotAll {
             return Ok(false);
         }
+        self.is_store_full.set(false);
         self.note_switches().await;
         let is_free = self.log.recycle(lap);
         if is_free {

@@ -5,6 +5,7 @@
 //! next question at once.
 
 use redoubt_io::Storage;
+use redoubt_page::Lsn;
 use redoubt_protocol::{Address, FillSource, Message, Origin, RequestId, SegmentCore};
 
 use super::{PEERS, Shard};
@@ -13,6 +14,37 @@ use super::{PEERS, Shard};
 const LOOKS_PER_GUESS: u64 = 8;
 /// A segment that is being given images asks again at every so many looks. Making a message takes a while.
 const LOOKS_PER_IMAGES: u64 = 10;
+/// The same question is repeated after one look, then after two, and so on up to this: its answer may be on its way.
+const MAX_LOOKS_PER_REPEAT: u64 = 5;
+
+/// A segment's last question.
+#[derive(Default)]
+pub(super) struct Asked {
+    scl: Lsn,
+    repeats: u64,
+    /// The look from which on it may be repeated.
+    due: u64,
+    /// Questions so far: peers take turns.
+    turn: u64,
+}
+
+impl Asked {
+    /// Whose turn it is, if the segment is to ask for what follows `scl` now.
+    fn turn(&mut self, scl: Lsn, round: u64) -> Option<u64> {
+        if scl == self.scl && round < self.due {
+            return None;
+        }
+        let repeats = if scl == self.scl { self.repeats + 1 } else { 0 };
+        // A peer that answers is asked again.
+        *self = Self {
+            scl,
+            repeats,
+            due: round + MAX_LOOKS_PER_REPEAT.min(repeats + 1),
+            turn: self.turn + repeats.min(1),
+        };
+        Some(self.turn)
+    }
+}
 
 impl<S: Storage> Shard<S> {
     /// Lets segments ask a peer each; with `only_behind`, those that know that they lack something. What is still
@@ -36,7 +68,9 @@ impl<S: Storage> Shard<S> {
                 if !is_behind(core) && !is_due {
                     continue;
                 }
-                let Some((to, peer)) = self.peer_of(core, round) else { continue };
+                let segment = core.control().address.segment;
+                let turn = self.asked.borrow_mut().entry(segment).or_default().turn(core.scl(), round);
+                let Some((to, peer)) = turn.and_then(|turn| self.peer_of(core, turn)) else { continue };
                 if let Some(question) = core.gap_question(peer) {
                     self.outgoing.borrow_mut().push(to, Message::AskGaps(question));
                 }
@@ -115,4 +149,19 @@ impl<S: Storage> Shard<S> {
 /// Whether a segment knows that records exist which it does not hold.
 fn is_behind(core: &SegmentCore) -> bool {
     core.has_gap() || core.scl() < core.persisted_positions().pg_tail
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_question_is_repeated_less_and_less_often() {
+        let mut asked = Asked::default();
+        let turns: Vec<_> =
+            (0..21).filter_map(|round| Some((round, asked.turn(Lsn::new(7), round)?))).collect();
+        assert_eq!(turns, [(0, 0), (1, 1), (3, 2), (6, 3), (10, 4), (15, 5), (20, 6)]);
+        assert_eq!(asked.turn(Lsn::new(7), 20), None, "records for another segment are no reason");
+        assert_eq!(asked.turn(Lsn::new(8), 20), Some(6), "an answer is followed by the next question");
+    }
 }

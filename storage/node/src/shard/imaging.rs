@@ -268,6 +268,7 @@ impl<S: Storage> Shard<S> {
             done.push(match result {
                 Ok(value) => Some(value),
                 Err(StoreError::Full) => {
+                    self.is_store_full.set(true);
                     outcome = Outcome::NotAll;
                     None
                 }
@@ -294,8 +295,8 @@ impl<S: Storage> Shard<S> {
             "empty this node's directory and start it again"
         };
         tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
-        // While the shard opens, `settle_lost_stores` has yet to decide.
-        for (_, node) in self.sharing(slot).filter(|_| self.is_running.get()) {
+        // After a start, `settle_lost_stores` has yet to decide.
+        for (_, node) in self.sharing(slot).filter(|_| self.are_stores_settled.get()) {
             node.segments.borrow_mut().values_mut().for_each(|core: &mut SegmentCore| core.set_clean(false));
         }
         self.count(|counters| counters.damage_found += 1);

@@ -73,7 +73,7 @@ impl<S: Storage> Shard<S> {
 
     /// Nodes whose page store is lost are no clean voters. A store that several share is made anew before anybody asks:
     /// without all of them a recovery might find no quorum.
-    async fn settle_lost_stores(&self) -> Result<(), ShardError> {
+    pub(super) async fn settle_lost_stores(&self) -> Result<(), ShardError> {
         if self.identity.borrow().stores < self.nodes.len() {
             self.rebuild_lost_stores().await?;
         }
@@ -85,7 +85,6 @@ impl<S: Storage> Shard<S> {
 
     /// Sees to it that a lap can be begun. The chunks with the nodes' memory must stay until it has.
     async fn make_first_room(&self, keep: Lap) -> Result<(), ShardError> {
-        self.learn_free_slots().await?;
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.lap < keep;
         for chunk in self.log.full_chunks() {
             let (lap, is_done) = (chunk.lap, may_go(&chunk) && self.is_in_images(&chunk));
@@ -95,6 +94,7 @@ impl<S: Storage> Shard<S> {
             }
         }
         while self.log.chunks_left() == 0 {
+            self.learn_free_slots().await?;
             let oldest = self.log.full_chunks().into_iter().next();
             if !oldest.is_some_and(|chunk| may_go(&chunk)) || !self.coalesce_oldest().await? {
                 return Err(ShardError::Unusable("its log is full and nothing can be freed".into()));

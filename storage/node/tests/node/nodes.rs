@@ -83,6 +83,7 @@ impl Nodes {
             fresh_bytes: 0,
             cached_index_nodes: 4,
             scrub_nudges: 0,
+            cipher: None,
         };
         let members = (0..NODES).map(|node| Member {
             segment: address(usize::from(node)).segment,

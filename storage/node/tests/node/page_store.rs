@@ -38,7 +38,7 @@ fn image(page: PageId, version: Lsn) -> Page {
 fn open(storage: &ForgettingStorage) -> PageStore<ForgettingPages> {
     let device = now(storage.open_pages(NAME)).expect("the file is there");
     let store = now(PageStore::open(device, STORE, 4, None)).expect("a superblock is whole");
-    now(store.find_free_slots()).expect("the index is whole");
+    redoubt_io::block_on(store.find_free_slots()).expect("the index is whole");
     store
 }
 
