@@ -11,7 +11,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak failover package test-install advisories
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover package test-install advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=)"
@@ -26,6 +26,7 @@ help:
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
+	@echo "make faults         twenty minutes of kills, pauses, partitions, full disks and damage under load; needs root  (FAULT_MINUTES=, SEED=)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make build          the binary alone: $(BIN)"
 	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=, REDOUBT_BIN= packs that binary)"
@@ -100,6 +101,12 @@ MINUTES ?= 30
 soak:
 	@tools/install-client
 	SOAK_MINUTES=$(MINUTES) cargo test --release --package redoubt-conformance --test soak -- --nocapture
+
+FAULT_MINUTES ?= 20
+faults: build
+	@tools/install-client
+	@tools/install-test-tools
+	FAULT_MINUTES=$(FAULT_MINUTES) FAULT_SEED=$(or $(SEED),1) cargo test --release --package redoubt-conformance --test faults accidents
 
 FAILOVERS ?= 100
 failover: build

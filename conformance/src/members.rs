@@ -83,3 +83,23 @@ pub fn status(dir: &Path) -> Value {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("ctl status --json prints JSON")
 }
+
+/// The protection groups in a status.
+pub fn groups(status: &Value) -> &[Value] {
+    status["writer"]["groups"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Whether every segment of a node is one that the writer sends records to and that holds what its group had a moment
+/// ago, and says of itself that it counts.
+pub fn is_complete(status: &Value, node: u64) -> bool {
+    let said = status["nodes"].as_array().into_iter().flatten().filter(|said| said["node"] == node);
+    let said: Vec<&Value> = said.filter_map(|said| said["segments"].as_array()).flatten().collect();
+    let counts = |name: &Value| said.iter().any(|s| s["segment"] == *name && s["joined"] == true);
+    groups(status).iter().all(|group| {
+        let mut mine = group["segments"].as_array().into_iter().flatten().filter(|s| s["node"] == node);
+        group["change"].is_null()
+            && mine.all(|s| {
+                s["ready"] == true && s["scl"].as_u64() >= group["tail"].as_u64() && counts(&s["segment"])
+            })
+    })
+}

@@ -25,3 +25,35 @@ fn commits_flush_the_disk() {
         assert!(flushes() - before >= COMMITS, "{method}: {} flushes", flushes() - before);
     }
 }
+
+/// The flushes and cache hints of a server from its start until it has answered, with the paths of their files.
+fn traced_start(dir: &std::path::Path) -> String {
+    let (port, trace) = (unused_port(), dir.with_extension("trace"));
+    let (start, mut strace) = (Server::command(dir, port, &[]), std::process::Command::new("strace"));
+    strace
+        .args(["-Dfy", "-e", "trace=fsync,fdatasync,fadvise64", "-o"])
+        .arg(&trace)
+        .arg(start.get_program())
+        .args(start.get_args());
+    Server::start_by(strace, dir, port).kill();
+    std::fs::read_to_string(trace).expect("a trace")
+}
+
+#[test]
+fn a_start_flushes_what_it_builds_on() {
+    if !std::process::Command::new("strace")
+        .args(["-e", "trace=none", "true"])
+        .output()
+        .is_ok_and(|run| run.status.success())
+    {
+        return say_skipped("the flushes of a start", "strace does not run");
+    }
+    let parent = scratch_dir("flushes").canonicalize().expect("it is there");
+    let dir = parent.join("data");
+    assert!(traced_start(&dir).contains(&format!("<{}>", parent.display())), "the new directory's own entry");
+    let again = traced_start(&dir);
+    for file in ["log/chunk-00000", "pages/node-0"] {
+        let first = again.lines().find(|line| line.contains(file)).expect("it is opened");
+        assert!(first.contains("fdatasync("), "what the killed server left in the page cache: {first}");
+    }
+}

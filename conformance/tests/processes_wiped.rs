@@ -1,7 +1,7 @@
 //! A node whose directory was deleted, while two others lag: it returns under new segments' names, counts once they are
 //! complete, and nothing is lost.
 
-use redoubt_conformance::members::{Member, kill_9, signal, status};
+use redoubt_conformance::members::{Member, groups, is_complete, kill_9, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use serde_json::Value;
@@ -46,10 +46,6 @@ fn eventually(what: &str, server: &Server, dir: &Path, mut is_so: impl FnMut(&Va
     }
 }
 
-fn groups(status: &Value) -> &[Value] {
-    status["writer"]["groups"].as_array().map_or(&[], Vec::as_slice)
-}
-
 /// The segments of a node, as the writer knows them.
 fn segments_of(status: &Value, node: u64) -> Vec<&Value> {
     let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
@@ -58,21 +54,6 @@ fn segments_of(status: &Value, node: u64) -> Vec<&Value> {
 
 fn names(status: &Value, node: u64) -> Vec<u64> {
     segments_of(status, node).iter().filter_map(|segment| segment["segment"].as_u64()).collect()
-}
-
-/// Whether every segment of a node is one that the writer sends records to and that holds what its group had a moment
-/// ago, and says of itself that it counts.
-fn is_complete(status: &Value, node: u64) -> bool {
-    let said = status["nodes"].as_array().into_iter().flatten().filter(|said| said["node"] == node);
-    let said: Vec<&Value> = said.filter_map(|said| said["segments"].as_array()).flatten().collect();
-    let counts = |name: &Value| said.iter().any(|s| s["segment"] == *name && s["joined"] == true);
-    groups(status).iter().all(|group| {
-        let mut mine = group["segments"].as_array().into_iter().flatten().filter(|s| s["node"] == node);
-        group["change"].is_null()
-            && mine.all(|s| {
-                s["ready"] == true && s["scl"].as_u64() >= group["tail"].as_u64() && counts(&s["segment"])
-            })
-    })
 }
 
 #[test]

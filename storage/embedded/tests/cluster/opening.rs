@@ -204,3 +204,34 @@ fn opening_reads_the_tail_of_the_log_and_the_summaries_of_the_rest() {
         );
     }
 }
+
+#[test]
+fn opening_does_not_read_the_index_of_the_images() {
+    struct Nobody;
+    impl redoubt_node::Outbound for Nobody {
+        fn deliver(&self, _: redoubt_protocol::Origin, _: &mut Vec<redoubt_protocol::Message>) {}
+    }
+    let options = EmbeddedOptions { segment_pages: 1 << 20, ..small_options() };
+    let (counting, mut model) = (Counting::default(), Model::default());
+    let (volume, cluster) = EmbeddedCluster::create_on(counting.clone(), options).expect("a new cluster");
+    // Each page has a node of the index to itself, as if there were 800 MB.
+    for step in (0..).take_while(|_| cluster.counters().chunks_recycled < 2) {
+        let last = model.put(&volume, &[PageId::new(step % 100 * 1024)], b"row");
+        volume.wait_durable_blocking(last).expect("durable");
+        volume.set_read_floor(last);
+    }
+    drop(cluster);
+    counting.page_bytes.store(0, Ordering::Relaxed);
+    let shard = redoubt_node::Shard::open(
+        counting.clone().into(),
+        options.shard,
+        Default::default(),
+        Box::new(Nobody),
+    );
+    block_on(shard).expect("opened again");
+    assert_eq!(
+        counting.page_bytes.load(Ordering::Relaxed),
+        3 * 3 * 8192,
+        "two superblocks and a table for each store"
+    );
+}

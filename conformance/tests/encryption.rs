@@ -1,0 +1,152 @@
+//! Encryption at rest, as an operator uses it and as somebody who has the disk sees it.
+
+use redoubt_conformance::{OpenSession, Server, redoubt_binary, scratch_dir, unused_port};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const SECRET: &str = "Qz7-not-for-the-disk";
+const DIGEST: &str = "SELECT count(*), sum(hashtext(t::text)) FROM t";
+
+/// A data directory, and the keys that commands on it get.
+struct Home {
+    dir: PathBuf,
+    keys: Option<PathBuf>,
+}
+
+impl Home {
+    fn new(keys: &[&str]) -> Home {
+        Home { dir: scratch_dir("encryption").join("data"), keys: None }.with(keys)
+    }
+
+    fn with(&self, keys: &[&str]) -> Home {
+        let file = self.dir.with_extension("keys");
+        fs::write(&file, keys.concat()).expect("written");
+        Home { dir: self.dir.clone(), keys: (!keys.is_empty()).then_some(file) }
+    }
+
+    fn start(&self, arguments: &str) -> Server {
+        let port = unused_port();
+        let mut command = Server::command(&self.dir, port, &arguments.split_whitespace().collect::<Vec<_>>());
+        command.envs(self.keys.iter().map(|file| ("REDOUBT_KEY_FILE", file)));
+        Server::start_by(command, &self.dir, port)
+    }
+
+    /// Runs a command to its end; this one gets the keys from a command.
+    fn check(&self, words: &str, expect: Result<&str, &str>) {
+        let mut command = Command::new(redoubt_binary());
+        command
+            .envs(self.keys.iter().map(|file| ("REDOUBT_KEY_COMMAND", format!("cat '{}'", file.display()))));
+        let output =
+            command.args(words.split(' ')).arg("-D").arg(&self.dir).output().expect("the binary starts");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let (Ok(part) | Err(part)) = expect;
+        assert!(output.status.success() == expect.is_ok() && text.contains(part), "{words}: {text}");
+    }
+}
+
+fn new_key() -> String {
+    let output =
+        Command::new(redoubt_binary()).args(["ctl", "key", "new"]).output().expect("the binary starts");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn has_secret(path: &Path) -> bool {
+    Command::new("grep").args(["-rqaF", SECRET]).arg(path).status().expect("grep runs").success()
+}
+
+/// Puts the secret everywhere that a server stores anything, and says where it can be read.
+fn where_it_shows(home: &Home) -> BTreeSet<&'static str> {
+    let server = home.start("-c shared_buffers=2MB -c redoubt.log_lazy_size=16MB");
+    server.psql(&format!(
+        "CREATE TABLE t AS SELECT '{SECRET}' secret, string_agg(sha512(n::text::bytea), '') FROM generate_series(1, 160000) n GROUP BY n / 16"
+    ));
+    server.psql(&format!("INSERT INTO t VALUES ('{SECRET}')"));
+    let mut session = OpenSession::start(&server);
+    assert_eq!(
+        session.run("SET work_mem = 64; BEGIN; DECLARE c CURSOR FOR TABLE t ORDER BY 2; MOVE c;"),
+        "00000"
+    );
+    let (digest, pages) = (server.psql(DIGEST), home.dir.join("volume/pages"));
+    let has_images = |file: fs::DirEntry| file.metadata().is_ok_and(|file| file.len() > 4 << 20);
+    while !fs::read_dir(&pages).expect("a folder").flatten().all(has_images) {
+        assert_eq!(server.psql(DIGEST), digest);
+    }
+    let mut places =
+        vec![("log", home.dir.join("volume/log")), ("pages", pages), ("anywhere", home.dir.clone())];
+    for open in fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("it runs").flatten() {
+        let name = fs::read_link(open.path()).unwrap_or_default().display().to_string();
+        if name.ends_with("(deleted)") {
+            places.push((
+                if name.contains("pgsql_tmp") { "temporary file" } else { "file cache" },
+                open.path(),
+            ));
+        }
+    }
+    let shown = places.into_iter().filter(|(_, path)| has_secret(path)).map(|(name, _)| name).collect();
+    assert_eq!(session.run("MOVE ALL c;"), "00000");
+    server.kill();
+    assert_eq!(home.start("").psql(DIGEST), digest);
+    shown
+}
+
+#[test]
+fn nothing_on_the_disk_shows_a_row() {
+    assert_eq!(
+        where_it_shows(&Home::new(&[])),
+        ["anywhere", "file cache", "log", "pages", "temporary file"].into()
+    );
+    assert_eq!(where_it_shows(&Home::new(&[&new_key()])), [].into());
+}
+
+#[test]
+fn keys_are_checked_and_rotated() {
+    for mode in ["", " --processes"] {
+        let (old, new, start) = (new_key(), new_key(), format!("start -p {}{mode}", unused_port()));
+        let home = Home::new(&[&old]);
+        let server = home.start(mode);
+        server.psql(&format!("CREATE TABLE t AS SELECT '{SECRET}'"));
+        home.with(&[&new]).check("ctl key rotate", Err("not among the given keys"));
+        home.with(&[&new, &old]).check("ctl key rotate", Ok("encrypted with master key"));
+        server.psql("INSERT INTO t TABLE t");
+        assert_eq!(server.stop(), Some(0));
+        home.with(&[]).check(&start, Err("it is encrypted; set REDOUBT_KEY_FILE"));
+        home.with(&[]).check("ctl key status", Ok("encrypted with master key"));
+        home.with(&[&old]).check(&start, Err("not among the given keys"));
+        home.with(&["password"]).check(&start, Err("line 1 is not 64 hexadecimal digits"));
+        home.with(&[&new]).check("ctl inspect --node 1 --page 0", Ok("images of the group"));
+        let server = home.start(mode);
+        assert_eq!(server.psql("TABLE t"), [SECRET; 2].join("\n"));
+        assert_eq!(server.stop(), Some(0));
+        assert!(!has_secret(&home.dir));
+    }
+}
+
+#[test]
+fn a_restore_encrypts_a_cluster_and_its_archive_needs_every_key_that_wrote_to_it() {
+    let (old, new, plain) = (new_key(), new_key(), Home::new(&[]));
+    let restore = |from: &Home| format!("restore --from {}", from.dir.display());
+    let server = plain.start("-c archive_mode=on");
+    server.psql(&format!("CREATE TABLE t AS SELECT '{SECRET}'"));
+    plain.check("ctl backup create", Ok(""));
+    server.stop();
+    plain.with(&[&old]).check("start", Err("it is not encrypted"));
+
+    let home = Home::new(&[&old]);
+    home.check(&restore(&plain), Ok("restored"));
+    let server = home.start("-c archive_mode=on");
+    home.check("ctl backup create", Ok(""));
+    home.with(&[&new, &old]).check("ctl key rotate", Ok("pg_reload_conf"));
+    server.psql("SELECT pg_reload_conf()");
+    server.psql("INSERT INTO t TABLE t");
+    server.stop();
+    assert!(!has_secret(&home.dir));
+    Home::new(&[]).check(&restore(&home), Err("it is encrypted"));
+    for key in [&old, &new] {
+        Home::new(&[key]).check(&restore(&home), Err("not among the given keys"));
+    }
+    let again = Home::new(&[&new, &old]);
+    again.check(&restore(&home), Ok("restored"));
+    assert_eq!(again.with(&[&new]).start("").psql("SELECT count(*) FROM t"), "2");
+}

@@ -1,0 +1,172 @@
+//! Every kind of accident under load, once; with `FAULT_MINUTES` (`make faults`) at random for so long. Nothing acknowledged
+//! may be missing, and the cluster must become whole again by itself.
+
+use crate::{Disk, NOISE, wait_until};
+use redoubt_conformance::members::{Member, is_complete, kill_9, signal, status};
+use redoubt_conformance::noting::{NOTED_TABLE, Noted, NotingClients, check_noted};
+use redoubt_conformance::{Server, unused_port};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+#[rustfmt::skip]
+const SETTINGS: [&str; 10] = [
+    "-c", "redoubt.log_size=128MB", "-c", "redoubt.log_lazy_size=16MB", "-c", "redoubt.disk_full_notice_s=2",
+    "-c", "shared_buffers=4MB", "-c", "redoubt.file_cache_size=0",
+];
+
+type Accident = fn(&mut Cluster, &NotingClients, [u64; 2]);
+
+const ACCIDENTS: [(&str, Accident); 8] = [
+    ("two nodes are killed", Cluster::kill_nodes),
+    ("two nodes pause", Cluster::pause_nodes),
+    ("two nodes are cut off", Cluster::cut_off_nodes),
+    ("the disk is full", Cluster::fill_disk),
+    ("the writer is killed", Cluster::kill_writer),
+    ("bytes of a node are flipped", Cluster::flip_bytes),
+    ("a node's directory is deleted", Cluster::delete_node),
+    ("everybody is killed", Cluster::kill_all),
+];
+
+struct Cluster {
+    disk: Disk,
+    server: Server,
+    /// Those that were started again.
+    members: BTreeMap<String, Member>,
+    random: u64,
+}
+
+impl Cluster {
+    fn below(&mut self, end: u64) -> u64 {
+        self.random =
+            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.random >> 33) % end
+    }
+
+    fn restart(&mut self, member: &str) {
+        let port = self.server.port.to_string();
+        let role =
+            member.strip_prefix("node-").map_or(vec!["--writer", "-p", &port], |id| vec!["--node", id]);
+        self.members.insert(member.into(), Member::start(&self.disk.0, &[&role, &SETTINGS[..]].concat()));
+    }
+
+    /// Commits go on, small and large, and pages are read.
+    fn work(&self, clients: &NotingClients) {
+        self.server
+            .psql("TRUNCATE ballast; INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 6)");
+        assert_eq!(self.server.psql("SELECT count(*) FROM ballast JOIN noise USING (bytes)"), "6006");
+        clients.wait_for(clients.acknowledged() + 20, &self.server);
+    }
+
+    fn kill_nodes(&mut self, clients: &NotingClients, nodes: [u64; 2]) {
+        nodes.iter().for_each(|id| kill_9(&self.disk.0, &node(*id)));
+        self.work(clients);
+        nodes.iter().for_each(|id| self.restart(&node(*id)));
+    }
+
+    fn pause_nodes(&mut self, clients: &NotingClients, nodes: [u64; 2]) {
+        nodes.iter().for_each(|id| signal(&self.disk.0, &node(*id), "-STOP"));
+        self.work(clients);
+        nodes.iter().for_each(|id| signal(&self.disk.0, &node(*id), "-CONT"));
+    }
+
+    /// One hears nothing, the other is not heard.
+    fn cut_off_nodes(&mut self, clients: &NotingClients, nodes: [u64; 2]) {
+        let status = status(&self.disk.0);
+        let rules = |verb| {
+            for (id, end) in nodes.into_iter().zip(["dport", "sport"]) {
+                let listen = status["nodes"][id as usize - 1]["listen"].as_str().expect("it runs");
+                let port = listen.rsplit(':').next().expect("a port");
+                let rule = ["rule", verb, "pref", "10", "ipproto", "udp", end, port, "blackhole"];
+                assert!(Command::new("ip").args(rule).status().expect("ip runs").success());
+            }
+        };
+        rules("add");
+        self.work(clients);
+        rules("del");
+    }
+
+    fn fill_disk(&mut self, _: &NotingClients, _: [u64; 2]) {
+        // The volume never shrinks, so this meets the end sooner or later; later rounds reuse what the first has taken.
+        let _filling = self.disk.fill(0);
+        if let Err(error) =
+            self.server.try_psql("INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 150)")
+        {
+            assert!(error.contains("No space left on device"), "{error}");
+        }
+    }
+
+    fn kill_writer(&mut self, _: &NotingClients, _: [u64; 2]) {
+        kill_9(&self.disk.0, "writer");
+        self.restart("writer");
+    }
+
+    /// In its log and page images. A damaged index of images needs the operator.
+    fn flip_bytes(&mut self, clients: &NotingClients, _: [u64; 2]) {
+        signal(&self.disk.0, "node-1", "-STOP");
+        let folders = ["pages", "log"].map(|folder| self.disk.0.join("node-1/data").join(folder));
+        for entry in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
+            let file = File::options().read(true).write(true).open(entry.path()).expect("a file");
+            let slots = file.metadata().expect("a length").len() / 8192;
+            for _ in 0..slots.min(20) {
+                let (slot_at, at, mut slot) = (self.below(slots) * 8192, self.below(8192), [0; 8192]);
+                file.read_exact_at(&mut slot, slot_at).expect("read");
+                if slot[4..6] != *b"Rd" {
+                    file.write_all_at(&[!slot[at as usize]], slot_at + at).expect("flipped");
+                }
+            }
+        }
+        signal(&self.disk.0, "node-1", "-CONT");
+        self.work(clients);
+    }
+
+    fn delete_node(&mut self, clients: &NotingClients, [id, _]: [u64; 2]) {
+        kill_9(&self.disk.0, &node(id));
+        fs::remove_dir_all(self.disk.0.join(node(id))).expect("it is there");
+        self.restart(&node(id));
+        self.work(clients);
+    }
+
+    fn kill_all(&mut self, _: &NotingClients, _: [u64; 2]) {
+        let all: Vec<_> = (1..=6).map(node).chain(["writer".into()]).collect();
+        all.iter().for_each(|member| kill_9(&self.disk.0, member));
+        all.iter().for_each(|member| self.restart(member));
+    }
+
+    fn wait_until_whole(&self) {
+        wait_until("commits go on", || self.server.try_psql("TRUNCATE ballast").is_ok());
+        for id in 1..=6 {
+            wait_until(&format!("node {id} is complete"), || is_complete(&status(&self.disk.0), id));
+        }
+    }
+}
+
+fn node(id: u64) -> String {
+    format!("node-{id}")
+}
+
+#[test]
+fn acknowledged_rows_survive() {
+    let Some(disk) = Disk::of_size("5G") else { return };
+    let number = |name| std::env::var(name).map_or(0, |text| text.parse::<u64>().expect("a number"));
+    let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES"));
+    let arguments = [&["--processes", "--segment-pages", "4096"], &SETTINGS[..]].concat();
+    let server = Server::start_with(&disk.0, unused_port(), &arguments);
+    server.psql(&format!("{NOTED_TABLE}; {NOISE}"));
+    let mut cluster = Cluster { disk, server, members: BTreeMap::new(), random: number("FAULT_SEED") };
+    let (mut noted, kinds): (Vec<Noted>, _) = (Vec::new(), ACCIDENTS.len() as u64);
+    for round in (0..).take_while(|round| *round < kinds || Instant::now() < end) {
+        let (name, accident) = ACCIDENTS[if round < kinds { round } else { cluster.below(kinds) } as usize];
+        let first = cluster.below(6);
+        let nodes = [first + 1, (first + 1 + cluster.below(5)) % 6 + 1];
+        eprintln!("round {round}: {name}, {nodes:?}; {} transactions so far", noted.len());
+        let clients = NotingClients::start(&cluster.server, 2, round * 100_000);
+        clients.wait_for(20, &cluster.server);
+        accident(&mut cluster, &clients, nodes);
+        noted.extend(clients.finish());
+        cluster.wait_until_whole();
+        check_noted(&cluster.server, &noted, &format!("after round {round}"));
+    }
+}

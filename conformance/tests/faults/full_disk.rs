@@ -1,0 +1,92 @@
+//! A full disk: writes fail or can be cancelled, reads go on, and freeing space is all that it takes.
+
+use crate::{Disk, NOISE, wait_until};
+use redoubt_conformance::{OpenSession, Server, unused_port};
+
+const FLOOD: &str = "INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 2000);";
+const SPILLING: &str =
+    "SET work_mem = 64; SELECT count(*) FROM (SELECT DISTINCT bytes FROM noise ORDER BY 1) sorted";
+
+fn start(disk: &Disk, notice_s: u32, mode: &[&str]) -> Server {
+    let notice = format!("redoubt.disk_full_notice_s={notice_s}");
+    Server::start_with(
+        &disk.0,
+        unused_port(),
+        &[mode, &["-c", &notice, "-c", "wal_consistency_checking="]].concat(),
+    )
+}
+
+fn writes_fail_and_resume(disk: &Disk, mode: &[&str]) {
+    let server = start(disk, 1, mode);
+    server.psql(NOISE);
+    server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 500)");
+    server.psql("DELETE FROM t WHERE n < 500");
+    let (mut early, mut session) = (OpenSession::start(&server), OpenSession::start(&server));
+    assert_eq!(early.run("BEGIN; INSERT INTO t VALUES (1000);"), "00000");
+    let filling = disk.fill(80 << 20);
+    assert_eq!(session.run(FLOOD), "53100");
+    assert_eq!(early.run("COMMIT;"), "53100");
+    let error = server.try_psql("INSERT INTO t VALUES (1001)").expect_err("no room");
+    assert!(error.contains("HINT:  Free disk space"), "{error}");
+    assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
+    assert_eq!(server.psql("SET enable_seqscan = off; SELECT n FROM t ORDER BY n"), "500");
+    assert_eq!(server.psql(SPILLING), "1001");
+    drop(filling);
+    wait_until("writes resume", || session.run("INSERT INTO t VALUES (501);") == "00000");
+    assert_eq!(server.stop(), Some(0));
+    assert_eq!(start(disk, 1, mode).psql("SELECT sum(n), (SELECT count(*) FROM ballast) FROM t"), "1001|0");
+}
+
+#[test]
+fn in_one_process() {
+    Disk::of_size("1G").inspect(|disk| writes_fail_and_resume(disk, &[]));
+}
+
+#[test]
+fn as_processes() {
+    Disk::of_size("3G").inspect(|disk| writes_fail_and_resume(disk, &["--processes"]));
+}
+
+#[test]
+fn a_waiting_write_can_be_ended() {
+    let Some(disk) = Disk::of_size("1G") else { return };
+    let server = start(&disk, 100, &[]);
+    server.psql(NOISE);
+    let (_filling, mut session) = (disk.fill(0), OpenSession::start(&server));
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(session.run(FLOOD), "57014"));
+        wait_until("the disk is full", || {
+            Server::log(&disk.0).contains("writes wait until space is freed") && stands_still(&server)
+        });
+        server.psql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'INSERT%'");
+    });
+    assert_eq!(server.stop(), Some(0));
+}
+
+fn stands_still(server: &Server) -> bool {
+    let tried =
+        server.try_psql("SET statement_timeout = 1500; BEGIN; INSERT INTO ballast VALUES (''); ROLLBACK");
+    tried.is_err_and(|error| error.contains("statement timeout"))
+}
+
+#[test]
+fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
+    let Some(disk) = Disk::of_size("1G") else { return };
+    let server = start(&disk, 1, &[]);
+    server.psql(NOISE);
+    let (filling, mut acknowledged) = (disk.fill(0), 0);
+    // Too little to leave before its commit does.
+    let insert = "INSERT INTO ballast SELECT bytes FROM noise LIMIT 50";
+    let error = loop {
+        match server.try_psql(insert) {
+            Ok(_) => acknowledged += 50,
+            Err(error) => break error,
+        }
+    };
+    assert!(error.starts_with("FATAL:  a commit is not durable yet"), "{error}");
+    server.kill();
+    let server = start(&disk, 1, &[]);
+    assert_eq!(server.psql("SELECT count(*) FROM ballast"), acknowledged.to_string());
+    drop(filling);
+    wait_until("writes resume", || server.try_psql(insert).is_ok());
+}

@@ -1,0 +1,77 @@
+//! Full disks, and all other accidents one after another, with real processes on a small file system.
+
+mod accidents;
+mod full_disk;
+
+use redoubt_conformance::{say_skipped, scratch_dir};
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const INSIDE: &str = "REDOUBT_TEST_DISK";
+/// What is to be mounted on `$0`, of `$1` bytes, and a network whose rules come before its local routes.
+const PREPARE: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
+    rm "$0.image" && rmdir "$0/lost+found" && ip link set lo up && ip rule add pref 100 lookup local && ip rule del pref 0 &&
+    shift && exec "$@""#;
+
+/// A file system of a test's own, which is its data directory.
+struct Disk(PathBuf);
+
+impl Disk {
+    /// Runs the calling test again in namespaces of its own, which take its mount, network and processes with them. Returns
+    /// the disk there, and nothing here.
+    fn of_size(size: &str) -> Option<Disk> {
+        if let Some(path) = std::env::var_os(INSIDE) {
+            return Some(Disk(path.into()));
+        }
+        let (test, path) =
+            (std::thread::current().name().expect("a test").to_owned(), scratch_dir("faults").join("data"));
+        let inside = || {
+            let mut command = Command::new("unshare");
+            command
+                .args(["-mnpf", "--mount-proc", "--kill-child", "sh", "-c", PREPARE])
+                .arg(&path)
+                .arg(size)
+                .env(INSIDE, &path);
+            command
+        };
+        if !inside().arg("true").status().is_ok_and(|status| status.success()) {
+            say_skipped(&test, "it needs namespaces and a loop device");
+            return None;
+        }
+        let status = inside()
+            .arg(std::env::current_exe().expect("a path"))
+            .args(["--exact", "--nocapture", &test])
+            .status();
+        assert!(status.expect("unshare runs").success(), "the server's log is beside {}", path.display());
+        None
+    }
+
+    /// Takes all free space but for about so many bytes, until the result is dropped.
+    fn fill(&self, but_bytes: u64) -> File {
+        let path = self.0.join("filling");
+        let file =
+            File::create(&path).and_then(|file| fs::remove_file(&path).map(|()| file)).expect("a file");
+        let (mut end, mut step) = (0, 1 << 26);
+        while step >= 4096 {
+            match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), end, step) {
+                Ok(()) => end += step,
+                Err(_) => step /= 4,
+            }
+        }
+        file.set_len(end.saturating_sub(but_bytes)).and_then(|()| file.sync_all()).expect("cut");
+        file
+    }
+}
+
+fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !is_so() {
+        assert!(Instant::now() < deadline, "never: {what}");
+    }
+}
+
+/// A megabyte that cannot be packed, to be copied.
+const NOISE: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
+    GROUP BY n / 16; CREATE TABLE ballast (LIKE noise)";
