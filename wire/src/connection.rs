@@ -324,6 +324,9 @@ where
         }
         let fatal = error.clone().with_severity(Severity::Fatal);
         self.session.log(&fatal, "");
+        if error.code() == code::DISK_FULL {
+            self.output.forget_held(self.instance.durable_end());
+        }
         self.output.report(&fatal, "");
         if let Err(error) = self.flush().await {
             tracing::debug!(%error, "the client could not be told why its connection ends");

@@ -80,6 +80,15 @@ impl<D: Drain, R: Receive> Output<D, R> {
         pending.drain = Some(drain);
     }
 
+    /// Forgets the answers that wait for more than `vdl`: they may tell of a commit that is in doubt.
+    pub fn forget_held(&self, vdl: Lsn) {
+        let mut pending = self.pending.lock();
+        if pending.hold > vdl {
+            pending.buffer.clear();
+            pending.hold = Lsn::ZERO;
+        }
+    }
+
     /// Where COPY's data, and all else that the client says, come from.
     pub fn input(&mut self) -> &mut R {
         &mut self.receive

@@ -227,7 +227,7 @@ impl Instance {
     }
 
     /// How far the log is durable.
-    pub(crate) fn durable_end(&self) -> Lsn {
+    pub fn durable_end(&self) -> Lsn {
         self.durability.vdl()
     }
 

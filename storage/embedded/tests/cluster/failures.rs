@@ -50,13 +50,25 @@ fn a_full_device_holds_writers_back_until_it_has_space() {
     let floor = last;
     // Not one byte more than now: neither another chunk nor another image.
     storage.set_capacity_bytes(Some(storage_size(&storage) as u64));
-    for _ in 0..3000 {
-        let text = vec![b'y'; 1 + random.below(900) as usize];
-        last = model.put(&volume, &[PageId::new(random.below(16)), PageId::new(16)], &text);
-    }
-    assert!(volume.vdl() < last, "there is no space for all of it");
-    model.check_all(&volume, floor);
-    storage.set_capacity_bytes(None);
+    let first = model.page_at(PageId::new(0), floor);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for _ in 0..3000 {
+                let text = vec![b'y'; 1 + random.below(900) as usize];
+                last = model.put(&volume, &[PageId::new(random.below(16)), PageId::new(16)], &text);
+            }
+        });
+        while volume.reserve_while_moving(1, 1).expect("it is not overdue").is_some() {
+            std::thread::yield_now();
+        }
+        assert!(volume.status().unacked_bytes > 0, "there is no space for all of it");
+        assert!(volume.read_page(PageId::new(0), floor) == Ok(first));
+        storage.set_capacity_bytes(None);
+        while !writer.is_finished() {
+            volume.set_read_floor(volume.vdl());
+            std::thread::yield_now();
+        }
+    });
     for cpl in model.mtrs.keys() {
         volume.set_read_floor(volume.vdl());
         volume.wait_durable_blocking(*cpl).expect("durable");
