@@ -15,7 +15,7 @@ use bytes::{BufMut, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::Lsn;
-use redoubt_session::{Client, CopyData, Instance, Lifeline, Session};
+use redoubt_session::{Client, CopyData, Instance, Lifeline, Session, Wait};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -44,7 +44,7 @@ impl<S: AsyncWrite> Outgoing<S> {
     /// Writes and clears the buffer as soon as the volume is durable up to `hold`. When the volume
     /// cannot promise that any more (fenced), nothing is written: a commit in doubt is never told.
     async fn write(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()> {
-        self.instance.wait_durable(hold).await?;
+        self.instance.wait_durable(hold, &self.lifeline).await?;
         let Outgoing { half, lifeline, .. } = self;
         let written = async {
             half.write_all(buffer).await?;
@@ -52,6 +52,7 @@ impl<S: AsyncWrite> Outgoing<S> {
             half.flush().await
         };
         let terminated = async {
+            let _shown = lifeline.wait_sign().show(Wait::ClientWrite);
             while !lifeline.is_terminated() {
                 tokio::time::sleep(LOOK_AROUND).await;
             }
@@ -83,11 +84,13 @@ impl<S: AsyncRead + Send> Receive for Incoming<S> {
                 return Ok(found);
             }
             let Incoming { half, bytes, woken } = self;
-            let read = wait_for(async {
-                tokio::select! {
-                    read = half.read_buf(bytes) => Some(read),
-                    () = woken.notified() => None,
-                }
+            let read = Wait::ClientRead.during(|| {
+                wait_for(async {
+                    tokio::select! {
+                        read = half.read_buf(bytes) => Some(read),
+                        () = woken.notified() => None,
+                    }
+                })
             });
             match read {
                 None => return Ok(CopyData::Interrupted),
@@ -165,6 +168,7 @@ where
                 Ok(Next::Close) => break,
                 Ok(Next::Move) => break Box::pin(self.leave(movable)).await,
                 Err(error) => {
+                    self.session.report_fatal(&error);
                     self.farewell(&error).await;
                     break;
                 }
@@ -203,7 +207,8 @@ where
             if begins_statement(&message)
                 && let Some(lsn) = self.session.dependency()
             {
-                self.instance.wait_durable(lsn).await?;
+                let lifeline = self.session.lifeline();
+                self.instance.wait_durable(lsn, &lifeline).await?;
             }
             match self.session.lifeline().attend(|| self.handle(message))? {
                 Next::Continue | Next::Move => {}
@@ -292,6 +297,7 @@ where
     /// Tells a new client that it is in.
     pub fn greet(&mut self) {
         self.session.log_connection();
+        self.session.report_connected();
         self.output.set_encoding(self.session.client_encoding());
         self.output.message(b'R', |body| body.put_i32(0));
         for (name, value) in self.session.reports() {

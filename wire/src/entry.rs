@@ -114,7 +114,7 @@ where
         Origin::Local => Origin::Local,
     };
     let opening = open(&mut stream, &mut input, Encryption::Done).await;
-    let facts = Some(EncryptionFacts { version, cipher });
+    let facts = Some(EncryptionFacts { version, cipher, certificate: None });
     let door = Threshold { origin, instance, rules, tls: Some(tls), facts };
     let session = door.cross(&mut stream, &mut input, opening).await?;
     Some(Entered::Encrypted(Box::new(Guest { stream, input, session })))

@@ -103,6 +103,11 @@ impl Heap {
         self.main.nblocks()
     }
 
+    /// How it has been read.
+    pub fn reads(&self) -> &redoubt_buffer::Reads {
+        &self.main.reads
+    }
+
     fn pool(&self) -> &BufferPool {
         self.space.pool()
     }

@@ -26,7 +26,9 @@ mod mtr;
 mod pool;
 mod reader;
 mod space;
+mod usage;
 mod volume;
+mod wait;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
 pub use client::report as report_volume_error;
@@ -38,6 +40,8 @@ pub use space::{
     BlockNo, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork, Register, RelKey, RelNode, Relation,
     Space, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
 };
+pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume};
+pub use wait::{Wait, WaitSign};
 
 pub use redoubt_page::{Lsn, PageId};

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
@@ -13,13 +13,14 @@ use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
-use crate::blocking::blocking;
 use crate::file_cache::{FileCache, Unwritten};
 use crate::latch::{Frame, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
 use crate::reader::Reader;
 use crate::volume::PageVolume;
+use crate::{Count, Wait};
 
+mod clock;
 mod replay;
 
 /// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.
@@ -49,8 +50,8 @@ pub(crate) struct PoolInner {
     volume: Arc<dyn PageVolume>,
     shards: Box<[Shard]>,
     shard_bits: u32,
-    /// The shards' capacities together: every scan asks for it.
-    capacity_pages: usize,
+    /// Pages that each shard keeps.
+    shard_capacity: AtomicUsize,
     read_points: Mutex<ReadPoints>,
     pages_fetched: AtomicU64,
     pages_dropped: AtomicU64,
@@ -73,7 +74,6 @@ struct Shard {
     table: RwLock<Table>,
     /// Pages asked for that were here; on the cache line that the lock has just been taken on.
     hits: AtomicU64,
-    capacity: usize,
 }
 
 #[derive(Default)]
@@ -90,6 +90,8 @@ struct Slot {
     id: PageId,
     frame: Frame,
     usage: AtomicU8,
+    /// It was fetched ahead, and counts as a read of whoever uses it first.
+    is_ahead: AtomicBool,
 }
 
 /// A fetch under way; whoever else wants the page waits here instead of fetching it a second time.
@@ -126,16 +128,14 @@ impl BufferPool {
         let shard_bits = shards.ilog2();
         let shards = 1usize << shard_bits;
         let capacity = shared_buffers_pages.div_ceil(shards).max(4);
-        let capacity_pages = shards * capacity;
-        let shards = (0..shards)
-            .map(|_| Shard { table: RwLock::default(), hits: AtomicU64::new(0), capacity })
-            .collect();
+        let shards =
+            (0..shards).map(|_| Shard { table: RwLock::default(), hits: AtomicU64::new(0) }).collect();
         Self {
             inner: Arc::new(PoolInner {
                 volume,
                 shards,
                 shard_bits,
-                capacity_pages,
+                shard_capacity: AtomicUsize::new(capacity),
                 read_points: Mutex::default(),
                 pages_fetched: AtomicU64::new(0),
                 pages_dropped: AtomicU64::new(0),
@@ -166,7 +166,7 @@ impl BufferPool {
 
     /// About how many pages it keeps.
     pub fn capacity_pages(&self) -> usize {
-        self.inner.capacity_pages
+        self.inner.shards.len() * self.inner.shard_capacity.load(Ordering::Relaxed)
     }
 
     /// Whether every mini-transaction from now on compares what it has done with what its records do to the page as it was,
@@ -199,7 +199,7 @@ impl BufferPool {
         if self.vdl() >= lsn {
             return Ok(());
         }
-        blocking(|| self.inner.volume.wait_durable_blocking(lsn))
+        Wait::QuorumCommit.blocking(|| self.inner.volume.wait_durable_blocking(lsn))
     }
 
     /// Pins a page, fetching it if it is not here. May block, so no latch may be held when it is not known
@@ -232,6 +232,9 @@ impl BufferPool {
         let slot = &table.slots[*table.places.get(&id)?];
         slot.touch(access);
         shard.hits.fetch_add(1, Ordering::Relaxed);
+        if slot.is_ahead.load(Ordering::Relaxed) && slot.is_ahead.swap(false, Ordering::Relaxed) {
+            Count::BlocksRead.note(1);
+        }
         Some(PinnedPage::new(id, slot.frame.clone()))
     }
 
@@ -257,10 +260,15 @@ impl BufferPool {
         }
         let ids: Vec<PageId> = fetching.iter().map(|fetching| fetching.id).collect();
         let at = self.begin_read();
-        let pages = blocking(|| self.inner.volume.read_pages(&ids, at));
+        let pages = Wait::PageFetch.blocking(|| self.inner.volume.read_pages(&ids, at));
         self.end_read(at, pages.iter().flatten().count());
         for (fetching, page) in fetching.into_iter().zip(pages) {
+            let Fetching { shard, id, .. } = fetching;
             let _ = page.and_then(|page| self.take_in(fetching, page, access));
+            let table = shard.table.read();
+            if let Some(place) = table.places.get(&id) {
+                table.slots[*place].is_ahead.store(true, Ordering::Relaxed);
+            }
         }
     }
 
@@ -295,7 +303,7 @@ impl BufferPool {
             return self.pin(id);
         }
         let frame = new_frame(Page::absent(id));
-        self.install(shard, table, id, frame.clone(), Access::Normal);
+        self.install(table, id, frame.clone(), Access::Normal);
         Ok(PinnedPage::new(id, frame))
     }
 
@@ -389,7 +397,7 @@ impl BufferPool {
                 other
             };
             match waiting_for {
-                Some(other) => blocking(|| other.wait()),
+                Some(other) => Wait::BufferIo.blocking(|| other.wait()),
                 None => return self.fetch(id, access),
             }
         }
@@ -398,14 +406,17 @@ impl BufferPool {
     /// Fetches a page whose `loading` entry is ours.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
+        Count::BlocksRead.note(1);
         let fetching = self.begin_fetch(id);
-        if let Some(page) = self.inner.file_cache.get().and_then(|cache| cache.read(id)) {
+        if let Some(page) =
+            self.inner.file_cache.get().and_then(|cache| Wait::DataFileRead.during(|| cache.read(id)))
+        {
             return Ok(PinnedPage::new(id, self.take_in(fetching, page, access)?));
         }
         // The read point is taken after the entry was made: between the two, nobody else can have fetched
         // the page, changed it, and dropped it again.
         let at = self.begin_read();
-        let fetched = self.inner.volume.read_page(id, at);
+        let fetched = Wait::PageFetch.during(|| self.inner.volume.read_page(id, at));
         self.end_read(at, usize::from(fetched.is_ok()));
         Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)?))
     }
@@ -426,7 +437,7 @@ impl BufferPool {
         let table = shard.table.write();
         assert!(!table.places.contains_key(&id), "only the holder of the loading entry installs a page");
         let frame = new_frame(page);
-        self.install(shard, table, id, frame.clone(), access);
+        self.install(table, id, frame.clone(), access);
         drop(fetching);
         Ok(frame)
     }
@@ -451,28 +462,22 @@ impl BufferPool {
         self.advance_read_floor();
     }
 
-    fn install(
-        &self,
-        shard: &Shard,
-        mut table: RwLockWriteGuard<'_, Table>,
-        id: PageId,
-        frame: Frame,
-        access: Access,
-    ) {
-        let slot = Slot { id, frame, usage: AtomicU8::new(0) };
+    fn install(&self, mut table: RwLockWriteGuard<'_, Table>, id: PageId, frame: Frame, access: Access) {
+        let slot = Slot { id, frame, usage: AtomicU8::new(0), is_ahead: AtomicBool::new(false) };
+        let capacity = self.inner.shard_capacity.load(Ordering::Relaxed);
         slot.touch(access);
         let vdl = self.vdl();
         let mut leaving = Vec::new();
-        while table.slots.len() > shard.capacity
+        while table.slots.len() > capacity
             && let Some(place) = table.find_victim(vdl)
         {
             leaving.extend(self.see_off(table.remove(place)));
         }
-        let victim = if table.slots.len() < shard.capacity {
+        let victim = if table.slots.len() < capacity {
             None
         } else if access == Access::Once {
             table.passing.push_back(id);
-            let room = (shard.capacity / PART_FOR_SCANS).max(4);
+            let room = (capacity / PART_FOR_SCANS).max(4);
             table.find_passed(vdl, room).or_else(|| table.find_victim(vdl))
         } else {
             table.find_victim(vdl)
@@ -506,62 +511,6 @@ impl BufferPool {
         if let Some(cache) = self.inner.file_cache.get() {
             leaving.into_iter().for_each(|page| cache.write(page));
         }
-    }
-}
-
-impl Table {
-    /// Turns the clock until a frame may go; nothing when all are pinned, in use, or not durable yet.
-    fn find_victim(&mut self, vdl: Lsn) -> Option<usize> {
-        for _ in 0..self.slots.len() * (usize::from(MAX_USAGE) + 1) {
-            let place = self.hand % self.slots.len();
-            self.hand = place + 1;
-            let slot = &self.slots[place];
-            let usage = slot.usage.load(Ordering::Relaxed);
-            if Arc::strong_count(&slot.frame) > 1 {
-                continue;
-            }
-            if usage > 0 {
-                slot.usage.store(usage - 1, Ordering::Relaxed);
-            } else if slot.is_droppable(vdl) {
-                return Some(place);
-            }
-        }
-        None
-    }
-
-    /// The frame of a page that was wanted once, if there are more than `room` of them and nobody has come back to it.
-    fn find_passed(&mut self, vdl: Lsn, room: usize) -> Option<usize> {
-        if self.passing.len() <= room {
-            return None;
-        }
-        let place = *self.places.get(&self.passing.pop_front()?)?;
-        let slot = &self.slots[place];
-        (slot.usage.load(Ordering::Relaxed) == 0 && slot.is_droppable(vdl)).then_some(place)
-    }
-
-    fn remove(&mut self, place: usize) -> Slot {
-        let old = self.slots.swap_remove(place);
-        self.places.remove(&old.id);
-        if let Some(moved) = self.slots.get(place) {
-            self.places.insert(moved.id, place);
-        }
-        old
-    }
-}
-
-impl Slot {
-    #[inline]
-    fn touch(&self, access: Access) {
-        let usage = self.usage.load(Ordering::Relaxed);
-        if access == Access::Normal && usage < MAX_USAGE {
-            self.usage.store(usage + 1, Ordering::Relaxed);
-        }
-    }
-
-    /// Whether nobody can reach the frame but through the table, which the caller has locked, and storage
-    /// can make the page again.
-    fn is_droppable(&self, vdl: Lsn) -> bool {
-        Arc::strong_count(&self.frame) == 1 && self.frame.try_read().is_some_and(|page| page.lsn() <= vdl)
     }
 }
 

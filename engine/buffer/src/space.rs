@@ -204,6 +204,11 @@ impl Space {
         Ok(self.directory.write().find_mut(key).map(|entry| entry.relation.get_or_insert(opened).clone()))
     }
 
+    /// A relation fork, if it is open. Reads no page.
+    pub fn opened(&self, key: RelKey) -> Option<Arc<Relation>> {
+        self.directory.read().find(key)?.relation.clone()
+    }
+
     /// Opens a relation fork that must be there.
     ///
     /// # Errors
@@ -254,7 +259,7 @@ impl Space {
     /// What the volume says.
     #[inline]
     pub fn pin(&self, relation: &Relation, block: BlockNo) -> PgResult<PinnedPage> {
-        self.pool.pin(self.page_of(relation, block)?)
+        self.pin_for(relation, block, Access::Normal)
     }
 
     /// Pins a block, saying how it will be used.
@@ -263,7 +268,8 @@ impl Space {
     /// What the volume says.
     #[inline]
     pub fn pin_for(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
-        self.pool.pin_for(self.page_of(relation, block)?, access)
+        let page = self.page_of(relation, block)?;
+        relation.reads.pinning(|| self.pool.pin_for(page, access))
     }
 
     /// Fetches blocks that will be wanted soon, together ([`BufferPool::fetch_ahead`]).

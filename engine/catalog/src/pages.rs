@@ -246,6 +246,14 @@ impl WriteStore for PageStore<'_> {
         }
     }
 
+    fn pass_on_statistics(&self, old: RelNode, new: RelNode) -> PgResult<()> {
+        let open = |node| self.engine.space().relation(redoubt_buffer::RelKey::main(node));
+        if let Some((old, new)) = open(old)?.zip(open(new)?) {
+            new.reads.copy_from(&old.reads);
+        }
+        Ok(())
+    }
+
     fn drop_storage(&self, node: RelNode) -> PgResult<()> {
         self.engine.drop_storage(node, self.txn.xid()?)
     }

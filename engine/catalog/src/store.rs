@@ -102,6 +102,14 @@ pub trait WriteStore: Store {
     /// Those of writing pages.
     fn drop_storage(&self, node: RelNode) -> PgResult<()>;
 
+    /// Lets new storage go on with the statistics of the old, where any are kept.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    fn pass_on_statistics(&self, _old: RelNode, _new: RelNode) -> PgResult<()> {
+        Ok(())
+    }
+
     /// Locks an object that is about to be dropped against everybody else.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::{Direction, Heap, HeapScan};
+use redoubt_buffer::{Count, Usage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::TupleDesc;
 use redoubt_txn::{Backend, Snapshot};
@@ -42,9 +43,16 @@ pub(crate) struct Source {
 pub(crate) struct Holders {
     count: Mutex<usize>,
     gone: Condvar,
+    /// What the scans have used that the session's thread has not taken over.
+    used: Mutex<Usage>,
 }
 
 impl Holders {
+    /// Counts the scans' work so far as the calling thread's.
+    pub(crate) fn take_over_usage(&self) {
+        std::mem::take(&mut *self.used.lock()).note();
+    }
+
     /// Waits until nobody holds the snapshot.
     pub(crate) fn wait(&self) {
         let mut count = self.count.lock();
@@ -176,8 +184,10 @@ impl ExecutionPlan for HeapScanExec {
         if source.heap.is_large(self.blocks) {
             scan = scan.once();
         }
+        source.heap.reads().note(Count::Scans, u64::from(partition == 0));
         let batches = Batches {
             scan,
+            heap: source.heap.clone(),
             backend: source.backend.clone(),
             desc: self.desc.clone(),
             columns: self.columns.clone(),
@@ -185,7 +195,7 @@ impl ExecutionPlan for HeapScanExec {
             batch_rows: context.session_config().batch_size(),
             metrics: BaselineMetrics::new(&self.metrics, partition),
             done: false,
-            _hold: source.hold.clone(),
+            hold: source.hold.clone(),
         };
         let stream = RecordBatchStreamAdapter::new(self.schema(), futures_util::stream::iter(batches));
         Ok(make_cooperative(Box::pin(stream)))
@@ -199,6 +209,7 @@ impl ExecutionPlan for HeapScanExec {
 /// The batches of one partition.
 struct Batches {
     scan: HeapScan,
+    heap: Arc<Heap>,
     backend: Arc<Backend>,
     desc: TupleDesc,
     columns: Arc<[(usize, Repr)]>,
@@ -207,7 +218,7 @@ struct Batches {
     metrics: BaselineMetrics,
     done: bool,
     /// Let go after the scan.
-    _hold: Hold,
+    hold: Hold,
 }
 
 /// Batches end before they have this many bytes of long values.
@@ -246,6 +257,7 @@ impl Batches {
                 }
             }
         }
+        self.heap.reads().note(Count::Returned, rows as u64);
         if rows == 0 {
             return Ok(None);
         }
@@ -274,7 +286,9 @@ impl Iterator for Batches {
         }
         let time = self.metrics.elapsed_compute().clone();
         let timer = time.timer();
+        let before = Usage::so_far();
         let batch = self.next_batch();
+        *self.hold.0.used.lock() += Usage::so_far() - before;
         drop(timer);
         match batch {
             Ok(Some(batch)) => {

@@ -221,7 +221,6 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate")).unwrap_or(true);
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
     note_sizes(tx, &relation, &table.heap, &stats)?;
-    tx.facts.shared.counters.vacuumed((relation.database, relation.oid), stats.rows_recently_dead);
     if options.verbose {
         inform(
             tx,
@@ -281,6 +280,7 @@ fn note_sizes(
     let old_pages = f64::from(relation.class.relpages.max(0));
     let before = if old_pages > 0.0 { known / old_pages * skipped } else { 0.0 };
     let rows = (before + stats.rows_left as f64 - stats.rows_recently_dead as f64).max(0.0);
+    tx.count_vacuum((relation.database, relation.oid), Some(rows), stats.rows_recently_dead);
     let visible = heap.all_visible_blocks()?;
     let pages = heap.nblocks();
     scope.store().set_relation_size(relation.oid, pages as i32, rows as f32, visible as i32)?;

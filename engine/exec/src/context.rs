@@ -50,6 +50,9 @@ pub trait Relations {
     /// `XX000` when there is no such table, which the statement's lock forbids; those of reading pages.
     fn open(&self, relid: Oid) -> PgResult<OpenTable>;
 
+    /// Notes changed rows for the statistics.
+    fn count_changes(&self, relid: Oid, changes: crate::Changes);
+
     /// Whether the user may read these columns of a table, or all that it has, if none is named: messages show him no
     /// other values.
     ///

@@ -3,8 +3,9 @@
 //! An execution that is not measured has no [`Meter`], and pays one test of a pointer per row and node.
 
 use crate::exec::Exec;
+use redoubt_buffer::{Count, Usage};
 use redoubt_plan::NodeId;
-use redoubt_plan::explain::NodeStats;
+use redoubt_plan::explain::{NodeStats, NodeUsage};
 use std::time::{Duration, Instant};
 
 /// The measurements of all nodes of a plan.
@@ -23,24 +24,30 @@ struct NodeMeter {
     first: Duration,
     /// Time of this loop.
     spent: Duration,
+    /// Of all loops.
+    used: Usage,
 }
+
+/// The clock, if times are wanted, and the counters.
+pub(crate) struct Started(Option<Instant>, Usage);
 
 impl Meter {
     pub(crate) fn new(nodes: usize, timing: bool) -> Self {
         Meter { nodes: vec![NodeMeter::default(); nodes], timing }
     }
 
-    /// The clock before a node is asked, if times are wanted.
-    pub(crate) fn start(&self) -> Option<Instant> {
-        self.timing.then(Instant::now)
+    /// Before a node is asked.
+    pub(crate) fn start(&self) -> Started {
+        Started(self.timing.then(Instant::now), Usage::so_far())
     }
 
     /// A node has answered.
-    pub(crate) fn stop(&mut self, id: NodeId, started: Option<Instant>, found: bool) {
+    pub(crate) fn stop(&mut self, id: NodeId, Started(started, used): Started, found: bool) {
         let node = &mut self.nodes[id.index()];
         if let Some(started) = started {
             node.spent += started.elapsed();
         }
+        node.used += Usage::so_far() - used;
         if !node.running {
             node.running = true;
             node.first = node.spent;
@@ -69,7 +76,7 @@ impl Meter {
         for node in 0..self.nodes.len() {
             self.end_loop(NodeId(node as u32));
         }
-        self.nodes.iter().map(|node| node.stats).collect()
+        self.nodes.iter().map(|node| NodeStats { usage: shown_usage(node.used), ..node.stats }).collect()
     }
 }
 
@@ -83,11 +90,23 @@ impl Exec<'_> {
     }
 
     /// Counts an answer of a node that delivers no rows: a bitmap.
-    pub(crate) fn note_loop(&mut self, id: NodeId, rows: u64) {
-        if let Some(meter) = &mut self.meter {
-            let stats = &mut meter.nodes[id.index()].stats;
-            stats.loops += 1;
-            stats.rows += rows;
+    pub(crate) fn note_loop(&mut self, id: NodeId, rows: u64, started: Option<Started>) {
+        if let Some((meter, started)) = self.meter.as_mut().zip(started) {
+            meter.stop(id, started, false);
+            meter.end_loop(id);
+            meter.nodes[id.index()].stats.rows += rows;
         }
+    }
+}
+
+/// What EXPLAIN shows of the counters.
+pub fn shown_usage(used: Usage) -> NodeUsage {
+    NodeUsage {
+        hit: used[Count::BlocksHit],
+        read: used[Count::BlocksRead],
+        temp_read: used.blocks(Count::TempReadBytes),
+        temp_written: used.blocks(Count::TempWrittenBytes),
+        wal_records: used[Count::RedoRecords],
+        wal_bytes: used[Count::RedoBytes],
     }
 }

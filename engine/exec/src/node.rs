@@ -56,9 +56,9 @@ impl PlanState {
 
     #[cold]
     fn next_measured(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        let started = x.meter.as_mut().and_then(|meter| meter.start());
+        let started = x.meter.as_ref().map(|meter| meter.start());
         let found = self.next_row(x)?;
-        if let Some(meter) = &mut x.meter {
+        if let Some((meter, started)) = x.meter.as_mut().zip(started) {
             meter.stop(self.id, started, found);
         }
         Ok(found)

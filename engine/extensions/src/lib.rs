@@ -21,7 +21,7 @@ mod uuid_ossp;
 mod vector;
 
 pub use install::Placement;
-pub use pg_stat_statements::{StatementRun, StatementStatistics};
+pub use pg_stat_statements::{StatementRun, StatementStatistics, normalized_statement};
 
 use definition::Definition;
 use redoubt_functions::extension::{self, Code};

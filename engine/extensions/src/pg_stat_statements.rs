@@ -66,6 +66,11 @@ fn define(x: &mut Definition) {
         .is_public = false;
 }
 
+/// A statement's query id, and its text without constants.
+pub fn normalized_statement(text: &str) -> Option<(i64, String)> {
+    Fingerprint::of(text).map(|print| (print.id, print.query()))
+}
+
 /// One execution of a statement, or one fetch of several.
 #[derive(Clone, Copy, Debug)]
 pub struct StatementRun {
@@ -77,6 +82,8 @@ pub struct StatementRun {
     pub time_ms: f64,
     /// Rows returned or changed.
     pub rows: i64,
+    /// Blocks hit and read, temporary blocks read and written, records and bytes of redo.
+    pub used: [u64; 6],
     /// False if the client has more rows to fetch.
     pub is_complete: bool,
 }
@@ -99,6 +106,7 @@ struct State {
 struct Entry {
     query: Arc<str>,
     calls: i64,
+    used: [i64; 6],
     rows: i64,
     /// Time of fetches whose statement has not ended yet.
     pending_ms: f64,
@@ -200,6 +208,7 @@ impl Entry {
     fn add(&mut self, run: StatementRun) {
         self.usage += 1;
         self.rows += run.rows;
+        self.used.iter_mut().zip(run.used).for_each(|(total, more)| *total += more.cast_signed());
         self.pending_ms += run.time_ms;
         if run.is_complete {
             let time_ms = std::mem::take(&mut self.pending_ms);
@@ -215,6 +224,12 @@ impl Entry {
         match &*column.name {
             "calls" => Datum::Int8(self.calls),
             "rows" => Datum::Int8(self.rows),
+            "shared_blks_hit" => Datum::Int8(self.used[0]),
+            "shared_blks_read" => Datum::Int8(self.used[1]),
+            "temp_blks_read" => Datum::Int8(self.used[2]),
+            "temp_blks_written" => Datum::Int8(self.used[3]),
+            "wal_records" => Datum::Int8(self.used[4]),
+            "wal_bytes" => Datum::numeric(self.used[5].into()),
             "total_exec_time" => Datum::Float8(self.total_ms),
             "min_exec_time" => Datum::Float8(self.min_ms),
             "max_exec_time" => Datum::Float8(self.max_ms),
@@ -224,9 +239,9 @@ impl Entry {
             }
             // Zero, as in PostgreSQL without `track_planning`, `track_io_timing` and `jit`.
             name if name.ends_with("_time") => Datum::Float8(0.0),
-            name if name == "plans" || name.starts_with("jit_") => Datum::Int8(0),
-            // Blocks and log records are not counted by statement.
-            _ => Datum::Null,
+            "query" | "queryid" => Datum::Null,
+            // No block is ever dirty, written or local, and the log has no full page images.
+            _ => Datum::Int8(0),
         }
     }
 }

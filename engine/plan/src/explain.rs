@@ -9,6 +9,8 @@ mod structured;
 pub(crate) use names::range_of;
 mod properties;
 mod text;
+mod usage;
+pub use usage::NodeUsage;
 
 use crate::node::Plan;
 use redoubt_catalog::CatalogView;
@@ -22,6 +24,10 @@ pub struct ExplainOptions {
     pub verbose: bool,
     /// Estimates.
     pub costs: bool,
+    /// Blocks used.
+    pub buffers: bool,
+    /// Redo written.
+    pub wal: bool,
     /// Times of nodes, with ANALYZE.
     pub timing: bool,
     /// Times of planning and execution.
@@ -48,6 +54,8 @@ impl Default for ExplainOptions {
         ExplainOptions {
             verbose: false,
             costs: true,
+            buffers: false,
+            wal: false,
             timing: true,
             summary: false,
             format: ExplainFormat::Text,
@@ -82,6 +90,8 @@ pub struct NodeStats {
     pub join_filtered: u64,
     /// Rows that did not satisfy the index conditions any more, over all loops.
     pub recheck_filtered: u64,
+    /// Blocks and redo, over all loops.
+    pub usage: NodeUsage,
     /// What only this kind of node has.
     pub detail: Option<NodeDetail>,
 }
@@ -150,6 +160,8 @@ pub struct Report<'a> {
     pub measured: Option<&'a Measurements>,
     /// How long planning took.
     pub planning_ms: Option<f64>,
+    /// What it has used.
+    pub planning: NodeUsage,
     /// Settings to show, by name.
     pub settings: &'a [(&'static str, String)],
 }
@@ -171,6 +183,7 @@ pub fn explain(
     let summary = properties::Summary {
         planning_ms: report.planning_ms.filter(|_| options.summary),
         execution_ms: measured.map(|measured| measured.execution_ms).filter(|_| options.summary),
+        planning: if options.buffers { report.planning.buffers() } else { Vec::new() },
         analyzed: measured.is_some(),
         settings: report.settings,
     };

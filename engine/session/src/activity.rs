@@ -2,7 +2,10 @@
 
 use crate::session::{EncryptionFacts, Session};
 use parking_lot::Mutex;
+use redoubt_buffer::{Count, Wait};
+use redoubt_error::{PgError, code};
 use redoubt_functions::{Oid, timestamp};
+use redoubt_plan::Plan;
 use redoubt_statement::settings::Parameter;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,7 +38,7 @@ impl Doing {
 }
 
 /// One session's row. Times are microseconds since 2000-01-01 UTC, 0 for none.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Activity {
     pub database: Oid,
     pub user: Oid,
@@ -50,6 +53,31 @@ pub(crate) struct Activity {
     pub state_change_us: i64,
     pub doing: Doing,
     pub query: String,
+    /// The plan that the query runs by.
+    pub plan: Option<Arc<Plan>>,
+    /// `wait_event_type` and `wait_event`; filled in when others look.
+    pub wait: Option<(&'static str, &'static str)>,
+}
+
+impl Activity {
+    /// Counts the time in the state that ends now.
+    fn change_state(&mut self, doing: Doing, now_us: i64) {
+        let spent_us = (now_us - self.state_change_us).max(0).cast_unsigned();
+        Count::SessionUs.note(spent_us);
+        match self.doing {
+            Doing::Active => Count::ActiveUs.note(spent_us),
+            Doing::Idle => {}
+            _ => Count::IdleInTransactionUs.note(spent_us),
+        }
+        (self.doing, self.state_change_us) = (doing, now_us);
+    }
+
+    /// The row for others. To its client, a statement runs until its answer has left.
+    pub(crate) fn seen(&self, wait: Option<Wait>, lock: Option<&'static str>) -> Activity {
+        let doing = if wait.is_some() { Doing::Active } else { self.doing };
+        let wait = wait.or((doing != Doing::Active).then_some(Wait::ClientRead)).map(Wait::names);
+        Activity { doing, wait: lock.map(|kind| ("Lock", kind)).or(wait), ..self.clone() }
+    }
 }
 
 impl Default for Activity {
@@ -67,6 +95,8 @@ impl Default for Activity {
             state_change_us: 0,
             doing: Doing::Idle,
             query: String::new(),
+            plan: None,
+            wait: None,
         }
     }
 }
@@ -104,10 +134,42 @@ impl Session {
         row.query.clear();
         row.query.push_str(&text[..end]);
         row.query_start_us = now;
-        row.state_change_us = now;
-        row.doing = Doing::Active;
+        row.change_state(Doing::Active, now);
+        row.plan = None;
         row.transaction_start_us =
             if self.txn.get().is_some() { self.facts.transaction_timestamp_us.get() } else { now };
+    }
+
+    /// It runs this plan. That of a very long text may be very large, and is not kept.
+    pub(crate) fn report_plan(&self, plan: &Arc<Plan>) {
+        const LONGEST_BYTES: usize = 16 << 10;
+        if self.long_text.borrow().len() <= LONGEST_BYTES {
+            self.registration.activity.lock().plan = Some(plan.clone());
+        }
+    }
+
+    /// Counts it as a client's session.
+    pub fn report_connected(&self) {
+        self.lifeline().attend(|| Count::Sessions.note(1));
+    }
+
+    /// Counts the error that ends it.
+    pub fn report_fatal(&self, error: &PgError) {
+        let count = match error.code() {
+            code::CONNECTION_FAILURE => Count::SessionsAbandoned,
+            code::ADMIN_SHUTDOWN => Count::SessionsKilled,
+            _ => Count::SessionsFatal,
+        };
+        self.lifeline().attend(|| count.note(1));
+    }
+
+    /// It ends, and so does its transaction.
+    pub(crate) fn report_end(&self) {
+        self.lifeline().attend(|| {
+            Count::Rollbacks.note(self.txn.get().is_some().into());
+            self.tx().publish_changes(0, false);
+            self.registration.activity.lock().change_state(Doing::Idle, timestamp::now_us());
+        });
     }
 
     /// What the client has sent last.
@@ -124,8 +186,7 @@ impl Session {
             _ => Doing::Idle,
         };
         let mut row = self.registration.activity.lock();
-        row.doing = doing;
-        row.state_change_us = timestamp::now_us();
+        row.change_state(doing, timestamp::now_us());
         row.transaction_start_us =
             if doing == Doing::Idle { 0 } else { self.facts.transaction_timestamp_us.get() };
         let name = self.settings.text(Parameter::ApplicationName);

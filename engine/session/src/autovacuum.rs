@@ -103,8 +103,18 @@ fn look_after(instance: &Arc<Instance>, database: Oid, tables: &[(TableKey, Coun
             continue;
         }
         let (vacuum, analyze) = needs(instance, &relation, counted);
-        let done =
-            redoubt_commands::vacuum::look_after_table(&mut session.steps(None), &relation, vacuum, analyze);
+        if !vacuum && !analyze {
+            continue;
+        }
+        session.begin_message();
+        session.report_running(&format!(
+            "autovacuum: {} {}",
+            if vacuum { "VACUUM" } else { "ANALYZE" },
+            relation.name
+        ));
+        let done = session.lifeline().attend(|| {
+            redoubt_commands::vacuum::look_after_table(&mut session.steps(None), &relation, vacuum, analyze)
+        });
         if let Err(error) = done {
             session.abort();
             tracing::warn!(table = &*relation.name, error = error.message(), "automatic vacuum failed");
@@ -150,6 +160,7 @@ impl Session {
         let parameters = vec![("user".into(), user.into()), ("database".into(), name.to_string())];
         let session = Session::start(instance, SessionStart { parameters, ..SessionStart::default() })?;
         session.registration.activity.lock().automatic = true;
+        session.state.ledger.borrow_mut().is_automatic = true;
         Ok(Some(session))
     }
 }

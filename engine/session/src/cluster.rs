@@ -180,7 +180,7 @@ impl Session {
             }
             (None, _) => true,
         };
-        redoubt_buffer::blocking(|| {
+        redoubt_buffer::Wait::SyncRep.blocking(|| {
             while !look(LOOK.min(limit.saturating_sub(begun.elapsed()))) {
                 self.facts.backend.check_for_interrupts()?;
                 if begun.elapsed() >= limit {

@@ -1,6 +1,7 @@
 //! EXPLAIN: a statement's plan, and with ANALYZE what running it took.
 
 use crate::session::Session;
+use redoubt_buffer::Usage;
 use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
@@ -32,9 +33,10 @@ impl Session {
     ) -> PgResult<()> {
         let options = options(&statement.options)?;
         self.tx().ensure_transaction()?;
-        let started = Instant::now();
+        let (started, used) = (Instant::now(), Usage::so_far());
         let (planned, params) = self.explained_plan(&statement.statement.kind, bound, options.analyze)?;
         let planning_ms = milliseconds(started);
+        let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
         let measured = match options.analyze {
             true => Some(self.measure(&planned, &params, options.shown.timing, client)?),
             false => None,
@@ -43,8 +45,12 @@ impl Session {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let context = ExplainContext { catalog: scope.catalog(), env: &env, path: &scope.path };
-        let report =
-            Report { measured: measured.as_ref(), planning_ms: Some(planning_ms), settings: &settings };
+        let report = Report {
+            measured: measured.as_ref(),
+            planning_ms: Some(planning_ms),
+            planning,
+            settings: &settings,
+        };
         // All formats are text already.
         let columns = [OutputColumn { type_oid: types::TEXT, ..columns(statement)[0].clone() }];
         for line in explain(&planned.plan, &options.shown, &report, &context)? {
@@ -174,12 +180,7 @@ fn options(elements: &[DefElem]) -> PgResult<Options> {
     if timing == Some(true) && !analyze {
         return needs_analyze("TIMING");
     }
-    if wal {
-        return Err(PgError::unsupported("EXPLAIN option WAL"));
-    }
-    if buffers {
-        return Err(PgError::unsupported("EXPLAIN option BUFFERS"));
-    }
+    (shown.wal, shown.buffers) = (wal, buffers);
     shown.timing = timing.unwrap_or(analyze);
     shown.summary = summary.unwrap_or(analyze);
     Ok(Options { shown, analyze, settings })

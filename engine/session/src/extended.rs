@@ -423,7 +423,7 @@ impl Session {
             self.complete(&tag(&planned.plan, 0, 0), client);
             return Ok(());
         }
-        let is_first = portal.running.is_none();
+        self.report_plan(&planned.plan);
         let (mut execution, snapshot) = match portal.running.take() {
             Some(running) => running,
             None => {
@@ -439,9 +439,6 @@ impl Session {
         let (rows, more) =
             fetch(self.tx(), &scope, &mut execution, Some(&portal.columns[..]), limit, client)?;
         drop(scope);
-        if is_first {
-            self.tx().count_changes(&planned.plan, execution.processed());
-        }
         self.tx().txn().advance_command()?;
         if more {
             portal.running = Some((execution, snapshot));

@@ -30,7 +30,7 @@ mod statistics;
 mod text_search;
 mod visibility;
 
-pub(crate) use activity::check_may_signal;
+pub(crate) use activity::{check_may_signal, may_see};
 
 /// Turns functions of the session into entries of the table of built-ins.
 macro_rules! session_functions {
@@ -107,6 +107,7 @@ static FAMILIES: &[Family] = &[
     server::BUILTINS,
     sizes::BUILTINS,
     statistics::BUILTINS,
+    statistics::COUNTERS,
     text_search::BUILTINS,
     visibility::BUILTINS,
     crate::advisory::BUILTINS,
@@ -130,6 +131,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     languages::SET_HANDLERS,
     crate::configuration_files::SETS,
     crate::cursor::SETS,
+    crate::history::SETS,
     crate::notify::SETS,
     crate::prepared::SETS,
 ];

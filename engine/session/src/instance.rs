@@ -1,6 +1,6 @@
 //! What the sessions of one server share.
 
-use crate::activity::{Activity, SharedActivity};
+use crate::activity::SharedActivity;
 use crate::archive::Archiving;
 use crate::autovacuum::Autovacuum;
 use crate::configuration_files::ConfigurationFiles;
@@ -24,6 +24,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 mod member;
+mod statistics;
 
 /// The durable end of the log, waited for without blocking a thread.
 pub trait Durability: Send + Sync {
@@ -54,6 +55,8 @@ pub struct Instance {
     pub(crate) autovacuum: Arc<Autovacuum>,
     pub(crate) notifications: Notifications,
     pub(crate) timekeeper: Timekeeper,
+    pub(crate) history: Mutex<crate::history::History>,
+    totals: Mutex<statistics::Totals>,
     /// Makes up the salts of users that there are not.
     pub(crate) mock_key: [u8; 32],
     /// How often the configuration has been read again: sessions that have seen fewer adopt it.
@@ -106,6 +109,7 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         self.instance.notifications.forget(self.process_id);
+        self.instance.totals.lock().collect(&self.activity, &self.lifeline);
         self.instance.sessions.lock().remove(&self.process_id);
         self.instance.session_left.notify_all();
     }
@@ -134,6 +138,8 @@ impl Instance {
             autovacuum: Arc::default(),
             notifications: Notifications::default(),
             timekeeper: Timekeeper::default(),
+            history: Mutex::default(),
+            totals: Mutex::default(),
             mock_key: random_key(),
             reloads: AtomicU32::new(0),
             reload: Mutex::new(None),
@@ -216,10 +222,11 @@ impl Instance {
     ///
     /// # Errors
     /// When this writer is fenced or failed; what was to be told is then in doubt.
-    pub async fn wait_durable(&self, lsn: Lsn) -> PgResult<()> {
+    pub async fn wait_durable(&self, lsn: Lsn, session: &Lifeline) -> PgResult<()> {
         if self.durability.vdl() >= lsn && self.durability.may_answer() {
             return Ok(());
         }
+        let _shown = session.wait_sign().show(crate::Wait::QuorumCommit);
         let began = Instant::now();
         let result = self.durability.wait(lsn).await;
         self.shared.measures.waited(began.elapsed());
@@ -234,15 +241,6 @@ impl Instance {
     /// When the server started, microseconds since 2000-01-01 UTC.
     pub(crate) fn started_us(&self) -> i64 {
         self.started_us
-    }
-
-    /// What each session does, in order of process id.
-    pub(crate) fn activities(&self) -> Vec<(i32, Activity)> {
-        let sessions = self.sessions.lock();
-        let mut all: Vec<_> =
-            sessions.iter().map(|(pid, session)| (*pid, session.activity.lock().clone())).collect();
-        all.sort_unstable_by_key(|(pid, _)| *pid);
-        all
     }
 
     /// Cancels the statement that a session runs, if the secret is the session's own.

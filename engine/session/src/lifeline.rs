@@ -1,6 +1,7 @@
 //! What a connection and its session know of each other's end while a statement runs.
 
 use parking_lot::Mutex;
+use redoubt_buffer::{Usage, WaitSign};
 use redoubt_error::PgResult;
 use redoubt_functions::interrupts::Interruptible;
 use redoubt_txn::{Interrupt, Interrupts};
@@ -17,6 +18,8 @@ struct Shared {
     /// `client_connection_check_interval`; zero is never.
     check_after: Mutex<Duration>,
     terminated: AtomicBool,
+    wait: WaitSign,
+    used: Mutex<Usage>,
 }
 
 impl Interruptible for Shared {
@@ -31,6 +34,8 @@ impl Lifeline {
             interrupts,
             check_after: Mutex::default(),
             terminated: AtomicBool::new(false),
+            wait: WaitSign::default(),
+            used: Mutex::default(),
         }))
     }
 
@@ -46,7 +51,20 @@ impl Lifeline {
 
     /// Runs a piece of the session's work, so that its interrupts reach into functions.
     pub fn attend<T>(self, run: impl FnOnce() -> T) -> T {
-        redoubt_functions::interrupts::heeding(self.0, run)
+        let before = Usage::so_far();
+        let result = self.0.wait.attend(|| redoubt_functions::interrupts::heeding(self.0.clone(), run));
+        *self.0.used.lock() += Usage::so_far() - before;
+        result
+    }
+
+    /// Where the session shows what it waits for.
+    pub fn wait_sign(&self) -> &WaitSign {
+        &self.0.wait
+    }
+
+    /// What has been counted in [`Lifeline::attend`] since the last call.
+    pub(crate) fn take_usage(&self) -> Usage {
+        std::mem::take(&mut self.0.used.lock())
     }
 
     /// The client has closed its connection under a statement that has run for so long.

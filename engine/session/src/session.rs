@@ -43,6 +43,8 @@ pub struct EncryptionFacts {
     pub version: String,
     /// The cipher suite's name.
     pub cipher: String,
+    /// The subject and the issuer of the client's certificate, if it has shown one.
+    pub certificate: Option<[String; 2]>,
 }
 
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
@@ -329,6 +331,8 @@ impl Session {
                 self.speak(lsn);
                 drop(order);
                 self.facts.shared.measures.committed();
+                redoubt_buffer::Count::Commits.note(1);
+                self.tx().publish_changes(0, true);
                 if let Some(pending) = pending {
                     pending.committed(lsn);
                 }
@@ -432,6 +436,7 @@ impl Drop for Session {
         self.registration.lifeline.check_client_after(std::time::Duration::ZERO);
         self.portals.clear();
         self.cursors.get_mut().clear();
+        self.report_end();
         if let Some(txn) = self.txn.take() {
             txn.abort();
             self.catalog.transaction_ended();

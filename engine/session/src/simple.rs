@@ -80,6 +80,8 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         let Err(error) = result else { return Ok(()) };
+        redoubt_buffer::Count::Deadlocks
+            .note((error.code() == redoubt_error::code::T_R_DEADLOCK_DETECTED).into());
         let is_fatal =
             error.fields().severity >= Severity::Fatal || self.settings.bool(Parameter::ExitOnError);
         if !is_fatal {
@@ -181,6 +183,7 @@ impl Session {
         params: &[Datum],
         client: &mut dyn Client,
     ) -> PgResult<String> {
+        self.report_plan(&planned.plan);
         let columns = planned.columns.clone();
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.row_description(&columns);

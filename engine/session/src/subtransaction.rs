@@ -13,8 +13,10 @@ impl Session {
         self.said.borrow_mut().clear();
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
             self.facts.shared.measures.rolled_back();
+            redoubt_buffer::Count::Rollbacks.note(1);
             txn.abort();
         }
+        self.tx().publish_changes(0, false);
         self.catalog.transaction_ended();
         self.settings.end_level(level, false);
         self.tx().apply_role();
@@ -32,6 +34,7 @@ impl TransactionControl for Session {
     fn commit_subtransaction(&self) {
         let level = self.tx().subtransactions();
         self.tx().txn().commit_sub();
+        self.state.ledger.borrow_mut().release(level);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
         self.said.borrow_mut().release(level);
@@ -42,6 +45,7 @@ impl TransactionControl for Session {
     fn abort_subtransaction(&self) {
         let level = self.tx().subtransactions();
         self.tx().txn().abort_sub();
+        self.tx().publish_changes(level, false);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(false);
         self.drop_cursors(level);
         let mut said = self.said.borrow_mut();

@@ -5,7 +5,6 @@ use crate::executor::Origin;
 use crate::privileges::guarded_functions;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
-use crate::statistics::counters::Changes;
 use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
@@ -280,30 +279,7 @@ impl<'s> Transaction<'s> {
     ) -> PgResult<String> {
         let mut execution = Execution::new(planned.plan.clone(), params);
         let rows = fetch(self, scope, &mut execution, Some(columns), u64::MAX, client)?;
-        self.count_changes(&planned.plan, execution.processed());
         Ok(tag(&planned.plan, rows.0, execution.processed()))
-    }
-}
-
-impl Transaction<'_> {
-    /// Notes for autovacuum how many rows a statement has changed.
-    pub fn count_changes(self, plan: &Plan, processed: u64) {
-        if plan.read_only || processed == 0 {
-            return;
-        }
-        let target = plan.nodes.iter().find_map(|node| match &node.kind {
-            NodeKind::ModifyTable(modify) => Some((modify.relid, modify.operation)),
-            _ => None,
-        });
-        let Some((relid, operation)) = target else { return };
-        let changes = match operation {
-            CommandType::Insert => Changes { inserted: processed, ..Changes::default() },
-            // What a MERGE has done with each of its rows is not told apart.
-            CommandType::Update | CommandType::Merge => Changes { updated: processed, ..Changes::default() },
-            CommandType::Delete => Changes { deleted: processed, ..Changes::default() },
-            CommandType::Select => return,
-        };
-        self.facts.shared.counters.changed((self.facts.database, relid), changes);
     }
 }
 

@@ -351,6 +351,10 @@ impl<'a> StatementScope<'a> {
 }
 
 impl Relations for StatementScope<'_> {
+    fn count_changes(&self, relid: Oid, changes: redoubt_exec::Changes) {
+        self.tx.count_changes(relid, changes);
+    }
+
     fn open(&self, relid: Oid) -> PgResult<OpenTable> {
         let catalog = self.catalog();
         let relation = catalog

@@ -3,4 +3,5 @@
 mod catalog_samples;
 pub mod column_statistics;
 pub mod counters;
+pub mod ledger;
 pub mod sampling;

@@ -66,6 +66,8 @@ pub struct StatementState {
     pub temporary: Temporary,
     /// Compiled conditions and deferred events.
     pub triggers: TriggerState,
+    /// Changed rows, for the statistics.
+    pub ledger: RefCell<crate::statistics::ledger::Ledger>,
     /// The schema that a CREATE SCHEMA with elements is making: it is searched, and filled, before all others.
     pub schema_in_making: Cell<Option<Oid>>,
 }
@@ -86,6 +88,7 @@ impl StatementState {
             random: RefCell::new(Prng::from_entropy()),
             temporary: Temporary::default(),
             triggers: TriggerState::default(),
+            ledger: RefCell::default(),
             schema_in_making: Cell::new(None),
         }
     }

@@ -84,7 +84,8 @@ impl Heap {
         if root.block >= self.nblocks() {
             return Ok(None);
         }
-        let cached = self.pool().pin_cached(self.space.page_of(&self.main, root.block)?, Access::Normal);
+        let id = self.space.page_of(&self.main, root.block)?;
+        let cached = self.reads().pinning(|| self.pool().pin_cached(id, Access::Normal).ok_or(())).ok();
         buf.missed = cached.is_none();
         let pin = cached.map_or_else(|| self.pin(root.block), Ok)?;
         let found = self.retry(|| {

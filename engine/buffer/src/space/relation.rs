@@ -39,6 +39,8 @@ pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
 /// An open relation fork. All users of one volume share one handle per fork, through [`Space::relation`].
 pub struct Relation {
+    /// Its part of the statistics.
+    pub reads: crate::Reads,
     key: RelKey,
     root: PageId,
     nblocks: AtomicU32,
@@ -93,6 +95,7 @@ impl Relation {
             high_water: AtomicU32::new(0),
             extents: ExtentTable::default(),
             tail: Mutex::new(()),
+            reads: crate::Reads::default(),
         }
     }
 

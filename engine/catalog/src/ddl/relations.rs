@@ -316,6 +316,7 @@ impl Ddl<'_> {
     /// As for [`Ddl::replace_storage`].
     pub fn adopt_storage(&self, oid: Oid, node: RelNode) -> PgResult<()> {
         let relation = self.relation_must(oid)?;
+        self.store.pass_on_statistics(relation.node, node)?;
         self.store.drop_storage(relation.node)?;
         self.change_relation(oid, |row| {
             row.relfilenode = node.0;

@@ -63,9 +63,7 @@ pub(super) fn copy_from(
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
     let storage = scope.storage();
     let context = ExecContext { env: &env, storage: &storage };
-    let inserted = Feed::new(plan.clone())?.run(&context, &mut rows).map_err(|error| rows.explain(error))?;
-    tx.count_changes(&plan, inserted);
-    Ok(inserted)
+    Feed::new(plan.clone())?.run(&context, &mut rows).map_err(|error| rows.explain(error))
 }
 
 fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> PgResult<Arc<Plan>> {

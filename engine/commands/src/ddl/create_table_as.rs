@@ -108,6 +108,7 @@ pub(super) fn fill_from(
             target.heap.insert(tx.txn(), &mut tuple, options)?;
             rows += 1;
         }
+        tx.count_changes(table, redoubt_exec::Changes::inserted(rows));
         Ok(rows)
     })
 }

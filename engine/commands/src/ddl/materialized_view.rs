@@ -17,13 +17,13 @@ use redoubt_analyze::{Params, analyze_statement, references_of_query};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewRelation, PG_CATALOG};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Changes;
 use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
 use redoubt_statement::executor::Origin;
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::statistics::counters::Changes;
 use redoubt_statement::stored_text::{canonical_query, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{Isolation, LockMode, LockWait, Txn};
@@ -156,10 +156,9 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         heap.delete(txn, tid, LockWait::Block)?;
         deleted += 1;
     }
-    let inserted = fill_from(tx, view.oid, &planned, &[])?;
+    fill_from(tx, view.oid, &planned, &[])?;
     txn.advance_command()?;
-    let changes = Changes { inserted, deleted, ..Changes::default() };
-    tx.facts.shared.counters.changed((tx.facts.database, view.oid), changes);
+    tx.count_changes(view.oid, Changes::deleted(deleted));
     current(tx, view.oid)?.indexes.iter().try_for_each(|index| fill_gaps_of_index(tx, view.oid, *index))
 }
 

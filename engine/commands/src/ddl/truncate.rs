@@ -217,6 +217,7 @@ pub(crate) fn empty(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.replace_storage(table)?;
+    tx.count_truncate(table);
     for index in &relation.indexes {
         ddl.replace_storage(*index)?;
         // Nothing is in it, so nothing is missing for older snapshots; they see the table empty as well.

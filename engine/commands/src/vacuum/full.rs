@@ -46,7 +46,7 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
     }
     drop(scope);
     let moved = move_table(tx, relation.oid, None)?;
-    tx.facts.shared.counters.vacuumed((relation.database, relation.oid), moved.recently_dead);
+    tx.count_vacuum((relation.database, relation.oid), None, moved.recently_dead);
     if options.verbose {
         inform(
             tx,

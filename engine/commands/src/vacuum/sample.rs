@@ -74,7 +74,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
     if relation.class.relhassubclass {
         analyze_tree(&scope, &relation, &columns, options)?;
     }
-    tx.facts.shared.counters.analyzed((relation.database, relation.oid));
+    tx.count_analyze((relation.database, relation.oid), rows.table_rows);
     tx.txn().advance_command()
 }
 

@@ -6,6 +6,7 @@ use crate::exec::Exec;
 use crate::index_key::brin_bound;
 use crate::node::Node;
 use crate::table::TableReader;
+use crate::tally::ScanTally;
 use redoubt_access::{
     BTreeScan, Brin, BrinSummary, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Tid,
 };
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 pub(crate) struct BitmapScanState {
     id: NodeId,
+    tally: ScanTally,
     table: Option<TableReader>,
     bitmap: Option<Bitmap>,
     /// Places on the current page, the next one last.
@@ -32,6 +34,7 @@ impl BitmapScanState {
     pub(crate) fn new(id: NodeId) -> Self {
         BitmapScanState {
             id,
+            tally: ScanTally::default(),
             table: None,
             bitmap: None,
             places: Vec::new(),
@@ -96,6 +99,7 @@ impl BitmapScanState {
 /// Makes the bitmap of a node.
 fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
     let plan = x.plan;
+    let started = x.meter.as_ref().map(|meter| meter.start());
     let bitmap = match &plan.nodes[id.index()].kind {
         NodeKind::BitmapIndexScan(node) => {
             let mut bitmap = Bitmap::new(x.ctx.storage.work.sort_bytes);
@@ -110,7 +114,9 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
                     search_brin(x, node, *pages_per_range, &mut bitmap)?
                 }
             };
-            x.note_loop(id, found);
+            let mut tally = ScanTally::of(x, node.index.storage)?;
+            (tally.scans, tally.returned) = (1, found);
+            x.note_loop(id, found, started);
             return Ok(bitmap);
         }
         NodeKind::BitmapAnd(children) => {
@@ -135,7 +141,7 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
         _ => unreachable!("only bitmap nodes make bitmaps"),
     };
     // PostgreSQL counts no rows of these.
-    x.note_loop(id, 0);
+    x.note_loop(id, 0, started);
     Ok(bitmap)
 }
 
@@ -251,13 +257,15 @@ impl Node for BitmapScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::BitmapHeapScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if self.table.is_none() {
-            self.table = Some(TableReader::open(x, node.scan.range)?);
+            let reader = self.table.insert(TableReader::open(x, node.scan.range)?);
+            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
         }
         if self.bitmap.is_none() {
             self.bitmap = Some(make(x, node.bitmap)?);
         }
         loop {
             while self.next_on_page(x)? {
+                self.tally.fetched += 1;
                 x.ctx.check_for_interrupts()?;
                 if x.run(&node.recheck.program)? {
                     return Ok(true);

@@ -14,6 +14,7 @@ use crate::exec::Exec;
 use crate::index_key::{encode_column, hash_code, key_type};
 use crate::node::Node;
 use crate::table::TableReader;
+use crate::tally::ScanTally;
 use only::IndexOnly;
 use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, KeyRange, NearestSearch};
 use redoubt_error::PgResult;
@@ -26,6 +27,7 @@ use std::ops::Bound;
 
 pub(crate) struct IndexScanState {
     id: NodeId,
+    tally: ScanTally,
     table: Option<TableReader>,
     scan: Option<BTreeScan>,
     /// In place of a scan, in an index that is searched.
@@ -42,6 +44,7 @@ impl IndexScanState {
     pub(crate) fn new(id: NodeId) -> Self {
         IndexScanState {
             id,
+            tally: ScanTally::default(),
             table: None,
             scan: None,
             search: None,
@@ -57,7 +60,9 @@ impl IndexScanState {
         if self.table.is_none() {
             self.table = Some(TableReader::open(x, node.scan.range)?);
             self.only = IndexOnly::new(node);
+            self.tally = ScanTally::of(x, node.index.storage)?;
         }
+        self.tally.scans += 1;
         Ok(())
     }
 
@@ -68,6 +73,7 @@ impl IndexScanState {
             only.forget();
         }
         self.ranges = ranges(x, &node.index, &node.conditions)?;
+        self.tally.scans += self.ranges.len().saturating_sub(1) as u64;
         if node.backward {
             self.ranges.reverse();
         }
@@ -124,6 +130,7 @@ impl Node for IndexScanState {
                 continue;
             }
             let entry = scan.entry();
+            self.tally.returned += 1;
             let delivered = match &mut self.only {
                 Some(only) => {
                     only.entry_read(scan.leaf_read(), marks);
@@ -140,6 +147,7 @@ impl Node for IndexScanState {
                     scan.row_missing(heap)?;
                     continue;
                 };
+                self.tally.fetched += 1;
                 table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
             }
             // The entry may be another version's, and not every condition bounds the range.

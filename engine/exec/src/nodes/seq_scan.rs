@@ -4,12 +4,14 @@ use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampling;
 use crate::table::TableReader;
+use crate::tally::ScanTally;
 use redoubt_access::{Direction, HeapScan};
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct SeqScanState {
     id: NodeId,
+    tally: ScanTally,
     open: Option<(TableReader, HeapScan)>,
     /// TABLESAMPLE, once its arguments are known.
     sampling: Option<Sampling>,
@@ -17,7 +19,7 @@ pub(crate) struct SeqScanState {
 
 impl SeqScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        SeqScanState { id, open: None, sampling: None }
+        SeqScanState { id, tally: ScanTally::default(), open: None, sampling: None }
     }
 }
 
@@ -27,6 +29,8 @@ impl Node for SeqScanState {
         if self.open.is_none() {
             let reader = TableReader::open(x, node.scan.range)?;
             let scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
+            self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
+            self.tally.scans += 1;
             self.open = Some((reader, scan));
         }
         let (reader, scan) = self.open.as_mut().expect("just opened");
@@ -37,6 +41,7 @@ impl Node for SeqScanState {
         }
         while let Some((tid, tuple)) = scan.next(Direction::Forward)? {
             if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {
+                self.tally.returned += 1;
                 reader.deliver(&node.scan, tid, tuple, &mut x.frame)?;
                 return Ok(true);
             }
@@ -48,6 +53,7 @@ impl Node for SeqScanState {
         self.sampling = None;
         if let Some((_, scan)) = &mut self.open {
             scan.rewind();
+            self.tally.scans += 1;
         }
         Ok(())
     }

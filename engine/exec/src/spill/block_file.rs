@@ -5,6 +5,7 @@
 //! it. So merging needs no more disk than its input, and a holder needs one file however many
 //! streams it has.
 
+use redoubt_buffer::{Count, Wait};
 use super::work::{TempFile, Work};
 use redoubt_error::{PgError, PgResult};
 
@@ -21,7 +22,8 @@ pub(crate) struct BlockFile {
 
 impl BlockFile {
     pub(crate) fn new(work: &Work) -> PgResult<BlockFile> {
-        Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
+        Count::TempFiles.note(1);
+Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
     }
 
     /// Kibibytes of disk.
@@ -41,12 +43,14 @@ impl BlockFile {
                 self.blocks - 1
             }
         };
-        self.file.write(block.into(), bytes)?;
+        Count::TempWrittenBytes.note(bytes.len() as u64);
+Wait::BufFileWrite.during(|| self.file.write(block.into(), bytes))?;
         Ok(block)
     }
 
     fn read(&self, block: u32, bytes: &mut [u8]) -> PgResult<()> {
-        self.file.read(block.into(), bytes)
+        Count::TempReadBytes.note(bytes.len() as u64);
+Wait::BufFileRead.during(|| self.file.read(block.into(), bytes))
     }
 }
 

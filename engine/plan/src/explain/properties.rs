@@ -56,6 +56,7 @@ pub(super) struct Summary<'a> {
     pub planning_ms: Option<f64>,
     pub execution_ms: Option<f64>,
     pub analyzed: bool,
+    pub planning: Vec<(&'static str, Property)>,
     pub settings: &'a [(&'static str, String)],
 }
 
@@ -148,6 +149,9 @@ impl<'a> Explainer<'a> {
             properties: self.details(node, stats)?,
             children: Vec::new(),
         };
+        view.properties
+            .extend(stats.iter().filter(|_| self.options.buffers).flat_map(|stats| stats.usage.buffers()));
+        view.properties.extend(stats.iter().filter(|_| self.options.wal).flat_map(|stats| stats.usage.wal()));
         let kinds = children(&node.kind);
         let append = matches!(
             node.kind,

@@ -19,11 +19,15 @@ fn number(name: &str, value: f64, digits: usize) -> (&str, Value<'_>) {
     (name, Value::Bare(format!("{value:.digits$}")))
 }
 
-fn query<'a>(root: &'a View, summary: &Summary<'a>) -> Value<'a> {
+fn query<'a>(root: &'a View, summary: &'a Summary<'a>) -> Value<'a> {
     let mut fields = vec![("Plan", node(root))];
     if !summary.settings.is_empty() {
         let settings = summary.settings.iter().map(|(name, value)| (*name, Value::Text(value)));
         fields.push(("Settings", Value::Object(settings.collect())));
+    }
+    if !summary.planning.is_empty() {
+        let parts = summary.planning.iter().filter(|(_, property)| !matches!(property, Property::Line(_)));
+        fields.push(("Planning", Value::Object(parts.map(field).collect())));
     }
     fields.extend(summary.planning_ms.map(|ms| number("Planning Time", ms, 3)));
     if summary.analyzed {

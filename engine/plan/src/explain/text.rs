@@ -11,6 +11,9 @@ pub(super) fn write(root: &View, summary: &Summary<'_>) -> Vec<String> {
             summary.settings.iter().map(|(name, value)| format!("{name} = '{value}'")).collect();
         lines.push(format!("Settings: {}", settings.join(", ")));
     }
+    if let Some((_, Property::Line(line))) = summary.planning.last() {
+        lines.extend(["Planning:".into(), format!("  {line}")]);
+    }
     if let Some(ms) = summary.planning_ms {
         lines.push(format!("Planning Time: {ms:.3} ms"));
     }

@@ -234,9 +234,8 @@ impl Running<'_> {
         self.execution.row()
     }
 
-    /// Notes what it has done.
+    /// What follows sees what it has done.
     pub fn finish(self, machine: &mut Machine<'_>) {
-        machine.caller.tx.count_changes(self.execution.plan(), self.execution.processed());
         machine.forget_scope();
     }
 }

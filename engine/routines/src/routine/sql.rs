@@ -346,6 +346,5 @@ fn run_statement(
             break;
         }
     }
-    tx.count_changes(plan, execution.processed());
     Ok(())
 }

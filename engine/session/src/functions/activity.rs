@@ -1,12 +1,12 @@
 //! Sessions and locks as others see them: `pg_stat_activity`, `pg_locks`, and ending a session's work.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::activity::{Activity, Doing};
+use crate::activity::Activity;
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
-use redoubt_txn::{Backend, Interrupt, LockInfo, LockTag};
+use redoubt_txn::{Interrupt, LockInfo, LockTag};
 
 pub(super) const BUILTINS: Family = session_functions! {
     "pg_cancel_backend": cancel;
@@ -98,11 +98,10 @@ fn time(us: i64) -> Datum {
 }
 
 /// Whether the details of another's session may be seen.
-fn may_see(env: &Env<'_>, other: &Activity) -> PgResult<bool> {
+pub(crate) fn may_see(env: &Env<'_>, user: Oid) -> PgResult<bool> {
     const READ_ALL_STATS: Oid = 3375;
     let own = env.facts.user_oid();
-    Ok(env.catalog.has_privileges_of(own, other.user)?
-        || env.catalog.has_privileges_of(own, READ_ALL_STATS)?)
+    Ok(env.catalog.has_privileges_of(own, user)? || env.catalog.has_privileges_of(own, READ_ALL_STATS)?)
 }
 
 fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
@@ -119,12 +118,12 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         fields[1] = Datum::Int4(pid);
         fields[2] = Datum::Oid(seen.user);
         fields[3] = Datum::text(seen.application_name.as_str());
-        fields[17] = Datum::text("client backend");
-        if may_see(env, &seen)? {
+        fields[17] = Datum::text(if seen.automatic { "autovacuum worker" } else { "client backend" });
+        if may_see(env, seen.user)? {
             let backend = backends.iter().find(|backend| backend.pid() == pid);
             fields[4] = Datum::text(seen.doing.as_str());
             fields[5] = Datum::text(seen.query.as_str());
-            if let Some((kind, event)) = waits_for(backend.map(|backend| &**backend), seen.doing) {
+            if let Some((kind, event)) = seen.wait {
                 fields[6] = Datum::text(kind);
                 fields[7] = Datum::text(event);
             }
@@ -140,6 +139,9 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
                 fields[20] = Datum::text(encryption.cipher.as_str());
                 let bits = if encryption.cipher.contains("AES_128") { 128 } else { 256 };
                 fields[21] = Datum::Int4(bits);
+                if let Some([subject, issuer]) = &encryption.certificate {
+                    (fields[22], fields[24]) = (Datum::text(subject.as_str()), Datum::text(issuer.as_str()));
+                }
             }
             let short = |xid: redoubt_txn::Xid| Datum::Oid(xid.get() as u32);
             fields[15] = backend.and_then(|backend| backend.top_xid()).map_or(Datum::Null, short);
@@ -150,14 +152,6 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         rows.push(row(&desc, fields));
     }
     Ok(all_rows(rows))
-}
-
-/// What a session waits for: the kind and its name.
-fn waits_for(backend: Option<&Backend>, doing: Doing) -> Option<(&'static str, &'static str)> {
-    match backend.and_then(Backend::waits_for) {
-        Some(tag) => Some(("Lock", tag.type_name())),
-        None => (doing != Doing::Active).then_some(("Client", "ClientRead")),
-    }
 }
 
 const ACTIVITY_COLUMNS: [(&str, Oid); 30] = [
@@ -220,7 +214,7 @@ fn backend_user(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
 fn backend_query(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::text(match numbered(env, args)? {
         None => "<backend information not available>".to_string(),
-        Some((_, seen)) if !may_see(env, &seen)? => "<insufficient privilege>".to_string(),
+        Some((_, seen)) if !may_see(env, seen.user)? => "<insufficient privilege>".to_string(),
         Some((_, seen)) => seen.query,
     }))
 }
@@ -244,7 +238,7 @@ fn private(
     field: impl FnOnce(i32, &Activity) -> Option<Datum>,
 ) -> PgResult<Datum> {
     let Some((pid, seen)) = numbered(env, args)? else { return Ok(Datum::Null) };
-    let shown = if may_see(env, &seen)? { field(pid, &seen) } else { None };
+    let shown = if may_see(env, seen.user)? { field(pid, &seen) } else { None };
     Ok(shown.unwrap_or(Datum::Null))
 }
 
@@ -257,17 +251,12 @@ fn backend_client_port(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResu
     private(env, args, |_, seen| Some(Datum::Int4(seen.client_address.map_or(-1, |(_, port)| port.into()))))
 }
 
-fn wait_of(env: &Env<'_>, pid: i32, seen: &Activity) -> Option<(&'static str, &'static str)> {
-    let backends = env.facts.shared.engine.txns().backends();
-    waits_for(backends.iter().find(|backend| backend.pid() == pid).map(|backend| &**backend), seen.doing)
-}
-
 fn backend_wait_type(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    private(env, args, |pid, seen| wait_of(env, pid, seen).map(|(kind, _)| Datum::text(kind)))
+    private(env, args, |_, seen| seen.wait.map(|(kind, _)| Datum::text(kind)))
 }
 
 fn backend_wait(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    private(env, args, |pid, seen| wait_of(env, pid, seen).map(|(_, event)| Datum::text(event)))
+    private(env, args, |_, seen| seen.wait.map(|(_, event)| Datum::text(event)))
 }
 
 fn database_sessions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {

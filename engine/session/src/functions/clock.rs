@@ -86,7 +86,7 @@ fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     if seconds > 0.0 {
         let until = Instant::now() + Duration::from_secs_f64(seconds.min(MAX_SECONDS));
         let interrupts = env.facts.backend.interrupts();
-        redoubt_buffer::blocking(|| {
+        redoubt_buffer::Wait::PgSleep.blocking(|| {
             while Instant::now() < until {
                 env.facts.backend.check_for_interrupts()?;
                 interrupts.wait(Some(until), || false);

@@ -1,11 +1,14 @@
-//! The cumulative statistics system's functions. Rows changed per table are counted (`vacuum/counters.rs`);
-//! the rest answers as PostgreSQL's do with `track_counts = off`: counters are 0, times are missing, what other
-//! parts of the server would list (replication, progress of commands) is empty.
+//! The cumulative statistics system's functions. What cannot happen here (checkpoints, writes of pages) is 0; what is not
+//! counted is NULL.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use redoubt_error::PgResult;
+use crate::session::Session;
+use redoubt_buffer::{Count, Reads, RelKey};
+use redoubt_catalog::rows::PgClass;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Changes;
 use redoubt_functions::numeric::Numeric;
-use redoubt_functions::{CallContext, Datum, Rows, types};
+use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::statistics::counters::Counted;
 
@@ -15,55 +18,81 @@ macro_rules! answers {
     };
 }
 
+pub(super) const COUNTERS: Family = session_functions! {
+    "pg_stat_get_numscans": |env, _, args| read(env, args, &[Count::Scans]);
+    "pg_stat_get_tuples_returned": |env, _, args| read(env, args, &[Count::Returned]);
+    "pg_stat_get_tuples_fetched": |env, _, args| read(env, args, &[Count::Fetched]);
+    "pg_stat_get_blocks_hit": |env, _, args| read(env, args, &[Count::BlocksHit]);
+    "pg_stat_get_blocks_fetched": |env, _, args| read(env, args, &[Count::BlocksHit, Count::BlocksRead]);
+    "pg_stat_get_tuples_inserted": |env, _, args| Ok(number(counted(env, args)?.total.inserted));
+    "pg_stat_get_xact_tuples_inserted": |env, _, args| Ok(number(pending(env, args)?.inserted));
+    "pg_stat_get_tuples_updated": |env, _, args| Ok(number(counted(env, args)?.total.updated));
+    "pg_stat_get_xact_tuples_updated": |env, _, args| Ok(number(pending(env, args)?.updated));
+    "pg_stat_get_tuples_hot_updated": |env, _, args| Ok(number(counted(env, args)?.total.hot_updated));
+    "pg_stat_get_xact_tuples_hot_updated": |env, _, args| Ok(number(pending(env, args)?.hot_updated));
+    "pg_stat_get_tuples_deleted": |env, _, args| Ok(number(counted(env, args)?.total.deleted));
+    "pg_stat_get_xact_tuples_deleted": |env, _, args| Ok(number(pending(env, args)?.deleted));
+    "pg_stat_get_live_tuples": |env, _, args| Ok(Datum::Int8(counted(env, args)?.live.max(0)));
+    "pg_stat_get_dead_tuples": |env, _, args| Ok(number(counted(env, args)?.dead));
+    "pg_stat_get_mod_since_analyze": |env, _, args| Ok(number(counted(env, args)?.changed_since_analyze));
+    "pg_stat_get_ins_since_vacuum": |env, _, args| Ok(number(counted(env, args)?.inserted_since_vacuum));
+    "pg_stat_get_vacuum_count": |env, _, args| Ok(number(counted(env, args)?.vacuums[0].count));
+    "pg_stat_get_last_vacuum_time": |env, _, args| Ok(time(counted(env, args)?.vacuums[0].last_us));
+    "pg_stat_get_autovacuum_count": |env, _, args| Ok(number(counted(env, args)?.vacuums[1].count));
+    "pg_stat_get_last_autovacuum_time": |env, _, args| Ok(time(counted(env, args)?.vacuums[1].last_us));
+    "pg_stat_get_analyze_count": |env, _, args| Ok(number(counted(env, args)?.analyzes[0].count));
+    "pg_stat_get_last_analyze_time": |env, _, args| Ok(time(counted(env, args)?.analyzes[0].last_us));
+    "pg_stat_get_autoanalyze_count": |env, _, args| Ok(number(counted(env, args)?.analyzes[1].count));
+    "pg_stat_get_last_autoanalyze_time": |env, _, args| Ok(time(counted(env, args)?.analyzes[1].last_us));
+    "pg_stat_get_db_xact_commit": |env, _, args| of_database(env, args, &[Count::Commits]).map(number);
+    "pg_stat_get_db_xact_rollback": |env, _, args| of_database(env, args, &[Count::Rollbacks]).map(number);
+    "pg_stat_get_db_blocks_hit": |env, _, args| of_database(env, args, &[Count::BlocksHit]).map(number);
+    "pg_stat_get_db_blocks_fetched": |env, _, args| of_database(env, args, &[Count::BlocksHit, Count::BlocksRead]).map(number);
+    "pg_stat_get_db_tuples_returned": |env, _, args| of_database(env, args, &[Count::Returned]).map(number);
+    "pg_stat_get_db_tuples_fetched": |env, _, args| of_database(env, args, &[Count::Fetched]).map(number);
+    "pg_stat_get_db_tuples_inserted": |env, _, args| of_database(env, args, &[Count::Inserted]).map(number);
+    "pg_stat_get_db_tuples_updated": |env, _, args| of_database(env, args, &[Count::Updated]).map(number);
+    "pg_stat_get_db_tuples_deleted": |env, _, args| of_database(env, args, &[Count::Deleted]).map(number);
+    "pg_stat_get_db_temp_files": |env, _, args| of_database(env, args, &[Count::TempFiles]).map(number);
+    "pg_stat_get_db_temp_bytes": |env, _, args| of_database(env, args, &[Count::TempWrittenBytes]).map(number);
+    "pg_stat_get_db_deadlocks": |env, _, args| of_database(env, args, &[Count::Deadlocks]).map(number);
+    "pg_stat_get_db_sessions": |env, _, args| of_database(env, args, &[Count::Sessions]).map(number);
+    "pg_stat_get_db_sessions_abandoned": |env, _, args| of_database(env, args, &[Count::SessionsAbandoned]).map(number);
+    "pg_stat_get_db_sessions_fatal": |env, _, args| of_database(env, args, &[Count::SessionsFatal]).map(number);
+    "pg_stat_get_db_sessions_killed": |env, _, args| of_database(env, args, &[Count::SessionsKilled]).map(number);
+    "pg_stat_get_db_session_time": |env, _, args| of_database(env, args, &[Count::SessionUs]).map(milliseconds);
+    "pg_stat_get_db_active_time": |env, _, args| of_database(env, args, &[Count::ActiveUs]).map(milliseconds);
+    "pg_stat_get_db_idle_in_transaction_time": |env, _, args| of_database(env, args, &[Count::IdleInTransactionUs]).map(milliseconds);
+    "pg_stat_get_db_stat_reset_time": database_reset_time;
+    "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::of(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
+    "pg_stat_get_bgwriter_stat_reset_time": buffers_reset_time;
+    "pg_stat_get_wal": wal;
+    "pg_stat_reset": reset_database;
+    "pg_stat_reset_shared": reset_shared;
+    "pg_stat_reset_single_table_counters": |env, _, args| reset_relation(env, args[0].as_oid()?).map(|()| Datum::Void);
+};
+
 #[rustfmt::skip]
 pub(super) const BUILTINS: Family = answers! {
     zero:
-        "pg_stat_get_numscans", "pg_stat_get_tuples_returned", "pg_stat_get_tuples_fetched",
-        "pg_stat_get_tuples_hot_updated", "pg_stat_get_live_tuples", "pg_stat_get_blocks_fetched",
-        "pg_stat_get_blocks_hit", "pg_stat_get_vacuum_count", "pg_stat_get_autovacuum_count",
-        "pg_stat_get_analyze_count", "pg_stat_get_autoanalyze_count", "pg_stat_get_db_xact_commit",
-        "pg_stat_get_db_xact_rollback", "pg_stat_get_db_blocks_fetched", "pg_stat_get_db_blocks_hit",
-        "pg_stat_get_db_tuples_returned", "pg_stat_get_db_tuples_fetched",
-        "pg_stat_get_db_tuples_inserted", "pg_stat_get_db_tuples_updated",
-        "pg_stat_get_db_tuples_deleted", "pg_stat_get_db_conflict_all",
-        "pg_stat_get_db_conflict_tablespace", "pg_stat_get_db_conflict_lock",
-        "pg_stat_get_db_conflict_snapshot", "pg_stat_get_db_conflict_bufferpin",
-        "pg_stat_get_db_conflict_startup_deadlock", "pg_stat_get_db_temp_files",
-        "pg_stat_get_db_temp_bytes", "pg_stat_get_db_deadlocks", "pg_stat_get_db_sessions",
-        "pg_stat_get_db_sessions_abandoned", "pg_stat_get_db_sessions_fatal",
-        "pg_stat_get_db_sessions_killed", "pg_stat_get_bgwriter_timed_checkpoints",
+        "pg_stat_get_db_conflict_tablespace", "pg_stat_get_db_conflict_bufferpin",
+        "pg_stat_get_db_conflict_startup_deadlock", "pg_stat_get_bgwriter_timed_checkpoints",
         "pg_stat_get_bgwriter_requested_checkpoints", "pg_stat_get_bgwriter_buf_written_checkpoints",
         "pg_stat_get_bgwriter_buf_written_clean", "pg_stat_get_bgwriter_maxwritten_clean",
-        "pg_stat_get_buf_written_backend", "pg_stat_get_buf_fsync_backend", "pg_stat_get_buf_alloc",
-        "pg_stat_get_xact_numscans", "pg_stat_get_xact_tuples_returned",
-        "pg_stat_get_xact_tuples_fetched", "pg_stat_get_xact_tuples_inserted",
-        "pg_stat_get_xact_tuples_updated", "pg_stat_get_xact_tuples_deleted",
-        "pg_stat_get_xact_tuples_hot_updated", "pg_stat_get_xact_blocks_fetched",
-        "pg_stat_get_xact_blocks_hit";
+        "pg_stat_get_buf_written_backend", "pg_stat_get_buf_fsync_backend";
+    conflicts:
+        "pg_stat_get_db_conflict_all", "pg_stat_get_db_conflict_lock", "pg_stat_get_db_conflict_snapshot";
     zero_float:
-        "pg_stat_get_db_blk_read_time", "pg_stat_get_db_blk_write_time", "pg_stat_get_db_session_time",
-        "pg_stat_get_db_active_time", "pg_stat_get_db_idle_in_transaction_time",
-        "pg_stat_get_checkpoint_write_time", "pg_stat_get_checkpoint_sync_time";
+        "pg_stat_get_db_blk_read_time", "pg_stat_get_db_blk_write_time", "pg_stat_get_checkpoint_write_time",
+        "pg_stat_get_checkpoint_sync_time";
     null:
-        "pg_stat_get_last_vacuum_time", "pg_stat_get_last_autovacuum_time",
-        "pg_stat_get_last_analyze_time", "pg_stat_get_last_autoanalyze_time",
-        "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure",
-        "pg_stat_get_db_stat_reset_time", "pg_stat_get_bgwriter_stat_reset_time",
-        "pg_stat_get_function_calls", "pg_stat_get_function_total_time",
-        "pg_stat_get_function_self_time", "pg_stat_get_xact_function_calls",
+        "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure", "pg_stat_get_function_calls",
+        "pg_stat_get_function_total_time", "pg_stat_get_function_self_time", "pg_stat_get_xact_function_calls",
         "pg_stat_get_xact_function_total_time", "pg_stat_get_xact_function_self_time",
-        "pg_stat_get_snapshot_timestamp";
+        "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_numscans", "pg_stat_get_xact_tuples_returned",
+        "pg_stat_get_xact_tuples_fetched", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
     nothing:
-        "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset", "pg_stat_reset_shared",
-        "pg_stat_reset_single_table_counters", "pg_stat_reset_single_function_counters",
-        "pg_stat_reset_slru";
-    inserted: "pg_stat_get_tuples_inserted";
-    updated: "pg_stat_get_tuples_updated";
-    deleted: "pg_stat_get_tuples_deleted";
-    dead: "pg_stat_get_dead_tuples";
-    changed_since_analyze: "pg_stat_get_mod_since_analyze";
-    inserted_since_vacuum: "pg_stat_get_ins_since_vacuum";
-    wal: "pg_stat_get_wal";
+        "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset_single_function_counters", "pg_stat_reset_slru";
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
@@ -78,34 +107,101 @@ pub(super) const SETS: SetFamily = session_sets! {
 type Env<'a> = StatementEnv<'a>;
 type Context<'a> = CallContext<'a>;
 
-/// What is counted of a table.
-fn counted(env: &Env<'_>, args: &[Datum], field: impl FnOnce(Counted) -> u64) -> PgResult<Datum> {
-    let table = (env.facts.database, args[0].as_oid()?);
-    Ok(Datum::Int8(field(env.facts.shared.counters.of(table)) as i64))
+fn number(count: u64) -> Datum {
+    Datum::Int8(count.cast_signed())
 }
 
-fn inserted(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    counted(env, args, |counted| counted.total.inserted)
+fn milliseconds(time_us: u64) -> Datum {
+    Datum::Float8(time_us as f64 / 1000.0)
 }
 
-fn updated(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    counted(env, args, |counted| counted.total.updated)
+fn time(at_us: Option<i64>) -> Datum {
+    at_us.map_or(Datum::Null, Datum::TimestampTz)
 }
 
-fn deleted(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    counted(env, args, |counted| counted.total.deleted)
+/// How a table has changed.
+fn counted(env: &Env<'_>, args: &[Datum]) -> PgResult<Counted> {
+    let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
+    Ok(table.map(|table| env.facts.shared.counters.of((table.database, table.oid))).unwrap_or_default())
 }
 
-fn dead(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    counted(env, args, |counted| counted.dead)
+fn pending(env: &Env<'_>, args: &[Datum]) -> PgResult<Changes> {
+    Ok(env.tx.state.ledger.borrow().of(args[0].as_oid()?))
 }
 
-fn changed_since_analyze(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    counted(env, args, |counted| counted.changed_since_analyze)
+/// Storage that nobody has opened has not been read.
+fn with_reads<T>(env: &Env<'_>, relation: Oid, look: impl FnOnce(&Reads) -> T) -> PgResult<Option<T>> {
+    let relation = env.catalog.relation_by_oid(relation)?.filter(|relation| relation.has_storage());
+    let storage =
+        relation.and_then(|relation| env.facts.shared.engine.space().opened(RelKey::main(relation.node)));
+    Ok(storage.map(|storage| look(&storage.reads)))
 }
 
-fn inserted_since_vacuum(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    counted(env, args, |counted| counted.inserted_since_vacuum)
+fn read(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<Datum> {
+    let sum =
+        with_reads(env, args[0].as_oid()?, |reads| counts.iter().map(|count| reads.total(*count)).sum())?;
+    Ok(number(sum.unwrap_or(0)))
+}
+
+fn of_database(env: &Env<'_>, args: &[Datum], counts: &[Count]) -> PgResult<u64> {
+    let totals = Session::of(env.tx).instance.totals();
+    Ok(totals
+        .databases
+        .get(&args[0].as_oid()?)
+        .map_or(0, |total| counts.iter().map(|count| total.used[*count]).sum()))
+}
+
+fn database_reset_time(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(time(
+        Session::of(env.tx)
+            .instance
+            .totals()
+            .databases
+            .get(&args[0].as_oid()?)
+            .and_then(|total| total.reset_us),
+    ))
+}
+
+fn buffers_reset_time(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    let instance = &Session::of(env.tx).instance;
+    Ok(Datum::TimestampTz(instance.totals().buffers.reset_us.unwrap_or(instance.started_us())))
+}
+
+/// A writer has none; a reader does not count them.
+fn conflicts(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    Ok(if Session::of(env.tx).in_recovery() { Datum::Null } else { number(0) })
+}
+
+fn reset_relation(env: &Env<'_>, relation: Oid) -> PgResult<()> {
+    env.facts.shared.counters.forget((env.facts.database, relation));
+    with_reads(env, relation, |reads| reads.copy_from(&Reads::default())).map(drop)
+}
+
+fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    for class in env.catalog.scan::<PgClass>()?.iter().filter(|class| !class.relisshared) {
+        reset_relation(env, class.oid)?;
+    }
+    Session::of(env.tx).instance.totals().databases.entry(env.facts.database).or_default().reset();
+    Ok(Datum::Void)
+}
+
+fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let instance = &Session::of(env.tx).instance;
+    match args[0].as_str()? {
+        "wal" => instance.totals().wal.reset(),
+        "bgwriter" => instance.totals().buffers.reset(),
+        "archiver" if instance.archiving.get().is_some() => {
+            return Err(PgError::unsupported("resetting the archiver's statistics"));
+        }
+        "archiver" | "recovery_prefetch" => {}
+        other => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("unrecognized reset target: \"{other}\""),
+            ));
+        }
+    }
+    Ok(Datum::Void)
 }
 
 fn zero(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
@@ -120,7 +216,7 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Null)
 }
 
-/// There are no counters to reset.
+/// Counters are always current, and there are none of functions or SLRU caches.
 fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }
@@ -129,7 +225,7 @@ fn none(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(std::iter::empty()))
 }
 
-fn wal(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+fn wal(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let desc = columns(&[
         ("wal_records", types::INT8),
         ("wal_fpi", types::INT8),
@@ -141,18 +237,13 @@ fn wal(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
         ("wal_sync_time", types::FLOAT8),
         ("stats_reset", types::TIMESTAMPTZ),
     ]);
-    let zero = Datum::Int8(0);
-    let fields = vec![
-        zero.clone(),
-        zero.clone(),
-        Datum::numeric(Numeric::zero()),
-        zero.clone(),
-        zero.clone(),
-        zero,
-        Datum::Float8(0.0),
-        Datum::Float8(0.0),
-        Datum::Null,
-    ];
+    let instance = &Session::of(env.tx).instance;
+    let total = instance.totals().wal;
+    let bytes = Datum::numeric(Numeric::from(total.used[Count::RedoBytes].cast_signed()));
+    let mut fields = vec![number(total.used[Count::RedoRecords]), number(0), bytes];
+    // Storage nodes write and flush the log.
+    fields.extend([number(0), number(0), number(0), milliseconds(0), milliseconds(0)]);
+    fields.push(Datum::TimestampTz(total.reset_us.unwrap_or(instance.started_us())));
     Ok(row(&desc, fields))
 }
 

@@ -320,6 +320,7 @@ parameters! {
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";
     ScrubDays "redoubt.scrub_days" Kind::Int(0, 3650, Unit::None), "7", Postmaster, [], "Redoubt", "Days within which storage nodes read and check every page image; 0 is never.";
+    SessionHistorySamples "redoubt.session_history_samples" Kind::Int(0, 10_000_000, Unit::None), "100000", Sighup, [], "Redoubt", "Samples of active sessions that are kept; 0 takes none.";
     Shards "redoubt.shards" Kind::Int(0, 64, Unit::None), "0", Postmaster, [], "Redoubt", "Threads of a storage node, each with a log of its own; 0 is one for each core that the node has.";
     StatementMemory "redoubt.statement_memory" Kind::Int(1024, MAX_INT, Unit::KB), "1048576", Superuser, [], "Resource Usage / Memory", "Memory of a session's statements for what cannot be written to temporary files.";
     SwitchoverWait "redoubt.switchover_wait_ms" Kind::Int(0, 600_000, Unit::Ms), "250", Sighup, [], "Redoubt", "How long a writer that steps down waits for running transactions.";

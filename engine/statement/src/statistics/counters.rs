@@ -2,22 +2,12 @@
 //! alone, as PostgreSQL's are: after a restart they begin at nothing.
 
 use parking_lot::Mutex;
+use redoubt_exec::Changes;
 use redoubt_functions::Oid;
 use rustc_hash::FxHashMap;
 
 /// A table: `pg_database.oid` and `pg_class.oid`.
 pub type TableKey = (Oid, Oid);
-
-/// Rows changed by a statement.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Changes {
-    /// Rows inserted.
-    pub inserted: u64,
-    /// Rows updated.
-    pub updated: u64,
-    /// Rows deleted.
-    pub deleted: u64,
-}
 
 /// What is known of one table.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,6 +20,27 @@ pub struct Counted {
     pub inserted_since_vacuum: u64,
     /// Rows changed since the last analyze.
     pub changed_since_analyze: u64,
+    /// Rows, as of the last vacuum or analyze and the commits since.
+    pub live: i64,
+    /// Vacuums that were asked for, and automatic ones.
+    pub vacuums: [Runs; 2],
+    /// The same of analyzes.
+    pub analyzes: [Runs; 2],
+}
+
+/// How often something was done.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Runs {
+    /// Times.
+    pub count: u64,
+    /// When last, if ever.
+    pub last_us: Option<i64>,
+}
+
+impl Runs {
+    pub(super) fn one_more(&mut self) {
+        *self = Runs { count: self.count + 1, last_us: Some(redoubt_functions::timestamp::now_us()) };
+    }
 }
 
 /// Tables spread over locks, so that sessions that end transactions do not meet.
@@ -43,33 +54,8 @@ pub struct TableCounters {
 }
 
 impl TableCounters {
-    fn change(&self, table: TableKey, change: impl FnOnce(&mut Counted)) {
+    pub(super) fn change(&self, table: TableKey, change: impl FnOnce(&mut Counted)) {
         change(self.shards[table.1 as usize % SHARDS].lock().entry(table).or_default());
-    }
-
-    /// A statement has changed rows. What a transaction that fails has inserted is dead as well, and counted
-    /// as such by the next vacuum only.
-    pub fn changed(&self, table: TableKey, changes: Changes) {
-        self.change(table, |counted| {
-            counted.total.inserted += changes.inserted;
-            counted.total.updated += changes.updated;
-            counted.total.deleted += changes.deleted;
-            counted.dead += changes.updated + changes.deleted;
-            counted.inserted_since_vacuum += changes.inserted;
-            counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
-        });
-    }
-
-    /// The table was vacuumed; so many dead rows had to be left.
-    pub fn vacuumed(&self, table: TableKey, dead: u64) {
-        self.change(table, |counted| {
-            (counted.dead, counted.inserted_since_vacuum) = (dead, 0);
-        });
-    }
-
-    /// The table was analyzed.
-    pub fn analyzed(&self, table: TableKey) {
-        self.change(table, |counted| counted.changed_since_analyze = 0);
     }
 
     /// What is known of a table.

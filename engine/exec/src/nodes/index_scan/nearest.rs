@@ -32,10 +32,12 @@ impl IndexScanState {
         let (search, table) =
             self.nearest.as_mut().zip(self.table.as_ref()).expect("both are made at the start");
         while let Some(root) = search.next_tid()? {
+            self.tally.returned += 1;
             x.ctx.check_for_interrupts()?;
             if let Some(tid) =
                 table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?
             {
+                self.tally.fetched += 1;
                 table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
                 return Ok(true);
             }

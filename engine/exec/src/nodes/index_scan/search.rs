@@ -60,9 +60,11 @@ impl IndexScanState {
         let Some(search) = &mut self.search else { return Ok(false) };
         let table = self.table.as_ref().expect("opened at the start");
         while let Some(root) = search.next_tid()? {
+            self.tally.returned += 1;
             x.ctx.check_for_interrupts()?;
             let found = table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?;
             let Some(tid) = found else { continue };
+            self.tally.fetched += 1;
             table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
             if x.run(&node.recheck.program)? {
                 return Ok(true);

@@ -6,6 +6,7 @@ use crate::exec::Exec;
 use crate::recheck::Candidate;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
+use crate::tally::Changes;
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
@@ -60,6 +61,7 @@ impl ModifyTableState {
                 let heap = target.table.table.heap.clone();
                 let result = heap.move_away(x.ctx.storage.txn, tid, LockWait::Block)?;
                 if result == TmResult::Ok {
+                    x.count_changes(&heap, Changes::deleted(1));
                     row_changed(x, node, Change::MovedAway)?;
                     self.moved = true;
                     return Ok(true);
@@ -86,6 +88,7 @@ impl ModifyTableState {
             let heap = target.table.table.heap.clone();
             let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
+                x.count_changes(&heap, Changes::update(updated.hot));
                 if !updated.hot {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
                 }
@@ -131,6 +134,7 @@ impl ModifyTableState {
             let heap = target.table.table.heap.clone();
             let result = heap.delete(x.ctx.storage.txn, tid, LockWait::Block)?;
             if result == TmResult::Ok {
+                x.count_changes(&heap, Changes::deleted(1));
                 if node.returning || node.has_triggers() || !node.rules.referenced_by.is_empty() {
                     self.fetch_old(x, node, target, tid)?;
                 }

@@ -10,6 +10,7 @@ use crate::context::OpenIndex;
 use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
 use crate::table::{deform_into, system_column};
+use crate::tally::Changes;
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
@@ -51,7 +52,10 @@ pub(super) fn insert<'a>(
                 insert::inserted(x, node, target, tid)?;
                 return Ok(true);
             }
-            Some(index_entries::Refused) => target.table.table.heap.retract(x.ctx.storage.txn, tid)?,
+            Some(index_entries::Refused) => {
+                x.count_changes(&target.table.table.heap, Changes::deleted(1));
+                target.table.table.heap.retract(x.ctx.storage.txn, tid)?;
+            }
         }
     }
 }
@@ -219,6 +223,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
         TmResult::SelfModified { .. } => return Err(twice()),
         other => return Err(PgError::internal(format!("a locked row could not be updated: {other:?}"))),
     }
+    x.count_changes(&heap, Changes::update(updated.hot));
     if !updated.hot {
         index_entries::insert_all(x, node, target, updated.tid, None)?;
     }

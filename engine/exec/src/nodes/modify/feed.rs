@@ -12,6 +12,7 @@ use crate::interpret::is_true;
 use crate::node::PlanState;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
+use crate::tally::Changes;
 use redoubt_access::{Tid, TupleRef, form_tuple};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
@@ -187,6 +188,7 @@ impl Batch {
         self.tids.clear();
         let rows = &mut self.tuples[..self.rows];
         heap.multi_insert(x.ctx.storage.txn, rows, target.insert_options(), &mut self.tids)?;
+        x.count_changes(&heap, Changes::inserted(self.rows as u64));
         for row in 0..self.rows {
             for (at, index) in node.indexes.iter().enumerate() {
                 let made = &self.keys[row * node.indexes.len() + at];

@@ -3,6 +3,7 @@
 use super::{Target, conflict, deliver_system, index_entries};
 use crate::exec::Exec;
 use crate::referential::{Change, row_changed};
+use crate::tally::Changes;
 use redoubt_access::{Tid, form_tuple};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::PgResult;
@@ -31,6 +32,7 @@ pub(super) fn store(x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target) -
     let desc = &target.table.desc;
     let first = node.new_row.index();
     form_tuple(desc, &x.frame[first..first + desc.len()], &mut target.tuple)?;
+    x.count_changes(&target.table.table.heap, Changes::inserted(1));
     let options = target.insert_options();
     target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple, options)
 }

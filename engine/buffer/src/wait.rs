@@ -1,0 +1,100 @@
+//! Wait events. Those for locks are not here: the lock manager knows who waits.
+
+use parking_lot::Mutex;
+use std::cell::RefCell;
+use std::sync::Arc;
+
+/// What a session can wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// A write quorum, for a commit.
+    QuorumCommit,
+    /// A page from a storage node.
+    PageFetch,
+    /// A page from the file cache.
+    DataFileRead,
+    /// A page that somebody else fetches.
+    BufferIo,
+    /// Room in the log.
+    WalWrite,
+    /// Reading a temporary file.
+    BufFileRead,
+    /// Writing one.
+    BufFileWrite,
+    /// Another instance of the cluster.
+    SyncRep,
+    /// `pg_sleep`.
+    PgSleep,
+    /// Bytes from the client.
+    ClientRead,
+    /// The client, to take its answers.
+    ClientWrite,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Option<WaitSign>> = const { RefCell::new(None) };
+}
+
+impl Wait {
+    /// `wait_event_type` and `wait_event`.
+    pub fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Wait::QuorumCommit => ("IO", "QuorumCommit"),
+            Wait::PageFetch => ("IO", "PageFetch"),
+            Wait::DataFileRead => ("IO", "DataFileRead"),
+            Wait::BufferIo => ("IPC", "BufferIO"),
+            Wait::WalWrite => ("IO", "WALWrite"),
+            Wait::BufFileRead => ("IO", "BufFileRead"),
+            Wait::BufFileWrite => ("IO", "BufFileWrite"),
+            Wait::SyncRep => ("IPC", "SyncRep"),
+            Wait::PgSleep => ("Timeout", "PgSleep"),
+            Wait::ClientRead => ("Client", "ClientRead"),
+            Wait::ClientWrite => ("Client", "ClientWrite"),
+        }
+    }
+
+    /// Shows this event for the session that the thread works for, if any, while `wait` runs.
+    pub fn during<R>(self, wait: impl FnOnce() -> R) -> R {
+        let sign = CURRENT.with_borrow(Clone::clone);
+        let _shown = sign.as_ref().map(|sign| sign.show(self));
+        wait()
+    }
+
+    /// The same around [`blocking`](crate::blocking).
+    pub fn blocking<R>(self, wait: impl FnOnce() -> R) -> R {
+        self.during(|| crate::blocking(wait))
+    }
+}
+
+/// Where one session shows what it waits for.
+#[derive(Clone, Default)]
+pub struct WaitSign(Arc<Mutex<Option<Wait>>>);
+
+struct Shown<'a>(&'a WaitSign, Option<Wait>);
+
+impl WaitSign {
+    /// What it shows now.
+    pub fn get(&self) -> Option<Wait> {
+        *self.0.lock()
+    }
+
+    /// Shows an event until the result is dropped.
+    #[must_use]
+    pub fn show(&self, wait: Wait) -> impl Sized {
+        Shown(self, self.0.lock().replace(wait))
+    }
+
+    /// The waits of this thread are shown here while `run` runs.
+    pub fn attend<T>(&self, run: impl FnOnce() -> T) -> T {
+        let outer = CURRENT.replace(Some(self.clone()));
+        let result = run();
+        CURRENT.set(outer);
+        result
+    }
+}
+
+impl Drop for Shown<'_> {
+    fn drop(&mut self) {
+        *self.0.0.lock() = self.1;
+    }
+}

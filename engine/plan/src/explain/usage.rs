@@ -1,0 +1,63 @@
+//! The options BUFFERS and WAL.
+
+use super::properties::Property;
+
+/// Blocks and redo of a node with all below it, or of planning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NodeUsage {
+    /// Blocks found in the pool.
+    pub hit: u64,
+    /// Blocks fetched.
+    pub read: u64,
+    /// Blocks read from temporary files.
+    pub temp_read: u64,
+    /// Blocks written to them.
+    pub temp_written: u64,
+    /// Redo records.
+    pub wal_records: u64,
+    /// Their bytes.
+    pub wal_bytes: u64,
+}
+
+impl NodeUsage {
+    /// The pool never writes a page, and temporary tables are in it too: nothing is dirtied, written or local.
+    pub(super) fn buffers(&self) -> Vec<(&'static str, Property)> {
+        let shared = phrase("shared", [("hit", self.hit), ("read", self.read)]);
+        let temp = phrase("temp", [("read", self.temp_read), ("written", self.temp_written)]);
+        let line = shared.into_iter().chain(temp).reduce(|shared, temp| format!("{shared}, {temp}"));
+        let parts = [
+            ("Shared Hit Blocks", self.hit),
+            ("Shared Read Blocks", self.read),
+            ("Shared Dirtied Blocks", 0),
+            ("Shared Written Blocks", 0),
+            ("Local Hit Blocks", 0),
+            ("Local Read Blocks", 0),
+            ("Local Dirtied Blocks", 0),
+            ("Local Written Blocks", 0),
+            ("Temp Read Blocks", self.temp_read),
+            ("Temp Written Blocks", self.temp_written),
+        ];
+        properties(line.map(|line| format!("Buffers: {line}")), &parts)
+    }
+
+    /// The log needs no full page images.
+    pub(super) fn wal(&self) -> Vec<(&'static str, Property)> {
+        let line = phrase("WAL:", [("records", self.wal_records), ("bytes", self.wal_bytes)]);
+        properties(line, &[("WAL Records", self.wal_records), ("WAL FPI", 0), ("WAL Bytes", self.wal_bytes)])
+    }
+}
+
+/// The text format leaves out what is zero.
+fn phrase(head: &str, counts: [(&str, u64); 2]) -> Option<String> {
+    let words: String = counts
+        .iter()
+        .filter(|(_, count)| *count > 0)
+        .map(|(name, count)| format!(" {name}={count}"))
+        .collect();
+    (!words.is_empty()).then(|| format!("{head}{words}"))
+}
+
+fn properties(line: Option<String>, parts: &[(&'static str, u64)]) -> Vec<(&'static str, Property)> {
+    let parts = parts.iter().map(|(name, count)| (*name, Property::Part(*count)));
+    parts.chain(line.map(|line| ("", Property::Line(line)))).collect()
+}

@@ -1,0 +1,66 @@
+//! What sessions do and have done. Each counts for itself; whoever asks adds it up.
+
+use super::Instance;
+use crate::Lifeline;
+use crate::activity::{Activity, SharedActivity};
+use parking_lot::MutexGuard;
+use redoubt_buffer::Usage;
+use redoubt_functions::Oid;
+use rustc_hash::FxHashMap;
+
+/// Counters that can be reset together.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Total {
+    pub used: Usage,
+    pub reset_us: Option<i64>,
+}
+
+#[derive(Default)]
+pub(crate) struct Totals {
+    pub databases: FxHashMap<Oid, Total>,
+    /// Of all databases, for `pg_stat_wal`.
+    pub wal: Total,
+    /// The same for `pg_stat_bgwriter`.
+    pub buffers: Total,
+}
+
+impl Total {
+    pub(crate) fn reset(&mut self) {
+        *self = Total { used: Usage::default(), reset_us: Some(redoubt_functions::timestamp::now_us()) };
+    }
+}
+
+impl Totals {
+    pub(super) fn collect(&mut self, activity: &SharedActivity, lifeline: &Lifeline) {
+        let used = lifeline.take_usage();
+        if used != Usage::default() {
+            self.databases.entry(activity.lock().database).or_default().used += used;
+            self.wal.used += used;
+            self.buffers.used += used;
+        }
+    }
+}
+
+impl Instance {
+    /// The totals up to each session's last message.
+    pub(crate) fn totals(&self) -> MutexGuard<'_, Totals> {
+        let sessions = self.sessions.lock();
+        let mut totals = self.totals.lock();
+        sessions.values().for_each(|session| totals.collect(&session.activity, &session.lifeline));
+        totals
+    }
+
+    /// What each session does, in order of process id.
+    pub(crate) fn activities(&self) -> Vec<(i32, Activity)> {
+        let backends = self.shared.engine.txns().backends();
+        let locks: FxHashMap<_, _> = backends
+            .iter()
+            .filter_map(|backend| Some((backend.pid(), backend.waits_for()?.type_name())))
+            .collect();
+        let mut all = Vec::from_iter(self.sessions.lock().iter().map(|(pid, session)| {
+            (*pid, session.activity.lock().seen(session.lifeline.wait_sign().get(), locks.get(pid).copied()))
+        }));
+        all.sort_unstable_by_key(|(pid, _)| *pid);
+        all
+    }
+}

@@ -1,0 +1,120 @@
+//! The rows that a transaction has changed. Whether they are live or dead is known only when it ends.
+
+use super::counters::TableKey;
+use crate::transaction::Transaction;
+use redoubt_buffer::Count;
+use redoubt_exec::Changes;
+use redoubt_functions::Oid;
+use rustc_hash::FxHashMap;
+
+/// The changes of one session's transaction.
+#[derive(Default)]
+pub struct Ledger {
+    /// The session is autovacuum's.
+    pub is_automatic: bool,
+    /// By table, for the transaction and then for each open subtransaction.
+    levels: Vec<FxHashMap<Oid, Entry>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Entry {
+    changes: Changes,
+    /// What is left if the first TRUNCATE is undone.
+    before_truncate: Option<Changes>,
+}
+
+impl Entry {
+    fn truncate(&mut self) {
+        self.before_truncate.get_or_insert(std::mem::take(&mut self.changes));
+    }
+}
+
+impl Ledger {
+    fn entry(&mut self, level: usize, table: Oid) -> &mut Entry {
+        if self.levels.len() <= level {
+            self.levels.resize_with(level + 1, FxHashMap::default);
+        }
+        self.levels[level].entry(table).or_default()
+    }
+
+    /// What the transaction has done to a table so far.
+    pub fn of(&self, table: Oid) -> Changes {
+        let mut all = Changes::default();
+        self.levels.iter().filter_map(|level| level.get(&table)).for_each(|entry| all += entry.changes);
+        all
+    }
+
+    /// The subtransaction at this depth, and those inside it, have committed.
+    pub fn release(&mut self, depth: usize) {
+        while self.levels.len() > depth.max(1) {
+            for (table, inner) in self.levels.pop().unwrap_or_default() {
+                let outer = self.entry(self.levels.len() - 1, table);
+                if inner.before_truncate.is_some() {
+                    outer.truncate();
+                }
+                outer.changes += inner.changes;
+            }
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Notes changed rows.
+    pub fn count_changes(self, table: Oid, changes: Changes) {
+        self.state.ledger.borrow_mut().entry(self.subtransactions(), table).changes += changes;
+    }
+
+    /// Notes that a table has been emptied.
+    pub fn count_truncate(self, table: Oid) {
+        self.state.ledger.borrow_mut().entry(self.subtransactions(), table).truncate();
+    }
+
+    /// Publishes the changes of the transaction (depth 0) or of a subtransaction that has failed.
+    pub fn publish_changes(self, depth: usize, is_committed: bool) {
+        /// Room for so many tables is kept for the next transaction.
+        const KEPT: usize = 14;
+        let mut ledger = self.state.ledger.borrow_mut();
+        ledger.release(depth + 1);
+        let Some(level) = ledger.levels.get_mut(depth).filter(|level| !level.is_empty()) else { return };
+        for (table, entry) in level.drain() {
+            let changes = entry.before_truncate.filter(|_| !is_committed).unwrap_or(entry.changes);
+            Count::Inserted.note(changes.inserted);
+            Count::Updated.note(changes.updated);
+            Count::Deleted.note(changes.deleted);
+            self.facts.shared.counters.change((self.facts.database, table), |counted| {
+                if is_committed && entry.before_truncate.is_some() {
+                    (counted.live, counted.dead, counted.inserted_since_vacuum) = (0, 0, 0);
+                }
+                counted.total += changes;
+                counted.inserted_since_vacuum += changes.inserted;
+                counted.dead +=
+                    changes.updated + if is_committed { changes.deleted } else { changes.inserted };
+                if is_committed {
+                    counted.live += changes.growth();
+                    counted.changed_since_analyze += changes.inserted + changes.updated + changes.deleted;
+                }
+            });
+        }
+        level.shrink_to(KEPT);
+    }
+
+    /// A vacuum has left so many rows. One that has rewritten the table gives no `live` ones and is not counted as a run.
+    pub fn count_vacuum(self, table: TableKey, live: Option<f64>, dead: u64) {
+        self.facts.shared.counters.change(table, |counted| {
+            (counted.dead, counted.inserted_since_vacuum) = (dead, 0);
+            if let Some(live) = live {
+                counted.live = live as i64;
+                counted.vacuums[usize::from(self.state.ledger.borrow().is_automatic)].one_more();
+            }
+        });
+    }
+
+    /// An analyze has found so many rows, among them those that this transaction has yet to publish.
+    pub fn count_analyze(self, table: TableKey, rows: f64) {
+        let ledger = self.state.ledger.borrow();
+        self.facts.shared.counters.change(table, |counted| {
+            (counted.live, counted.changed_since_analyze) = (rows as i64 - ledger.of(table.1).growth(), 0);
+            counted.analyzes[usize::from(ledger.is_automatic)].one_more();
+        });
+    }
+}
