@@ -5,22 +5,24 @@ SHELL := /bin/bash
 
 DATA ?= ./data
 PORT ?= 5432
+CONSOLE ?= 127.0.0.1:$(shell echo $$(($(PORT) + 3000)))
 DIST ?= ./dist
 # Builds stay out of the checkout, so that a fresh clone can reuse them.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover package test-install advisories
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover package test-install test-console advisories
 
 help:
-	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=)"
+	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
 	@echo "make test           everything that must hold, in at most an hour on two cores"
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
 	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (FILE=int4 shows one file or spec, ACCEPT=1; EXECUTOR=datafusion compares executors)"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random queries whose answers have to be PostgreSQL's  (SEEDS=a..b, QUERIES=n of each)"
 	@echo "make clients        real drivers and mappers of five languages against a new server"
+	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
@@ -43,8 +45,9 @@ run:
 	@$(MAKE) --no-print-directory build
 	@echo
 	@echo "  psql -h 127.0.0.1 -p $(PORT) -U postgres"
+	@$(if $(CONSOLE),echo "  console: http://$(CONSOLE)/")
 	@echo
-	@exec $(BIN) start -D $(DATA) -p $(PORT)
+	@exec $(BIN) start -D $(DATA) -p $(PORT) -c redoubt.console_address=$(CONSOLE)
 
 package: $(if $(REDOUBT_BIN),,build)
 	@packaging/build $(or $(REDOUBT_BIN),$(BIN)) $(DIST)
@@ -83,6 +86,10 @@ differential: build
 clients: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) conformance/clients/run
+
+test-console: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) conformance/browser/run
 
 growth: build
 	@tools/install-client

@@ -40,6 +40,11 @@ enum What {
     },
     /// Adds, drains and removes the storage nodes of a cluster on several machines.
     Node(crate::draining::Arguments),
+    /// Prints a short-lived token, which is the password where pg_hba.conf says `token`.
+    Token(crate::credentials::TokenArguments),
+    /// Access keys of the Data API.
+    #[command(subcommand)]
+    AccessKey(crate::credentials::KeyArguments),
     /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
     Inspect(inspect::Arguments),
     /// Master keys of encryption at rest, which REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND gives.
@@ -62,6 +67,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
         }
         What::Failover { directory, to } => {
             format!("{} is the writer\n", cluster::failover(directory, *to)?.name())
+        }
+        What::Token(arguments) => {
+            crate::credentials::run_token(arguments).map_err(|error| error.to_string())?
+        }
+        What::AccessKey(arguments) => {
+            crate::credentials::run_key(arguments).map_err(|error| error.to_string())?
         }
         What::Node(arguments) => crate::draining::run(arguments).map_err(|error| error.to_string())?,
         What::Key(arguments) => crate::encryption::run(arguments)?,

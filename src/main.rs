@@ -7,6 +7,7 @@ mod caches;
 mod cluster;
 mod config;
 mod control;
+mod credentials;
 mod ctl;
 mod directory;
 mod draining;
@@ -24,6 +25,7 @@ mod restore;
 mod server;
 mod settings;
 mod signals;
+mod web;
 mod writer;
 
 use clap::{Args, Parser, Subcommand};

@@ -101,6 +101,7 @@ pub(crate) struct Front {
     door: Arc<Door>,
     listeners: Listeners,
     metrics: Option<MetricsServer>,
+    web: crate::web::Ports,
     /// For accepting, signals and metrics. Connections have threads of their own, which come with the listeners.
     runtime: Runtime,
 }
@@ -132,16 +133,21 @@ impl Front {
         settings::warn_of_unknown(&settings);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
+            // Sessions of HTTP clients run on its blocking threads.
+            .max_blocking_threads(settings.int(Parameter::MaxConnections) as usize + 64)
+            .thread_stack_size(redoubt_wire::STACK_BYTES)
             .enable_all()
             .build()
             .map_err(no_threads)?;
-        let listeners = runtime.block_on(bind(&settings))?;
+        let mut listeners = runtime.block_on(bind(&settings))?;
+        let web =
+            runtime.block_on(async { crate::web::Ports::bind(&mut listeners, &settings, metrics_offset) })?;
         let metrics = match settings.text(Parameter::MetricsAddress) {
             "" => None,
             address => Some(runtime.block_on(MetricsServer::bind(address, metrics_offset))?),
         };
         let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
-        Ok(Self { settings, started, door, listeners, metrics, runtime })
+        Ok(Self { settings, started, door, listeners, metrics, web, runtime })
     }
 
     /// Puts sessions over an engine, whose local files are in `caches`.
@@ -160,10 +166,12 @@ impl Front {
         let (again, door) = (start.clone(), self.door.clone());
         instance.on_reload(move |instance| reload(&again, instance, &door));
         let directory = start.directory.clone();
-        instance.on_files_asked(move || settings::describe_files(&directory));
+        let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
+        instance.on_files_asked(move || settings::describe_files(&directory, &ident_file));
         let directory = start.directory.clone();
         instance.on_alter_system(move |change| config::alter_system(&directory, change));
-        let host = self.listeners.host(instance.clone(), self.door.clone());
+        let mut host = self.listeners.host(instance.clone(), self.door.clone());
+        self.runtime.block_on(async { self.web.serve(&mut host, &start.directory) });
         Ok(Server { instance, host, engine: engine.clone(), front: self, _prewarm })
     }
 }

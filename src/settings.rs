@@ -9,7 +9,7 @@ use redoubt_node::{MAX_SHARDS, ShardOptions};
 use redoubt_protocol::VolumeGeometry;
 use redoubt_session::settings::{DEFINITIONS, Parameter, Settings, Source};
 use redoubt_session::{ConfigurationFiles, FileSetting, Unreadable};
-use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, Rules, Tls};
+use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, IdentMaps, Rules, Tls};
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -96,11 +96,22 @@ fn load_rules(directory: &Path, settings: &Settings, made: bool) -> Result<Rules
             HbaRules::parse(&read(&path)?).map_err(|error| format!("{}: {error}", path.display()))?
         }
     };
+    let optional = |parameter| (!settings.text(parameter).is_empty()).then(|| place(parameter));
+    let [authorities, revoked] = [Parameter::SslCaFile, Parameter::SslCrlFile].map(optional);
     let tls = match settings.bool(Parameter::Ssl) {
-        true => Some(Tls::load(&place(Parameter::SslCertFile), &place(Parameter::SslKeyFile))?),
+        true => Some(Tls::load(
+            &place(Parameter::SslCertFile),
+            &place(Parameter::SslKeyFile),
+            authorities.as_deref(),
+            revoked.as_deref(),
+        )?),
         false => None,
     };
-    Ok(Rules { hba, tls })
+    let path = place(Parameter::IdentFile);
+    let ident = if path.is_file() { read(&path)? } else { String::new() };
+    let ident = IdentMaps::parse(&ident).map_err(|error| format!("{}: {error}", path.display()))?;
+    let credentials = crate::credentials::Credentials::of(directory);
+    Ok(Rules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
 }
 
 /// The settings of a storage node: the cluster's configuration file, which is there once a cluster is being made, and
@@ -140,7 +151,7 @@ pub(crate) fn warn_of_unknown(settings: &Settings) {
 }
 
 /// The files as they are now, line by line. One that cannot be read has nothing in it.
-pub(crate) fn describe_files(directory: &Path) -> ConfigurationFiles {
+pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
     let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
     let (mut scratch, mut settings) = (Settings::default(), Vec::new());
     for path in files(directory) {
@@ -152,7 +163,12 @@ pub(crate) fn describe_files(directory: &Path) -> ConfigurationFiles {
             settings.push((path.display().to_string(), setting.map_err(|error| Unreadable { line, error })));
         }
     }
-    ConfigurationFiles { settings, rules: HbaRules::describe(&text(&directory.join("pg_hba.conf"))) }
+    let mappings = IdentMaps::describe(&text(&directory.join(ident_file)));
+    ConfigurationFiles {
+        settings,
+        mappings,
+        rules: HbaRules::describe(&text(&directory.join("pg_hba.conf"))),
+    }
 }
 
 fn load_arguments(settings: &mut Settings, arguments: &[String]) -> Result<(), String> {

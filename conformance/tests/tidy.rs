@@ -37,6 +37,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("commands", &["extensions", "routines", "statement", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error"]),
     ("session", &["extensions", "commands", "routines", "statement", "page", "exec", "plan", "analyze", "sql", "catalog", "access", "txn", "buffer", "functions", "error"]),
     ("wire", &["session", "functions", "error", "page"]),
+    ("console", &["wire", "error"]),
+    ("data-api", &["wire", "session", "sql", "functions", "error"]),
     ("conformance", &[]),
     ("bench", &["conformance"]),
 ];

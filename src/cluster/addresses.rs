@@ -14,6 +14,7 @@ use std::str::FromStr;
 const MAX_WAITING: usize = 256;
 /// The reader address passes over a reader that is further behind.
 const MAX_LAG_US: u64 = 5_000_000;
+const DATA_API: &str = "Data API";
 
 /// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +91,19 @@ impl Address {
             Self::bind("cluster", port, Target::Writer, settings)?,
             Self::bind("reader", port + 1, Target::Readers, settings)?,
         ];
+        if let Some(port) = crate::web::data_api_port(settings) {
+            let (tcp, _) = bind_sockets(&server::listen_addresses(settings)?, &[], port)
+                .map_err(|error| format!("Data API: {error}"))?;
+            let (name, listeners) = (DATA_API.into(), tcp.into_iter().map(OwnedFd::from).collect());
+            addresses.push(Self {
+                name,
+                target: Target::Writer,
+                listeners,
+                _files: Vec::new(),
+                waiting: VecDeque::new(),
+                turn: 0,
+            });
+        }
         for custom in &start.endpoint {
             if (port..=last).contains(&custom.port) {
                 return Err(format!("{} address: ports {port} to {last} are the cluster's own", custom.name));
@@ -150,8 +164,10 @@ impl Address {
     }
 
     pub(super) fn refuse(&self, socket: &OwnedFd) {
-        let refusal =
-            redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name));
+        let refusal = match self.name.as_str() {
+            DATA_API => redoubt_data_api::UNAVAILABLE.into(),
+            _ => redoubt_wire::unavailable(&format!("no instance is available at the {} address", self.name)),
+        };
         // Closing a socket with unread bytes would reset it. A client that cannot be told has gone.
         let _ = rustix::net::recv(socket, &mut [0; 8192], RecvFlags::DONTWAIT);
         let _ = rustix::net::send(socket, &refusal, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);

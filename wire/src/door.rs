@@ -15,6 +15,10 @@ pub struct Rules {
     pub hba: HbaRules,
     /// Encryption, when `ssl` is on.
     pub tls: Option<Tls>,
+    /// `pg_ident.conf`.
+    pub ident: crate::IdentMaps,
+    /// Looks up what tokens are signed with, if any has been issued. May block.
+    pub token_secret: Option<Box<dyn Fn() -> Option<String> + Send + Sync>>,
 }
 
 /// A server's door.

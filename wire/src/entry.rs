@@ -6,14 +6,15 @@ use crate::encode::{message, put_report};
 use crate::frame::violation;
 use crate::handover::Ticket;
 use crate::hba::{Method, Origin};
+use crate::proof::{Visitor, invalid};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
 use crate::socket::Socket;
 use crate::startup::{Encryption, Opening, StartupPacket, connection_lost, open};
-use crate::tls::{Tls, version_and_cipher};
+use crate::tls::Tls;
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Encoding;
-use redoubt_session::{EncryptionFacts, Instance, LoginSecret, Session, SessionStart, scram};
+use redoubt_session::{Instance, LoginSecret, Session, scram};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -21,6 +22,8 @@ use tokio_rustls::server::TlsStream;
 
 /// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
 const SASL_MESSAGE_BYTES: usize = 1024;
+/// AuthenticationCleartextPassword.
+const CLEARTEXT_PASSWORD: i32 = 3;
 /// AuthenticationMD5Password.
 const MD5_PASSWORD: i32 = 5;
 /// AuthenticationSASL, AuthenticationSASLContinue and AuthenticationSASLFinal.
@@ -94,7 +97,7 @@ where
     let encryption = if offered.is_some() { Encryption::Offered } else { Encryption::Refused };
     let opening = open(&mut stream, &mut input, encryption).await;
     let (Ok(Opening::Tls), Some(tls)) = (&opening, offered) else {
-        let door = Threshold { origin, instance, rules, tls: None, facts: None };
+        let door = Threshold { visitor: Visitor::plain(origin), instance, rules, tls: None };
         let session = door.cross(&mut stream, &mut input, opening).await?;
         return Some(Entered::Plain(Box::new(Guest { stream, input, session })));
     };
@@ -106,27 +109,18 @@ where
             return None;
         }
     };
-    let (version, cipher) = version_and_cipher(&stream);
-    let origin = match origin {
-        Origin::Host { address, port, accepted_on, .. } => {
-            Origin::Host { address, port, tls: true, accepted_on }
-        }
-        Origin::Local => Origin::Local,
-    };
     let opening = open(&mut stream, &mut input, Encryption::Done).await;
-    let facts = Some(EncryptionFacts { version, cipher, certificate: None });
-    let door = Threshold { origin, instance, rules, tls: Some(tls), facts };
+    let door = Threshold { visitor: Visitor::encrypted(origin, &stream), instance, rules, tls: Some(tls) };
     let session = door.cross(&mut stream, &mut input, opening).await?;
     Some(Entered::Encrypted(Box::new(Guest { stream, input, session })))
 }
 
 /// Between the opening packet and the session.
 struct Threshold<'a> {
-    origin: Origin,
+    visitor: Visitor,
     instance: &'a Arc<Instance>,
     rules: &'a Rules,
     tls: Option<&'a Tls>,
-    facts: Option<EncryptionFacts>,
 }
 
 impl Threshold<'_> {
@@ -140,7 +134,7 @@ impl Threshold<'_> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (instance, peer) = (self.instance, self.origin.peer());
+        let (instance, peer) = (self.instance, self.visitor.origin.peer());
         let entered = match opening {
             Ok(Opening::Gone | Opening::Tls) => return None,
             Ok(Opening::Cancel { pid, secret }) => {
@@ -167,33 +161,23 @@ impl Threshold<'_> {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let method = self.method(&packet)?;
-        if method != Method::Trust {
-            let user = packet.get("user").unwrap_or_default();
+        let user = packet.get("user").unwrap_or_default();
+        if method == Method::Token {
+            send(stream, CLEARTEXT_PASSWORD, b"").await?;
+            let said = read_response(stream, input).await?;
+            self.rules.check_token(user, String::from_utf8_lossy(&said).trim_end_matches('\0'))?;
+        } else if !matches!(method, Method::Trust | Method::Cert) {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {
                 Some(hash) if method == Method::Md5 => challenge_md5(stream, input, user, hash).await?,
                 _ => self.scram(stream, input, user, found).await?,
             }
         }
-        let (client_address, server_address) = match self.origin {
-            Origin::Local => (None, None),
-            Origin::Host { address, port, accepted_on, .. } => {
-                (Some((address, port)), accepted_on.map(|server| (server.ip(), server.port())))
-            }
-        };
-        let start = SessionStart {
-            parameters: packet.parameters,
-            client_address,
-            server_address,
-            encryption: self.facts,
-        };
-        Session::start(self.instance, start)
+        Session::start(self.instance, self.visitor.session_start(packet.parameters))
     }
 
     /// Applies `pg_hba.conf`.
     fn method(&self, packet: &StartupPacket) -> PgResult<Method> {
-        let invalid =
-            |text: String| PgError::report(Severity::Fatal, code::INVALID_AUTHORIZATION_SPECIFICATION, text);
         let user = packet
             .get("user")
             .filter(|user| !user.is_empty())
@@ -202,18 +186,7 @@ impl Threshold<'_> {
             return Err(PgError::unsupported("replication mode"));
         }
         let database = packet.get("database").filter(|name| !name.is_empty()).unwrap_or(user);
-        let (host, encryption) = match self.origin {
-            Origin::Local => ("[local]".to_string(), "no encryption"),
-            Origin::Host { address, tls, .. } => {
-                (address.to_string(), if tls { "SSL encryption" } else { "no encryption" })
-            }
-        };
-        let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
-        match self.rules.hba.method(self.origin, user, database) {
-            Some(Method::Reject) => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
-            Some(method) => Ok(method),
-            None => Err(invalid(format!("no pg_hba.conf entry for {whom}"))),
-        }
+        self.rules.admit(&self.visitor, user, database)
     }
 
     /// Asks for a proof of the password.
@@ -268,13 +241,11 @@ where
     send(stream, MD5_PASSWORD, &salt).await?;
     let said = read_response(stream, input).await?;
     let expected = scram::md5(hash, &salt) + "\0";
-    // Digests are compared, so that the time taken tells nothing of the answer.
-    let digest = |answer: &[u8]| scram::hmac(hash.as_bytes(), &[answer]);
-    if digest(&said) == digest(expected.as_bytes()) { Ok(()) } else { Err(wrong_password(user, None)) }
+    if crate::token::is_same(expected.as_bytes(), &said) { Ok(()) } else { Err(wrong_password(user, None)) }
 }
 
 /// The log has the reason; the client must not learn it.
-fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
+pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
     let reason = reason.unwrap_or("the proof does not fit the password");
     tracing::warn!(user, reason, "password authentication failed");
     let message = format!("password authentication failed for user \"{user}\"");

@@ -23,6 +23,14 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// Whether what is said cannot be overheard on a network.
+    pub fn is_private(self) -> bool {
+        match self {
+            Origin::Local => true,
+            Origin::Host { address, tls, .. } => tls || address.to_canonical().is_loopback(),
+        }
+    }
+
     /// The client's address and port, if it has any.
     pub(crate) fn peer(self) -> Option<(IpAddr, u16)> {
         match self {
@@ -43,6 +51,44 @@ pub enum Method {
     ScramSha256,
     /// The same, or an MD5 challenge for a role whose password is stored as an MD5 hash.
     Md5,
+    /// The client's certificate alone.
+    Cert,
+    /// A token of `redoubt ctl token` in place of a password.
+    Token,
+}
+
+/// What a rule asks of the client's certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CertificateRule {
+    pub is_required: bool,
+    /// Its name must be the role's, or be mapped to it.
+    pub names_role: bool,
+    /// That name is the whole subject, not the common name.
+    pub by_subject: bool,
+    pub map: Option<String>,
+}
+
+impl CertificateRule {
+    fn parse(kind: Kind, method: Method, options: &[&str]) -> Result<Self, String> {
+        let is_cert = method == Method::Cert;
+        let mut rule = CertificateRule { is_required: is_cert, names_role: is_cert, ..Self::default() };
+        for option in options {
+            match option.split_once('=').map(|(name, value)| (name, value.trim_matches('"'))) {
+                Some(("clientcert", "verify-full")) => (rule.is_required, rule.names_role) = (true, true),
+                Some(("clientcert", "verify-ca")) if !is_cert => rule.is_required = true,
+                Some(("clientname", name @ ("CN" | "DN"))) => rule.by_subject = name == "DN",
+                Some(("map", map)) if is_cert => rule.map = Some(map.into()),
+                Some(("clientcert" | "clientname" | "map", _)) => {
+                    return Err(format!("authentication option \"{option}\" is not valid here"));
+                }
+                _ => return Err(format!("authentication option \"{option}\" is not supported yet")),
+            }
+        }
+        if kind != Kind::HostSsl && (is_cert || !options.is_empty()) {
+            return Err("client certificates can only be configured for \"hostssl\" rows".into());
+        }
+        Ok(rule)
+    }
 }
 
 /// One rule.
@@ -53,6 +99,8 @@ struct Rule {
     users: Vec<String>,
     address: AddressMatch,
     method: Method,
+    certificate: CertificateRule,
+    options: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,10 +161,19 @@ impl HbaRules {
 
     /// The method for a connection, or `None` when no rule matches (the connection is refused).
     pub fn method(&self, origin: Origin, user: &str, database: &str) -> Option<Method> {
+        self.demands(origin, user, database).map(|(method, _)| method)
+    }
+
+    pub(crate) fn demands(
+        &self,
+        origin: Origin,
+        user: &str,
+        database: &str,
+    ) -> Option<(Method, &CertificateRule)> {
         self.rules
             .iter()
             .find(|rule| rule.matches_origin(origin) && rule.matches_names(user, database))
-            .map(|rule| rule.method)
+            .map(|rule| (rule.method, &rule.certificate))
     }
 }
 
@@ -145,9 +202,20 @@ impl Rule {
             Method::Trust => "trust",
             Method::Reject => "reject",
             Method::Md5 => "md5",
+            Method::Cert => "cert",
+            Method::Token => "token",
             Method::ScramSha256 => "scram-sha-256",
         };
-        AccessRule { line, kind, databases: self.databases, users: self.users, address, netmask, method }
+        AccessRule {
+            line,
+            kind,
+            databases: self.databases,
+            users: self.users,
+            address,
+            netmask,
+            method,
+            options: self.options,
+        }
     }
 
     fn matches_origin(&self, origin: Origin) -> bool {
@@ -219,14 +287,15 @@ fn parse_rule(line: &str) -> Result<Rule, String> {
         Some(&"trust") => Method::Trust,
         Some(&"reject") => Method::Reject,
         Some(&"md5") => Method::Md5,
+        Some(&"cert") => Method::Cert,
+        Some(&"token") => Method::Token,
         Some(&"scram-sha-256") => Method::ScramSha256,
         Some(other) => return Err(format!("authentication method \"{other}\" is not supported yet")),
         None => return Err("end-of-line before authentication method".into()),
     };
-    match words.get(rest + 1) {
-        Some(option) => Err(format!("authentication option \"{option}\" is not supported yet")),
-        None => Ok(Rule { kind, databases, users, address, method }),
-    }
+    let certificate = CertificateRule::parse(kind, method, &words[rest + 1..])?;
+    let options = words[rest + 1..].iter().map(|option| option.to_string()).collect();
+    Ok(Rule { kind, databases, users, address, method, certificate, options })
 }
 
 /// The address field and the index of the word behind it: `all`, `10.0.0.0/8`, or an address

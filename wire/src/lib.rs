@@ -4,25 +4,34 @@
 //! one write (`connection`). See the README beside this crate for what it guards against.
 
 mod bind;
+mod certificate;
 mod connection;
+mod direct;
 mod door;
 mod encode;
 mod entry;
 mod frame;
 mod handover;
 mod hba;
+mod http;
+mod ident;
 mod listener;
+mod proof;
 mod sasl;
 mod socket;
 mod startup;
 mod tls;
+pub mod token;
 mod workers;
 
 pub use bind::{SocketFile, bind_sockets};
+pub use direct::{Completed, DirectSession, EachRow};
 pub use door::{Door, Rules};
 pub use encode::{Drain, Output, Receive};
 pub use entry::unavailable;
 pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
+pub use ident::IdentMaps;
 pub use listener::{Ends, Host, Listeners, ends_of};
+pub use proof::{Proof, Visitor};
 pub use tls::Tls;
-pub use workers::Workers;
+pub use workers::{STACK_BYTES, Workers};

@@ -35,9 +35,23 @@ impl Listeners {
         Ok(Listeners { tcp, unix: unix.collect::<io::Result<_>>()?, workers })
     }
 
+    /// Binds one more port, for [`Host::serve_http`].
+    pub fn bind_also(&mut self, addresses: &[IpAddr], port: u16) -> io::Result<()> {
+        for listener in bind_sockets(addresses, &[], port)?.0 {
+            self.tcp.push(TcpListener::from_std(listener)?);
+        }
+        Ok(())
+    }
+
     /// Who serves the connections, also those that another process has accepted.
     pub fn host(&self, instance: Arc<Instance>, door: Arc<Door>) -> Host {
-        Host { instance, door, spawner: self.workers.spawner(), handover: Arc::default() }
+        Host {
+            instance,
+            door,
+            diverted: Vec::new(),
+            spawner: self.workers.spawner(),
+            handover: Arc::default(),
+        }
     }
 
     /// Accepts connections, each served by a task of its own, until `stop` completes. The socket
@@ -61,13 +75,23 @@ impl Listeners {
 /// Takes accepted sockets over.
 #[derive(Clone)]
 pub struct Host {
-    instance: Arc<Instance>,
-    door: Arc<Door>,
+    /// The server.
+    pub instance: Arc<Instance>,
+    pub(crate) door: Arc<Door>,
+    /// Ports whose connections others serve.
+    diverted: Vec<(u16, Diversion)>,
     spawner: Spawner,
     handover: Arc<Handover>,
 }
 
+type Diversion = Arc<dyn Fn(OwnedFd, Ends) + Send + Sync>;
+
 impl Host {
+    /// Gives the connections that were accepted on a port to somebody else.
+    pub(crate) fn divert(&mut self, port: u16, serve: impl Fn(OwnedFd, Ends) + Send + Sync + 'static) {
+        self.diverted.push((port, Arc::new(serve)));
+    }
+
     /// Ends all sessions. Returns the sockets and descriptions of those that can go on elsewhere, in the order to resume them.
     pub async fn hand_over(&self, patience: Duration) -> Vec<(OwnedFd, Vec<u8>)> {
         self.handover.run(&self.instance, patience).await
@@ -89,6 +113,12 @@ impl Host {
 
     /// Serves a socket on the workers. `carried` is the connection that it stands for, if another machine has accepted that.
     pub fn receive(&self, accepted: io::Result<OwnedFd>, carried: Option<Ends>) {
+        if !self.diverted.is_empty()
+            && let Some(ends) = carried.or_else(|| ends_of(accepted.as_ref().ok()?).ok()?)
+            && let Some((_, serve)) = self.diverted.iter().find(|(port, _)| *port == ends.1.port())
+        {
+            return accepted.into_iter().for_each(|socket| serve(socket, ends));
+        }
         let _context = self.spawner.enter();
         match accepted.and_then(|socket| register(socket, carried)) {
             Ok((socket, origin)) => {
@@ -115,7 +145,7 @@ pub fn ends_of(socket: &OwnedFd) -> io::Result<Option<Ends>> {
 }
 
 /// Gives a socket to the current reactor.
-fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Origin)> {
+pub(crate) fn register(accepted: OwnedFd, carried: Option<Ends>) -> io::Result<(Socket, Origin)> {
     let (own, socket) = (ends_of(&accepted)?, socket2::Socket::from(accepted));
     let origin = own.or(carried).map_or(Origin::Local, |(client, server)| Origin::Host {
         address: client.ip(),

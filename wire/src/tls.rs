@@ -3,6 +3,7 @@
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{WebPkiClientVerifier, danger::ClientCertVerifier};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -18,27 +19,29 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads PEM files: the server's certificate with its chain, and its key.
+    /// Reads PEM files: the server's certificate with its chain, and its key; who signs clients' certificates, and
+    /// which of those are revoked.
     ///
     /// # Errors
     /// A sentence that names the file, as PostgreSQL words it: unreadable, not PEM, a key that others may read,
     /// a key that does not belong to the certificate.
-    pub fn load(certificate: &Path, key: &Path) -> Result<Tls, String> {
-        let unreadable = |error: &dyn std::fmt::Display| {
-            format!("could not load server certificate file \"{}\": {error}", certificate.display())
-        };
-        let chain = CertificateDer::pem_file_iter(certificate)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-            .map_err(|error| unreadable(&error))?;
-        let first = chain.first().ok_or_else(|| unreadable(&"it contains no certificate"))?;
-        let binding = end_point_hash(first);
+    pub fn load(
+        certificate: &Path,
+        key: &Path,
+        authorities: Option<&Path>,
+        revoked: Option<&Path>,
+    ) -> Result<Tls, String> {
+        let chain: Vec<CertificateDer<'_>> = read_pem(certificate, "server certificate")?;
+        let binding = end_point_hash(&chain[0]);
         check_key_file(key)?;
         let private = PrivateKeyDer::from_pem_file(key)
             .map_err(|error| format!("could not load private key file \"{}\": {error}", key.display()))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let clients = authorities
+            .map_or(Ok(WebPkiClientVerifier::no_client_auth()), |path| client_verifier(path, revoked))?;
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, private))
+            .and_then(|builder| builder.with_client_cert_verifier(clients).with_single_cert(chain, private))
             .map_err(|error| format!("could not use private key file \"{}\": {error}", key.display()))?;
         Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), binding })
     }
@@ -58,6 +61,31 @@ impl Tls {
     {
         self.acceptor.accept(stream).await
     }
+}
+
+/// A client may come without a certificate; `pg_hba.conf` says whether that will do.
+fn client_verifier(
+    authorities: &Path,
+    revoked: Option<&Path>,
+) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(read_pem::<CertificateDer<'_>>(authorities, "root certificate")?);
+    let lists = revoked.map(|path| read_pem(path, "SSL certificate revocation list")).transpose()?;
+    WebPkiClientVerifier::builder_with_provider(roots.into(), rustls::crypto::ring::default_provider().into())
+        .with_crls(lists.unwrap_or_default())
+        .enforce_revocation_expiration()
+        .allow_unauthenticated()
+        .build()
+        .map_err(|error| format!("could not use ssl_ca_file and ssl_crl_file: {error}"))
+}
+
+fn read_pem<T: PemObject>(path: &Path, what: &str) -> Result<Vec<T>, String> {
+    let items = T::pem_file_iter(path)
+        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+        .map_err(|error| error.to_string());
+    items
+        .and_then(|items| if items.is_empty() { Err("it contains no certificate".into()) } else { Ok(items) })
+        .map_err(|error| format!("could not load {what} file \"{}\": {error}", path.display()))
 }
 
 /// What is told of an encrypted connection.
@@ -118,7 +146,7 @@ fn signature_algorithm(certificate: &[u8]) -> Option<&[u8]> {
 }
 
 /// The content of a DER element of this tag, and what follows it.
-fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
+pub(crate) fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (&[found, length], rest) = bytes.split_first_chunk::<2>()?;
     if found != tag {
         return None;

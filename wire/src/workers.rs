@@ -33,7 +33,7 @@ const IDLE_LIMIT: Duration = Duration::from_secs(10);
 /// How long a server that stops waits for running statements.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// Statements nest as deeply as PostgreSQL's do.
-const STACK_BYTES: usize = 16 << 20;
+pub const STACK_BYTES: usize = 16 << 20;
 
 type Runnable = async_task::Runnable<Arc<Job>>;
 

@@ -52,7 +52,7 @@ impl InProcess {
         }
         engine.sweep_storage().expect("storage is freed");
         let hba = HbaRules::parse(DEFAULT_HBA_FILE).expect("the default rules are valid");
-        let door = Door::new(Rules { hba, tls: None }, 10);
+        let door = Door::new(Rules { hba, ..Rules::default() }, 10);
         let instance = Instance::new(engine, Catalog::new(), settings, Box::new(End(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let listeners = runtime.block_on(Listeners::bind(&[here], &[], port)).expect("the port is free");

@@ -10,10 +10,10 @@ use std::mem;
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, MAX_MTR_BYTES, MAX_MTR_PAGES, Op, Page, apply_op, finish};
 
-use crate::blocking::blocking;
 use crate::latch::{PinnedPage, WriteLatch};
 use crate::pool::BufferPool;
 use crate::volume::{Budget, PageChange};
+use crate::{Count, Wait};
 
 /// A page latched by an [`Mtr`]; valid only with that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl<'p> Mtr<'p> {
         let (records, bytes) = (max_records as u32, max_bytes as u32);
         let budget = match volume.try_reserve(records, bytes)? {
             Some(budget) => budget,
-            None => blocking(|| volume.reserve(records, bytes))?,
+            None => Wait::WalWrite.blocking(|| volume.reserve(records, bytes))?,
         };
         let (pages, changes) = SPARE.with(|spare| mem::take(&mut *spare.borrow_mut()));
         Ok(Self {
@@ -192,6 +192,8 @@ impl<'p> Mtr<'p> {
             self.check_against_redo();
         }
         self.pool.count_mtr();
+        Count::RedoRecords.note(self.used as u64);
+        Count::RedoBytes.note(self.ops_bytes as u64);
         self.forget_changes();
         appended.cpl
     }

@@ -193,6 +193,7 @@ impl Running {
             let waited = redoubt_buffer::blocking(|| {
                 handle.block_on(async { tokio::time::timeout(LOOK_AROUND, batches.recv()).await })
             });
+            self.holders.take_over_usage();
             match waited {
                 Err(_) => continue,
                 Ok(Some(Ok(batch))) => return Ok(Some(batch)),

@@ -25,6 +25,8 @@ pub struct AccessRule {
     pub netmask: Option<String>,
     /// How to authenticate.
     pub method: &'static str,
+    /// The words after it.
+    pub options: Vec<String>,
 }
 
 /// One assignment of `postgresql.conf`.
@@ -56,6 +58,8 @@ pub struct ConfigurationFiles {
     pub settings: Vec<(String, Result<FileSetting, Unreadable>)>,
     /// Who may connect, in order.
     pub rules: Vec<Result<AccessRule, Unreadable>>,
+    /// `pg_ident.conf`: the line, then map, outside name and role.
+    pub mappings: Vec<(i32, Result<[String; 3], String>)>,
 }
 
 pub(crate) const SETS: SetFamily = session_sets! {
@@ -97,7 +101,7 @@ fn rules(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             optional(rule.address.as_ref()),
             optional(rule.netmask.as_ref()),
             Datum::text(rule.method),
-            Datum::Null,
+            if rule.options.is_empty() { Datum::Null } else { texts(&rule.options) },
             Datum::Null,
         ],
         Err(unreadable) => {
@@ -111,9 +115,20 @@ fn rules(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(files.rules.iter().map(|rule| row(&desc, fields(rule))).collect()))
 }
 
-/// No way to authenticate uses a map of user names, and there is no file with any.
-fn mappings(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    Ok(Box::new(std::iter::empty()))
+fn mappings(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = columns(&[
+        ("line_number", types::INT4),
+        ("map_name", types::TEXT),
+        ("sys_name", types::TEXT),
+        ("pg_username", types::TEXT),
+        ("error", types::TEXT),
+    ]);
+    let rows =
+        Session::of(env.tx).instance.configuration_files().mappings.into_iter().map(|(line, words)| {
+            let word = |at: usize| optional(words.as_ref().ok().map(|words| &words[at]));
+            row(&desc, vec![Datum::Int4(line), word(0), word(1), word(2), optional(words.as_ref().err())])
+        });
+    Ok(all_rows(rows.collect()))
 }
 
 /// Of several settings of one parameter the last counts.

@@ -35,6 +35,13 @@ impl Session {
         settled
     }
 
+    /// Fails the transaction as an error would, if none has, and waits for the client.
+    pub fn give_up(&mut self) {
+        self.stop_statement_timer();
+        self.fail();
+        self.report_waiting();
+    }
+
     /// A message could not be read: it fails as a statement does.
     ///
     /// # Errors

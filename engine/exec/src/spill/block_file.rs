@@ -5,8 +5,8 @@
 //! it. So merging needs no more disk than its input, and a holder needs one file however many
 //! streams it has.
 
-use redoubt_buffer::{Count, Wait};
 use super::work::{TempFile, Work};
+use redoubt_buffer::{Count, Wait};
 use redoubt_error::{PgError, PgResult};
 
 /// Bytes in a block.
@@ -23,7 +23,7 @@ pub(crate) struct BlockFile {
 impl BlockFile {
     pub(crate) fn new(work: &Work) -> PgResult<BlockFile> {
         Count::TempFiles.note(1);
-Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
+        Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() })
     }
 
     /// Kibibytes of disk.
@@ -44,13 +44,13 @@ Ok(BlockFile { file: work.make_file(BLOCK_BYTES)?, blocks: 0, free: Vec::new() }
             }
         };
         Count::TempWrittenBytes.note(bytes.len() as u64);
-Wait::BufFileWrite.during(|| self.file.write(block.into(), bytes))?;
+        Wait::BufFileWrite.during(|| self.file.write(block.into(), bytes))?;
         Ok(block)
     }
 
     fn read(&self, block: u32, bytes: &mut [u8]) -> PgResult<()> {
         Count::TempReadBytes.note(bytes.len() as u64);
-Wait::BufFileRead.during(|| self.file.read(block.into(), bytes))
+        Wait::BufFileRead.during(|| self.file.read(block.into(), bytes))
     }
 }
 

@@ -164,7 +164,7 @@ parameters! {
     HotStandbyFeedback "hot_standby_feedback" Kind::Bool, "off", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     HugePageSize "huge_page_size" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
     HugePages "huge_pages" Kind::Enum(&["off", "on", "try"]), "try", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
-    IdentFile "ident_file" Kind::Text, "", Postmaster, [SuperuserOnly Inert], "File Locations", NO_FEATURE;
+    IdentFile "ident_file" Kind::Text, "pg_ident.conf", Postmaster, [SuperuserOnly], "File Locations", "Maps names in certificates to roles; from the data directory if relative.";
     IdleInTransactionSessionTimeout "idle_in_transaction_session_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time inside a transaction; 0 is no limit.";
     IdleSessionTimeout "idle_session_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest idle time outside a transaction; 0 is no limit.";
     IgnoreChecksumFailure "ignore_checksum_failure" Kind::Bool, "off", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
@@ -305,6 +305,10 @@ parameters! {
     ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
+    ConsoleAddress "redoubt.console_address" Kind::Text, "", Postmaster, [], "Redoubt", "Address and port of the web console; none if empty.";
+    DataApiCallTimeout "redoubt.data_api_call_timeout_s" Kind::Int(1, 86_400, Unit::S), "45", Sighup, [], "Redoubt", "How long a call of the Data API may take.";
+    DataApiIdleTimeout "redoubt.data_api_idle_timeout_s" Kind::Int(1, 86_400, Unit::S), "180", Sighup, [], "Redoubt", "How long a transaction of the Data API may go without a call.";
+    DataApiPort "redoubt.data_api_port" Kind::Int(0, 65_535, Unit::None), "0", Postmaster, [], "Redoubt", "Port of the Data API at listen_addresses; 0 is none.";
     RedoubtDatafusionAboveCost "redoubt.datafusion_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "10000", User, [], "Query Tuning / Planner Cost Constants", "Estimated cost from which a query may run in DataFusion; -1 is never.";
     RedoubtDatafusionMem "redoubt.datafusion_mem" Kind::Int(1024, MAX_INT, Unit::KB), "262144", User, [], "Resource Usage / Memory", "The most memory that a query may take in DataFusion.";
     RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";
@@ -346,11 +350,11 @@ parameters! {
     SharedMemoryType "shared_memory_type" Kind::Enum(&["sysv", "mmap"]), "mmap", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
     SharedPreloadLibraries "shared_preload_libraries" Kind::Only(&Kind::Text, &["", "pg_stat_statements"]), "", Postmaster, [SuperuserOnly], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; only pg_stat_statements can be.";
     Ssl "ssl" Kind::Bool, "off", Sighup, [], "Connections and Authentication / SSL", "Whether connections may be encrypted.";
-    SslCaFile "ssl_ca_file" Kind::Only(&Kind::Text, &[""]), "", Sighup, [], "Connections and Authentication / SSL", "Authorities of clients' certificates.";
+    SslCaFile "ssl_ca_file" Kind::Text, "", Sighup, [], "Connections and Authentication / SSL", "Authorities of clients' certificates.";
     SslCertFile "ssl_cert_file" Kind::Text, "server.crt", Sighup, [], "Connections and Authentication / SSL", "The server's certificate and its chain, from the data directory if relative.";
     SslCiphers "ssl_ciphers" Kind::Only(&Kind::Text, &["HIGH:MEDIUM:+3DES:!aNULL"]), "HIGH:MEDIUM:+3DES:!aNULL", Sighup, [SuperuserOnly], "Connections and Authentication / SSL", "Cipher suites; those of rustls are used.";
     SslCrlDir "ssl_crl_dir" Kind::Only(&Kind::Text, &[""]), "", Sighup, [], "Connections and Authentication / SSL", "Directory of revoked certificates.";
-    SslCrlFile "ssl_crl_file" Kind::Only(&Kind::Text, &[""]), "", Sighup, [], "Connections and Authentication / SSL", "File of revoked certificates.";
+    SslCrlFile "ssl_crl_file" Kind::Text, "", Sighup, [], "Connections and Authentication / SSL", "File of revoked certificates.";
     SslDhParamsFile "ssl_dh_params_file" Kind::Text, "", Sighup, [SuperuserOnly Inert], "Connections and Authentication / SSL", NO_FEATURE;
     SslEcdhCurve "ssl_ecdh_curve" Kind::Text, "prime256v1", Sighup, [SuperuserOnly Inert], "Connections and Authentication / SSL", NO_FEATURE;
     SslKeyFile "ssl_key_file" Kind::Text, "server.key", Sighup, [], "Connections and Authentication / SSL", "The certificate's private key, from the data directory if relative.";

@@ -1,0 +1,107 @@
+// An operator's round through every page of the console. `run` starts the cluster.
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import { chromium } from 'playwright-core';
+
+const { CHROMIUM, CONSOLE, REDOUBT_BIN, SCREENSHOTS, WORK } = process.env;
+const psql = sql => execFileSync('psql', ['-XAtqc', sql], { encoding: 'utf8' }).trim();
+const children = [];
+process.on('exit', () => children.forEach(child => child.kill()));
+function background(program, words, input = '') {
+  children.push(spawn(program, words, { stdio: ['pipe', 'ignore', 'ignore'] }));
+  children.at(-1).stdin.write(input);
+}
+
+const browser = await chromium.launch({
+  executablePath: CHROMIUM,
+  args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update',
+    '--disable-sync', '--no-proxy-server', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
+});
+const page = await browser.newPage({ viewport: { width: 1280, height: 760 } });
+const problems = [];
+page.on('pageerror', error => problems.push(error.message));
+page.on('console', message => /Content Security|Trusted/.test(message.text()) && problems.push(message.text()));
+page.on('request', request => new URL(request.url()).host === CONSOLE || problems.push(request.url()));
+
+const see = (hasText, where = 'body') => page.locator(where, { hasText }).first().waitFor();
+const press = (name, within = page) => within.getByRole('button', { name, exact: true }).click();
+const row = hasText => page.locator('tr', { hasText });
+const open = name => page.getByRole('link', { name, exact: true }).click();
+const picture = name => SCREENSHOTS && page.screenshot({ path: `${SCREENSHOTS}/${name}.png` });
+async function logIn(role) {
+  await page.getByLabel('Role').fill(role);
+  await press('Log in');
+}
+async function confirm(outcome) {
+  await press('Confirm');
+  await see(outcome, 'dialog .good');
+  await press('Close');
+}
+
+await page.goto(`http://${CONSOLE}/`);
+await logIn('nobody');
+await see('role "nobody" does not exist');
+await picture('login');
+await logIn('postgres');
+
+psql('CREATE ROLE plain LOGIN; CREATE TABLE "<img src=x>" AS SELECT 1 AS v');
+background('psql', ['-X'], 'BEGIN; UPDATE "<img src=x>" SET v = 2; SELECT pg_sleep(600);\n');
+await see('SELECT pg_sleep($1)', 'td');
+background('psql', ['-Xc', 'DELETE FROM "<img src=x>"']);
+await press('Plan', row('DELETE FROM "<img src=x>"'));
+await see('Seq Scan on "<img src=x>"', 'pre');
+assert.equal(await page.locator('img').count(), 0);
+await picture('load');
+await press('Close');
+
+await press('Log out');
+await logIn('plain');
+await see('Top SQL');
+assert.doesNotMatch(await page.textContent('body'), /pg_sleep|DELETE/);
+await open('Sessions');
+await see('<insufficient privilege>');
+assert.doesNotMatch(await page.textContent('body'), /pg_sleep|DELETE/);
+await press('Log out');
+await logIn('postgres');
+
+await see(`blocked by ${psql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'")}`);
+await picture('sessions');
+await press('Cancel', row('blocks 1 session'));
+assert.equal(psql('TABLE "<img src=x>"'), '1');
+await confirm('is cancelled');
+await see('0 blocked');
+await press('Terminate', row('(aborted)'));
+await confirm('is terminated');
+
+await open('Cluster');
+await see('node 3 up', '.chip.good');
+process.kill(parseInt(readFileSync(`${WORK}/data/node-3/pid`, 'utf8')), 'SIGKILL');
+await see('node 3 down', '.chip.bad');
+await see('Writes survive 1 more failure');
+await picture('cluster');
+background(REDOUBT_BIN, ['start', '-D', `${WORK}/data`, '--processes', '--node', '3']);
+await see('node 3 up', '.chip.good');
+
+await open('Backups');
+await press('Take snapshot');
+await page.getByLabel('Name').fill('before-migration');
+await confirm('is at LSN');
+await see('before-migration', 'td');
+await picture('backups');
+await press('Clone');
+await page.getByLabel('New directory').fill(`${WORK}/clone`);
+await confirm('is ready');
+assert(existsSync(`${WORK}/clone/postgresql.conf`));
+
+await open('Cluster');
+await press('Fail over');
+await confirm(/starting again|is the writer/);
+await logIn('postgres');
+await see('postgres on reader instance-1');
+assert.equal(psql('SHOW redoubt.instance'), 'instance-2');
+
+assert.deepEqual(problems, []);
+await browser.close();
+console.log('ok');
+process.exit();

@@ -1,0 +1,93 @@
+//! The console's guards and answers. Its pages are tested by `make test-console`.
+
+use super::*;
+use serde_json::json;
+
+struct Console {
+    server: Server,
+    url: String,
+}
+
+impl Console {
+    fn start() -> Console {
+        let address = format!("127.0.0.1:{}", unused_port());
+        let server = start(&[&format!("redoubt.console_address={address}")]);
+        server.psql("CREATE ROLE ann LOGIN PASSWORD 'right'; CREATE ROLE late LOGIN PASSWORD 'right' VALID UNTIL '2001-01-01'");
+        set_rules(
+            &server,
+            "host ann all all reject\nhost template1 all all token\nhost all all all scram-sha-256",
+        );
+        Console { server, url: format!("http://{address}") }
+    }
+
+    fn ask(&self, ticket: &Value, question: Value) -> Result<Value, String> {
+        let (origin, bearer) = (
+            format!("Origin: {}", self.url),
+            format!("Authorization: Bearer {}", ticket.as_str().unwrap_or("none")),
+        );
+        curl(&format!("{}/api", self.url), &["-H", &origin, "-H", &bearer, "-d", &question.to_string()])
+    }
+
+    fn log_in(&self, user: &str, password: &str, database: &str) -> Result<Value, String> {
+        self.ask(
+            &Value::Null,
+            json!({ "ask": "log_in", "user": user, "password": password, "database": database }),
+        )
+    }
+}
+
+#[test]
+fn other_sites_and_wrong_logins_are_refused() {
+    let console = Console::start();
+    assert_has(&curl(&console.url, &["-i"]).unwrap().to_string(), "default-src 'self'");
+    assert_has(&curl(&console.url, &["-H", "Host: other.example"]).unwrap_err(), "403 without https, Host");
+    for origin in ["Origin:", "Origin: null", "Origin: http://127.0.0.1"] {
+        assert_has(
+            &curl(&format!("{}/api", console.url), &["-H", origin, "-d", "{}"]).unwrap_err(),
+            "403 Origin",
+        );
+    }
+    let about = |ticket: &Value| console.ask(ticket, json!({ "ask": "about" }));
+    assert_has(&about(&Value::Null).unwrap_err(), "401");
+    for (user, password) in [("ann", "wrong"), ("late", "right"), ("nobody", "")] {
+        assert_has(
+            &console.log_in(user, password, "postgres").unwrap_err(),
+            "401 password authentication failed",
+        );
+    }
+    assert_has(&console.log_in("ann", "right", "").unwrap_err(), "pg_hba.conf rejects");
+    assert_has(&console.log_in("ann", &"x".repeat(9000), "postgres").unwrap_err(), "413");
+    let by_token = console.log_in("ann", &ctl(&console.server, "token ann"), "template1").unwrap();
+    console.ask(&by_token, json!({ "ask": "log_out" })).unwrap();
+    assert_has(&about(&by_token).unwrap_err(), "401");
+
+    let ann = console.log_in("ann", "right", "postgres").unwrap();
+    let elsewhere = json!({ "ask": "plan", "database": "template1", "usesysid": "10", "query_id": "1" });
+    assert_has(&console.ask(&ann, elsewhere).unwrap_err(), "another authentication method");
+    console.server.psql("ALTER ROLE ann NOLOGIN");
+    assert_has(&about(&ann).unwrap_err(), "not permitted to log in");
+}
+
+#[test]
+fn a_role_sees_and_does_what_it_may() {
+    let console = Console::start();
+    let [root, ann] = ["postgres", "ann"].map(|user| console.log_in(user, "right", "postgres").unwrap());
+    let mut sleeper = in_background(&console.server, "SELECT pg_sleep(600) AS private");
+    for question in [json!({ "ask": "load", "window_s": 600 }), json!({ "ask": "sessions" })] {
+        let shows = |ticket| console.ask(ticket, question.clone()).unwrap().to_string().contains("private");
+        wait(|| shows(&root));
+        assert!(!shows(&ann));
+    }
+    assert_has(&console.ask(&ann, json!({ "ask": "status" })).unwrap_err(), "403");
+    console.server.psql("GRANT pg_monitor TO ann");
+    assert_eq!(console.ask(&ann, json!({ "ask": "status" })).unwrap()["mode"], "embedded");
+    let session = &console.ask(&root, json!({ "ask": "sessions" })).unwrap()[0];
+    let cancel = json!({ "ask": "cancel", "pid": session["pid"], "query_start": session["query_start"] });
+    for question in
+        [cancel.clone(), json!({ "ask": "failover", "to": 2 }), json!({ "ask": "snapshot", "name": "s" })]
+    {
+        assert_has(&console.ask(&ann, question).unwrap_err(), "403 must be a superuser");
+    }
+    console.ask(&root, cancel).unwrap();
+    assert!(!sleeper.wait().expect("it ends").success());
+}

@@ -1,0 +1,83 @@
+//! Wait events, their history, and the counters that `scripts/statistics_views.sql` cannot reach.
+
+use super::*;
+use redoubt_conformance::{OpenSession, members};
+
+#[test]
+fn waits_are_sampled_and_shown_to_their_own_role() {
+    let server = start(&["redoubt.session_history_samples=3"]);
+    server.psql("CREATE TABLE t AS SELECT 1 AS v; CREATE ROLE plain");
+    let mut holder = OpenSession::start(&server);
+    holder.run("BEGIN; UPDATE t SET v = 2;");
+    let waiters = ["UPDATE t SET v = 3", "SELECT pg_sleep(600)"].map(|sql| in_background(&server, sql));
+    wait_for(
+        &server,
+        "redoubt_session_history() WHERE wait_event = 'PgSleep' AND query = 'SELECT pg_sleep($1)'",
+    );
+    let blocked = "redoubt_session_history() WHERE wait_event = 'transactionid'";
+    wait_for(&server, blocked);
+    let id = server.psql(&format!("SELECT query_id FROM {blocked} LIMIT 1"));
+    let plan = format!("SELECT redoubt_sampled_plan(10, {id})");
+    assert_has(&server.psql(&plan), "Update on t");
+    assert_eq!(server.psql(&format!("SET ROLE plain; {plan}; SELECT * FROM redoubt_session_history()")), "");
+
+    let now = server.psql("SELECT now()");
+    wait_for(
+        &server,
+        &format!("redoubt_session_history() HAVING min(sample_time) > '{now}' AND count(*) = 3"),
+    );
+    server.psql(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout')",
+    );
+    waiters.into_iter().for_each(|mut waiter| assert!(!waiter.wait().expect("it ends").success()));
+    wait_for(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
+}
+
+#[test]
+fn a_commit_without_a_quorum_says_so() {
+    let server = Server::start_with(
+        &scratch_dir("quorum").join("data"),
+        unused_port(),
+        &["--processes", "-cautovacuum=off"],
+    );
+    server.psql("CREATE TABLE t AS SELECT 1 AS v; TABLE pg_stat_activity");
+    let signal = |name| ["node-1", "node-2", "node-3"].map(|node| members::signal(&server.dir, node, name));
+    signal("-STOP");
+    let mut writer = in_background(&server, "INSERT INTO t VALUES (2)");
+    let seen = std::panic::catch_unwind(|| {
+        wait_for(&server, "pg_stat_activity WHERE wait_event = 'QuorumCommit' AND state = 'active'")
+    });
+    signal("-CONT");
+    assert!(writer.wait().expect("it ends").success() && seen.is_ok());
+    server.stop();
+}
+
+#[test]
+fn each_block_is_read_once_and_then_hit_in_both_executors() {
+    let server = start(&[]);
+    server.psql("CREATE EXTENSION pg_stat_statements; CREATE TABLE t AS SELECT generate_series(1, 20000) AS v; ANALYZE t");
+    let pages = server.psql("SELECT relpages FROM pg_class WHERE relname = 't'");
+    let server = Server::start_with(
+        &server.kill(),
+        unused_port(),
+        &["-credoubt.prewarm=off", "-cshared_preload_libraries=pg_stat_statements"],
+    );
+    for (executor, word) in [("row", "read"), ("datafusion", "hit")] {
+        let plan = server.psql(&format!(
+            "SET redoubt.executor = {executor}; EXPLAIN (ANALYZE, BUFFERS) SELECT sum(v) FROM t"
+        ));
+        assert_has(&plan, &format!("{word}={pages}\n"));
+    }
+    assert_eq!(
+        server.psql("SELECT heap_blks_read, heap_blks_hit FROM pg_statio_user_tables"),
+        format!("{pages}|{pages}")
+    );
+    assert_eq!(server.psql("SELECT seq_scan, seq_tup_read FROM pg_stat_user_tables"), "2|40000");
+    server.psql("DELETE FROM t WHERE v <= 10");
+    wait_for(
+        &server,
+        &format!(
+            "pg_stat_statements WHERE query ~ '^DELETE' AND wal_records >= 10 AND shared_blks_hit >= {pages}"
+        ),
+    );
+}

@@ -1,0 +1,136 @@
+//! Client certificates and tokens, through psql.
+
+use super::*;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+type Authority = CertifiedIssuer<'static, KeyPair>;
+
+fn log_in(server: &Server, more: &str) -> String {
+    let place = format!("host=127.0.0.1 port={} dbname=postgres {more}", server.port);
+    let sql = "SELECT 'in', client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
+    said(Command::new("psql").current_dir(&server.dir).args(["-XwAtc", sql, &place]))
+}
+
+fn named(common_name: &str) -> CertificateParams {
+    let mut parameters = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    parameters.distinguished_name = DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::OrganizationName, "A, B");
+    parameters.distinguished_name.push(DnType::CommonName, common_name);
+    parameters
+}
+
+fn authority() -> Authority {
+    let mut parameters = named("authority");
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
+}
+
+fn issue(server: &Server, file: &str, parameters: CertificateParams, by: &Authority) {
+    let (key, path) = (KeyPair::generate().unwrap(), server.dir.join(format!("{file}.key")));
+    fs::write(path.with_extension("crt"), parameters.signed_by(&key, by).unwrap().pem()).unwrap();
+    fs::write(&path, key.serialize_pem()).unwrap();
+    fs::set_permissions(path, PermissionsExt::from_mode(0o600)).unwrap();
+}
+
+fn with_certificates() -> Server {
+    let (server, ours) = (start(&[&format!("redoubt.data_api_port={}", unused_port())]), authority());
+    let (past, future) = (rcgen::date_time_ymd(2001, 1, 1), rcgen::date_time_ymd(3001, 1, 1));
+    let (mut expired, mut revoked) = (named("ann"), named("ann"));
+    (expired.not_after, revoked.serial_number) = (past, Some(7.into()));
+    for (file, parameters) in [
+        ("server", named("server")),
+        ("ann", named("ann")),
+        ("mail", named("bob@example.org")),
+        ("expired", expired),
+        ("revoked", revoked),
+    ] {
+        issue(&server, file, parameters, &ours);
+    }
+    issue(&server, "foreign", named("ann"), &authority());
+    let entry = rcgen::RevokedCertParams {
+        serial_number: 7.into(),
+        revocation_time: past,
+        reason_code: None,
+        invalidity_date: None,
+    };
+    let list = rcgen::CertificateRevocationListParams {
+        this_update: past,
+        next_update: future,
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![entry],
+        key_identifier_method: rcgen::KeyIdMethod::Sha256,
+    };
+    for (file, text) in [
+        ("root.crl", &*list.signed_by(&ours).unwrap().pem().unwrap()),
+        ("root.crt", &ours.pem()),
+        ("postgresql.conf", "ssl = on\nssl_ca_file = 'root.crt'\nssl_crl_file = 'root.crl'"),
+        ("pg_ident.conf", "mail /^(.*)@example\\.org$ \\1 # by address\nwhole \"CN=ann,O=A\\, B\" bob"),
+    ] {
+        fs::write(server.dir.join(file), text).unwrap();
+    }
+    server.psql("CREATE ROLE ann LOGIN PASSWORD 'x'; CREATE ROLE bob LOGIN");
+    server
+}
+
+#[test]
+fn certificates_stand_for_roles() {
+    let (server, failed) = (with_certificates(), "certificate authentication failed");
+    for (rule, user, file, expect) in [
+        ("cert", "ann", "ann", "in|/O=A, B/CN=ann"),
+        ("cert", "bob", "ann", failed),
+        ("cert", "ann", "none", "requires a valid client certificate"),
+        ("cert", "ann", "foreign", "SSL"),
+        ("cert", "ann", "expired", "SSL"),
+        ("cert", "ann", "revoked", "SSL"),
+        ("cert map=mail", "bob", "mail", "in|"),
+        ("cert map=mail", "ann", "mail", failed),
+        ("cert map=mail", "ann", "ann", failed),
+        ("cert map=whole clientname=DN", "bob", "ann", "in|"),
+        ("cert map=whole", "bob", "mail", failed),
+        ("trust clientcert=verify-ca", "bob", "ann", "in|"),
+        ("trust clientcert=verify-ca", "bob", "none", "requires a valid"),
+        ("trust clientcert=verify-full", "bob", "ann", failed),
+        ("md5 clientcert=verify-full", "ann", "ann", "no password supplied"),
+        ("md5 clientcert=verify-full", "ann password=x", "ann", "in|"),
+    ] {
+        set_rules(&server, &format!("hostssl all all all {rule}"));
+        let answer =
+            log_in(&server, &format!("sslmode=require user={user} sslcert={file}.crt sslkey={file}.key"));
+        // The alert of a failed handshake may be overtaken by the end of the connection.
+        assert_has(&answer.replace("server closed the connection", "SSL"), expect);
+    }
+    assert_eq!(
+        server.psql("SELECT options FROM pg_hba_file_rules WHERE line_number = 2"),
+        "{clientcert=verify-full}"
+    );
+    assert_eq!(server.psql("SELECT pg_username FROM pg_ident_file_mappings"), "\\1\nbob");
+
+    let mut caller = data_api::Caller::new(&server, "ann");
+    caller.url = caller.url.replace("http", "https");
+    let [root, certificate, key] =
+        ["root.crt", "ann.crt", "ann.key"].map(|file| server.dir.join(file).display().to_string());
+    let arguments =
+        ["-d", r#"{"sql": "SELECT 1"}"#, "--cacert", &root, "--cert", &certificate, "--key", &key];
+    caller.send("Execute", &arguments).unwrap();
+    assert_has(&caller.send("Execute", &arguments[..4]).unwrap_err(), "requires a valid client certificate");
+}
+
+#[test]
+fn tokens_are_for_one_role_and_a_short_time() {
+    let server = start(&[]);
+    server.psql("CREATE ROLE ann LOGIN PASSWORD 'x'; CREATE ROLE bob LOGIN");
+    set_rules(&server, "host all all all token");
+    let (token, brief) = (ctl(&server, "token ann"), ctl(&server, "token ann --lifetime-s 1"));
+    let server = Server::start(&server.kill());
+    let with = |user: &str, token: &str| log_in(&server, &format!("user={user} password={token}"));
+    assert_eq!(with("ann", &token), "in|");
+    assert_has(&with("ann", "x"), "not a token");
+    assert_has(&with("bob", &token), "signature does not match");
+    assert_has(&with("ann", &token.replacen('.', ".9", 1)), "signature does not match");
+    wait(|| with("ann", &brief).contains("the token has expired"));
+    ctl(&server, "token --revoke-all");
+    assert_has(&with("ann", &token), "signature does not match");
+}

@@ -1,0 +1,109 @@
+//! The web console: static pages, and one endpoint that they ask. `docs/monitoring.md` says what users see.
+//!
+//! Each question is answered in a new session of the role that has logged in, so SQL decides what it may see and do.
+//! The login travels in a header, not a cookie: browsers send cookies to every port of a host.
+
+mod guard;
+mod logins;
+mod questions;
+
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::routing::{get, post};
+use axum::{Extension, Json, Router, middleware};
+use redoubt_wire::{Host, Visitor};
+use serde::Deserialize;
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+const MAX_REQUEST_BYTES: usize = 8 << 10;
+/// Questions that are answered at once, each with a thread and a connection slot.
+const MAX_SESSIONS: usize = 4;
+
+const FILES: &[(&str, &str, &str)] = &[
+    ("/", "text/html", include_str!("../web/index.html")),
+    ("/console.css", "text/css", include_str!("../web/console.css")),
+    ("/console.js", "text/javascript", include_str!("../web/console.js")),
+    ("/elements.js", "text/javascript", include_str!("../web/elements.js")),
+    ("/insights.js", "text/javascript", include_str!("../web/insights.js")),
+    ("/cluster.js", "text/javascript", include_str!("../web/cluster.js")),
+    ("/uplot/uPlot.iife.min.js", "text/javascript", include_str!("../web/uplot/uPlot.iife.min.js")),
+    ("/uplot/uPlot.min.css", "text/css", include_str!("../web/uplot/uPlot.min.css")),
+    ("/uplot/LICENSE", "text/plain", include_str!("../web/uplot/LICENSE")),
+];
+
+/// What is asked of the cluster, not of SQL. The answers are the JSON of `redoubt ctl`.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "ask", rename_all = "snake_case")]
+pub enum Operation {
+    /// `ctl status`.
+    Status,
+    /// `ctl backup list`.
+    Backups,
+    /// `ctl failover`.
+    Failover {
+        /// The reader's number.
+        to: u16,
+    },
+    /// `ctl snapshot create`.
+    Snapshot {
+        /// Its name.
+        name: String,
+    },
+    /// `ctl clone`.
+    Clone {
+        /// Its data directory.
+        directory: String,
+    },
+}
+
+type Operate = dyn Fn(&Operation) -> Result<Value, String> + Send + Sync;
+type Refusal = (StatusCode, String);
+
+struct Console {
+    host: Host,
+    operate: Box<Operate>,
+    logins: logins::Logins,
+    turns: Arc<Semaphore>,
+}
+
+/// The console of one instance. `operate` may block.
+pub fn routes(
+    host: Host,
+    operate: impl Fn(&Operation) -> Result<Value, String> + Send + Sync + 'static,
+) -> Router {
+    let mut routes = Router::new().route("/api", post(answer));
+    for &(path, kind, text) in FILES {
+        routes = routes.route(path, get(([(header::CONTENT_TYPE, format!("{kind}; charset=utf-8"))], text)));
+    }
+    let console = Console {
+        host,
+        operate: Box::new(operate),
+        logins: logins::Logins::default(),
+        turns: Semaphore::new(MAX_SESSIONS).into(),
+    };
+    routes
+        .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
+        .layer(middleware::from_fn(guard::guard))
+        .with_state(Arc::new(console))
+}
+
+async fn answer(
+    State(console): State<Arc<Console>>,
+    Extension(visitor): Extension<Visitor>,
+    headers: HeaderMap,
+    Json(question): Json<questions::Question>,
+) -> Result<Json<Value>, Refusal> {
+    let turn = console.turns.clone().acquire_owned().await;
+    let answered = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        let ticket =
+            headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        console.answer(&visitor, ticket.unwrap_or_default(), question)
+    });
+    answered
+        .await
+        .map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, "the server could not answer".into()))?
+        .map(Json)
+}

@@ -1,0 +1,41 @@
+//! Who has logged in. No password is kept.
+
+use parking_lot::Mutex;
+use redoubt_wire::Method;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+const LIFETIME: Duration = Duration::from_secs(8 * 3600);
+/// One more ends the role's oldest.
+const MAX_PER_ROLE: usize = 32;
+
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub user: String,
+    pub database: String,
+    pub method: Method,
+    pub since: Instant,
+}
+
+/// By ticket.
+#[derive(Default)]
+pub(crate) struct Logins(Mutex<HashMap<String, Login>>);
+
+impl Logins {
+    pub(crate) fn add(&self, login: Login) -> String {
+        let (ticket, mut all) = (redoubt_wire::token::new_secret(), self.0.lock());
+        let own = all.values().filter(|other| other.user == login.user).map(|other| other.since);
+        let oldest = own.clone().min().filter(|_| own.count() >= MAX_PER_ROLE);
+        all.retain(|_, other| other.since.elapsed() < LIFETIME && Some(other.since) != oldest);
+        all.insert(ticket.clone(), login);
+        ticket
+    }
+
+    pub(crate) fn find(&self, ticket: &str) -> Option<Login> {
+        self.0.lock().get(ticket).filter(|login| login.since.elapsed() < LIFETIME).cloned()
+    }
+
+    pub(crate) fn remove(&self, ticket: &str) -> bool {
+        self.0.lock().remove(ticket).is_some()
+    }
+}

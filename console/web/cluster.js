@@ -1,0 +1,115 @@
+// The pages Cluster and Backups, from the JSON of `redoubt ctl`.
+import { ask, button, chip, code, counted, dialog, element, empty, section, table, tile } from './elements.js';
+
+const WRITE_QUORUM = 4;
+const READ_QUORUM = 3;
+const forbidden = title => [section(title, empty('This page is for members of pg_monitor.'))];
+const megabytes = bytes => `${(bytes / 2 ** 20).toFixed(1)} MB`;
+const field = (label, name) => element('label', {}, label, element('input', { name, required: true }));
+const toneOf = spare => spare >= 2 ? 'good' : spare === 1 ? 'warn' : 'bad';
+
+// A server without a router lists no instances.
+const instancesOf = ({ instances, writer }) => instances?.length ? instances : writer ? [{ ...writer, role: 'writer' }] : [];
+
+// The writer notices a dead node only when it misses an answer.
+const isUp = (status, segment) => segment.ready && !status.nodes.some(node => node.node === segment.node && node.running === false);
+
+// During a replacement, neither of its two segments is counted on.
+function copies(status, { segments, change }) {
+  return segments.filter(segment => isUp(status, segment) && ![change?.joining, change?.leaving].includes(segment.segment)).length;
+}
+
+function storageTile(status) {
+  if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer is not on this machine');
+  const spare = Math.min(...status.writer.groups.map(group => copies(status, group))) - WRITE_QUORUM;
+  const note = spare < 0 ? 'Writes wait for nodes' : `Writes survive ${counted(spare, 'more failure')}`;
+  return tile('#cluster', 'Storage', toneOf(spare), spare >= 2 ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
+    status.mode === 'embedded' ? 'Embedded: six copies on one disk' : note);
+}
+
+function archiveTile(about, archiver) {
+  if (!about.archives) return tile('#backups', 'Archive', '', 'Off', 'No backups are made');
+  if (!archiver) return tile('#backups', 'Archive', 'warn', 'Unknown', 'The archiver is not on this machine');
+  return tile('#backups', 'Archive', archiver.error ? 'bad' : 'good', archiver.error ? 'Failing' : 'Running',
+    archiver.error ?? `${archiver.lag_ms} ms behind`);
+}
+
+export function clusterTiles({ about, status }) {
+  if (!status) return [];
+  const { writer, reader = [] } = Object.groupBy(instancesOf(status), instance => instance.role);
+  const lag = reader.length ? `, lag ${(Math.max(...reader.map(one => one.lag_us)) / 1000).toFixed(1)} ms` : '';
+  return [
+    storageTile(status),
+    tile('#cluster', 'Instances', writer ? 'good' : 'bad', writer ? 'Writer up' : 'No writer', counted(reader.length, 'reader') + lag),
+    archiveTile(about, status.writer?.archiver),
+  ];
+}
+
+function segmentChip(status, group, segment) {
+  const isJoining = group.change?.joining === segment.segment;
+  const [tone, state] = !isUp(status, segment) ? ['bad', 'down'] : isJoining ? ['warn', 'joining'] : ['good', 'up'];
+  return chip(tone, `node ${segment.node} ${state}`, segment.failed ?? `Complete up to ${segment.scl} of ${group.pgcl}`);
+}
+
+function failOver(to) {
+  // The writer that steps down starts again, and its console with it.
+  const cutOff = error => error.status ? Promise.reject(error) : 'This instance is starting again. Log in to see the roles.';
+  dialog(`Make instance-${to} the writer?`, 'Transactions that do not end in time are rolled back.', () =>
+    ask('failover', { to }).then(() => `instance-${to} is the writer.`, cutOff));
+}
+
+export function clusterPage({ about, status }) {
+  if (!status) return forbidden('Cluster');
+  const groups = status.writer?.groups ?? [];
+  const zones = [...new Set(groups.flatMap(group => group.segments.map(segment => segment.zone)))].sort();
+  const inZone = zone => group => group.segments.filter(one => one.zone === zone).map(one => segmentChip(status, group, one));
+  const survives = quorum => group => {
+    const spare = copies(status, group) - quorum;
+    return chip(toneOf(spare), spare < 0 ? 'no quorum' : counted(spare, 'more failure'));
+  };
+  const part = (group, which) => group.segments.find(one => one.segment === group.change[which]);
+  return [
+    section('Protection groups', table(groups, "The console on the writer's machine shows them.", {
+      'Group': group => group.pg,
+      ...Object.fromEntries(zones.map(zone => [`Zone ${zone ?? 'unknown'}`, inZone(zone)])),
+      'Writes survive': survives(WRITE_QUORUM),
+      'Data survives': survives(READ_QUORUM),
+    })),
+    section('Repairs', table(groups.filter(group => group.change), 'No segment is being replaced.', {
+      'Group': group => group.pg,
+      'From node': group => part(group, 'leaving')?.node,
+      'To node': group => part(group, 'joining')?.node,
+      'Step': group => group.change.step,
+      'Complete up to': group => `${part(group, 'joining')?.scl ?? 0} of ${group.change.join_point}`,
+    })),
+    section('Instances', table(instancesOf(status), 'None is running.', {
+      'Name': row => row.id ? `instance-${row.id}` : 'this server',
+      'Role': row => chip(row.role === 'writer' ? 'good' : '', row.role),
+      'Port': row => row.port,
+      'Lag': row => row.role === 'reader' && `${(row.lag_us / 1000).toFixed(1)} ms`,
+      'Connections': row => row.connections,
+      '': row => about.may_operate && row.role === 'reader' && button('Fail over', () => failOver(row.id)),
+    })),
+  ];
+}
+
+const snapshot = () => dialog('Take a snapshot?', field('Name', 'name'), async form =>
+  `The snapshot is at LSN ${(await ask('snapshot', form)).lsn}.`);
+const clone = () => dialog('Clone the cluster as it is now?', field('New directory on the server', 'directory'), async form =>
+  `The clone is ready: redoubt start -D ${(await ask('clone', form)).directory} -p PORT`);
+
+export async function backupsPage({ about, status }) {
+  if (!status) return forbidden('Backups');
+  if (!about.archives) return [section('Backups', empty('Backups, snapshots and clones need archive_mode = on.'))];
+  const list = await ask('backups');
+  const moment = { 'Time': row => row.at?.time, 'LSN': row => row.at?.lsn, 'Size': row => megabytes(row.bytes) };
+  return [
+    section('Restorable', [
+      table(list.windows, 'Nothing yet: there is no complete base backup.', { From: row => row.from.time, To: row => row.to.time }),
+      empty([`${megabytes(list.bytes)} in `, code(list.location)]),
+    ], about.may_operate && button('Clone', clone)),
+    section('Snapshots', table(list.snapshots, 'There are none.', { Name: row => row.name, ...moment }),
+      about.may_operate && button('Take snapshot', snapshot)),
+    section('Base backups', table(list.base_backups, 'There are none.', moment)),
+  ];
+}

@@ -1,0 +1,63 @@
+// Login, navigation, and the refresh of the page that is shown.
+import { backupsPage, clusterPage, clusterTiles } from './cluster.js';
+import { ask } from './elements.js';
+import { loadPage, sessionsPage, sessionsTile } from './insights.js';
+
+const REFRESH_MS = 2000;
+const PAGES = { '#load': loadPage, '#sessions': sessionsPage, '#cluster': clusterPage, '#backups': backupsPage };
+const byId = id => document.getElementById(id);
+let timer;
+let latest = 0;
+
+function leave(reason) {
+  sessionStorage.clear();
+  byId('refusal').textContent = reason;
+  for (const id of ['tiles', 'page']) byId(id).replaceChildren();
+  refresh();
+}
+
+// Redrawing would take a selection, the keyboard's focus or half a click away.
+function refreshUnlessInUse() {
+  const inUse = document.querySelector('main :active, main button:focus-visible, select:focus') || !getSelection().isCollapsed;
+  if (document.hidden || inUse) timer = setTimeout(refreshUnlessInUse, REFRESH_MS);
+  else refresh();
+}
+
+async function refresh() {
+  const turn = ++latest;
+  clearTimeout(timer);
+  byId('console').hidden = !sessionStorage.ticket;
+  byId('login').hidden = !!sessionStorage.ticket;
+  if (!sessionStorage.ticket) return;
+  const hash = location.hash in PAGES ? location.hash : '#load';
+  for (const link of document.querySelectorAll('nav a')) link.ariaCurrent = link.hash === hash ? 'page' : null;
+  try {
+    const about = await ask('about');
+    const state = { about, refresh, sessions: await ask('sessions'), status: about.may_monitor && await ask('status') };
+    const page = await PAGES[hash](state);
+    if (turn !== latest) return;
+    byId('who').textContent = `${about.role} on ${about.is_reader ? 'reader' : 'writer'} ${about.instance}`;
+    byId('tiles').replaceChildren(...clusterTiles(state), sessionsTile(state));
+    byId('page').replaceChildren(...page);
+    byId('trouble').textContent = '';
+  } catch (error) {
+    if (turn !== latest) return;
+    if (error.status === 401) return leave(error.message);
+    byId('trouble').textContent = error.message;
+  }
+  timer = setTimeout(refreshUnlessInUse, REFRESH_MS);
+}
+
+byId('login').onsubmit = async event => {
+  event.preventDefault();
+  try {
+    sessionStorage.ticket = await ask('log_in', Object.fromEntries(new FormData(event.target)));
+    event.target.password.value = '';
+    refresh();
+  } catch (error) {
+    leave(error.message);
+  }
+};
+byId('logout').onclick = () => ask('log_out').then(() => leave(''), error => leave(error.message));
+addEventListener('hashchange', refresh);
+refresh();

@@ -1,0 +1,193 @@
+//! A request's body, and its parameters as the extended protocol takes them.
+
+use crate::fault::{Fault, Kind};
+use redoubt_functions::{Oid, types};
+use redoubt_session::scram::from_base64;
+use redoubt_sql::lexer::{byte_range, lex};
+use serde::Deserialize;
+use std::collections::HashMap;
+
+const MAX_SQL_CHARS: usize = 65_536;
+
+pub(crate) type Bound = Vec<(Oid, Option<String>)>;
+
+/// The members of all five operations. The port names the cluster and the key the role, so the two ARNs are not read.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Call {
+    sql: Option<String>,
+    schema: String,
+    pub database: String,
+    pub transaction_id: String,
+    pub parameters: Vec<Parameter>,
+    pub parameter_sets: Vec<Vec<Parameter>>,
+    pub include_result_metadata: bool,
+    pub continue_after_timeout: bool,
+    pub format_records_as: Option<RecordsAs>,
+    pub result_set_options: ResultOptions,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ResultOptions {
+    pub decimal_return_type: Option<DecimalAs>,
+    pub long_return_type: Option<LongAs>,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum RecordsAs {
+    None,
+    Json,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum DecimalAs {
+    String,
+    DoubleOrLong,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum LongAs {
+    String,
+    Long,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+enum TypeHint {
+    Json,
+    Uuid,
+    Timestamp,
+    Date,
+    Time,
+    Decimal,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Parameter {
+    name: String,
+    value: Field,
+    type_hint: Option<TypeHint>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Field {
+    IsNull(bool),
+    BooleanValue(bool),
+    LongValue(i64),
+    /// As it was written: the engine's parser rounds correctly. NaN and the infinities are strings.
+    DoubleValue(Box<serde_json::value::RawValue>),
+    StringValue(String),
+    BlobValue(String),
+    ArrayValue(serde::de::IgnoredAny),
+}
+
+/// A statement with `$1` in place of `:name`.
+#[derive(Default)]
+pub(crate) struct Statement {
+    pub sql: String,
+    names: Vec<String>,
+}
+
+impl Call {
+    pub(crate) fn parse(body: &[u8]) -> Result<Call, Fault> {
+        let call: Call =
+            serde_json::from_slice(body).map_err(|error| Kind::BadRequest.with(error.to_string()))?;
+        if call.schema.is_empty() {
+            Ok(call)
+        } else {
+            Err(Kind::BadRequest.with("the schema parameter is not supported"))
+        }
+    }
+
+    /// The lexer tells a parameter from a cast, a string and a comment. Between brackets `:n` may be a slice's end, and
+    /// is a parameter only if one has that name.
+    pub(crate) fn statement(&self) -> Result<Statement, Fault> {
+        let text =
+            self.sql.as_deref().filter(|sql| sql.chars().count() <= MAX_SQL_CHARS && !sql.contains('\0'));
+        let text = text.ok_or_else(|| {
+            Kind::BadRequest
+                .with(format!("sql is required, with at most {MAX_SQL_CHARS} characters and no NUL"))
+        })?;
+        let given = by_name(self.parameter_sets.first().unwrap_or(&self.parameters));
+        let tokens = Vec::from_iter(lex(text).tokens.into_iter().map(|token| byte_range(token.span)));
+        let (mut statement, mut numbers, mut from, mut brackets) =
+            (Statement::default(), HashMap::new(), 0, 0);
+        for (token, next) in tokens.iter().zip(tokens.iter().skip(1)) {
+            let name = &text[next.clone()];
+            let is_name =
+                token.end == next.start && name.starts_with(|c: char| c.is_alphanumeric() || c == '_');
+            match &text[token.clone()] {
+                "[" => brackets += 1,
+                "]" => brackets -= 1,
+                ":" if is_name && (brackets == 0 || given.contains_key(name)) => {
+                    let number = numbers.entry(name).or_insert_with(|| {
+                        statement.names.push(name.into());
+                        statement.names.len()
+                    });
+                    statement.sql += &text[from..token.start];
+                    // A dollar sign would continue a word.
+                    let gap = if statement.sql.ends_with(char::is_alphanumeric) { " " } else { "" };
+                    statement.sql += &format!("{gap}${number}");
+                    from = next.end;
+                }
+                _ => {}
+            }
+        }
+        statement.sql += &text[from..];
+        Ok(statement)
+    }
+}
+
+fn by_name(parameters: &[Parameter]) -> HashMap<&str, &Parameter> {
+    parameters.iter().map(|parameter| (parameter.name.as_str(), parameter)).collect()
+}
+
+impl Statement {
+    pub(crate) fn bind(&self, parameters: &[Parameter]) -> Result<Bound, Fault> {
+        let given = by_name(parameters);
+        let bind = |name: &String| {
+            let typed = given
+                .get(name.as_str())
+                .ok_or("Cannot find parameter")
+                .and_then(|parameter| parameter.typed());
+            typed.map_err(|cause| Kind::BadRequest.with(format!("{cause}: {name}")))
+        };
+        self.names.iter().map(bind).collect()
+    }
+}
+
+impl Parameter {
+    fn typed(&self) -> Result<(Oid, Option<String>), &'static str> {
+        let hinted = self.type_hint.map(|hint| match hint {
+            TypeHint::Json => types::JSON,
+            TypeHint::Uuid => types::UUID,
+            TypeHint::Timestamp => types::TIMESTAMP,
+            TypeHint::Date => types::DATE,
+            TypeHint::Time => types::TIME,
+            TypeHint::Decimal => types::NUMERIC,
+        });
+        let (own, text) = match &self.value {
+            Field::IsNull(true) => return Ok((hinted.unwrap_or(0), None)),
+            Field::IsNull(false) => return Err("isNull can only be true"),
+            Field::BooleanValue(value) => (types::BOOL, value.to_string()),
+            Field::LongValue(value) => (types::INT8, value.to_string()),
+            Field::DoubleValue(value) => (types::FLOAT8, value.get().trim_matches('"').into()),
+            Field::StringValue(value) => (types::VARCHAR, value.clone()),
+            Field::BlobValue(value) => (
+                types::BYTEA,
+                format!(
+                    "\\x{}",
+                    redoubt_wire::token::hex(&from_base64(value).ok_or("blobValue is not base64")?)
+                ),
+            ),
+            Field::ArrayValue(_) => return Err("Array parameters are not supported"),
+        };
+        Ok((hinted.unwrap_or(own), Some(text)))
+    }
+}

@@ -1,0 +1,84 @@
+//! Errors under the names and statuses that the SDKs know.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use redoubt_error::{PgError, code};
+
+/// Marks an error of ours that has passed through a statement.
+pub(crate) const UNSUPPORTED_RESULT: &str = "data_api_result";
+
+/// With `Exception` behind it, the error's name.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    AccessDenied,
+    BadRequest,
+    DatabaseError,
+    IncompleteSignature,
+    InternalServerError,
+    InvalidSignature,
+    NotFound,
+    StatementTimeout,
+    TransactionNotFound,
+    UnrecognizedClient,
+    UnsupportedResult,
+}
+
+pub(crate) struct Fault(Kind, String);
+
+impl Kind {
+    pub(crate) fn with(self, message: impl Into<String>) -> Fault {
+        Fault(self, message.into())
+    }
+}
+
+impl Fault {
+    /// Only for failures before a statement has run: the SDKs send the request again.
+    pub(crate) fn internal(error: impl std::fmt::Display) -> Fault {
+        tracing::error!(%error, "a call of the Data API has failed");
+        Kind::InternalServerError.with("see the server's log")
+    }
+}
+
+impl From<PgError> for Fault {
+    fn from(error: PgError) -> Fault {
+        let report = error.fields();
+        if report.source.routine() == UNSUPPORTED_RESULT {
+            return Kind::UnsupportedResult.with(error.message());
+        }
+        let kind = if report.code == code::INVALID_AUTHORIZATION_SPECIFICATION {
+            Kind::AccessDenied
+        } else {
+            Kind::DatabaseError
+        };
+        let more = [("Detail", &report.detail), ("Hint", &report.hint)];
+        let more: String =
+            more.iter().filter_map(|(label, text)| Some(format!("; {label}: {}", text.as_ref()?))).collect();
+        kind.with(format!(
+            "{}: {}{more}; SQLState: {}",
+            report.severity.as_str(),
+            report.message,
+            report.code
+        ))
+    }
+}
+
+impl IntoResponse for Fault {
+    fn into_response(self) -> Response {
+        let status = match self.0 {
+            Kind::AccessDenied
+            | Kind::IncompleteSignature
+            | Kind::InvalidSignature
+            | Kind::UnrecognizedClient => StatusCode::FORBIDDEN,
+            Kind::NotFound | Kind::TransactionNotFound => StatusCode::NOT_FOUND,
+            Kind::InternalServerError => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        (
+            status,
+            [("x-amzn-errortype", format!("{:?}Exception", self.0))],
+            Json(serde_json::json!({ "message": self.1 })),
+        )
+            .into_response()
+    }
+}

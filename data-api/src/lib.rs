@@ -1,0 +1,139 @@
+//! Aurora's Data API: SQL in signed HTTP requests. `docs/data-api.md` says what callers see.
+//!
+//! A request is verified (`signature`), read (`call`), and given to the thread of a session (`sessions`), which lives for
+//! one call or one transaction. `results` writes the rows.
+
+mod call;
+mod fault;
+mod results;
+mod sessions;
+mod signature;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_LENGTH;
+use axum::{Extension, Json, Router, routing::post};
+use call::Call;
+use fault::{Fault, Kind};
+use http_body_util::BodyExt;
+use redoubt_wire::{Host, Visitor};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use sessions::{Caller, Sessions};
+use signature::Signature;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The whole answer to a caller for whom there is no writer.
+pub const UNAVAILABLE: &str = "HTTP/1.1 504 Gateway Timeout\r\nx-amzn-errortype: DatabaseUnavailableException\r\n\
+                               connection: close\r\ncontent-length: 2\r\n\r\n{}";
+
+const MAX_REQUEST_BYTES: usize = 4 << 20;
+const BODY_PATIENCE: Duration = Duration::from_secs(30);
+
+/// What an access key id stands for.
+#[derive(Serialize, Deserialize)]
+pub struct AccessKey {
+    /// The role that its statements run as.
+    pub role: String,
+    /// What its requests are signed with.
+    pub secret: String,
+}
+
+type FindKey = dyn Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync;
+
+#[derive(Clone)]
+struct Api {
+    sessions: Arc<Sessions>,
+    find_key: Arc<FindKey>,
+}
+
+/// The five operations. `find_key` looks an access key id up, and may block.
+pub fn routes(
+    host: Host,
+    find_key: impl Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync + 'static,
+) -> Router {
+    Router::new()
+        .route("/{operation}", post(answer))
+        .with_state(Api { sessions: Sessions::new(host), find_key: Arc::new(find_key) })
+}
+
+async fn answer(
+    State(api): State<Api>,
+    Extension(visitor): Extension<Visitor>,
+    request: Request,
+) -> Result<Json<Value>, Fault> {
+    let (head, mut body) = request.into_parts();
+    let verified = api.verify(&head, &mut body, visitor).await;
+    if verified.is_err() {
+        // A client that is still sending would see a reset instead of the refusal.
+        tokio::spawn(timeout(BODY_PATIENCE, async move { while let Some(Ok(_)) = body.frame().await {} }));
+    }
+    let (caller, call) = verified?;
+    let sessions = &api.sessions;
+    Ok(Json(match head.uri.path() {
+        "/BeginTransaction" => json!({ "transactionId": sessions.begin(caller, &call).await? }),
+        "/CommitTransaction" => sessions
+            .end(&caller, &call, "COMMIT")
+            .await
+            .map(|()| json!({ "transactionStatus": "Transaction Committed" }))?,
+        "/RollbackTransaction" => sessions
+            .end(&caller, &call, "ROLLBACK")
+            .await
+            .map(|()| json!({ "transactionStatus": "Rollback Complete" }))?,
+        "/Execute" => {
+            let statement = call.statement()?;
+            let parameters = statement.bind(&call.parameters)?;
+            let session = sessions.for_call(caller, &call).await?;
+            session
+                .run(call.continue_after_timeout, move |direct, _| {
+                    results::execute(direct, &call, &statement.sql, &parameters)
+                })
+                .await?
+        }
+        "/BatchExecute" => {
+            let statement = call.statement()?;
+            let sets: Vec<_> =
+                call.parameter_sets.iter().map(|set| statement.bind(set)).collect::<Result<_, _>>()?;
+            let session = sessions.for_call(caller, &call).await?;
+            session
+                .run(false, move |direct, deadline| {
+                    results::execute_batch(direct, &statement.sql, &sets, deadline)
+                })
+                .await?
+        }
+        other => return Err(Kind::NotFound.with(format!("there is no operation {other}"))),
+    }))
+}
+
+impl Api {
+    async fn verify(
+        &self,
+        head: &axum::http::request::Parts,
+        body: &mut Body,
+        visitor: Visitor,
+    ) -> Result<(Caller, Call), Fault> {
+        let too_large = || Kind::BadRequest.with("the request is larger than 4 MiB");
+        if head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok())
+            > Some(MAX_REQUEST_BYTES)
+        {
+            return Err(too_large());
+        }
+        let signature = Signature::parse(head)?;
+        let (find_key, id) = (self.find_key.clone(), signature.key_id.to_owned());
+        let key = tokio::task::spawn_blocking(move || find_key(&id))
+            .await
+            .map_err(Fault::internal)?
+            .map_err(Fault::internal)?;
+        let key = key.ok_or_else(|| Kind::UnrecognizedClient.with("the access key does not exist"))?;
+        let read =
+            timeout(BODY_PATIENCE, http_body_util::Limited::new(body, MAX_REQUEST_BYTES).collect()).await;
+        let bytes = read
+            .map_err(|_| Kind::BadRequest.with("the request did not arrive in time"))?
+            .map_err(|_| too_large())?
+            .to_bytes();
+        signature.check(&key.secret, head, &bytes)?;
+        Ok((Caller { visitor, role: key.role }, Call::parse(&bytes)?))
+    }
+}

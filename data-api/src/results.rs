@@ -1,0 +1,245 @@
+//! Running statements, and their rows as the Data API writes them.
+
+use crate::call::{Bound, Call, DecimalAs, LongAs, RecordsAs, ResultOptions};
+use crate::fault::UNSUPPORTED_RESULT;
+use crate::sessions::Deadline;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Env, Oid, io, types};
+use redoubt_session::{OutputColumn, scram::to_base64};
+use redoubt_wire::DirectSession;
+use serde_json::{Value, json};
+
+const MAX_RESULT_BYTES: usize = 1 << 20;
+const MAX_FORMATTED_BYTES: usize = 10 << 20;
+
+const COLUMN: &str = "
+    SELECT t.typname, t.typcategory, t.typelem::pg_catalog.int8, c.relname, n.nspname, a.attnotnull,
+        a.attidentity <> '' OR pg_catalog.pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%' AS counts
+    FROM pg_catalog.pg_type t LEFT JOIN pg_catalog.pg_class c ON c.oid = $2
+        LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+        LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = $2 AND a.attnum = $3
+        LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = $2 AND d.adnum = $3
+    WHERE t.oid = $1";
+
+pub(crate) fn execute(
+    direct: &mut DirectSession,
+    call: &Call,
+    sql: &str,
+    parameters: &Bound,
+) -> PgResult<Value> {
+    let is_formatted = call.format_records_as == Some(RecordsAs::Json);
+    let mut writer = Writer { options: call.result_set_options, bytes: 0 };
+    let (mut records, mut formatted) = (Vec::new(), String::new());
+    let completed = direct.execute(sql, parameters, &mut |columns, values, env| {
+        let fields = writer.row(columns, values, env)?;
+        if !is_formatted {
+            records.push(Value::from_iter(fields.into_iter().map(Field::tagged)));
+            return Ok(());
+        }
+        let members = columns
+            .iter()
+            .zip(fields)
+            .map(|(column, field)| format!("{}:{}", json!(*column.name), field.value));
+        formatted += &format!(",{{{}}}", Vec::from_iter(members).join(","));
+        if formatted.len() < MAX_FORMATTED_BYTES {
+            Ok(())
+        } else {
+            Err(unsupported("the formatted result is larger than 10 MiB"))
+        }
+    })?;
+    let updated: Option<u64> = match Vec::from_iter(completed.tag.split(' '))[..] {
+        ["INSERT" | "UPDATE" | "DELETE" | "MERGE", .., rows] => rows.parse().ok(),
+        _ => None,
+    };
+    let mut answer = json!({ "numberOfRecordsUpdated": updated.unwrap_or(0) });
+    match completed.columns {
+        None => answer["generatedFields"] = json!([]),
+        Some(_) if is_formatted => {
+            answer["formattedRecords"] = format!("[{}]", formatted.trim_start_matches(',')).into()
+        }
+        Some(columns) => {
+            answer["records"] = records.into();
+            if call.include_result_metadata {
+                answer["columnMetadata"] =
+                    columns.iter().map(|column| metadata(direct, column)).collect::<PgResult<_>>()?;
+            }
+        }
+    }
+    Ok(answer)
+}
+
+/// The first row of each RETURNING stands for the generated fields.
+pub(crate) fn execute_batch(
+    direct: &mut DirectSession,
+    sql: &str,
+    sets: &[Bound],
+    deadline: Deadline,
+) -> PgResult<Value> {
+    let (mut writer, mut results) = (Writer::default(), Vec::new());
+    for parameters in sets {
+        deadline.check()?;
+        let mut first = Vec::new();
+        direct.execute(sql, parameters, &mut |columns, values, env| {
+            if first.is_empty() {
+                first.extend(writer.row(columns, values, env)?.into_iter().map(Field::tagged));
+            }
+            Ok(())
+        })?;
+        results.push(json!({ "generatedFields": first }));
+    }
+    Ok(json!({ "updateResults": results }))
+}
+
+/// Fails the statement, so that nothing commits whose result is refused.
+fn unsupported(message: &str) -> PgError {
+    PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).routine(UNSUPPORTED_RESULT)
+}
+
+struct Field {
+    /// Of an array, that of its elements.
+    kind: &'static str,
+    value: Value,
+}
+
+impl Field {
+    fn tagged(self) -> Value {
+        match self.value {
+            Value::Null => json!({ "isNull": true }),
+            Value::Array(_) => json!({ "arrayValue": { format!("{}Values", self.kind): self.value } }),
+            _ => json!({ format!("{}Value", self.kind): self.value }),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Writer {
+    options: ResultOptions,
+    /// About what the rows so far would take in PostgreSQL's protocol.
+    bytes: usize,
+}
+
+impl Writer {
+    fn charge(&mut self, bytes: usize) -> PgResult<()> {
+        self.bytes += bytes;
+        if self.bytes <= MAX_RESULT_BYTES {
+            Ok(())
+        } else {
+            Err(unsupported("the result is larger than 1 MiB"))
+        }
+    }
+
+    fn row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<Vec<Field>> {
+        self.charge(7)?;
+        columns.iter().zip(values).map(|(column, value)| self.field(value, column.type_oid, env)).collect()
+    }
+
+    fn kind(&self, type_oid: Oid) -> &'static str {
+        match type_oid {
+            types::BOOL => "boolean",
+            types::INT2 | types::INT4 | types::INT8 | types::OID
+                if self.options.long_return_type != Some(LongAs::String) =>
+            {
+                "long"
+            }
+            types::FLOAT4 | types::FLOAT8 => "double",
+            types::NUMERIC if self.options.decimal_return_type == Some(DecimalAs::DoubleOrLong) => "double",
+            _ => "string",
+        }
+    }
+
+    fn field(&mut self, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<Field> {
+        self.charge(4)?;
+        let (kind, mut text) = (self.kind(type_oid), Vec::new());
+        match value {
+            Datum::Null => return Ok(Field { kind, value: Value::Null }),
+            Datum::Bytea(bytes) if type_oid == types::BYTEA => {
+                return self
+                    .charge(bytes.len())
+                    .map(|()| Field { kind: "blob", value: to_base64(bytes).into() });
+            }
+            Datum::Array(array) if array.dims.len() > 1 => {
+                return Err(unsupported("the result contains a multidimensional array"));
+            }
+            Datum::Array(array) => {
+                let elements = array.elems.iter().map(|element| {
+                    match self.field(element, array.elem_type, env)?.value {
+                        Value::Array(_) => Err(unsupported("the result contains an array of arrays")),
+                        value => Ok(value),
+                    }
+                });
+                return Ok(Field {
+                    value: elements.collect::<PgResult<_>>()?,
+                    kind: self.kind(array.elem_type),
+                });
+            }
+            // In UTC, without an offset.
+            Datum::TimestampTz(at_us) => {
+                io::output(&Datum::Timestamp(*at_us), types::TIMESTAMP, env, &mut text)?
+            }
+            _ => io::output(value, type_oid, env, &mut text)?,
+        }
+        self.charge(text.len())?;
+        let text = String::from_utf8_lossy(&text);
+        let (kind, value) = match (kind, text.parse::<i64>()) {
+            ("boolean", _) => (kind, (text == "t").into()),
+            ("long" | "double", Ok(whole)) if kind == "long" || type_oid == types::NUMERIC => {
+                ("long", whole.into())
+            }
+            ("double", _) => (
+                kind,
+                text.parse::<f64>()
+                    .ok()
+                    .filter(|number| number.is_finite())
+                    .map_or_else(|| text.into(), Value::from),
+            ),
+            _ => (kind, text.into()),
+        };
+        Ok(Field { kind, value })
+    }
+}
+
+/// The number in `java.sql.Types`, and the precision where the type has a fixed one.
+fn jdbc_type(type_oid: Oid) -> (i32, i32) {
+    match type_oid {
+        types::BOOL => (-7, 1),
+        types::INT2 => (5, 5),
+        types::INT4 => (4, 10),
+        types::INT8 | types::OID => (-5, 19),
+        types::FLOAT4 => (7, 8),
+        types::FLOAT8 => (8, 17),
+        types::NUMERIC => (2, 0),
+        types::BPCHAR | types::CHAR => (1, 1),
+        types::TEXT | types::VARCHAR | types::NAME => (12, i32::MAX),
+        types::BYTEA => (-2, i32::MAX),
+        types::DATE => (91, 13),
+        types::TIME | types::TIMETZ => (92, 15),
+        types::TIMESTAMP | types::TIMESTAMPTZ => (93, 29),
+        _ => (1111, i32::MAX),
+    }
+}
+
+fn metadata(direct: &mut DirectSession, column: &OutputColumn) -> PgResult<Value> {
+    const ARRAY: i32 = 2003;
+    let found = direct.select_json(
+        COLUMN,
+        &[column.type_oid.to_string(), column.table_oid.to_string(), column.attribute.to_string()],
+    )?;
+    let (found, (number, precision), modifier) = (&found[0], jdbc_type(column.type_oid), column.typmod - 4);
+    let (precision, scale) = match column.type_oid {
+        types::NUMERIC if modifier >= 0 => (modifier >> 16, modifier << 21 >> 21),
+        types::VARCHAR | types::BPCHAR if modifier >= 0 => (modifier, 0),
+        _ => (precision, 0),
+    };
+    let element = found["typelem"].as_u64().filter(|_| found["typcategory"] == "A");
+    Ok(json!({
+        "name": *column.name, "label": *column.name, "typeName": found["typname"],
+        "type": if element.is_some() { ARRAY } else { number },
+        "arrayBaseColumnType": element.map_or(0, |element| jdbc_type(element as Oid).0),
+        "schemaName": found["nspname"].as_str().unwrap_or_default(),
+        "tableName": found["relname"].as_str().unwrap_or_default(),
+        "nullable": found["attnotnull"].as_bool().map_or(2, |is_required| u8::from(!is_required)),
+        "isAutoIncrement": found["counts"] == true, "isSigned": found["typcategory"] == "N",
+        "isCurrency": found["typname"] == "money", "isCaseSensitive": found["typcategory"] == "S",
+        "precision": precision, "scale": scale,
+    }))
+}

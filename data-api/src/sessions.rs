@@ -1,0 +1,216 @@
+//! A thread for each session. No session serves two transactions, so nothing of one caller is left for the next.
+
+use crate::call::Call;
+use crate::fault::{Fault, Kind};
+use parking_lot::Mutex;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_session::{Instance, settings::Parameter};
+use redoubt_wire::{DirectSession, Host, Proof, Visitor};
+use std::collections::HashMap;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{timeout, timeout_at};
+
+const MAX_TRANSACTION: Duration = Duration::from_secs(24 * 3600);
+/// A cancel that arrives between two statements is forgotten, so it is repeated.
+const CANCEL_EVERY: Duration = Duration::from_millis(50);
+
+pub(crate) struct Caller {
+    pub visitor: Visitor,
+    pub role: String,
+}
+
+pub(crate) struct Sessions {
+    host: Host,
+    transactions: Mutex<HashMap<String, Arc<Handle>>>,
+}
+
+/// The way to a session's thread, which ends with it.
+pub(crate) struct Handle {
+    id: String,
+    role: String,
+    instance: Arc<Instance>,
+    cancel_key: (i32, i32),
+    jobs: mpsc::Sender<Event>,
+    turn: Arc<Semaphore>,
+}
+
+enum Event {
+    /// Says whether the session can go on.
+    Job(Box<dyn FnOnce(&mut DirectSession) -> bool + Send>),
+    Interrupted,
+    Dropped,
+}
+
+/// When a call has to give up.
+#[derive(Clone, Copy)]
+pub(crate) struct Deadline(Instant);
+
+impl Deadline {
+    pub(crate) fn check(self) -> PgResult<()> {
+        if Instant::now() < self.0 {
+            Ok(())
+        } else {
+            Err(PgError::new(code::QUERY_CANCELED, "the call has timed out"))
+        }
+    }
+}
+
+fn seconds(instance: &Instance, parameter: Parameter) -> Duration {
+    Duration::from_secs(instance.settings().int(parameter) as u64)
+}
+
+fn not_found() -> Fault {
+    Kind::TransactionNotFound.with("the transaction is not found: it has ended or expired")
+}
+
+impl Sessions {
+    pub(crate) fn new(host: Host) -> Arc<Self> {
+        Arc::new(Sessions { host, transactions: Mutex::default() })
+    }
+
+    pub(crate) async fn for_call(
+        self: &Arc<Self>,
+        caller: Caller,
+        call: &Call,
+    ) -> Result<Arc<Handle>, Fault> {
+        if call.transaction_id.is_empty() {
+            self.open(caller, call, false).await
+        } else {
+            self.find(&caller, call)
+        }
+    }
+
+    pub(crate) async fn begin(self: &Arc<Self>, caller: Caller, call: &Call) -> Result<String, Fault> {
+        let session = self.open(caller, call, true).await?;
+        session.clone().command("BEGIN").await?;
+        Ok(session.id.clone())
+    }
+
+    pub(crate) async fn end(&self, caller: &Caller, call: &Call, command: &'static str) -> Result<(), Fault> {
+        if self.find(caller, call)?.command(command).await? == command {
+            return Ok(());
+        }
+        Err(PgError::new(code::IN_FAILED_SQL_TRANSACTION, "the transaction has failed and was rolled back")
+            .into())
+    }
+
+    fn find(&self, caller: &Caller, call: &Call) -> Result<Arc<Handle>, Fault> {
+        self.transactions
+            .lock()
+            .get(&call.transaction_id)
+            .filter(|session| session.role == caller.role)
+            .cloned()
+            .ok_or_else(not_found)
+    }
+
+    async fn open(
+        self: &Arc<Self>,
+        Caller { visitor, role }: Caller,
+        call: &Call,
+        is_kept: bool,
+    ) -> Result<Arc<Handle>, Fault> {
+        let database = if call.database.is_empty() { "postgres".into() } else { call.database.clone() };
+        let (sessions, (tell, opened)) = (self.clone(), oneshot::channel());
+        tokio::task::spawn_blocking(move || {
+            let mut direct = match sessions.host.log_in(
+                &visitor,
+                &role,
+                &database,
+                Proof::Signature,
+                &[("application_name", "Data API")],
+            ) {
+                Ok(direct) => direct,
+                Err(error) => return drop(tell.send(Err(error))),
+            };
+            direct.session.log_connection();
+            direct.session.report_connected();
+            let ((jobs, events), id) = (mpsc::channel(), redoubt_wire::token::new_secret());
+            let (waker, cancel_key) = (jobs.clone(), (direct.session.process_id(), direct.session.secret()));
+            direct.session.on_interrupt(move || drop(waker.send(Event::Interrupted)));
+            let (instance, turn) = (sessions.host.instance.clone(), Arc::new(Semaphore::new(1)));
+            let handle = Arc::new(Handle { id: id.clone(), role, instance, cancel_key, jobs, turn });
+            sessions.transactions.lock().extend(is_kept.then(|| (id.clone(), handle.clone())));
+            if tell.send(Ok(handle)).is_ok() {
+                sessions.attend(&mut direct, &events);
+            }
+            sessions.transactions.lock().remove(&id);
+            direct.session.log_disconnection();
+        });
+        Ok(opened.await.map_err(Fault::internal)??)
+    }
+
+    fn attend(&self, direct: &mut DirectSession, events: &mpsc::Receiver<Event>) {
+        let (begun, mut used) = (Instant::now(), Instant::now());
+        while begun.elapsed() < MAX_TRANSACTION && !direct.session.lifeline().is_terminated() {
+            let own = direct.session.idle_timeout_ms().map_or(Duration::MAX, Duration::from_millis);
+            let idle = own.min(seconds(&self.host.instance, Parameter::DataApiIdleTimeout));
+            match events.recv_timeout(idle.saturating_sub(used.elapsed())) {
+                Ok(Event::Job(job)) => {
+                    if !job(direct) || direct.session.transaction_status() == b'I' {
+                        return;
+                    }
+                    used = Instant::now();
+                }
+                Ok(Event::Interrupted) if direct.session.check_while_idle().is_ok() => {}
+                _ => return,
+            }
+        }
+    }
+}
+
+impl Handle {
+    async fn command(self: Arc<Self>, sql: &'static str) -> Result<String, Fault> {
+        self.run(false, move |direct, _| Ok(direct.execute(sql, &[], &mut |_, _, _| Ok(()))?.tag)).await
+    }
+
+    /// Runs one call. At its timeout it is cancelled, unless it `goes_on`; one that commits all the same says so.
+    pub(crate) async fn run<T: Send + 'static>(
+        self: Arc<Self>,
+        goes_on: bool,
+        call: impl FnOnce(&mut DirectSession, Deadline) -> PgResult<T> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let turn = self
+            .turn
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| Kind::DatabaseError.with("Transaction is still running a query"))?;
+        let (deadline, (tell, mut done)) = (
+            Deadline(Instant::now() + seconds(&self.instance, Parameter::DataApiCallTimeout)),
+            oneshot::channel(),
+        );
+        let job = move |direct: &mut DirectSession| {
+            let result = direct.exchange(|direct| call(direct, deadline));
+            let is_fatal = result.as_ref().is_err_and(|error| error.fields().severity >= Severity::Fatal);
+            // The turn ends with the last cancel, or here if nobody waits.
+            drop(tell.send((result, turn)));
+            !is_fatal
+        };
+        self.jobs.send(Event::Job(Box::new(job))).map_err(|_| not_found())?;
+        // A task of its own: the timeout holds even if the caller has gone.
+        let watch = tokio::spawn(async move {
+            let mut ended = timeout_at(deadline.0.into(), &mut done).await;
+            while ended.is_err() && !goes_on {
+                self.instance.cancel_here(self.cancel_key.0, self.cancel_key.1);
+                ended = timeout(CANCEL_EVERY, &mut done).await;
+            }
+            let late = || {
+                Kind::StatementTimeout.with("the call has taken longer than redoubt.data_api_call_timeout_s")
+            };
+            match ended.map_err(|_| late())?.map_err(|_| not_found())?.0 {
+                Err(error) if error.code() == code::QUERY_CANCELED && deadline.check().is_err() => {
+                    Err(late())
+                }
+                result => Ok(result?),
+            }
+        });
+        watch.await.map_err(|_| Kind::DatabaseError.with("the server is stopping; the outcome is unknown"))?
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        let _ended_already = self.jobs.send(Event::Dropped);
+    }
+}

@@ -1,0 +1,89 @@
+//! Signature Version 4, in the `Authorization` header.
+
+use crate::fault::{Fault, Kind};
+use axum::http::request::Parts;
+use chrono::{NaiveDateTime, Utc};
+use redoubt_session::scram::hmac;
+use redoubt_wire::token::{hex, is_same};
+use sha2::{Digest, Sha256};
+
+const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const MAX_SKEW_S: i64 = 300;
+
+/// What a request claims.
+pub(crate) struct Signature<'a> {
+    pub key_id: &'a str,
+    /// `DAY/REGION/rds-data/aws4_request`.
+    scope: &'a str,
+    time: &'a str,
+    signed_headers: &'a str,
+    digits: &'a str,
+}
+
+impl<'a> Signature<'a> {
+    /// Checks all that needs neither the key nor the body.
+    pub(crate) fn parse(head: &'a Parts) -> Result<Self, Fault> {
+        let incomplete = || {
+            Kind::IncompleteSignature
+                .with("the request needs an AWS4-HMAC-SHA256 signature over Host and X-Amz-Date")
+        };
+        let claim = Self::read(head).ok_or_else(incomplete)?;
+        let time = NaiveDateTime::parse_from_str(claim.time, "%Y%m%dT%H%M%SZ").map_err(|_| incomplete())?;
+        if (time.and_utc() - Utc::now()).num_seconds().abs() > MAX_SKEW_S {
+            return Err(Kind::InvalidSignature.with(format!(
+                "Signature expired: {} is more than {MAX_SKEW_S} s from the server's time",
+                claim.time
+            )));
+        }
+        match Vec::from_iter(claim.scope.split('/'))[..] {
+            [day, _, "rds-data", "aws4_request"] if claim.time.get(..8) == Some(day) => Ok(claim),
+            _ => Err(Kind::InvalidSignature
+                .with("the credential must be scoped to the request's day and the service rds-data")),
+        }
+    }
+
+    fn read(head: &'a Parts) -> Option<Self> {
+        let header = |name| head.headers.get(name)?.to_str().ok();
+        let fields = header("authorization")?.strip_prefix(ALGORITHM)?;
+        let field = |name| fields.split(',').find_map(|field| field.trim().strip_prefix(name));
+        let ((key_id, scope), signed_headers) =
+            (field("Credential=")?.split_once('/')?, field("SignedHeaders=")?);
+        let names = Vec::from_iter(signed_headers.split(';'));
+        let is_complete = names.contains(&"host")
+            && names.contains(&"x-amz-date")
+            && names.is_sorted_by(|a, b| a < b)
+            && !signed_headers.contains(char::is_uppercase);
+        is_complete.then_some(Signature {
+            key_id,
+            scope,
+            time: header("x-amz-date")?,
+            signed_headers,
+            digits: field("Signature=")?,
+        })
+    }
+
+    /// No operation has a query string, or a path that needs escaping.
+    pub(crate) fn check(&self, secret: &str, head: &Parts, body: &[u8]) -> Result<(), Fault> {
+        let mut request =
+            format!("{}\n{}\n{}\n", head.method, head.uri.path(), head.uri.query().unwrap_or_default());
+        for name in self.signed_headers.split(';') {
+            let values = head.headers.get_all(name).into_iter();
+            let values = values.map(|value| {
+                Vec::from_iter(String::from_utf8_lossy(value.as_bytes()).split_whitespace()).join(" ")
+            });
+            request += &format!("{name}:{}\n", Vec::from_iter(values).join(","));
+        }
+        request += &format!("\n{}\n{}", self.signed_headers, hex(&Sha256::digest(body)));
+        let text = format!("{ALGORITHM}\n{}\n{}\n{}", self.time, self.scope, hex(&Sha256::digest(request)));
+        let steps = self.scope.split('/').chain([text.as_str()]);
+        let expected = steps
+            .fold(format!("AWS4{secret}").into_bytes(), |key, step| hmac(&key, &[step.as_bytes()]).to_vec());
+        match is_same(hex(&expected).as_bytes(), self.digits.as_bytes()) {
+            true => Ok(()),
+            false => {
+                Err(Kind::InvalidSignature
+                    .with("the signature does not match the request and the secret key"))
+            }
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Sessions for clients that speak HTTP: the extended protocol as calls. All of them block.
+
+use crate::workers::wait_for;
+use crate::{Host, Method, Proof, Visitor};
+use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_functions::{Datum, Env, Oid};
+use redoubt_page::Lsn;
+use redoubt_session::{Client, CopyData, Format, Instance, OutputColumn, Session};
+use std::sync::Arc;
+
+/// Takes a statement's rows. An error fails the statement.
+pub type EachRow<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
+
+/// A session without a socket.
+pub struct DirectSession {
+    /// The session itself.
+    pub session: Session,
+    /// What `pg_hba.conf` has asked of its client.
+    pub method: Method,
+    instance: Arc<Instance>,
+    hold: Lsn,
+}
+
+/// A statement that has run.
+#[derive(Default)]
+pub struct Completed {
+    /// Its columns, if it returns rows.
+    pub columns: Option<Vec<OutputColumn>>,
+    /// Its command tag.
+    pub tag: String,
+}
+
+impl Host {
+    /// Starts a session under `pg_hba.conf`, with settings as in a startup packet.
+    ///
+    /// # Errors
+    /// Those that a client of PostgreSQL's protocol would get.
+    pub fn log_in(
+        &self,
+        visitor: &Visitor,
+        user: &str,
+        database: &str,
+        proof: Proof<'_>,
+        settings: &[(&str, &str)],
+    ) -> PgResult<DirectSession> {
+        // The rules must see the database that the session will be in.
+        let database = if database.is_empty() { user } else { database };
+        let start = || {
+            let rules = self.door.rules();
+            let method = rules.admit(visitor, user, database)?;
+            rules.check_proof(&self.instance, method, user, proof)?;
+            let fixed =
+                [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
+            let parameters =
+                settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
+            let session = Session::start(&self.instance, visitor.session_start(parameters.collect()))?;
+            Ok(DirectSession { session, method, instance: self.instance.clone(), hold: Lsn::ZERO })
+        };
+        start().inspect_err(|error| self.instance.log(visitor.origin.peer(), error))
+    }
+}
+
+impl DirectSession {
+    /// Runs statements; outside a transaction block they commit or fail together. Returns when all that they tell of
+    /// is durable.
+    ///
+    /// # Errors
+    /// Those of `run` and of the commit.
+    pub fn exchange<T>(&mut self, run: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
+        let result = run(self);
+        let synced = self.call(&mut |_, _, _| Ok(()), |session, answers| match &result {
+            Ok(_) => session.sync(answers),
+            Err(_) => {
+                session.give_up();
+                Ok(())
+            }
+        });
+        self.wait_durable(self.hold)?;
+        synced.and(result)
+    }
+
+    /// Runs one statement of an exchange. A parameter is a type, 0 for unknown, and a text.
+    ///
+    /// # Errors
+    /// The statement's; the exchange must end with it.
+    pub fn execute(
+        &mut self,
+        sql: &str,
+        parameters: &[(Oid, Option<String>)],
+        rows: EachRow<'_>,
+    ) -> PgResult<Completed> {
+        self.session.dependency().map_or(Ok(()), |lsn| self.wait_durable(lsn))?;
+        let (types, values): (Vec<Oid>, Vec<_>) =
+            parameters.iter().map(|(oid, value)| (*oid, value.as_ref())).unzip();
+        self.call(rows, |session, answers| {
+            session.parse("", sql, &types, answers)?;
+            session.bind("", "", &[], &values, &[], answers)?;
+            session.describe_portal("", answers)?;
+            session.execute("", 0, answers)
+        })
+    }
+
+    /// The rows of a query within an exchange, as a JSON array of objects.
+    ///
+    /// # Errors
+    /// As for [`DirectSession::execute`].
+    pub fn select_json(&mut self, query: &str, parameters: &[String]) -> PgResult<serde_json::Value> {
+        let sql = format!(
+            "SELECT coalesce(pg_catalog.json_agg(found)::pg_catalog.text, '[]') FROM ({query}) found"
+        );
+        let (parameters, mut found) =
+            (Vec::from_iter(parameters.iter().map(|text| (0, Some(text.clone())))), None);
+        self.execute(&sql, &parameters, &mut |_, row, _| {
+            row[0].as_str().map(|text| found = serde_json::from_str(text).ok())
+        })?;
+        found.ok_or_else(|| PgError::internal("json_agg has made no JSON"))
+    }
+
+    fn wait_durable(&self, lsn: Lsn) -> PgResult<()> {
+        let waited = wait_for(self.instance.wait_durable(lsn, &self.session.lifeline()));
+        waited.map_err(|error| error.with_severity(Severity::Fatal))
+    }
+
+    fn call(
+        &mut self,
+        rows: EachRow<'_>,
+        run: impl FnOnce(&mut Session, &mut dyn Client) -> PgResult<()>,
+    ) -> PgResult<Completed> {
+        let mut answers =
+            Answers { rows, hold: &mut self.hold, completed: Completed::default(), error: None };
+        self.session.lifeline().attend(|| run(&mut self.session, &mut answers))?;
+        answers.error.map_or(Ok(answers.completed), Err)
+    }
+}
+
+struct Answers<'a> {
+    rows: EachRow<'a>,
+    hold: &'a mut Lsn,
+    completed: Completed,
+    error: Option<PgError>,
+}
+
+fn no_copy<T>() -> PgResult<T> {
+    Err(PgError::unsupported("COPY over HTTP"))
+}
+
+impl Client for Answers<'_> {
+    fn row_description(&mut self, columns: &[OutputColumn]) {
+        self.completed.columns = Some(columns.to_vec());
+    }
+    fn data_row(&mut self, columns: &[OutputColumn], values: &[Datum], env: &dyn Env) -> PgResult<()> {
+        (self.rows)(columns, values, env)
+    }
+    fn command_complete(&mut self, tag: &str) {
+        tag.clone_into(&mut self.completed.tag);
+    }
+    fn report(&mut self, report: &PgError, _: &str) {
+        if report.fields().severity >= Severity::Error {
+            self.error = Some(report.clone());
+        }
+    }
+    fn hold_until(&mut self, lsn: Lsn) {
+        *self.hold = lsn.max(*self.hold);
+    }
+    fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
+        no_copy()
+    }
+    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyData> {
+        no_copy()
+    }
+    fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {
+        no_copy()
+    }
+    fn copy_out(&mut self, _: Format, _: usize) {}
+    fn copy_done(&mut self) {}
+    fn empty_query(&mut self) {}
+    fn parameter_status(&mut self, _: &str, _: &str) {}
+    fn parse_complete(&mut self) {}
+    fn bind_complete(&mut self) {}
+    fn close_complete(&mut self) {}
+    fn no_data(&mut self) {}
+    fn parameter_description(&mut self, _: &[Oid]) {}
+    fn portal_suspended(&mut self) {}
+    fn notification(&mut self, _: i32, _: &str, _: &str) {}
+}

@@ -1,0 +1,151 @@
+//! The rules applied to one client, whichever protocol it speaks.
+
+use crate::certificate::{Name, names};
+use crate::door::Rules;
+use crate::hba::{CertificateRule, Method, Origin};
+use crate::tls::version_and_cipher;
+use crate::token;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_session::scram::{self, Verifier};
+use redoubt_session::{EncryptionFacts, Instance, SessionStart};
+use tokio_rustls::server::TlsStream;
+
+/// What a connection tells of its client.
+#[derive(Clone)]
+pub struct Visitor {
+    /// Where it comes from.
+    pub origin: Origin,
+    encryption: Option<EncryptionFacts>,
+    subject: Option<Name>,
+}
+
+/// How a client without PostgreSQL's protocol shows who it is.
+#[derive(Clone, Copy)]
+pub enum Proof<'a> {
+    /// A password or a token.
+    Password(&'a str),
+    /// It has passed this method before.
+    Passed(Method),
+    /// It has signed its request with a key of the role, which stands in for any password.
+    Signature,
+}
+
+impl Visitor {
+    /// One without TLS.
+    pub fn plain(origin: Origin) -> Visitor {
+        Visitor { origin, encryption: None, subject: None }
+    }
+
+    /// One that has finished the handshake.
+    pub fn encrypted<S>(mut origin: Origin, stream: &TlsStream<S>) -> Visitor {
+        if let Origin::Host { tls, .. } = &mut origin {
+            *tls = true;
+        }
+        let (version, cipher) = version_and_cipher(stream);
+        let names = stream.get_ref().1.peer_certificates().and_then(|chain| names(chain.first()?));
+        let certificate = names.as_ref().map(|names| names.each_ref().map(Name::with_slashes));
+        Visitor {
+            origin,
+            encryption: Some(EncryptionFacts { version, cipher, certificate }),
+            subject: names.map(|[subject, _]| subject),
+        }
+    }
+
+    /// Whether it uses TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.encryption.is_some()
+    }
+
+    pub(crate) fn session_start(&self, parameters: Vec<(String, String)>) -> SessionStart {
+        let server_address = match self.origin {
+            Origin::Local => None,
+            Origin::Host { accepted_on, .. } => accepted_on.map(|server| (server.ip(), server.port())),
+        };
+        SessionStart {
+            parameters,
+            client_address: self.origin.peer(),
+            server_address,
+            encryption: self.encryption.clone(),
+        }
+    }
+}
+
+impl Rules {
+    /// Applies `pg_hba.conf`, checks the certificate, and says what is left to prove.
+    pub(crate) fn admit(&self, visitor: &Visitor, user: &str, database: &str) -> PgResult<Method> {
+        let host = visitor.origin.peer().map_or("[local]".into(), |(address, _)| address.to_string());
+        let encryption = if visitor.is_encrypted() { "SSL encryption" } else { "no encryption" };
+        let whom = format!("host \"{host}\", user \"{user}\", database \"{database}\", {encryption}");
+        match self.hba.demands(visitor.origin, user, database) {
+            None => Err(invalid(format!("no pg_hba.conf entry for {whom}"))),
+            Some((Method::Reject, _)) => Err(invalid(format!("pg_hba.conf rejects connection for {whom}"))),
+            Some((Method::Token, _)) if !visitor.origin.is_private() => {
+                Err(invalid(format!("token authentication requires SSL for {whom}")))
+            }
+            Some((method, rule)) if rule.is_required => {
+                self.check_certificate(visitor, rule, user).map(|()| method)
+            }
+            Some((method, _)) => Ok(method),
+        }
+    }
+
+    fn check_certificate(&self, visitor: &Visitor, rule: &CertificateRule, user: &str) -> PgResult<()> {
+        let subject = visitor
+            .subject
+            .as_ref()
+            .ok_or_else(|| invalid("connection requires a valid client certificate".into()))?;
+        let name = if rule.by_subject { Some(subject.with_commas()) } else { subject.common_name() };
+        let fits =
+            |name: &String| rule.map.as_ref().map_or(name == user, |map| self.ident.allows(map, name, user));
+        if !rule.names_role || name.as_ref().is_some_and(fits) {
+            return Ok(());
+        }
+        tracing::warn!(user, name, map = rule.map, "the certificate's name does not stand for the role");
+        Err(invalid(format!("certificate authentication failed for user \"{user}\"")))
+    }
+
+    pub(crate) fn check_token(&self, user: &str, given: &str) -> PgResult<()> {
+        let secret = self.token_secret.as_ref().and_then(redoubt_session::blocking);
+        token::check(secret.as_deref(), user, given).map_err(|cause| {
+            PgError::report(
+                Severity::Fatal,
+                code::INVALID_PASSWORD,
+                format!("token authentication failed for user \"{user}\": {cause}"),
+            )
+        })
+    }
+
+    pub(crate) fn check_proof(
+        &self,
+        instance: &Instance,
+        method: Method,
+        user: &str,
+        proof: Proof<'_>,
+    ) -> PgResult<()> {
+        match (method, proof) {
+            (Method::Trust | Method::Cert, _) | (_, Proof::Signature) => Ok(()),
+            (_, Proof::Passed(passed)) if passed == method => Ok(()),
+            (_, Proof::Passed(_)) => Err(invalid(
+                "pg_hba.conf asks for another authentication method than that of the login".into(),
+            )),
+            (Method::Token, Proof::Password(token)) => self.check_token(user, token),
+            (_, Proof::Password(password)) => {
+                let found = instance.login_secret(user)?;
+                let Verifier { salt, iterations, stored_key, .. } = found.verifier;
+                let given = Verifier::of_password(password, salt, iterations);
+                let fits = match found.md5.filter(|_| method == Method::Md5) {
+                    Some(hash) => token::is_same(
+                        format!("md5{hash}").as_bytes(),
+                        scram::md5(password, user.as_bytes()).as_bytes(),
+                    ),
+                    None => token::is_same(&stored_key, &given.stored_key) && found.doomed.is_none(),
+                };
+                if fits { Ok(()) } else { Err(crate::entry::wrong_password(user, found.doomed)) }
+            }
+        }
+    }
+}
+
+pub(crate) fn invalid(message: String) -> PgError {
+    PgError::report(Severity::Fatal, code::INVALID_AUTHORIZATION_SPECIFICATION, message)
+}
