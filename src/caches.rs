@@ -34,7 +34,11 @@ pub(crate) fn start(pool: &BufferPool, directory: &Path, settings: &Settings) ->
     }
     let (keep, stop) = mpsc::channel();
     let warmer = Warmer { pool: pool.clone(), path: directory.join("prewarm"), stop };
-    let room_pages = pool.capacity_pages().max(file_pages);
+    // Pages that displace each other would make an idle instance grow.
+    let room_pages = match crate::capacity::bounds(settings) {
+        Ok(Some((min, _))) => crate::capacity::pool_pages(min) / 2,
+        _ => pool.capacity_pages().max(file_pages),
+    };
     let thread =
         thread::Builder::new().name("redoubt-prewarm".into()).spawn(move || warmer.run(room_pages))?;
     Ok(Prewarm(Some((keep, thread))))

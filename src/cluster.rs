@@ -8,6 +8,7 @@ pub(crate) mod machine;
 mod orders;
 mod replay;
 mod router;
+pub(crate) mod scaling;
 mod state;
 mod stream;
 mod volume;

@@ -4,6 +4,7 @@ mod archiving;
 mod backtrack;
 mod backup;
 mod caches;
+mod capacity;
 mod cluster;
 mod config;
 mod control;

@@ -4,6 +4,7 @@
 //! It stays in the foreground, and stops everybody when it is told to stop. With readers it starts an instance again that has
 //! failed. Any other member may be killed and started again by hand; the log says how.
 
+use crate::cluster::scaling::{self, Wanted};
 use crate::cluster::{self, Router, RouterHandle};
 use crate::directory::{self, Found, Mode};
 use crate::joining::Machine;
@@ -39,11 +40,14 @@ pub(crate) fn run(start: &Start) -> Result<(), String> {
     }
     let found = directory::examine(&start.directory, Mode::Processes)?;
     let settings = server::check_start(start, &found)?;
-    let router = (start.readers > 0).then(|| Router::bind(start, &settings)).transpose()?;
+    let router = (start.readers > 0 || scaling::is_on(&settings))
+        .then(|| Router::bind(start, &settings))
+        .transpose()?;
+    let wanted = router.as_ref().and_then(Router::wanted);
     let (cluster, _lock) = prepare(&start.directory, &found)?;
     let router = router.map(|router| router.spawn(&start.directory)).transpose();
     let router = router.map_err(|error| format!("could not start the router: {error}"))?;
-    Members::start(start, &cluster, router)?.attend(start, &cluster)
+    Members::start(start, &cluster, router)?.attend(start, &cluster, wanted)
 }
 
 /// Runs the router and the instance of one machine among several.
@@ -53,9 +57,11 @@ pub(crate) fn run_machine(start: &Start, machine: &Machine) -> Result<(), String
     }
     let found = directory::examine(&start.directory, Mode::Processes)?;
     let settings = server::check_start(start, &found)?;
+    scaling::refuse(&settings)?;
     let (cluster, _lock) = prepare(&start.directory, &found)?;
     let router = cluster::machine::spawn(start, machine, &cluster.identity(MemberName::Writer)?, &settings);
-    Members::start(start, &cluster, Some(router.map_err(|error| error.to_string())?))?.attend(start, &cluster)
+    Members::start(start, &cluster, Some(router.map_err(|error| error.to_string())?))?
+        .attend(start, &cluster, None)
 }
 
 /// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
@@ -137,7 +143,7 @@ impl Members {
     }
 
     /// Waits for the end of this process's time, and says who has ended before.
-    fn attend(mut self, start: &Start, cluster: &Cluster) -> Result<(), String> {
+    fn attend(mut self, start: &Start, cluster: &Cluster, wanted: Option<Wanted>) -> Result<(), String> {
         let reloads =
             signals::reloads_until_stop().map_err(|error| format!("could not start threads: {error}"))?;
         let writer_home = cluster.member_dir(MemberName::Writer);
@@ -145,13 +151,18 @@ impl Members {
         let mut due: Vec<_> = (2..=start.readers + 1).map(|id| (id, Instant::now())).collect();
         let mut was_ready = cluster.machine.is_some();
         loop {
-            match reloads.recv_timeout(LOOK) {
+            std::thread::park_timeout(LOOK);
+            match reloads.try_recv() {
                 Ok(()) if was_ready => self.reload(),
-                Ok(()) | Err(mpsc::RecvTimeoutError::Timeout) => {}
-                Err(mpsc::RecvTimeoutError::Disconnected) => break,
+                Ok(()) | Err(mpsc::TryRecvError::Empty) => {}
+                Err(mpsc::TryRecvError::Disconnected) => break,
             }
             was_ready = was_ready || writer::is_ready(&writer_home);
             for (member, status) in self.reap() {
+                if wanted.is_some() && matches!(member, Owned::Instance(_)) && status.success() {
+                    was_ready = true;
+                    continue;
+                }
                 if let Owned::Instance(id) = member
                     && was_ready
                     && !status.success()
@@ -166,6 +177,9 @@ impl Members {
                     return Err(format!("{member} ended while the cluster was starting"));
                 }
             }
+            if let Some(wanted) = &wanted {
+                self.follow(wanted, &mut due);
+            }
             due.retain_mut(|(id, at)| {
                 if !was_ready || Instant::now() < *at {
                     return true;
@@ -179,6 +193,18 @@ impl Members {
         tracing::info!("stopping the cluster");
         self.stop();
         Ok(())
+    }
+
+    /// Stops the instances that are not wanted, and makes those due that are missing.
+    fn follow(&mut self, wanted: &Wanted, due: &mut Vec<(u16, Instant)>) {
+        let mut missing = wanted.lock().clone();
+        for (member, child) in &mut self.running {
+            if matches!(member, Owned::Instance(id) if !missing.remove(id)) {
+                drop(child.stdin.take());
+            }
+        }
+        due.retain(|(id, _)| missing.remove(id));
+        due.extend(missing.into_iter().map(|id| (id, Instant::now())));
     }
 
     /// Passes SIGHUP on.

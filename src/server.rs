@@ -113,6 +113,7 @@ pub(crate) struct Server {
     engine: Arc<Engine>,
     front: Front,
     _prewarm: caches::Prewarm,
+    _capacity: Option<std::sync::mpsc::Sender<()>>,
 }
 
 fn no_threads(error: std::io::Error) -> String {
@@ -131,6 +132,9 @@ impl Front {
         let (mut settings, rules) = settings::load(start, found)?;
         settings.set_fact(Parameter::InstanceName, name);
         settings::warn_of_unknown(&settings);
+        if name.is_empty() {
+            crate::cluster::scaling::refuse(&settings)?;
+        }
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             // Sessions of HTTP clients run on its blocking threads.
@@ -172,7 +176,8 @@ impl Front {
         instance.on_alter_system(move |change| config::alter_system(&directory, change));
         let mut host = self.listeners.host(instance.clone(), self.door.clone());
         self.runtime.block_on(async { self.web.serve(&mut host, &start.directory) });
-        Ok(Server { instance, host, engine: engine.clone(), front: self, _prewarm })
+        let _capacity = crate::capacity::start(engine.pool(), &host, &self.settings)?;
+        Ok(Server { _capacity, instance, host, engine: engine.clone(), front: self, _prewarm })
     }
 }
 

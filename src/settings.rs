@@ -54,6 +54,15 @@ fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules), String> {
         load_file(&mut settings, &start.directory)?;
     }
     load_arguments(&mut settings, &start.settings)?;
+    if let Some((_, max)) = crate::capacity::bounds(&settings)? {
+        set(
+            &mut settings,
+            "shared_buffers",
+            &crate::capacity::pool_pages(max).to_string(),
+            Source::CommandLine,
+            "",
+        )?;
+    }
     if let Some(port) = start.port {
         set(&mut settings, "port", &port.to_string(), Source::CommandLine, "")?;
     }

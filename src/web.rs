@@ -58,7 +58,9 @@ impl Ports {
         }
         if let Some(port) = self.data_api {
             let credentials = Credentials::of(directory);
-            host.serve_http(port, redoubt_data_api::routes(plain, move |id| credentials.key(id)), true);
+            // The router knows that the cluster is in use by the connections that it accepts.
+            let keep_alive = host.instance.settings().int(Parameter::PauseAfter) == 0;
+            host.serve_http(port, redoubt_data_api::routes(plain, move |id| credentials.key(id)), keep_alive);
         }
     }
 }

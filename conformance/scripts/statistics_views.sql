@@ -4,7 +4,9 @@ CREATE UNIQUE INDEX t_id ON t (id);
 CREATE TABLE p (id int) PARTITION BY RANGE (id);
 CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (10);
 CREATE TABLE p2 PARTITION OF p FOR VALUES FROM (10) TO (20);
-CREATE VIEW changes AS SELECT relname, n_tup_ins, n_tup_upd, n_tup_hot_upd, n_tup_del, n_live_tup, n_dead_tup, n_mod_since_analyze
+-- After HOT updates, PostgreSQL's dead rows depend on when it prunes.
+CREATE VIEW changes AS SELECT relname, n_tup_ins, n_tup_upd, n_tup_hot_upd, n_tup_del, n_live_tup, n_mod_since_analyze,
+        CASE n_tup_hot_upd WHEN 0 THEN n_dead_tup END AS n_dead_tup
     FROM pg_stat_user_tables ORDER BY 1;
 \set flush 'SELECT pg_stat_force_next_flush() \\gset'
 INSERT INTO t SELECT g, 0 FROM generate_series(1, 1000) g;

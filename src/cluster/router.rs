@@ -4,6 +4,7 @@
 use super::MAX_INSTANCES;
 use super::addresses::{Address, Waiting};
 use super::link::{Admission, Link, Order, Request};
+use super::scaling::{self, Scaler, Wanted};
 use crate::Start;
 use redoubt_page::Lsn;
 use redoubt_protocol::{Appointment, LeaseCore};
@@ -57,6 +58,7 @@ pub(crate) struct Router {
     failover_wait_ms: u64,
     now_ms: u64,
     wishes: Arc<Wishes>,
+    scaler: Option<Scaler>,
 }
 
 /// The running router. It ends when this is dropped.
@@ -86,9 +88,16 @@ impl Drop for RouterHandle {
 }
 
 impl Router {
+    /// The instances that should run, if that follows the load.
+    pub(crate) fn wanted(&self) -> Option<Wanted> {
+        self.scaler.as_ref().map(|scaler| scaler.wanted.clone())
+    }
+
     /// Takes the addresses. Touches nothing in the directory.
     pub(crate) fn bind(start: &Start, settings: &Settings) -> Result<Self, String> {
-        let admission = Admission::of(start, settings);
+        let scaler = scaling::is_on(settings).then(|| Scaler::new(start.readers, settings)).transpose()?;
+        let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
+        let admission = Admission { readers, ..Admission::of(start, settings) };
         Ok(Self {
             addresses: Address::bind_all(start, settings)?,
             peers: BTreeMap::new(),
@@ -100,6 +109,7 @@ impl Router {
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
             now_ms: 0,
             wishes: Arc::default(),
+            scaler,
         })
     }
 
@@ -110,6 +120,7 @@ impl Router {
                 self.listen(&door, started);
                 self.direct();
                 self.route();
+                self.scale();
             }
         })?;
         Ok(RouterHandle::new(wishes, thread))
@@ -338,6 +349,17 @@ impl Router {
         self.peers.iter().filter_map(|(key, peer)| Some((*key, peer.member.as_ref()?)))
     }
 
+    fn scale(&mut self) {
+        if let Some(mut scaler) = self.scaler.take() {
+            scaler.step(
+                self.now_ms,
+                &self.members(),
+                self.addresses.iter().any(|address| !address.waiting.is_empty()),
+            );
+            self.scaler = Some(scaler);
+        }
+    }
+
     fn members(&self) -> Vec<Member> {
         let mut members: Vec<_> = self.instances().map(|(_, member)| member.clone()).collect();
         members.sort_by_key(|member| member.id);
@@ -358,6 +380,7 @@ impl Router {
         self.instances().filter(|(_, member)| {
             let has_lease = self.lease.holder() == Some(member.id);
             self.lease.is_alive(member.id, self.now_ms)
+                && self.scaler.as_ref().is_none_or(|scaler| scaler.takes_clients(member))
                 && match member.role {
                     Role::Starting => false,
                     Role::Reader => !has_lease,

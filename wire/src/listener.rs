@@ -87,6 +87,16 @@ pub struct Host {
 type Diversion = Arc<dyn Fn(OwnedFd, Ends) + Send + Sync>;
 
 impl Host {
+    /// How many short statements may run at once from now on.
+    pub fn set_workers(&self, workers: usize) {
+        self.spawner.set_seats(workers);
+    }
+
+    /// How often, since the last call, a connection had its turn while another waited for one.
+    pub fn take_queued_turns(&self) -> u64 {
+        self.spawner.take_queued_turns()
+    }
+
     /// Gives the connections that were accepted on a port to somebody else.
     pub(crate) fn divert(&mut self, port: u16, serve: impl Fn(OwnedFd, Ends) + Send + Sync + 'static) {
         self.diverted.push((port, Arc::new(serve)));

@@ -55,7 +55,6 @@ pub(crate) struct Spawner(Arc<Pool>);
 
 struct Pool {
     state: Mutex<State>,
-    seats: usize,
     /// Sockets and timers. None only while the pool is dropped.
     reactor: Option<Runtime>,
     /// The watcher sleeps on this.
@@ -75,7 +74,10 @@ struct State {
     vacant: Vec<usize>,
     /// Threads that wait for a seat; the last is the warmest.
     idle: Vec<(usize, Thread)>,
+    seats: usize,
     seats_taken: usize,
+    /// Turns that began while others waited.
+    queued_turns: u64,
     /// A thread has been given a seat and has not looked at the queue yet.
     arriving: bool,
     /// A thread waits for the sockets.
@@ -129,7 +131,12 @@ impl Workers {
         redoubt_session::set_blocking_hook(|| leave_seat(false));
         let reactor = Some(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
         let (pace_changed, calmed) = (Condvar::new(), Condvar::new());
-        let pool = Arc::new(Pool { state: Mutex::default(), seats, reactor, pace_changed, calmed });
+        let pool = Arc::new(Pool {
+            state: Mutex::new(State { seats, ..State::default() }),
+            reactor,
+            pace_changed,
+            calmed,
+        });
         let watched = pool.clone();
         std::thread::Builder::new().name("redoubt-watcher".into()).spawn(move || watched.watch())?;
         Ok(Workers(pool))
@@ -160,6 +167,14 @@ impl Drop for Workers {
 }
 
 impl Spawner {
+    pub(crate) fn set_seats(&self, seats: usize) {
+        self.0.state.lock().seats = seats.max(1);
+    }
+
+    pub(crate) fn take_queued_turns(&self) -> u64 {
+        std::mem::take(&mut self.0.state.lock().queued_turns)
+    }
+
     /// Sockets that are made while the guard lives are the workers' to wait for.
     pub(crate) fn enter(&self) -> EnterGuard<'_> {
         self.0.reactor().enter()
@@ -240,7 +255,7 @@ impl Pool {
         if state.polling {
             return state.poller.take_if(|_| has_work).map(Call::Poller);
         }
-        if !(has_work || for_sockets) || state.arriving || state.seats_taken == self.seats {
+        if !(has_work || for_sockets) || state.arriving || state.seats_taken >= state.seats {
             return None;
         }
         let (number, call) = match state.idle.pop() {
@@ -293,8 +308,9 @@ impl Pool {
         let mut state = self.state.lock();
         state.arriving = false;
         while !state.over {
-            if state.seats_taken < self.seats {
-                state.set_seated(number, true);
+            if state.seats_taken != state.seats {
+                let has_room = state.seats_taken < state.seats;
+                state.set_seated(number, has_room);
             }
             let seated = state.slots[number].seated;
             let poll_is_due = state.queue.is_empty() || state.turns_since_poll >= TURNS_BETWEEN_POLLS;
@@ -316,6 +332,7 @@ impl Pool {
         let for_sockets = job.was_slow.load(Ordering::Relaxed) && state.is_crowded(now);
         let call = self.find_help(state, for_sockets);
         state.slots[number].turn = Some((job, now));
+        state.queued_turns += u64::from(!state.queue.is_empty());
         state.turns_since_poll = state.turns_since_poll.saturating_add(1);
         let pace = state.pace_of_turns();
         self.quicken(state, pace);

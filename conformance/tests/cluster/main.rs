@@ -6,6 +6,7 @@ mod failover;
 mod histories;
 mod machines;
 mod readers;
+mod serverless;
 
 use redoubt_conformance::raw_client::{Message, RawClient, startup};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};

@@ -92,6 +92,8 @@ struct Slot {
     usage: AtomicU8,
     /// It was fetched ahead, and counts as a read of whoever uses it first.
     is_ahead: AtomicBool,
+    /// It was asked for since [`BufferPool::take_used_pages`].
+    is_used: AtomicBool,
 }
 
 /// A fetch under way; whoever else wants the page waits here instead of fetching it a second time.
@@ -463,7 +465,13 @@ impl BufferPool {
     }
 
     fn install(&self, mut table: RwLockWriteGuard<'_, Table>, id: PageId, frame: Frame, access: Access) {
-        let slot = Slot { id, frame, usage: AtomicU8::new(0), is_ahead: AtomicBool::new(false) };
+        let slot = Slot {
+            id,
+            frame,
+            usage: AtomicU8::new(0),
+            is_ahead: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
+        };
         let capacity = self.inner.shard_capacity.load(Ordering::Relaxed);
         slot.touch(access);
         let vdl = self.vdl();

@@ -6,6 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl BufferPool {
+    /// How many of its pages were asked for since the last call. The others become the first to leave.
+    pub fn take_used_pages(&self) -> usize {
+        let mut used = 0;
+        for shard in &self.inner.shards {
+            for slot in &shard.table.read().slots {
+                match slot.is_used.swap(false, Ordering::Relaxed) {
+                    true => used += 1,
+                    false => slot.usage.store(0, Ordering::Relaxed),
+                }
+            }
+        }
+        used
+    }
+
     /// Keeps about so many pages from now on. Those beyond that leave now, if they may.
     pub fn resize(&self, pages: usize) {
         /// A shard is locked for no more than so many at a time.
@@ -72,6 +86,9 @@ impl Table {
 impl Slot {
     #[inline]
     pub(super) fn touch(&self, access: Access) {
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
         let usage = self.usage.load(Ordering::Relaxed);
         if access == Access::Normal && usage < MAX_USAGE {
             self.usage.store(usage + 1, Ordering::Relaxed);

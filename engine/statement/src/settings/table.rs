@@ -319,10 +319,16 @@ parameters! {
     IoMethod "redoubt.io_method" Kind::Enum(&["auto", "io_uring", "glommio", "portable"]), "auto", Postmaster, [], "Redoubt", "How storage nodes reach their disk: io_uring, io_uring through glommio, blocking calls, or io_uring where the kernel allows it.";
     LogLazySize "redoubt.log_lazy_size" Kind::Int(16_384, MAX_INT, Unit::KB), "524288", Postmaster, [], "Redoubt", "Log that may fill before storage nodes make page images of it.";
     LogSize "redoubt.log_size" Kind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "The most that the log of a group of storage nodes on one device may grow to.";
+    MaxCapacity "redoubt.max_capacity" Kind::Real(0.0, 1024.0, Unit::None), "0", Postmaster, [], "Redoubt", "Units of 2 GB that an instance may grow to; 0 keeps its size fixed.";
+    MaxReaders "redoubt.max_readers" Kind::Int(0, 15, Unit::None), "0", Postmaster, [], "Redoubt", "Readers that load may bring a cluster to; 0 keeps their number fixed.";
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
+    MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";
+    PauseAfter "redoubt.pause_after_s" Kind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances end until the next one; 0 is never.";
     Prewarm "redoubt.prewarm" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a server that starts fetches the pages that it had cached before.";
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
+    ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";
+    ScaleDownAfter "redoubt.scale_down_after_s" Kind::Int(1, 86_400, Unit::S), "20", Postmaster, [], "Redoubt", "How long capacity or a reader must have been spare before it is given up.";
     ScrubDays "redoubt.scrub_days" Kind::Int(0, 3650, Unit::None), "7", Postmaster, [], "Redoubt", "Days within which storage nodes read and check every page image; 0 is never.";
     SessionHistorySamples "redoubt.session_history_samples" Kind::Int(0, 10_000_000, Unit::None), "100000", Sighup, [], "Redoubt", "Samples of active sessions that are kept; 0 takes none.";
     Shards "redoubt.shards" Kind::Int(0, 64, Unit::None), "0", Postmaster, [], "Redoubt", "Threads of a storage node, each with a log of its own; 0 is one for each core that the node has.";

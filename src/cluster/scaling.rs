@@ -1,0 +1,130 @@
+//! Which instances should run: none while nobody is connected, and readers by their connections.
+//!
+//! The router decides and `redoubt start` follows. An instance gets no more clients from before it is told to stop, so those
+//! that come meanwhile wait in the router, as in a failover.
+
+use parking_lot::Mutex;
+use redoubt_session::cluster::{Member, Role};
+use redoubt_session::settings::{Parameter, Settings};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::thread::Thread;
+
+/// By then the last client that a reader was given shows in its heartbeats.
+const DRAIN_MS: u64 = 2000;
+
+/// The instances that should run.
+pub(crate) type Wanted = Arc<Mutex<BTreeSet<u16>>>;
+
+/// Whether the number of instances may change.
+pub(crate) fn is_on(settings: &Settings) -> bool {
+    settings.int(Parameter::PauseAfter) > 0 || settings.int(Parameter::MaxReaders) > 0
+}
+
+/// For servers that have no router to decide.
+pub(crate) fn refuse(settings: &Settings) -> Result<(), String> {
+    match is_on(settings) {
+        true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),
+        false => Ok(()),
+    }
+}
+
+pub(super) struct Scaler {
+    pub(super) wanted: Wanted,
+    /// Starts and stops them.
+    owner: Thread,
+    min_readers: u16,
+    pub(super) max_readers: u16,
+    reader_connections: usize,
+    pause_after_ms: u64,
+    scale_down_after_ms: u64,
+    /// When there last was a client.
+    used_ms: u64,
+    /// When all readers were last needed.
+    needed_ms: u64,
+    /// A reader that stops when its clients have left, and since when it gets none.
+    draining: Option<(u16, u64)>,
+}
+
+impl Scaler {
+    /// For the calling thread to follow.
+    pub(super) fn new(min_readers: u16, settings: &Settings) -> Result<Self, String> {
+        let max_readers = settings.int(Parameter::MaxReaders) as u16;
+        if max_readers > 0 && !(1..=max_readers).contains(&min_readers) {
+            return Err(format!("redoubt.max_readers needs --readers between 1 and {max_readers}"));
+        }
+        Ok(Scaler {
+            wanted: Arc::new(Mutex::new([1].into())),
+            owner: std::thread::current(),
+            min_readers,
+            max_readers: max_readers.max(min_readers),
+            reader_connections: settings.int(Parameter::ReaderConnections) as usize,
+            pause_after_ms: settings.int(Parameter::PauseAfter) as u64 * 1000,
+            scale_down_after_ms: settings.int(Parameter::ScaleDownAfter) as u64 * 1000,
+            used_ms: 0,
+            needed_ms: 0,
+            draining: None,
+        })
+    }
+
+    pub(super) fn takes_clients(&self, member: &Member) -> bool {
+        let is_draining = member.role == Role::Reader && self.draining.is_some_and(|(id, _)| id == member.id);
+        !self.is_own(member) || self.wanted.lock().contains(&member.id) && !is_draining
+    }
+
+    /// The others were started by hand.
+    fn is_own(&self, member: &Member) -> bool {
+        member.id <= self.max_readers + 1
+    }
+
+    pub(super) fn step(&mut self, now_ms: u64, members: &[Member], clients_wait: bool) {
+        let mut wanted = self.wanted.lock().clone();
+        let find = |id: &u16| members.iter().find(|member| member.id == *id && member.role != Role::Starting);
+        let settled: Option<Vec<&Member>> = wanted.iter().map(find).collect();
+        let writer = members.iter().find(|member| member.role == Role::Writer && self.takes_clients(member));
+        let is_used =
+            clients_wait || members.iter().any(|member| member.connections > 0 || !self.is_own(member));
+        if is_used || settled.is_none() {
+            self.used_ms = now_ms;
+        }
+        match settled.zip(writer) {
+            _ if wanted.is_empty() => {
+                wanted.extend((is_used && !members.iter().any(|member| self.is_own(member))).then_some(1))
+            }
+            None => {}
+            // The writer goes last, or a reader would be promoted.
+            Some((_, writer)) if (1..=now_ms - self.used_ms).contains(&self.pause_after_ms) => {
+                wanted.retain(|id| *id == writer.id && members.len() > 1)
+            }
+            Some(_) => self.fit_readers(now_ms, members, &mut wanted),
+        }
+        if *self.wanted.lock() != wanted {
+            tracing::info!(instances = ?wanted, "{}", if wanted.is_empty() { "pausing" } else { "scaling" });
+            *self.wanted.lock() = wanted;
+            self.owner.unpark();
+        }
+    }
+
+    fn fit_readers(&mut self, now_ms: u64, members: &[Member], wanted: &mut BTreeSet<u16>) {
+        let readers = Vec::from_iter(
+            members.iter().filter(|member| member.role == Role::Reader && wanted.contains(&member.id)),
+        );
+        let connections: usize = readers.iter().map(|reader| reader.connections).sum();
+        let needed = connections
+            .div_ceil(self.reader_connections)
+            .clamp(self.min_readers.into(), self.max_readers.into());
+        let Some(last) = readers.last().filter(|_| needed < readers.len()) else {
+            (self.needed_ms, self.draining) = (now_ms, None);
+            let unused =
+                (1..=self.max_readers + 1).filter(|id| members.iter().all(|member| member.id != *id));
+            return wanted.extend(unused.take(needed - readers.len()));
+        };
+        if now_ms >= self.needed_ms + self.scale_down_after_ms {
+            self.draining.take_if(|(id, _)| *id != last.id);
+            let (_, since_ms) = *self.draining.get_or_insert((last.id, now_ms));
+            if last.connections == 0 && now_ms >= since_ms + DRAIN_MS {
+                wanted.remove(&last.id);
+            }
+        }
+    }
+}
