@@ -6,7 +6,7 @@
 //! the next statement.
 
 use crate::encode::{Drain, Output, Receive};
-use crate::frame::{next_copy_data, next_message};
+use crate::frame::{function_call, next_copy_data, next_frame, next_message};
 use crate::handover::{Luggage, Ticket};
 use crate::socket::Socket;
 use crate::startup::connection_lost;
@@ -112,11 +112,17 @@ pub struct Connection<S> {
     ticket: Ticket,
 }
 
+/// What a client asks for.
+enum Request {
+    Message(PgWireFrontendMessage),
+    FunctionCall(BytesMut),
+}
+
 /// Whether what the session has built on must be durable first. To end a transaction it need not be: one flush then
 /// serves both.
-fn begins_statement(message: &PgWireFrontendMessage) -> bool {
+fn begins_statement(request: &Request) -> bool {
     use PgWireFrontendMessage as M;
-    !matches!(message, M::Sync(_) | M::Flush(_) | M::Close(_) | M::Terminate(_))
+    !matches!(request, Request::Message(M::Sync(_) | M::Flush(_) | M::Close(_) | M::Terminate(_)))
 }
 
 /// What to do after a message.
@@ -232,9 +238,12 @@ where
     }
 
     /// The next whole message. One whose text is not in the client's encoding fails as its statement would.
-    fn next_message(&mut self) -> PgResult<Option<PgWireFrontendMessage>> {
+    fn next_message(&mut self) -> PgResult<Option<Request>> {
         loop {
             let bytes = &mut self.output.input().bytes;
+            if bytes.first() == Some(&b'F') {
+                return Ok(next_frame(bytes)?.map(Request::FunctionCall));
+            }
             let is_query = bytes.first() == Some(&b'Q');
             match next_message(bytes, &self.decode, self.session.client_encoding()) {
                 Err(error) if error.fields().severity < Severity::Fatal => {
@@ -246,7 +255,7 @@ where
                         self.ready_for_query();
                     }
                 }
-                other => return other,
+                other => return Ok(other?.map(Request::Message)),
             }
         }
     }
@@ -339,8 +348,13 @@ where
         }
     }
 
-    fn handle(&mut self, message: PgWireFrontendMessage) -> PgResult<Next> {
+    fn handle(&mut self, request: Request) -> PgResult<Next> {
         use PgWireFrontendMessage as M;
+        let message = match request {
+            Request::Message(message) => message,
+            Request::FunctionCall(_) if self.skip_to_sync => return Ok(Next::Continue),
+            Request::FunctionCall(frame) => return self.call_function(&frame),
+        };
         if let M::Terminate(_) = message {
             return Ok(Next::Close);
         }
@@ -364,6 +378,17 @@ where
             other => self.handle_extended(other)?,
         }
         Ok(if is_awaited { Next::Answer } else { Next::Continue })
+    }
+
+    fn call_function(&mut self, frame: &[u8]) -> PgResult<Next> {
+        if let Some(value) = self.session.function_call(&function_call(frame)?, &mut self.output)? {
+            self.output.message(b'V', |body| {
+                body.put_i32(value.as_ref().map_or(-1, |bytes| bytes.len() as i32));
+                body.put_slice(value.as_deref().unwrap_or_default());
+            });
+        }
+        self.ready_for_query();
+        Ok(Next::Answer)
     }
 
     fn handle_extended(&mut self, message: PgWireFrontendMessage) -> PgResult<()> {

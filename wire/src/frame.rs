@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Encoding;
-use redoubt_session::CopyData;
+use redoubt_session::{CopyData, FunctionCall};
 
 /// Length limit of messages that carry data or statements: PostgreSQL's 1 GB less one.
 const LARGE_MESSAGE_BYTES: usize = 0x3fff_ffff - 1;
@@ -28,6 +28,25 @@ pub fn next_message(
     context: &DecodeContext,
     encoding: Encoding,
 ) -> PgResult<Option<PgWireFrontendMessage>> {
+    let Some(mut frame) = next_frame(buf)? else { return Ok(None) };
+    check_shape(frame[0], &frame[5..])?;
+    convert_texts(&mut frame, encoding)?;
+    PgWireFrontendMessage::decode(&mut frame, context)
+        .map_err(|error| violation(&format!("invalid message: {error}")))
+}
+
+/// Reads the frame of a FunctionCall, which pgwire does not know.
+pub fn function_call(frame: &[u8]) -> PgResult<FunctionCall<'_>> {
+    let mut cursor = Cursor { body: &frame[5..] };
+    let function = cursor.i32()? as u32;
+    let formats = (0..cursor.u16()?).map(|_| Ok(cursor.u16()? as i16)).collect::<PgResult<_>>()?;
+    let args = (0..cursor.u16()?).map(|_| cursor.value()).collect::<PgResult<_>>()?;
+    let call = FunctionCall { function, formats, args, result_format: cursor.u16()? as i16 };
+    if cursor.body.is_empty() { Ok(call) } else { Err(violation("invalid message format")) }
+}
+
+/// Takes the bytes of the next message off the front of `buf`, if all have arrived.
+pub fn next_frame(buf: &mut BytesMut) -> PgResult<Option<BytesMut>> {
     if buf.len() < 5 {
         return Ok(None);
     }
@@ -42,11 +61,7 @@ pub fn next_message(
         buf.reserve((total - buf.len()).min(READ_AHEAD_BYTES));
         return Ok(None);
     }
-    let mut frame = buf.split_to(total);
-    check_shape(kind, &frame[5..])?;
-    convert_texts(&mut frame, encoding)?;
-    PgWireFrontendMessage::decode(&mut frame, context)
-        .map_err(|error| violation(&format!("invalid message: {error}")))
+    Ok(Some(buf.split_to(total)))
 }
 
 /// Moves COPY's data, as far as whole messages of them have arrived, off the front of `buf`.
@@ -148,7 +163,7 @@ fn check_shape(kind: u8, body: &[u8]) -> PgResult<()> {
             cursor.text()?;
         }
         b'H' | b'S' | b'X' | b'c' => {}
-        b'F' => return Err(PgError::unsupported("function call protocol").with_severity(Severity::Fatal)),
+
         // CopyData and the password family are opaque here.
         _ => return Ok(()),
     }
@@ -160,7 +175,17 @@ struct Cursor<'a> {
     body: &'a [u8],
 }
 
-impl Cursor<'_> {
+impl<'a> Cursor<'a> {
+    /// A length and as many bytes; -1 is NULL.
+    fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
+        let length = match self.i32()? {
+            -1 => return Ok(None),
+            length => usize::try_from(length).map_err(|_| violation("invalid message format"))?,
+        };
+        let value = self.body.get(..length);
+        self.skip(length).map(|()| value)
+    }
+
     fn skip(&mut self, bytes: usize) -> PgResult<()> {
         self.body = self.body.get(bytes..).ok_or_else(|| violation("insufficient data left in message"))?;
         Ok(())
@@ -200,11 +225,7 @@ impl Cursor<'_> {
         self.skip(2 * formats as usize)?;
         let parameters = self.u16()?;
         for _ in 0..parameters {
-            let length = self.i32()?;
-            if length < -1 {
-                return Err(violation("invalid message format"));
-            }
-            self.skip(length.max(0) as usize)?;
+            self.value()?;
         }
         let results = self.u16()?;
         self.skip(2 * results as usize)

@@ -6,7 +6,6 @@ use crate::coerce::{Coercion, constant};
 use crate::query::{Call, Expr, Perms, TargetEntry};
 use crate::scope::NsItem;
 use crate::store::Path;
-use crate::updatable_view::RETURN_RULE;
 use redoubt_catalog::rows::PgDepend;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
@@ -38,7 +37,6 @@ impl Analyzer<'_> {
         perms: Perms,
     ) -> PgResult<(Arc<Relation>, NsItem)> {
         let relation = self.open_relation(&name.name)?;
-        let position = name.name.pos();
         let cannot = |what: &str| {
             let message = format!("cannot change {what} \"{}\"", relation.name);
             Err(PgError::new(code::WRONG_OBJECT_TYPE, message))
@@ -48,10 +46,6 @@ impl Analyzer<'_> {
             't' => return cannot("TOAST relation"),
             'm' => return cannot("materialized view"),
             _ => {}
-        }
-        self.refuse_unbuilt(&relation, position)?;
-        if relation.rules.iter().any(|rule| rule.ev_enabled != 'D' && &*rule.rulename != RETURN_RULE) {
-            return Err(PgError::unsupported("a rewrite rule").at(Some(position)));
         }
         let item = self.add_relation(&relation, name.alias.as_ref(), perms)?;
         self.level().rtable[item.rt].only = !name.inherit;

@@ -5,27 +5,29 @@ use crate::analyzer::{Analyzer, Place};
 use crate::equal;
 use crate::query::{Expr, OnConflict, RteKind};
 use crate::scope::NsItem;
-use crate::updatable_view::ViewTarget;
 use redoubt_catalog::{BTREE, Index, Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
 
 /// One element of `ON CONFLICT (...)`.
-struct Element {
-    expr: Expr,
-    collation: Option<Oid>,
-    opclass: Option<Oid>,
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Element {
+    pub expr: Expr,
+    pub collation: Option<Oid>,
+    pub opclass: Option<Oid>,
 }
 
-/// `ON CONFLICT (...) WHERE ...`.
-struct ConflictTarget {
-    elements: Vec<Element>,
-    condition: Option<Expr>,
+/// `ON CONFLICT (...) WHERE ...`, or ON CONSTRAINT. In its expressions the target has the range-table index 0.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ConflictTarget {
+    pub(crate) elements: Vec<Element>,
+    pub(crate) condition: Option<Expr>,
+    pub(crate) constraint: Oid,
 }
 
 impl ConflictTarget {
-    fn exprs(&mut self) -> impl Iterator<Item = &mut Expr> {
+    pub(crate) fn exprs(&mut self) -> impl Iterator<Item = &mut Expr> {
         self.elements.iter_mut().map(|element| &mut element.expr).chain(&mut self.condition)
     }
 }
@@ -36,7 +38,6 @@ impl Analyzer<'_> {
         raw: &ast::OnConflict,
         relation: &Relation,
         rt: usize,
-        view: Option<&ViewTarget>,
     ) -> PgResult<OnConflict> {
         // `excluded` is there from the start, but cannot be referred to by the conflict target.
         let excluded = match &raw.update {
@@ -53,24 +54,18 @@ impl Analyzer<'_> {
             let message = "ON CONFLICT is not supported with system catalog tables";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(raw.pos)));
         }
-        let arbiter_indexes = match &raw.target {
-            None => Vec::new(),
+        let (arbiter_indexes, target) = match &raw.target {
+            None => (Vec::new(), None),
             Some(ast::ConflictTarget::Constraint { name, .. }) => {
-                self.constraint_index(name, relation, rt, raw.update.is_some())?
+                let (constraint, index) = self.constraint_index(name, relation, rt, raw.update.is_some())?;
+                (vec![index], Some(ConflictTarget { constraint, ..ConflictTarget::default() }))
             }
             Some(ast::ConflictTarget::Columns { elements, where_clause, pos }) => {
-                let mut wanted = self.conflict_target(elements, where_clause.as_ref(), *pos)?;
-                let (relation, rt) = match view {
-                    Some(view) => {
-                        wanted.exprs().for_each(|expr| view.over_base(expr, rt));
-                        (&*view.base, view.base_rt)
-                    }
-                    None => (relation, rt),
-                };
-                self.infer_indexes(&wanted, relation, rt)?
+                (Vec::new(), Some(self.conflict_target(elements, where_clause.as_ref(), *pos)?))
             }
         };
         let mut result = OnConflict {
+            target: target.map(Box::new),
             arbiter_indexes,
             set: Vec::new(),
             do_update: raw.update.is_some(),
@@ -79,11 +74,19 @@ impl Analyzer<'_> {
         };
         if let (Some(update), Some(excluded)) = (&raw.update, excluded) {
             self.level().scope.items.push(excluded);
-            result.set = self.update_targets(&update.set, relation, rt, view)?;
+            result.set = self.update_targets(&update.set, relation, rt)?;
             result.where_clause = self.condition(update.where_clause.as_ref(), Place::Where, "WHERE")?;
             self.level().scope.items.pop();
         }
         Ok(result)
+    }
+
+    /// Finds the indexes that the clause means in the table that is changed in the end.
+    pub(crate) fn choose_arbiters(&mut self, conflict: &mut OnConflict, relation: &Relation) -> PgResult<()> {
+        if let Some(wanted) = conflict.target.take().filter(|wanted| wanted.constraint == 0) {
+            conflict.arbiter_indexes = self.infer_indexes(&wanted, relation)?;
+        }
+        Ok(())
     }
 
     /// The row that was to be inserted.
@@ -105,7 +108,7 @@ impl Analyzer<'_> {
         relation: &Relation,
         rt: usize,
         do_update: bool,
-    ) -> PgResult<Vec<Oid>> {
+    ) -> PgResult<(Oid, Oid)> {
         let found = relation.constraints.iter().find(|row| row.conname == name.name);
         let Some(constraint) = found else {
             let message =
@@ -129,7 +132,7 @@ impl Analyzer<'_> {
             }
             Some(index) => {
                 check_immediate(&index)?;
-                Ok(vec![index.oid])
+                Ok((constraint.oid, index.oid))
             }
         }
     }
@@ -151,22 +154,17 @@ impl Analyzer<'_> {
             }
             None => None,
         };
-        Ok(ConflictTarget { elements, condition })
+        Ok(ConflictTarget { elements, condition, constraint: 0 })
     }
 
     /// The unique indexes over exactly these columns and expressions (`infer_arbiter_indexes`). `rt` is the table's
     /// range-table index.
-    fn infer_indexes(
-        &mut self,
-        wanted: &ConflictTarget,
-        relation: &Relation,
-        rt: usize,
-    ) -> PgResult<Vec<Oid>> {
+    fn infer_indexes(&mut self, wanted: &ConflictTarget, relation: &Relation) -> PgResult<Vec<Oid>> {
         let mut matching = Vec::new();
         for index in self.catalog.indexes_of(relation)? {
             if index.row.indisvalid
                 && index.row.indisunique
-                && self.index_matches(&index, wanted, relation, rt)?
+                && self.index_matches(&index, wanted, relation)?
             {
                 check_immediate(&index)?;
                 matching.push(index.oid);
@@ -229,9 +227,8 @@ impl Analyzer<'_> {
     fn index_matches(
         &mut self,
         index: &Index,
-        ConflictTarget { elements, condition }: &ConflictTarget,
+        ConflictTarget { elements, condition, .. }: &ConflictTarget,
         relation: &Relation,
-        rt: usize,
     ) -> PgResult<bool> {
         let keys = &index.columns[..index.key_columns];
         let wanted =
@@ -245,7 +242,7 @@ impl Analyzer<'_> {
         let mut expressions = Vec::new();
         for key in keys {
             expressions.push(match &key.expression {
-                Some(text) => Some(self.index_expression(text, relation, rt)?),
+                Some(text) => Some(self.index_expression(text, relation)?),
                 None => None,
             });
         }
@@ -270,31 +267,24 @@ impl Analyzer<'_> {
         match &index.predicate {
             None => Ok(true),
             Some(text) => {
-                let predicate = self.index_expression(text, relation, rt)?;
+                let predicate = self.index_expression(text, relation)?;
                 Ok(condition.as_ref().is_some_and(|condition| implies(condition, &predicate)))
             }
         }
     }
 
     /// An index's expression or predicate over the target table.
-    fn index_expression(&mut self, text: &str, relation: &Relation, rt: usize) -> PgResult<Expr> {
+    pub(crate) fn index_expression(&mut self, text: &str, relation: &Relation) -> PgResult<Expr> {
         let raw = redoubt_sql::parse_expression(text)?;
         let path = [crate::view::PG_CATALOG, relation.namespace];
         let mut analyzer = self.detached(&path);
-        let mut expr = analyzer
+        analyzer
             .in_level(|analyzer| {
                 let item = analyzer.add_relation(relation, None, Default::default())?;
                 analyzer.level().scope.items.push(item);
                 analyzer.expr(&raw, Place::IndexExpression)
             })
-            .map_err(crate::view::without_position)?;
-        crate::visit::rewrite(&mut expr, 0, &mut |node, _| {
-            if let Expr::Var(var) = node {
-                var.rt = rt;
-            }
-            true
-        });
-        Ok(expr)
+            .map_err(crate::view::without_position)
     }
 }
 

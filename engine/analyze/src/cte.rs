@@ -115,7 +115,7 @@ impl Analyzer<'_> {
             self.with_body(cte, false)?
         };
         let is_recursive = references > 0;
-        if query.command != CommandType::Select && self.levels.len() > 1 {
+        if query.command != CommandType::Select && !self.is_top_level() {
             let message = "WITH clause containing a data-modifying statement must be at the top level";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(cte.pos)));
         }

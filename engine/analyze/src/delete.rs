@@ -11,22 +11,15 @@ impl Analyzer<'_> {
         if let Some(with) = &raw.with {
             self.with_clause(with)?;
         }
-        let (relation, target) = self.target_table(&raw.relation, Perms::DELETE)?;
+        let (_, target) = self.target_table(&raw.relation, Perms::DELETE)?;
         let rt = target.rt;
         let items = self.range_beside_target(target, &raw.using)?;
         let quals = self.condition(raw.where_clause.as_ref(), Place::Where, "WHERE")?;
         let returning = self.returning(&raw.returning)?;
-        let view = match relation.kind {
-            'v' => Some(self.view_target(&relation, CommandType::Delete)?),
-            _ => None,
-        };
         let mut query = self.finish_level(CommandType::Delete, Targets::default());
         query.jointree = FromExpr { items, quals };
         query.result_relation = Some(rt);
         query.returning = returning;
-        if let Some(view) = view {
-            self.replace_view(&mut query, rt, view);
-        }
         Ok(query)
     }
 }

@@ -15,6 +15,7 @@ mod joins;
 mod names;
 mod parens;
 mod query;
+mod rule;
 mod special;
 
 use crate::default_expr::TableShape;

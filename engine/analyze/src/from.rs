@@ -4,7 +4,6 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{FromItem, Perms};
 use crate::scope::NsItem;
-use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 
@@ -75,18 +74,9 @@ impl Analyzer<'_> {
         if relation.kind == 'v' {
             return self.range_view(&relation, alias);
         }
-        self.refuse_unbuilt(&relation, name.name.pos())?;
         let item = self.add_relation(&relation, alias, Perms::SELECT)?;
         self.level().rtable[item.rt].only = !name.inherit;
         Ok(item)
-    }
-
-    /// Tables whose rows are elsewhere, where that is not built.
-    pub(crate) fn refuse_unbuilt(&self, relation: &Relation, position: usize) -> PgResult<()> {
-        match relation.kind {
-            'f' => Err(PgError::unsupported("access to a foreign table").at(Some(position))),
-            _ => Ok(()),
-        }
     }
 
     fn range_subquery(

@@ -7,7 +7,7 @@ use crate::from::Ranged;
 use crate::query::{CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, RteKind, TargetEntry};
 use crate::scope::var;
 use crate::select::uneven_values;
-use crate::store::{Path, merge};
+use crate::store::Path;
 use crate::target::Targets;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -21,8 +21,6 @@ struct Source {
     values: Vec<(Expr, usize)>,
     /// The FROM item that the values refer to.
     item: Option<FromItem>,
-    /// The VALUES entry, if there is one.
-    values_rt: Option<usize>,
 }
 
 impl Analyzer<'_> {
@@ -40,39 +38,26 @@ impl Analyzer<'_> {
             let none = Self::null_of(&relation.desc.attrs[column.attno as usize - 1]);
             assigned.push(assignment(column, self.store(none, &column.path, value)?));
         }
-        let assigned = merge(assigned, &relation)?;
         let entry = &mut self.level().rtable[target.rt];
         entry.modified_columns.extend(assigned.iter().map(|entry| entry.target_attno));
-        let view = match relation.kind {
-            'v' => Some(self.view_target(&relation, CommandType::Insert)?),
-            _ => None,
-        };
-        let (assigned, base) = match &view {
-            Some(view) => {
-                let assigned =
-                    self.base_assignments(view, assigned, CommandType::Insert, source.values_rt)?;
-                (assigned, view.base.clone())
-            }
-            None => (assigned, relation.clone()),
-        };
-        let target_list = self.complete_row(assigned, &base, raw.overriding_system, source.values_rt)?;
-        // What follows sees the table alone.
+        // What follows sees the table alone, and not OLD and NEW of a rule.
+        if self.levels[0].scope.is_rule && self.is_top_level() {
+            self.levels[0].scope.items.clear();
+        }
         let rt = target.rt;
         self.level().scope.items = vec![target];
         let on_conflict = match &raw.on_conflict {
-            Some(conflict) => Some(self.on_conflict(conflict, &relation, rt, view.as_ref())?),
+            Some(conflict) => Some(self.on_conflict(conflict, &relation, rt)?),
             None => None,
         };
         let returning = self.returning(&raw.returning)?;
         let mut query = self.finish_level(CommandType::Insert, Targets::default());
         query.jointree = FromExpr { items: source.item.into_iter().collect(), quals: None };
-        query.target_list = target_list;
+        query.target_list = assigned;
+        query.overriding_system = raw.overriding_system;
         query.result_relation = Some(rt);
         query.on_conflict = on_conflict;
         query.returning = returning;
-        if let Some(view) = view {
-            self.replace_view(&mut query, rt, view);
-        }
         Ok(query)
     }
 
@@ -128,7 +113,7 @@ impl Analyzer<'_> {
         columns: &[Column],
     ) -> PgResult<Source> {
         let Some(query) = &raw.source else {
-            return Ok(Source { values: Vec::new(), item: None, values_rt: None });
+            return Ok(Source { values: Vec::new(), item: None });
         };
         let named = !raw.columns.is_empty();
         let plain = query.with.is_none()
@@ -139,7 +124,7 @@ impl Analyzer<'_> {
             ast::QueryBody::Values { rows, .. } if plain && rows.len() == 1 => {
                 let row = self.expression_row(&rows[0], Place::SingleValues, true)?;
                 let values = self.insert_row(row, relation, columns, named)?;
-                Ok(Source { values, item: None, values_rt: None })
+                Ok(Source { values, item: None })
             }
             ast::QueryBody::Values { rows, .. } if plain => self.insert_rows(rows, relation, columns, named),
             _ => self.insert_query(query, relation, columns, named),
@@ -222,7 +207,7 @@ impl Analyzer<'_> {
         let names = (1..=used.len()).map(|n| format!("column{n}").into()).collect();
         let item = self.add_entry(RteKind::Values(lists), &Arc::from("*VALUES*"), names, types, None)?;
         let values = self.entry_vars(item.rt).into_iter().map(|value| (value, 0)).collect();
-        Ok(Source { values, item: Some(FromItem::Rte(item.rt)), values_rt: Some(item.rt) })
+        Ok(Source { values, item: Some(FromItem::Rte(item.rt)) })
     }
 
     /// INSERT ... SELECT: the query becomes a subquery.
@@ -252,7 +237,7 @@ impl Analyzer<'_> {
             row.push((value, position));
         }
         let values = self.insert_row(row, relation, columns, named)?;
-        Ok(Source { values, item: Some(Ranged::of(item).item), values_rt: None })
+        Ok(Source { values, item: Some(Ranged::of(item).item) })
     }
 
     /// Puts the assignments in the table's order, with defaults where nothing is assigned

@@ -41,8 +41,10 @@ mod record;
 mod references;
 mod relation;
 mod renamed;
+mod rewrite;
 mod routine;
 mod row_security;
+mod rule;
 mod sample;
 mod scope;
 mod select;
@@ -75,11 +77,12 @@ pub use references::{References, references_of, references_of_policy, references
 pub use renamed::rename_in_query;
 pub use routine::{analyze_call, call_parameter_types, coerce_results, output_types};
 pub use row_security::{RowSecurity, is_under_policies};
+pub use rule::{NO_CONDITION, Rule};
 pub use statement::{
-    AnalyzeContext, CalledFunction, analyze_statement, resolve_collation, resolve_function, resolve_operator,
-    resolve_type_name,
+    AnalyzeContext, CalledFunction, analyze_copied_row, analyze_statement, resolve_collation,
+    resolve_function, resolve_operator, resolve_type_name,
 };
 pub use target::index_column_name;
-pub use updatable_view::{assignable_columns, not_updatable};
+pub use updatable_view::{not_updatable, possible_changes};
 pub use variables::{NameConflict, RecordFields, VariableName, VariableNames, unassigned};
 pub use view::without_position;

@@ -87,7 +87,8 @@ impl Analyzer<'_> {
             ast::MergeAction::Nothing => (MergeCommand::Nothing, Vec::new()),
             ast::MergeAction::Delete => (MergeCommand::Delete, Vec::new()),
             ast::MergeAction::Update { set } => {
-                (MergeCommand::Update, self.update_targets(set, relation, rt, None)?)
+                let written = self.update_targets(set, relation, rt)?;
+                (MergeCommand::Update, self.finish_assignments(written, relation)?)
             }
             ast::MergeAction::Insert { columns, overriding_system, values: row } => {
                 let named = !columns.is_empty();

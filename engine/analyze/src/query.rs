@@ -8,7 +8,9 @@ use redoubt_error::PgError;
 use redoubt_functions::{Oid, TupleDesc};
 use std::sync::Arc;
 
+pub use crate::conflict::ConflictTarget;
 pub use crate::query_expr::*;
+pub use crate::rewrite::Rewritten;
 pub use crate::row_security::{CheckedRow, PolicyCheck};
 
 /// What a statement does.
@@ -79,6 +81,10 @@ pub struct Query {
     pub set_operation: Option<SetOperation>,
     /// Primary keys by which columns that are not grouped by are determined: the query is good as long as they are.
     pub constraint_deps: Vec<Oid>,
+    /// INSERT's OVERRIDING SYSTEM VALUE (true) or OVERRIDING USER VALUE (false).
+    pub overriding_system: Option<bool>,
+    /// The other queries that rules have made of the statement.
+    pub rewritten: Option<Box<Rewritten<Query>>>,
 }
 
 /// A condition that a new row has to satisfy (WITH CHECK OPTION).
@@ -147,7 +153,7 @@ pub struct RangeTblEntry {
     pub perms_relid: Oid,
     /// The role whose privileges count: 0 is the current user; inside a view it is the view's owner.
     pub check_as_user: Oid,
-    /// A view with `security_invoker` reads it: the current user's policies count, whatever view is around that one.
+    /// A view with `security_invoker` reads it: the current user counts, whatever view is around that one.
     pub for_invoker: bool,
     /// TABLESAMPLE, of a table.
     pub sample: Option<Box<TableSample>>,
@@ -443,6 +449,8 @@ pub enum SetOp {
 /// ON CONFLICT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OnConflict {
+    /// What the statement says about the arbiters, until the rewriter has chosen them.
+    pub target: Option<Box<ConflictTarget>>,
     /// The unique indexes that arbitrate (inferred by the analyzer); empty for "any".
     pub arbiter_indexes: Vec<Oid>,
     /// DO UPDATE's assignments (`target_attno` set); empty for DO NOTHING.

@@ -51,14 +51,16 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
     let mut found = Vec::new();
     let mut own = query.clone();
     visit::each_query(&mut own, 0, &mut |query, _| {
-        let constraints = query.constraint_deps.iter();
+        let arbiter = query.on_conflict.iter().filter_map(|conflict| conflict.target.as_ref());
+        let constraints = query.constraint_deps.iter().chain(arbiter.map(|target| &target.constraint));
         found.extend(constraints.map(|oid| ObjectAddress::new(class::CONSTRAINT, *oid)));
         for entry in &mut query.rtable {
             if entry.perms_relid == 0 {
                 continue;
             }
             found.push(ObjectAddress::relation(entry.perms_relid));
-            let columns = entry.selected_columns.iter().filter(|attnum| **attnum > 0);
+            let columns =
+                entry.selected_columns.iter().chain(&entry.modified_columns).filter(|attnum| **attnum > 0);
             found.extend(columns.map(|attnum| ObjectAddress::column(entry.perms_relid, *attnum)));
             if matches!(entry.kind, RteKind::Subquery(_)) {
                 // The parent walks on after this: there is nothing left to walk into.

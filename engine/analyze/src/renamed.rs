@@ -17,10 +17,12 @@ pub fn rename_in_query(query: &mut Query, before: &Relation, after: &Relation) {
     visit::each_query(query, 0, &mut |query, _| {
         let mut joined = Vec::new();
         query.jointree.items.iter().for_each(|item| names_joined(item, &mut joined));
+        let changes_it = query.result_relation.is_some_and(|rt| query.rtable[rt].perms_relid == before.oid);
         for entry in &mut query.rtable {
             match &mut entry.kind {
                 RteKind::Relation { relid, desc, .. } if *relid == before.oid => *desc = after.desc.clone(),
                 RteKind::Subquery(_) if entry.perms_relid == before.oid => {}
+                RteKind::Excluded if changes_it => {}
                 _ => continue,
             }
             if is_own_name(&entry.alias, &before.name) {

@@ -111,7 +111,7 @@ impl<'a> RowSecurity<'a> {
         let table = self.catalog.relation_by_oid(relid)?.filter(|table| table.class.relrowsecurity);
         let Some(table) = table else { return Ok(()) };
         self.depends_on_user = true;
-        let check_as_user = if entry.for_invoker { 0 } else { entry.check_as_user };
+        let check_as_user = entry.check_as_user;
         let role = if check_as_user == 0 { self.user } else { check_as_user };
         if !is_under_policies(&self.catalog, role, &table)? {
             return Ok(());

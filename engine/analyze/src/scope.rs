@@ -35,6 +35,8 @@ pub(crate) struct Scope {
     pub grouping_calls: Vec<crate::agg::GroupingCall>,
     /// How messages name the window frame being analyzed: `window ROWS` and so on.
     pub frame_words: &'static str,
+    /// The level is that of a rule's OLD and NEW.
+    pub is_rule: bool,
 }
 
 /// One name that columns can be qualified by, or a join's merged columns.
@@ -246,7 +248,8 @@ impl Analyzer<'_> {
         if let Some((column, _)) = matches.pop() {
             return Ok(Some(Found { up, item: index, column: Column::User(column) }));
         }
-        let has_system_columns = matches!(entry.kind, RteKind::Relation { relkind, .. } if relkind != 'c');
+        let has_system_columns =
+            matches!(entry.kind, RteKind::Relation { relkind, .. } if !matches!(relkind, 'c' | 'v'));
         let Some(attno) = system_attno(name).filter(|_| has_system_columns) else { return Ok(None) };
         if attno != TABLEOID {
             let refuse = |message: String| {

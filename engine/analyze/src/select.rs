@@ -187,6 +187,8 @@ impl Analyzer<'_> {
             ctes: std::mem::take(&mut level.ctes),
             set_operation: None,
             constraint_deps: Vec::new(),
+            overriding_system: None,
+            rewritten: None,
             view_checks: Vec::new(),
             policy_checks: Vec::new(),
         }

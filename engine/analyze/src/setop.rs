@@ -402,7 +402,7 @@ fn raise_levels(mut query: Query) -> Query {
 }
 
 /// A query without anything.
-fn placeholder() -> Query {
+pub(crate) fn placeholder() -> Query {
     Query {
         command: CommandType::Select,
         rtable: Vec::new(),
@@ -427,6 +427,8 @@ fn placeholder() -> Query {
         ctes: Vec::new(),
         set_operation: None,
         constraint_deps: Vec::new(),
+        overriding_system: None,
+        rewritten: None,
         view_checks: Vec::new(),
         policy_checks: Vec::new(),
     }

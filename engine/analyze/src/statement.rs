@@ -42,15 +42,38 @@ impl<'a> AnalyzeContext<'a> {
 /// PostgreSQL's, with positions in the statement's text; `0A000` names what is not built.
 pub fn analyze_statement(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<(Query, Params)> {
     let mut analyzer = context.analyzer();
-    let query = analyzer.in_level(|analyzer| match stmt {
-        DmlStatement::Select(query) => analyzer.query(query, true),
-        DmlStatement::Insert(insert) => analyzer.insert(insert),
-        DmlStatement::Update(update) => analyzer.update(update),
-        DmlStatement::Delete(delete) => analyzer.delete(delete),
-        DmlStatement::Merge(merge) => analyzer.merge(merge),
-    })?;
+    let written = analyzer.as_written(stmt)?;
+    let query = analyzer.rewrite(written)?;
     analyzer.params.check_settled()?;
     Ok((query, analyzer.params))
+}
+
+/// Analyzes the INSERT that stands for a row of COPY FROM. Rules do not apply to it.
+///
+/// # Errors
+/// As for [`analyze_statement`].
+pub fn analyze_copied_row(
+    insert: &redoubt_sql::tree::Insert,
+    context: AnalyzeContext<'_>,
+) -> PgResult<Query> {
+    let mut analyzer = context.analyzer();
+    let mut query = analyzer.in_level(|analyzer| analyzer.insert(insert))?;
+    let relation = analyzer.target_of(&query)?;
+    analyzer.complete(&mut query, &relation)?;
+    Ok(query)
+}
+
+impl Analyzer<'_> {
+    /// A statement before the rewriter has seen it.
+    pub(crate) fn as_written(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
+        self.in_level(|analyzer| match stmt {
+            DmlStatement::Select(query) => analyzer.query(query, true),
+            DmlStatement::Insert(insert) => analyzer.insert(insert),
+            DmlStatement::Update(update) => analyzer.update(update),
+            DmlStatement::Delete(delete) => analyzer.delete(delete),
+            DmlStatement::Merge(merge) => analyzer.merge(merge),
+        })
+    }
 }
 
 /// The type that a statement names, and its modifier (-1 if none).

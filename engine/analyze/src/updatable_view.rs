@@ -4,222 +4,240 @@
 use crate::analyzer::Analyzer;
 use crate::assign::{Column, assignment};
 use crate::query::{
-    ColumnType, CommandType, Expr, FromItem, Perms, Position, Query, RteKind, TargetEntry, ViewCheck,
+    ColumnType, CommandType, Expr, FromItem, Perms, Position, Query, RangeTblEntry, RteKind, TargetEntry,
+    ViewCheck,
 };
-use crate::store::{Path, merge};
+use crate::rewrite::{event_letter, restrict};
+use crate::rule::NO_CONDITION;
+use crate::scope::var;
+use crate::store::Path;
 use crate::view::read_as_owner;
 use crate::visit;
-use redoubt_catalog::Relation;
+use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use std::sync::Arc;
 
-/// The rule that makes a relation a view.
-pub(crate) const RETURN_RULE: &str = "_RETURN";
-
-/// The way from a view to the table under it, through other views.
-pub(crate) struct ViewTarget {
-    /// The table.
-    pub base: Arc<Relation>,
-    /// Its range-table index.
-    pub base_rt: usize,
-    /// The views, the one that the statement names first.
-    steps: Vec<Step>,
-    /// What the statement is.
-    command: CommandType,
-}
-
 /// A view, over the relation that it selects from.
 struct Step {
-    view: Arc<Relation>,
-    /// That relation's range-table index.
+    /// That relation, and its range-table index.
+    base: Arc<Relation>,
     rt: usize,
     /// The view's columns.
     columns: Vec<Expr>,
     quals: Option<Expr>,
     /// The columns that the view's query reads.
     read: Vec<i16>,
-    /// New rows have to be the view's: it says WITH CHECK OPTION, or one above it does, CASCADED.
-    checks: bool,
 }
 
 impl Analyzer<'_> {
-    /// Finds the table under a view, and adds it and the views on the way to the range table.
-    pub(crate) fn view_target(&mut self, view: &Arc<Relation>, command: CommandType) -> PgResult<ViewTarget> {
-        let mut steps = Vec::new();
-        let (mut relation, mut cascades) = (view.clone(), false);
-        loop {
-            let (step, below) = self.view_step(relation, command, &mut cascades)?;
-            let base_rt = step.rt;
-            steps.push(step);
-            if below.kind != 'v' {
-                return Ok(ViewTarget { base: below, base_rt, steps, command });
-            }
-            relation = below;
+    /// Puts the relation under a view in the view's place throughout a query. Says whether new rows have to satisfy
+    /// the views further down, as `cascades` says of this one.
+    pub(crate) fn pass_through_view(
+        &mut self,
+        query: &mut Query,
+        view: &Relation,
+        cascades: bool,
+    ) -> PgResult<bool> {
+        let command = query.command;
+        let step = self.with_ranges(query, |analyzer| analyzer.view_step(view, command))?;
+        let rt = query
+            .result_relation
+            .replace(step.rt)
+            .ok_or_else(|| PgError::internal("DML without a target"))?;
+        step.move_assignments(query, view)?;
+        visit::rewrite_query(query, 0, &mut |node, depth| {
+            put(node, depth, rt, &step.columns, row_type(view))
+        });
+        step.move_conflict(query, view);
+        move_privileges(query, rt, &step);
+        query.rtable[step.rt].security_quals = std::mem::take(&mut query.rtable[rt].security_quals);
+        for item in query.jointree.items.iter_mut().filter(|item| **item == FromItem::Rte(rt)) {
+            *item = FromItem::Rte(step.rt);
         }
+        let option = view.option("check_option");
+        let cascades = cascades || option == Some("cascaded");
+        let Some(quals) = step.quals else { return Ok(cascades) };
+        if (cascades || option.is_some()) && command != CommandType::Delete {
+            // The views below check first.
+            query.view_checks.insert(0, ViewCheck { view: view.name.clone(), condition: quals.clone() });
+        }
+        match command {
+            CommandType::Insert => {}
+            _ if is_barrier(view) => query.rtable[step.rt].security_quals.insert(0, quals),
+            _ => restrict(query, quals),
+        }
+        Ok(cascades)
     }
 
-    fn view_step(
-        &mut self,
-        view: Arc<Relation>,
-        command: CommandType,
-        cascades: &mut bool,
-    ) -> PgResult<(Step, Arc<Relation>)> {
-        check_mechanics(&view)?;
-        let mut query = self.view_query(&view)?;
+    /// Adds the relation under a view to the range table.
+    fn view_step(&mut self, view: &Relation, command: CommandType) -> PgResult<Step> {
+        let mut query = self.view_query(view)?;
         if let Some(reason) = not_updatable(&query) {
-            return Err(cannot(&view, command).detail(reason));
+            return Err(cannot(view, command).detail(reason));
         }
-        read_as_owner(&view, &mut query);
+        read_as_owner(view, &mut query);
         let [FromItem::Rte(from)] = query.jointree.items.as_slice() else {
             unreachable!("a view that can be changed has one table")
         };
         let entry = &query.rtable[*from];
         let gone = || PgError::internal(format!("cache lookup failed for relation {}", entry.perms_relid));
-        let below = self.catalog.relation_by_oid(entry.perms_relid)?.ok_or_else(gone)?;
-        self.refuse_unbuilt(&below, 0)?;
-        let rt = self.add_relation(&below, None, Perms::default())?.rt;
+        let base = self.catalog.relation_by_oid(entry.perms_relid)?.ok_or_else(gone)?;
+        let rt = self.add_relation(&base, None, Perms::default())?.rt;
         let own = &mut self.level().rtable[rt];
         own.only = entry.only;
         own.in_from_clause = false;
-        own.check_as_user = if is_invoker(&view) { 0 } else { view.owner };
+        own.check_as_user = if is_invoker(view) { 0 } else { view.owner };
         let over = |mut expr: Expr| {
             renumber(&mut expr, *from, rt);
             expr
         };
         let shown = query.target_list.iter().filter(|entry| !entry.junk);
         let columns = shown.map(|entry| over(entry.expr.clone())).collect();
-        let option = view.option("check_option");
-        *cascades |= option == Some("cascaded");
-        let checks = *cascades || option.is_some();
         let (quals, read) = (query.jointree.quals.clone().map(over), entry.selected_columns.clone());
-        Ok((Step { view, rt, columns, quals, read, checks }, below))
-    }
-
-    /// The assignments to a view's columns as assignments to the table's. `values_rt` is INSERT's list of VALUES.
-    pub(crate) fn base_assignments(
-        &mut self,
-        target: &ViewTarget,
-        mut assignments: Vec<TargetEntry>,
-        command: CommandType,
-        values_rt: Option<usize>,
-    ) -> PgResult<Vec<TargetEntry>> {
-        for step in &target.steps {
-            self.view_defaults(&step.view, &mut assignments, command, values_rt)?;
-            for entry in &mut assignments {
-                entry.target_attno = step.below(entry.target_attno).map_err(|why| {
-                    let action = if target.command == CommandType::Insert { "insert into" } else { "update" };
-                    let column = &step.view.desc.attrs[entry.target_attno as usize - 1].name;
-                    let message =
-                        format!("cannot {action} column \"{column}\" of view \"{}\"", step.view.name);
-                    PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(why)
-                })?;
-            }
+        let step = Step { base, rt, columns, quals, read };
+        if command != CommandType::Delete
+            && (1..=step.columns.len() as i16).all(|attno| step.below(attno).is_err())
+        {
+            let detail = "Views that have no updatable columns are not automatically updatable.";
+            return Err(cannot(view, command).detail(detail));
         }
-        for entry in &mut assignments {
-            entry.name = target.base.desc.attrs[entry.target_attno as usize - 1].name.clone();
-        }
-        merge(assignments, &target.base)
+        Ok(step)
     }
 
     /// A view's columns can have defaults of their own. Where they have none, INSERT leaves the matter to what is under
-    /// the view, and UPDATE does not (`rewriteTargetListIU`).
-    fn view_defaults(
+    /// the view.
+    pub(crate) fn view_defaults(
         &mut self,
         view: &Relation,
-        assignments: &mut Vec<TargetEntry>,
-        command: CommandType,
+        mut assignments: Vec<TargetEntry>,
         values_rt: Option<usize>,
-    ) -> PgResult<()> {
-        for entry in assignments.iter_mut() {
-            let attno = entry.target_attno;
-            let has_default = view.default_of(attno).is_some();
-            match &entry.expr {
-                Expr::SetToDefault(_) if has_default || command == CommandType::Update => {
-                    let default = self.column_default(view, attno)?;
-                    let none = || Self::null_of(&view.desc.attrs[attno as usize - 1]);
-                    entry.expr = default.unwrap_or_else(none);
-                }
-                Expr::Var(var) if has_default && Some(var.rt) == values_rt => {
+    ) -> PgResult<Vec<TargetEntry>> {
+        for attno in view.defaults.iter().map(|default| default.attnum) {
+            let Some(value) = self.column_default(view, attno)? else { continue };
+            match assignments
+                .iter_mut()
+                .find(|entry| entry.target_attno == attno)
+                .map(|entry| &mut entry.expr)
+            {
+                Some(given @ Expr::SetToDefault(_)) => *given = value,
+                Some(Expr::Var(var)) if Some(var.rt) == values_rt => {
                     self.fill_defaults(view, attno, var.rt, var.attno as usize - 1, false)?;
                 }
-                _ => {}
+                Some(_) => {}
+                None => {
+                    let name = view.desc.attrs[attno as usize - 1].name.clone();
+                    assignments
+                        .push(assignment(&Column { attno, name, position: 0, path: Path::default() }, value));
+                }
             }
         }
-        if command != CommandType::Insert {
-            return Ok(());
-        }
-        for default in &view.defaults {
-            let attno = default.attnum;
-            if assignments.iter().any(|entry| entry.target_attno == attno) {
-                continue;
-            }
-            if let Some(value) = self.column_default(view, attno)? {
-                let name = view.desc.attrs[attno as usize - 1].name.clone();
-                assignments
-                    .push(assignment(&Column { attno, name, position: 0, path: Path::default() }, value));
-            }
-        }
+        Ok(assignments)
+    }
+
+    /// UPDATE or DELETE for INSTEAD OF triggers: the view's query gives the rows, each whole in a last junk column, and
+    /// a new entry stands for what the triggers return.
+    pub(crate) fn leave_to_triggers(&mut self, query: &mut Query, view: &Relation) -> PgResult<()> {
+        let result = query.rtable.len();
+        let rt =
+            query.result_relation.replace(result).ok_or_else(|| PgError::internal("DML without a target"))?;
+        query.rtable.push(RangeTblEntry { security_quals: Vec::new(), ..query.rtable[rt].clone() });
+        self.expand_target(&mut query.rtable[rt], rt, view)?;
+        query.returning.iter_mut().for_each(|entry| renumber(&mut entry.expr, rt, result));
+        query.view_checks.iter_mut().for_each(|check| renumber(&mut check.condition, rt, result));
+        let columns = query.rtable[rt].columns.iter().zip(1..);
+        let fields =
+            columns.map(|(ty, attno)| Expr::Var(var(rt, attno, *ty, 0, Position::default()))).collect();
+        let expr = Expr::Row { fields, ty: row_type(view) };
+        query.target_list.push(TargetEntry {
+            expr,
+            name: "wholerow".into(),
+            junk: true,
+            target_attno: 0,
+            origin: (0, 0),
+        });
         Ok(())
     }
 
-    /// Puts the table in the view's place throughout a finished query.
-    pub(crate) fn replace_view(&self, query: &mut Query, view_rt: usize, target: ViewTarget) {
-        let mut rt = view_rt;
-        for step in target.steps {
-            let row_type = ColumnType { type_oid: step.view.class.reltype, typmod: -1, collation: 0 };
-            visit::rewrite_query(query, 0, &mut |node, depth| put(node, depth, rt, &step.columns, row_type));
-            if let Some(excluded) = query.on_conflict.as_ref().and_then(|conflict| conflict.excluded_rt) {
-                let mut columns = step.columns.clone();
-                columns.iter_mut().for_each(|column| renumber(column, step.rt, excluded));
-                visit::rewrite_query(query, 0, &mut |node, depth| {
-                    put(node, depth, excluded, &columns, row_type)
-                });
-                let below = &query.rtable[step.rt];
-                let (names, columns) = (below.column_names.clone(), below.columns.clone());
-                (query.rtable[excluded].column_names, query.rtable[excluded].columns) = (names, columns);
-            }
-            move_privileges(query, rt, &step);
-            for item in &mut query.jointree.items {
-                if matches!(item, FromItem::Rte(item) if *item == rt) {
-                    *item = FromItem::Rte(step.rt);
-                }
-            }
-            rt = step.rt;
-            let Some(quals) = step.quals else { continue };
-            if step.checks && query.command != CommandType::Delete {
-                // The views below check first.
-                query
-                    .view_checks
-                    .insert(0, ViewCheck { view: step.view.name.clone(), condition: quals.clone() });
-            }
-            if query.command == CommandType::Insert {
-                continue;
-            }
-            if step.view.boolean_option("security_barrier") == Some(true) {
-                query.rtable[target.base_rt].security_quals.insert(0, quals);
-            } else {
-                query.jointree.quals = Some(match query.jointree.quals.take() {
-                    None => quals,
-                    Some(own) => Expr::And(vec![own, quals]),
-                });
-            }
+    /// Makes the entry of a view that was to be changed one that reads it, behind the barriers of the views above.
+    pub(crate) fn expand_target(
+        &mut self,
+        entry: &mut RangeTblEntry,
+        rt: usize,
+        view: &Relation,
+    ) -> PgResult<()> {
+        let mut query = self.view_query(view)?;
+        read_as_owner(view, &mut query);
+        entry.security_barrier = is_barrier(view);
+        for mut condition in entry.security_quals.drain(..) {
+            query = crate::setop::wrap(query);
+            query.rtable[0].security_barrier = std::mem::replace(&mut entry.security_barrier, true);
+            renumber(&mut condition, rt, 0);
+            restrict(&mut query, condition);
         }
-        query.result_relation = Some(rt);
+        entry.kind = RteKind::Subquery(Box::new(query));
+        Ok(())
     }
-}
 
-impl ViewTarget {
-    /// Makes an expression over the view, whose range-table index is `rt`, one over the table.
-    pub(crate) fn over_base(&self, expr: &mut Expr, mut rt: usize) {
-        for step in &self.steps {
-            let row_type = ColumnType { type_oid: step.view.class.reltype, typmod: -1, collation: 0 };
-            visit::rewrite(expr, 0, &mut |node, depth| put(node, depth, rt, &step.columns, row_type));
-            rt = step.rt;
+    /// Whether a command gets through to something that carries it out, for at least one of these columns.
+    fn can_change(
+        &mut self,
+        relation: &Relation,
+        command: CommandType,
+        triggers: bool,
+        columns: Vec<i16>,
+    ) -> bool {
+        let mut rules = relation.rules.iter().filter(|rule| rule.ev_type == event_letter(command));
+        if matches!(relation.kind, 'r' | 'p')
+            || rules.any(|rule| rule.is_instead && &*rule.ev_qual == NO_CONDITION)
+            || triggers && has_instead_trigger(relation, command)
+        {
+            return true;
         }
+        let step =
+            (relation.kind == 'v').then(|| self.in_level(|analyzer| analyzer.view_step(relation, command)));
+        let Some(Ok(step)) = step else { return false };
+        let known = columns.into_iter().filter(|attno| *attno as usize <= step.columns.len());
+        let below: Vec<i16> = known.filter_map(|attno| step.below(attno).ok()).collect();
+        (command == CommandType::Delete || !below.is_empty())
+            && self.can_change(&step.base, command, triggers, below)
     }
 }
 
 impl Step {
+    fn move_assignments(&self, query: &mut Query, view: &Relation) -> PgResult<()> {
+        let action = if query.command == CommandType::Insert { "insert into" } else { "update" };
+        let on_conflict = query.on_conflict.iter_mut().flat_map(|conflict| &mut conflict.set);
+        for entry in query.target_list.iter_mut().chain(on_conflict) {
+            entry.target_attno = self.below(entry.target_attno).map_err(|why| {
+                let message = format!("cannot {action} column \"{}\" of view \"{}\"", entry.name, view.name);
+                PgError::new(code::FEATURE_NOT_SUPPORTED, message).detail(why)
+            })?;
+            entry.name = self.base.desc.attrs[entry.target_attno as usize - 1].name.clone();
+        }
+        Ok(())
+    }
+
+    fn move_conflict(&self, query: &mut Query, view: &Relation) {
+        let Some(conflict) = &mut query.on_conflict else { return };
+        let columns_at = |rt| {
+            let mut columns = self.columns.clone();
+            columns.iter_mut().for_each(|column| renumber(column, self.rt, rt));
+            columns
+        };
+        let columns = columns_at(0);
+        for expr in conflict.target.iter_mut().flat_map(|target| target.exprs()) {
+            visit::rewrite(expr, 0, &mut |node, depth| put(node, depth, 0, &columns, row_type(view)));
+        }
+        let Some(excluded) = conflict.excluded_rt else { return };
+        let columns = columns_at(excluded);
+        visit::rewrite_query(query, 0, &mut |node, depth| {
+            put(node, depth, excluded, &columns, row_type(view))
+        });
+        let below = &query.rtable[self.rt];
+        let (names, columns) = (below.column_names.clone(), below.columns.clone());
+        (query.rtable[excluded].column_names, query.rtable[excluded].columns) = (names, columns);
+    }
+
     /// Which column of what is under the view one of its columns is; or why it is none.
     fn below(&self, attno: i16) -> Result<i16, &'static str> {
         match &self.columns[attno as usize - 1] {
@@ -245,7 +263,7 @@ fn move_privileges(query: &mut Query, view_rt: usize, step: &Step) {
 }
 
 /// If a node is a column of a view, or its whole row, puts in what that is.
-fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], row_type: ColumnType) -> bool {
+pub(crate) fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], row_type: ColumnType) -> bool {
     let Expr::Var(var) = node else { return true };
     if var.rt != rt || var.levels_up != depth {
         return true;
@@ -257,11 +275,11 @@ fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], row_type: Col
         Err(_) => Expr::Row { fields: columns.to_vec(), ty: row_type },
     };
     visit::rewrite(&mut value, 0, &mut |inner, inner_depth| {
-        if let Expr::Var(var) = inner
-            && var.levels_up == inner_depth
-        {
-            var.levels_up += depth;
-            var.position = position;
+        match inner {
+            _ if inner_depth > 0 => return false,
+            Expr::Var(var) => (var.levels_up, var.position) = (var.levels_up + depth, position),
+            Expr::SubLink(link) => visit::shift_outer_levels(&mut link.query, depth),
+            _ => {}
         }
         true
     });
@@ -284,15 +302,17 @@ pub(crate) fn renumber(expr: &mut Expr, from: usize, to: usize) {
     });
 }
 
-/// If rows of a view can be changed through it: which of its columns can be assigned to.
-pub fn assignable_columns(
-    view: &Arc<Relation>,
+/// Whether UPDATE, INSERT and DELETE can be done to a relation, or to one column of it; with `triggers`, by those too.
+pub fn possible_changes(
+    relation: &Relation,
+    column: Option<i16>,
+    triggers: bool,
     context: crate::statement::AnalyzeContext<'_>,
-) -> Option<Vec<bool>> {
-    let target =
-        context.analyzer().in_level(|analyzer| analyzer.view_target(view, CommandType::Update)).ok()?;
-    let reaches = |attno: i16| target.steps.iter().try_fold(attno, |attno, step| step.below(attno)).is_ok();
-    Some((1..=view.desc.len() as i16).map(reaches).collect())
+) -> [bool; 3] {
+    let columns = column.map_or(1..=relation.desc.len() as i16, |attno| attno..=attno);
+    let mut analyzer = context.analyzer();
+    [CommandType::Update, CommandType::Insert, CommandType::Delete]
+        .map(|command| analyzer.can_change(relation, command, triggers, columns.clone().collect()))
 }
 
 /// Whether the user's privileges count under a view, not its owner's.
@@ -300,15 +320,21 @@ pub(crate) fn is_invoker(view: &Relation) -> bool {
     view.boolean_option("security_invoker") == Some(true)
 }
 
-/// Ways of changing a view that are not built.
-fn check_mechanics(view: &Relation) -> PgResult<()> {
-    if view.rules.iter().any(|rule| &*rule.rulename != RETURN_RULE && rule.ev_enabled != 'D') {
-        return Err(PgError::unsupported("a rewrite rule"));
-    }
-    if !view.triggers.is_empty() {
-        return Err(PgError::unsupported("a trigger on a view"));
-    }
-    Ok(())
+fn is_barrier(view: &Relation) -> bool {
+    view.boolean_option("security_barrier") == Some(true)
+}
+
+pub(crate) fn row_type(relation: &Relation) -> ColumnType {
+    ColumnType { type_oid: relation.class.reltype, typmod: -1, collation: 0 }
+}
+
+pub(crate) fn has_instead_trigger(view: &Relation, command: CommandType) -> bool {
+    let event = match command {
+        CommandType::Insert => TriggerEvent::Insert,
+        CommandType::Update => TriggerEvent::Update,
+        _ => TriggerEvent::Delete,
+    };
+    view.triggers.iter().any(|trigger| trigger.timing() == TriggerTiming::InsteadOf && trigger.is_for(event))
 }
 
 /// Why a view cannot be changed, if so.
@@ -346,7 +372,7 @@ pub fn not_updatable(query: &Query) -> Option<&'static str> {
     }
 }
 
-fn cannot(view: &Relation, command: CommandType) -> PgError {
+pub(crate) fn cannot(view: &Relation, command: CommandType) -> PgError {
     let (doing, enabling, event) = match command {
         CommandType::Insert => ("insert into", "inserting into", "INSERT"),
         CommandType::Update => ("update", "updating", "UPDATE"),

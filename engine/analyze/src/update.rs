@@ -4,12 +4,12 @@
 use crate::analyzer::{Analyzer, Place};
 use crate::assign::{assignment, column_type};
 use crate::query::{
-    CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, SubLink, SubLinkKind, TargetEntry,
+    CallForm, CommandType, Expr, FromExpr, FromItem, Perms, Position, Query, RteKind, SubLink, SubLinkKind,
+    TargetEntry,
 };
 use crate::scope::var;
 use crate::store::merge;
 use crate::target::Targets;
-use crate::updatable_view::ViewTarget;
 use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -26,19 +26,12 @@ impl Analyzer<'_> {
         let items = self.range_beside_target(target, &raw.from)?;
         let quals = self.condition(raw.where_clause.as_ref(), Place::Where, "WHERE")?;
         let returning = self.returning(&raw.returning)?;
-        let view = match relation.kind {
-            'v' => Some(self.view_target(&relation, CommandType::Update)?),
-            _ => None,
-        };
-        let assignments = self.update_targets(&raw.set, &relation, rt, view.as_ref())?;
+        let assignments = self.update_targets(&raw.set, &relation, rt)?;
         let mut query = self.finish_level(CommandType::Update, Targets::default());
         query.jointree = FromExpr { items, quals };
         query.target_list = assignments;
         query.result_relation = Some(rt);
         query.returning = returning;
-        if let Some(view) = view {
-            self.replace_view(&mut query, rt, view);
-        }
         Ok(query)
     }
 
@@ -56,13 +49,12 @@ impl Analyzer<'_> {
         Ok(items)
     }
 
-    /// Analyzes SET; assignments come in the table's order, with DEFAULT replaced.
+    /// Analyzes SET; the assignments stay as they are written.
     pub(crate) fn update_targets(
         &mut self,
         set: &[ast::Assignment],
         relation: &Relation,
         rt: usize,
-        view: Option<&ViewTarget>,
     ) -> PgResult<Vec<TargetEntry>> {
         let mut sources: Vec<(&ast::AssignTarget, Expr, usize)> = Vec::with_capacity(set.len());
         for item in set {
@@ -92,13 +84,7 @@ impl Analyzer<'_> {
             }
             assignments.push(assignment(&column, value));
         }
-        match view {
-            Some(view) => {
-                let assignments = self.base_assignments(view, assignments, CommandType::Update, None)?;
-                self.finish_assignments(assignments, &view.base)
-            }
-            None => self.finish_assignments(assignments, relation),
-        }
+        Ok(assignments)
     }
 
     fn update_value(&mut self, raw: &ast::Expr) -> PgResult<(Expr, usize)> {
@@ -174,7 +160,7 @@ impl Analyzer<'_> {
     }
 
     /// What PostgreSQL's rewriter does: one assignment per column, in order, DEFAULT replaced.
-    fn finish_assignments(
+    pub(crate) fn finish_assignments(
         &mut self,
         assignments: Vec<TargetEntry>,
         relation: &Relation,
@@ -196,6 +182,23 @@ impl Analyzer<'_> {
         // A generated column is computed when the row is stored.
         assignments.retain(|entry| relation.desc.attrs[entry.target_attno as usize - 1].generated == 0);
         Ok(assignments)
+    }
+}
+
+/// If a value is a column of the subquery in `(a, b) = (SELECT ...)`: that subquery, and how many columns it has.
+pub(crate) fn shared_subquery(value: &Expr) -> Option<(&Query, usize)> {
+    match value {
+        Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::ArrayCoerce { arg, .. } => {
+            shared_subquery(arg)
+        }
+        Expr::Call(call) if call.form == CallForm::ImplicitCast => shared_subquery(call.args.first()?),
+        Expr::FieldSelect { arg, .. } => {
+            let Expr::SubLink(link) = &**arg else { return None };
+            let entry = link.query.rtable.first().filter(|entry| &*entry.alias == "*SELECT*")?;
+            let RteKind::Subquery(select) = &entry.kind else { return None };
+            Some((select, entry.columns.len()))
+        }
+        _ => None,
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn read_as_owner(view: &Relation, query: &mut Query) {
 pub(crate) fn read_as(role: Oid, query: &mut Query) {
     visit::each_query(query, 0, &mut |query, _| {
         for entry in &mut query.rtable {
-            if entry.perms_relid != 0 && entry.check_as_user == 0 {
+            if entry.perms_relid != 0 && entry.check_as_user == 0 && !entry.for_invoker {
                 entry.check_as_user = role;
             }
         }

@@ -135,6 +135,9 @@ macro_rules! walkers {
                     sample.args.$iter().for_each(|arg| $expr(arg, depth, f));
                 }
             }
+            if let Some(rewritten) = query.rewritten.$as_option() {
+                rewritten.others.$iter().for_each(|other| $query(other, depth, f));
+            }
             for cte in query.ctes.$iter() {
                 $query($($r)+ cte.query, depth + 1, f);
             }
@@ -279,6 +282,9 @@ fn each_in_tables(query: &mut Query, depth: usize, f: &mut dyn FnMut(&mut Query,
         if let RteKind::Subquery(inner) = &mut entry.kind {
             each_in_tables(inner, depth + 1, f);
         }
+    }
+    for other in query.rewritten.iter_mut().flat_map(|rewritten| &mut rewritten.others) {
+        each_in_tables(other, depth, f);
     }
     for cte in &mut query.ctes {
         each_in_tables(&mut cte.query, depth + 1, f);

@@ -68,6 +68,7 @@ pub enum Lookup {
     TsDictByName,
     TsDictionary,
     TsMapping,
+    Publications,
     RoleByOid,
     RoleByName,
     MembershipsByMember,

@@ -15,7 +15,10 @@ mod dependency;
 mod describe;
 mod foreign_keys;
 mod functions;
+mod identity;
 mod indexes;
+mod journal;
+mod large_objects;
 mod objects;
 mod operators;
 mod ranges;
@@ -35,7 +38,10 @@ pub use default_privileges::same_items;
 pub use delete::{Behavior, Dropped};
 pub use foreign_keys::NewForeignKey;
 pub use functions::NewFunction;
+pub use identity::Identity;
 pub use indexes::{NewIndex, NewIndexColumn};
+pub use journal::{DroppedObject, Journal};
+pub use large_objects::MAX_LARGE_OBJECT_BYTES;
 pub use objects::ObjectTies;
 pub use operators::{NewOperator, OperatorKey};
 pub use ranges::NewRange;
@@ -89,6 +95,13 @@ pub mod class {
     pub const FOREIGN_SERVER: Oid = 1417;
     pub const PUBLICATION: Oid = 6104;
     pub const DEFAULT_ACL: Oid = 826;
+    pub const PUBLICATION_REL: Oid = 6106;
+    pub const PUBLICATION_NAMESPACE: Oid = 6237;
+    pub const SUBSCRIPTION: Oid = 6100;
+    pub const TRANSFORM: Oid = 3576;
+    pub const USER_MAPPING: Oid = 1418;
+    pub const FOREIGN_TABLE: Oid = 3118;
+    pub const LARGE_OBJECT: Oid = 2613;
 }
 
 /// Objects with lower OIDs belong to the system: they are never dropped, and nothing needs to record

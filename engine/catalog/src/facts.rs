@@ -127,6 +127,16 @@ fn add_view(row: &mut [Datum]) -> PgResult<()> {
     const EV_CLASS: usize = 2;
     const EV_ACTION: usize = 7;
     assert_eq!(PgRewrite::CATALOG.columns[EV_ACTION].0, "ev_action");
+    // UPDATE of `pg_settings` is SET.
+    let rule = match row[1].as_str()? {
+        "pg_settings_u" => Some(("new.name = old.name", "SELECT set_config(old.name, new.setting, false)")),
+        "pg_settings_n" => Some(("<>", "")),
+        _ => None,
+    };
+    if let Some((condition, action)) = rule {
+        (row[EV_ACTION - 1], row[EV_ACTION]) = (Datum::text(condition), Datum::text(action));
+        return Ok(());
+    }
     let view = relation_name(row[EV_CLASS].as_oid()?);
     let body = view.and_then(crate::system_views::body);
     row[EV_ACTION] = Datum::text(body.ok_or_else(|| PgError::internal("a view has no query"))?);

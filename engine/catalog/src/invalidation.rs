@@ -92,6 +92,7 @@ impl Keys {
             2618 => self.relation(PgRewrite::from_datums(row)?.ev_class),
             2620 => self.relation(PgTrigger::from_datums(row)?.tgrelid),
             3256 => self.relation(PgPolicy::from_datums(row)?.polrelid),
+            3118 => self.relation(PgForeignTable::from_datums(row)?.ftrelid),
             3350 => self.relation(PgPartitionedTable::from_datums(row)?.partrelid),
             _ => return Ok(false),
         }
@@ -192,6 +193,8 @@ impl Keys {
                     &row.dictname,
                 );
             }
+            // Members count too: plans were checked against them.
+            6104 | 6106 | 6237 => self.oid(Lookup::Publications, 0),
             1260 => {
                 let row = PgAuthid::from_datums(row)?;
                 self.named(Lookup::RoleByOid, row.oid, Lookup::RoleByName, 0, &row.rolname);

@@ -251,7 +251,11 @@ impl CatalogView<'_> {
         })
     }
 
-    fn choose_name(
+    /// The first name made of these parts that is free.
+    ///
+    /// # Errors
+    /// Those of the test.
+    pub fn choose_name(
         &self,
         name1: &str,
         name2: Option<&str>,

@@ -95,12 +95,27 @@ impl<'a> PageStore<'a> {
 
     /// Notes what the change of these rows makes void, and lets the next call see it.
     fn changed(&self, catalog: &SystemCatalog, rows: &[&[Datum]]) -> PgResult<()> {
-        self.txn.note_catalog_change()?;
+        // Nobody keeps the bytes of large objects, so readers have nothing to forget.
+        if catalog.oid != class::LARGE_OBJECT {
+            self.txn.note_catalog_change()?;
+        }
         self.txn.advance_command()?;
         for row in rows {
             self.session.note_change(keys_of_row(catalog.oid, row)?);
         }
+        if let [_, new] = rows {
+            self.note_written(catalog, new, false);
+        }
         Ok(())
+    }
+
+    fn note_written(&self, catalog: &SystemCatalog, row: &[Datum], is_new: bool) {
+        if let (Some(journal), Some(_), Some(Datum::Oid(oid))) =
+            (&mut *self.session.journal().lock(), catalog.oid_index(), row.first())
+            && crate::ddl::Identity::kind_of(catalog.oid).is_ok()
+        {
+            journal.written.push((ObjectAddress::new(catalog.oid, *oid), is_new));
+        }
     }
 
     /// So many consecutive OIDs; the first is returned.
@@ -180,6 +195,7 @@ impl WriteStore for PageStore<'_> {
         let heap = self.heap(catalog)?;
         let tid = heap.insert(self.txn, &mut tuple, InsertOptions::default())?;
         page_index::insert(self, catalog, &heap, row, tid)?;
+        self.note_written(catalog, row, true);
         self.changed(catalog, &[row])?;
         Ok(row_id(tid))
     }
@@ -259,8 +275,9 @@ impl WriteStore for PageStore<'_> {
     }
 
     fn lock_against_drop(&self, object: ObjectAddress) -> PgResult<bool> {
+        let shared = system_catalog(object.class).is_some_and(|catalog| catalog.shared);
         let tag = LockTag::Object {
-            database: self.session.database(),
+            database: if shared { 0 } else { self.session.database() },
             class: object.class,
             object: object.object,
             sub: 0,
@@ -276,6 +293,10 @@ impl WriteStore for PageStore<'_> {
         // What the transaction has answered itself so far is as old as the snapshot.
         self.session.note_change([]);
         Ok(Some(Box::new(PageStore::new(self.engine, self.catalog, self.session, self.txn, &now))))
+    }
+
+    fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
+        Some(self.session.journal())
     }
 
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()> {

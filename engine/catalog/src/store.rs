@@ -37,6 +37,11 @@ pub trait WriteStore: Store {
     /// The catalogs with all changes so far.
     fn view(&self) -> CatalogView<'_>;
 
+    /// Where changes are noted for event triggers.
+    fn journal(&self) -> Option<&parking_lot::Mutex<Option<crate::ddl::Journal>>> {
+        None
+    }
+
     /// Adds a row.
     ///
     /// # Errors

@@ -37,7 +37,7 @@ const COMPARED: &[(&str, &[&str])] = &[
     ("pg_constraint", &[]),
     ("pg_conversion", &[]),
     ("pg_range", &[]),
-    ("pg_rewrite", &["ev_action"]),
+    ("pg_rewrite", &["ev_qual", "ev_action"]),
     ("pg_ts_parser", &[]),
     ("pg_ts_template", &[]),
     ("pg_ts_dict", &[]),

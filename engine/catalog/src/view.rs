@@ -2,8 +2,10 @@
 
 mod access;
 mod cluster;
+mod foreign;
 mod functions;
 mod privileges;
+mod publications;
 mod relations;
 mod text_search;
 mod types;
@@ -79,6 +81,11 @@ pub struct SessionCatalog {
 }
 
 impl SessionCatalog {
+    /// What the statement under way has done, while somebody has put a journal here.
+    pub fn journal(&self) -> &parking_lot::Mutex<Option<crate::ddl::Journal>> {
+        &self.local.journal
+    }
+
     /// The session's database.
     pub fn database(&self) -> Oid {
         self.database
@@ -159,6 +166,7 @@ pub struct CatalogState {
 /// Which questions the current transaction must answer itself, and the answers it found.
 #[derive(Debug, Default)]
 struct LocalCatalog {
+    journal: parking_lot::Mutex<Option<crate::ddl::Journal>>,
     touched: AtomicBool,
     /// Counts changes of what the session's transactions see of themselves.
     generation: AtomicU64,

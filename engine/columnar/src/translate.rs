@@ -139,7 +139,9 @@ impl<'a> Translator<'a> {
         if scan.whole_row.is_some() {
             return refuse("whole-row references");
         }
-        let RangeKind::Relation { relid, desc, .. } = &self.plan.ranges[scan.range].kind else {
+        let RangeKind::Relation { relid, desc, relkind: 'r' | 'm' | 'S' | 't' } =
+            &self.plan.ranges[scan.range].kind
+        else {
             return refuse("a scan of something else than a table");
         };
         let mut columns = Vec::with_capacity(scan.columns.len());

@@ -3,12 +3,16 @@
 
 mod binary;
 mod fields;
+mod file_fdw;
 mod files;
 mod from;
 mod input;
 mod lines;
 mod options;
 mod to;
+
+pub use file_fdw::{read_foreign_table, validate_file_options};
+pub use files::file_error;
 
 use from::copy_from;
 use options::CopyOptions;
@@ -118,17 +122,24 @@ impl Target {
 
     fn refuse_kinds_to_fill(&self) -> PgResult<()> {
         let name = &self.relation.name;
-        let what = match self.relation.kind {
-            'r' | 'p' => return Ok(()),
-            'f' => return Err(PgError::unsupported("COPY to a foreign table")),
-            'v' => {
-                return Err(wrong_kind(format!("cannot copy to view \"{name}\""))
-                    .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
-            }
-            'm' => "materialized view",
-            'S' => "sequence",
-            _ => return Err(wrong_kind(format!("cannot copy to non-table relation \"{name}\""))),
-        };
+        let what =
+            match self.relation.kind {
+                'r' | 'p' => return Ok(()),
+                'f' => return Err(PgError::unsupported("COPY to a foreign table")),
+                'v' if self.relation.triggers.iter().any(|trigger| {
+                    trigger.is_row() && trigger.is_for(redoubt_catalog::TriggerEvent::Insert)
+                }) =>
+                {
+                    return Ok(());
+                }
+                'v' => {
+                    return Err(wrong_kind(format!("cannot copy to view \"{name}\""))
+                        .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
+                }
+                'm' => "materialized view",
+                'S' => "sequence",
+                _ => return Err(wrong_kind(format!("cannot copy to non-table relation \"{name}\""))),
+            };
         Err(wrong_kind(format!("cannot copy to {what} \"{name}\"")))
     }
 

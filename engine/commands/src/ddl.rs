@@ -14,6 +14,7 @@ mod attach_partition;
 mod base_type;
 mod cast;
 mod check_constraint;
+mod column_storage;
 mod comment;
 mod concurrent_index;
 mod create_function;
@@ -29,10 +30,13 @@ mod dependent_texts;
 mod domain;
 mod domain_rows;
 mod drop;
+pub mod event_trigger;
 mod exclusion_constraint;
 mod extension;
 mod find_object;
+mod foreign;
 mod foreign_key;
+mod foreign_table;
 mod function_options;
 mod function_parameters;
 mod grant;
@@ -50,7 +54,9 @@ mod materialized_view;
 mod membership;
 mod merge_parents;
 mod move_object;
+mod named_object;
 mod new_column;
+mod object_address;
 mod operator;
 mod owned;
 mod owner;
@@ -62,6 +68,7 @@ mod partition_key;
 mod partition_trigger;
 mod policy;
 mod privilege_names;
+mod publication;
 mod range_type;
 mod recreate;
 mod referenced_partition;
@@ -72,16 +79,20 @@ pub(crate) mod rewrite;
 mod role;
 mod row_check;
 mod row_type;
+mod rule;
 mod schema;
 mod sequence;
 mod sequence_options;
 mod serial;
+mod statistics;
 mod storage_options;
+mod tablespace;
 mod temporary;
 mod text_search;
 mod trigger;
 pub(crate) mod truncate;
 mod type_definition;
+mod typed_table;
 mod view;
 
 pub use aggregate::create_aggregate;
@@ -105,6 +116,8 @@ pub use grant::grant;
 pub use materialized_view::refresh_materialized_view;
 pub use membership::{alter_group, grant_role};
 pub use move_object::{alter_owner, set_schema};
+pub use named_object::object_statement;
+pub use object_address::object_address;
 pub use operator::{alter_operator, create_operator};
 pub use owned::{drop_owned, reassign_owned};
 pub use policy::{alter_policy, create_policy};
@@ -175,14 +188,6 @@ pub(crate) fn place_for(
     scope.check_may_create_in(namespace)?;
     let letter = if persistence == Persistence::Unlogged { 'u' } else { 'p' };
     Ok(named(letter)(namespace))
-}
-
-/// There is one place where data is.
-pub(crate) fn check_tablespace(name: Option<&Ident>) -> PgResult<()> {
-    match name {
-        Some(name) if name.as_str() != "pg_default" => Err(PgError::unsupported("tablespaces")),
-        _ => Ok(()),
-    }
 }
 
 /// Tables are heaps.

@@ -63,3 +63,13 @@ fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> Pg
     let detail = format!("Cannot specify {too_large} in time zone interval.");
     Err(PgError::new(code::INVALID_PARAMETER_VALUE, message).detail(detail))
 }
+
+/// For the validators of foreign data wrappers: each `name=value` must have one of the names that `known` lists.
+pub fn check_foreign_names(options: &[&str], known: &str, code: redoubt_error::SqlState) -> PgResult<()> {
+    let mut names = options.iter().filter_map(|option| option.split('=').next());
+    let Some(name) = names.find(|name| known.split(", ").all(|known| known != *name)) else { return Ok(()) };
+    Err(PgError::new(code, format!("invalid option \"{name}\"")).hint(match known {
+        "" => "There are no valid options in this context.".to_string(),
+        _ => format!("Valid options in this context are: {known}"),
+    }))
+}

@@ -74,6 +74,22 @@ pub trait Relations {
     /// Those of what is done, and of reading the catalogs.
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
+    /// Hands every row of a foreign table to `take`.
+    ///
+    /// # Errors
+    /// Those of its wrapper, and of `take`.
+    fn read_foreign(&self, relid: Oid, take: &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
+
+    /// Runs something as the next command of the statement: `snapshot`, and what the transaction has changed since.
+    ///
+    /// # Errors
+    /// Those of `run`.
+    fn in_next_command(
+        &self,
+        snapshot: &Snapshot,
+        run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
+    ) -> PgResult<()>;
+
     /// Plans a statement that the executor has made up, a foreign key's action, with these parameter types. Plans may be
     /// kept as any others.
     ///

@@ -106,6 +106,8 @@ pub struct Execution {
     done: bool,
     /// All rows and the number of the next, if the plan runs to its end before the first is given.
     kept: Option<Box<(TupleStore, usize)>>,
+    /// The parameters, until the plans that rules have made of the statement have run.
+    for_rules: Option<Box<[Datum]>>,
 }
 
 impl Execution {
@@ -127,7 +129,8 @@ impl Execution {
         let mut work_tables = Vec::new();
         work_tables.resize_with(plan.ctes.len(), TupleStore::default);
         let runtime = Runtime { frame, arrays, subplans, ctes, work_tables, ..Runtime::default() };
-        Execution { plan, runtime, root, done: false, kept: None }
+        let for_rules = plan.rewritten.as_ref().map(|_| params.into());
+        Execution { plan, runtime, root, done: false, kept: None, for_rules }
     }
 
     /// As [`Execution::new`], measuring rows and loops of every node and, with `timing`, times.
@@ -168,6 +171,9 @@ impl Execution {
     /// # Errors
     /// Those of the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
+        if let Some(params) = self.for_rules.take() {
+            self.run_rewritten(ctx, &params)?;
+        }
         let Some(mut kept) = self.kept.take() else { return self.step(ctx) };
         let (rows, at) = &mut *kept;
         while self.step(ctx)? {
@@ -181,6 +187,34 @@ impl Execution {
         *at += 1;
         self.kept = Some(kept);
         Ok(true)
+    }
+
+    /// Runs all plans of the statement, each to its end, and keeps the rows of this one.
+    #[cold]
+    fn run_rewritten(&mut self, ctx: &ExecContext<'_>, params: &[Datum]) -> PgResult<()> {
+        let plan = self.plan.clone();
+        let Some(rewritten) = &plan.rewritten else { return Ok(()) };
+        let mut rows = TupleStore::new(&ctx.storage.work, plan.columns.len());
+        let (mut others, mut processed) = (rewritten.others.iter(), 0);
+        for place in 0..=others.len() {
+            let other = if rewritten.place == Some(place) { None } else { others.next() };
+            let mut started = other.map(|other| Execution::new(other.clone(), params));
+            let execution = started.as_mut().unwrap_or(&mut *self);
+            ctx.storage.relations.in_next_command(&ctx.storage.snapshot, &mut |ctx| {
+                while execution.step(ctx)? {
+                    if other.is_none() {
+                        rows.push_row(&ctx.storage.work, execution.row().iter().cloned())?;
+                    }
+                }
+                Ok(())
+            })?;
+            if rewritten.counted == Some(place) {
+                processed = execution.processed();
+            }
+        }
+        ctx.storage.txn.command_for_write();
+        (self.runtime.processed, self.kept) = (processed, Some(Box::new((rows, 0))));
+        Ok(())
     }
 
     #[inline]

@@ -28,3 +28,5 @@ pub(crate) mod tid_scan;
 pub(crate) mod unique;
 pub(crate) mod values_scan;
 pub(crate) mod window;
+
+mod foreign_scan;

@@ -47,19 +47,9 @@ impl TableReader {
     }
 
     fn whole_row(&self, tuple: TupleRef<'_>, scan: &ScanColumns) -> PgResult<Datum> {
-        let mut desc = &self.desc;
-        let mut fields = Vec::with_capacity(desc.len());
-        redoubt_access::deform(tuple, desc, desc.len(), &mut fields)?;
-        if let Some(item) = &scan.as_item {
-            desc = &item.desc;
-            let value = |attno: &i16| match attno {
-                0 => Datum::Null,
-                attno => fields[*attno as usize - 1].clone(),
-            };
-            fields = item.attnos.iter().map(value).collect();
-        }
-        let (type_oid, desc) = (scan.row_type, desc.clone());
-        Ok(Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: fields.into() })))
+        let mut fields = Vec::with_capacity(self.desc.len());
+        redoubt_access::deform(tuple, &self.desc, self.desc.len(), &mut fields)?;
+        Ok(record_of(fields, &self.desc, scan))
     }
 }
 
@@ -122,4 +112,17 @@ pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) 
     let tuple = TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))?;
     reader.deliver(scan, tid, tuple, &mut x.frame)?;
     Ok(true)
+}
+
+/// A table's row as one value, of the type of the FROM item that the table is read for.
+pub(crate) fn record_of(mut fields: Vec<Datum>, desc: &TupleDesc, scan: &ScanColumns) -> Datum {
+    if let Some(item) = &scan.as_item {
+        let value = |attno: &i16| match attno {
+            0 => Datum::Null,
+            attno => fields[*attno as usize - 1].clone(),
+        };
+        fields = item.attnos.iter().map(value).collect();
+    }
+    let desc = scan.as_item.as_ref().map_or(desc, |item| &item.desc).clone();
+    Datum::Record(Arc::new(RecordValue { type_oid: scan.row_type, desc, fields: fields.into() }))
 }

@@ -6,6 +6,7 @@ mod btree_gist;
 mod calls;
 mod citext;
 mod definition;
+mod file_fdw;
 mod fuzzystrmatch;
 mod hstore;
 mod index;
@@ -46,6 +47,7 @@ pub static EXTENSIONS: &[Extension] = &[
     btree_gin::EXTENSION,
     btree_gist::EXTENSION,
     citext::EXTENSION,
+    file_fdw::EXTENSION,
     fuzzystrmatch::EXTENSION,
     hstore::EXTENSION,
     intarray::EXTENSION,

@@ -286,7 +286,16 @@ impl<'a> CatalogFacts<'a> {
 impl PlanCatalog for CatalogFacts<'_> {
     fn relation_size(&self, relid: Oid) -> PgResult<RelationSize> {
         let relation = self.relation(relid)?;
-        let pages = if relation.has_storage() { self.host.relation_pages(&relation)? } else { 0 };
+        /// What a foreign table is taken to fill.
+        const FOREIGN_PAGES: u32 = 10;
+        let pages = match relation.kind {
+            'f' => self
+                .view
+                .working_wrapper(self.view.foreign_table(relation.oid)?.ftserver)
+                .map(|_| FOREIGN_PAGES)?,
+            _ if relation.has_storage() => self.host.relation_pages(&relation)?,
+            _ => 0,
+        };
         let (known_pages, known_tuples) = match self.host.sampled(&relation)? {
             Some(sample) => (sample.pages as i32, sample.rows as f32),
             None => (relation.class.relpages, relation.class.reltuples),

@@ -176,6 +176,31 @@ pub fn explain(
     report: &Report<'_>,
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
+    let Some(rewritten) = &plan.rewritten else { return explain_one(plan, options, report, context) };
+    let mut plans: Vec<_> = rewritten.others.iter().map(|other| (&**other, None)).collect();
+    if let Some(place) = rewritten.place {
+        plans.insert(place, (plan, report.measured));
+    }
+    if plans.len() != 1 && !matches!(options.format, ExplainFormat::Text) {
+        return Err(redoubt_error::PgError::unsupported(
+            "EXPLAIN of a rewritten statement in a format other than text",
+        ));
+    }
+    if plans.is_empty() {
+        return Ok(vec!["Query rewrites to nothing".into()]);
+    }
+    let each = plans
+        .into_iter()
+        .map(|(plan, measured)| explain_one(plan, options, &Report { measured, ..*report }, context));
+    Ok(each.collect::<PgResult<Vec<_>>>()?.join(&String::new()))
+}
+
+fn explain_one(
+    plan: &Plan,
+    options: &ExplainOptions,
+    report: &Report<'_>,
+    context: &ExplainContext<'_>,
+) -> PgResult<Vec<String>> {
     let names = names::Names::new(plan, context)?;
     let explainer = properties::Explainer { plan, options, measured: report.measured, context, names };
     let root = explainer.root()?;

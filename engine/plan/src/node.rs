@@ -64,6 +64,15 @@ pub struct Plan {
     pub read_only: bool,
     /// How many partitions the values of parameters would choose among, if they were known.
     pub prunable_partitions: usize,
+    /// The other plans that rules have made of the statement.
+    pub rewritten: Option<Box<redoubt_analyze::query::Rewritten<Arc<Plan>>>>,
+}
+
+impl Plan {
+    /// The other plans of the statement.
+    pub fn others(&self) -> &[Arc<Plan>] {
+        self.rewritten.as_ref().map_or(&[], |rewritten| &rewritten.others)
+    }
 }
 
 /// A visible column of the result.

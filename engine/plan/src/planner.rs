@@ -68,6 +68,12 @@ use redoubt_error::{PgError, PgResult};
 /// Those of evaluating constant expressions and reading the catalog; `0A000` for what is not
 /// supported yet.
 pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
+    if let Some(rewritten) = query.rewritten.take() {
+        let Rewritten { command, others, place, counted, kind } = *rewritten;
+        let others = others.into_iter().map(|other| Ok(plan(other, ctx)?.into())).collect::<PgResult<_>>()?;
+        let rewritten = Some(Box::new(Rewritten { command, others, place, counted, kind }));
+        return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
+    }
     expand::expand_sql_calls(&mut query, ctx)?;
     let mut builder = Builder::new(ctx);
     builder.flatten_statement(&mut query)?;
@@ -165,6 +171,7 @@ impl<'a> Builder<'a> {
             permissions: self.permissions,
             read_only: !self.writes,
             prunable_partitions: self.prunable_partitions.get(),
+            rewritten: None,
         };
         liveness::annotate(&mut plan, &fixed);
         Ok(plan)

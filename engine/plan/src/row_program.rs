@@ -80,6 +80,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         permissions: Vec::new(),
         read_only: true,
         prunable_partitions: 0,
+        rewritten: None,
     };
     Ok(RowProgram { plan, program, row, columns: count, outputs })
 }

@@ -17,7 +17,7 @@ mod utility;
 
 pub(crate) use cast::Casts;
 pub(crate) use program::Function;
-pub use trigger::call_trigger;
+pub use trigger::{call_event_trigger, call_trigger};
 
 use crate::caller::Caller;
 use crate::routine::{CallShape, argument_types, called, deeper};

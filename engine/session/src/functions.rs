@@ -19,6 +19,8 @@ mod definitions;
 mod extensions;
 mod index_properties;
 mod languages;
+pub(crate) mod large_objects;
+mod objects;
 mod parameters;
 mod partitions;
 mod privileges;
@@ -99,6 +101,8 @@ static FAMILIES: &[Family] = &[
     definitions::BUILTINS,
     extensions::BUILTINS,
     index_properties::BUILTINS,
+    large_objects::BUILTINS,
+    objects::BUILTINS,
     parameters::BUILTINS,
     partitions::BUILTINS,
     privileges::BUILTINS,
@@ -121,6 +125,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     activity::SETS,
     definitions::SETS,
     extensions::SETS,
+    objects::SETS,
     parameters::SETS,
     partitions::SETS,
     privileges::SETS,

@@ -90,6 +90,19 @@ impl Functions for Session {
         Ok((types, rows))
     }
 
+    fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()> {
+        redoubt_routines::plpgsql::call_event_trigger(self.caller(), function, event, tag)
+    }
+
+    fn read_foreign(
+        &self,
+        scope: &StatementScope<'_>,
+        table: Oid,
+        take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<()> {
+        redoubt_commands::copy::read_foreign_table(scope, table, take)
+    }
+
     fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum> {
         redoubt_routines::plpgsql::call_trigger(self.caller(), occasion)
     }

@@ -11,8 +11,10 @@ mod autovacuum;
 pub mod cluster;
 mod configuration_files;
 mod cursor;
+mod event_triggers;
 mod explain;
 mod extended;
+mod function_call;
 mod functions;
 mod history;
 mod instance;
@@ -40,6 +42,7 @@ mod waiting;
 
 pub use archive::{ArchiverStatistics, Archiving};
 pub use configuration_files::{AccessRule, ConfigurationFiles, FileSetting, Unreadable};
+pub use function_call::FunctionCall;
 pub use instance::{Durability, Instance};
 pub use lifeline::Lifeline;
 pub use login::LoginSecret;

@@ -50,6 +50,7 @@ pub struct EncryptionFacts {
 /// One connection's session. It is driven by its connection alone and never waits for its own commits:
 /// what it writes to its [`Client`] is held there until they are durable.
 pub struct Session {
+    pub(crate) large_objects: RefCell<crate::functions::large_objects::Descriptors>,
     pub(crate) instance: Arc<Instance>,
     /// Those of the startup packet.
     pub(crate) parameters: Vec<(String, String)>,
@@ -179,6 +180,7 @@ impl Session {
             frames: RefCell::default(),
             notices: crate::notices::Notices::beginning_with(warnings),
             sequences: RefCell::default(),
+            large_objects: RefCell::default(),
             long_text: RefCell::default(),
             routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,
@@ -321,6 +323,7 @@ impl Session {
             return Err(error);
         }
         let level = u32::from(self.block.state() != State::Idle);
+        self.large_objects.take();
         let pending = self.catalog.begin_commit();
         let changed_catalogs = pending.is_some();
         // Notifications arrive in the order of their commits.

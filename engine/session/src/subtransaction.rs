@@ -9,6 +9,7 @@ impl Session {
     /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
     pub(crate) fn undo(&self, level: u32) {
         self.drop_cursors(0);
+        self.large_objects.take();
         self.state.triggers.deferred.take();
         self.said.borrow_mut().clear();
         if let Some(txn) = self.txn.get().filter(|txn| txn.is_active()) {
@@ -37,6 +38,7 @@ impl TransactionControl for Session {
         self.state.ledger.borrow_mut().release(level);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
+        self.large_objects.borrow_mut().release(level);
         self.said.borrow_mut().release(level);
         self.settings.end_level(level as u32 + 1, true);
         self.tx().apply_role();
@@ -48,6 +50,7 @@ impl TransactionControl for Session {
         self.tx().publish_changes(level, false);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(false);
         self.drop_cursors(level);
+        self.large_objects.borrow_mut().close_from(level);
         let mut said = self.said.borrow_mut();
         said.roll_back(level);
         said.release(level);

@@ -44,8 +44,9 @@ impl Session {
                 return Ok(utility.tag());
             }
             UtilityStatement::CreateIndex(create) if create.concurrently => {
-                ddl::create_index_concurrently(&mut self.steps(Some(client)), create)?;
-                return Ok(utility.tag());
+                return self.run_in_steps(utility, |s| {
+                    ddl::create_index_concurrently(&mut s.steps(Some(client)), create)
+                });
             }
             UtilityStatement::Reindex { kind, options, name: Some(name) } if matches!(&options[..], [only] if &*only.name.name == "concurrently" && option_boolean(only)?) =>
             {
@@ -53,8 +54,9 @@ impl Session {
                 return Ok(utility.tag());
             }
             UtilityStatement::Drop(drop) if drop.concurrently => {
-                ddl::drop_index_concurrently(&mut self.steps(Some(client)), drop)?;
-                return Ok(utility.tag());
+                return self.run_in_steps(utility, |s| {
+                    ddl::drop_index_concurrently(&mut s.steps(Some(client)), drop)
+                });
             }
             UtilityStatement::Set(set) => {
                 if let Some(level) = self.isolation_in(set)? {
@@ -70,7 +72,7 @@ impl Session {
     ///
     /// # Errors
     /// `25006`.
-    fn check_utility_read_only(&self, utility: &UtilityStatement) -> PgResult<()> {
+    pub(crate) fn check_utility_read_only(&self, utility: &UtilityStatement) -> PgResult<()> {
         if defines_nothing(utility) {
             return self.check_utility_in_recovery(utility);
         }
@@ -94,15 +96,15 @@ impl Session {
     }
 
     /// The same with values for the parameters of the query or call in it.
-    pub(crate) fn run_bound_utility(
+    pub(crate) fn carry_out(
         &self,
         utility: &UtilityStatement,
         text: &str,
         bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        self.check_utility_read_only(utility)?;
         match utility {
+            UtilityStatement::Object(statement) => ddl::object_statement(self.tx(), statement)?,
             UtilityStatement::Copy(copy) => {
                 let tag = copy::copy(self.tx(), copy, client)?;
                 self.tx().txn().advance_command()?;

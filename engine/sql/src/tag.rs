@@ -141,8 +141,7 @@ impl UtilityStatement {
             U::AlterFunction(a) => return format!("ALTER {}", a.object.tag_words()),
             U::AlterExtension { .. } => "ALTER EXTENSION",
             U::CreateExtension { .. } => "CREATE EXTENSION",
-            U::CreateTablespace { .. } => "CREATE TABLESPACE",
-            U::DropTablespace { .. } => "DROP TABLESPACE",
+            U::Object(statement) => return statement.tag(),
             U::NotYet { what } => what,
         };
         fixed.into()

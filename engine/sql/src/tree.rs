@@ -4,6 +4,7 @@
 //! every node that an error message may point at carries the byte offset PostgreSQL would point
 //! at. Fields bear the grammar's own names.
 
+pub mod catalog_object;
 pub mod expr;
 pub mod object;
 pub mod policy;
@@ -15,6 +16,7 @@ pub mod table;
 pub mod text_search;
 pub mod utility;
 
+pub use catalog_object::*;
 pub use expr::*;
 pub use object::*;
 pub use policy::*;

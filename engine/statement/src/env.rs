@@ -131,6 +131,11 @@ impl Env for StatementEnv<'_> {
             Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
         Ok(match parameter.definition().kind {
             Kind::Int(..) => self.tx.settings.int(parameter) as f64,
+            // A choice counts as its place in the list.
+            Kind::Enum(choices) => {
+                let chosen = self.tx.settings.text(parameter);
+                choices.iter().take_while(|choice| ***choice != *chosen).count() as f64
+            }
             _ => self.tx.settings.real(parameter),
         })
     }

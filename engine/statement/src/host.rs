@@ -36,6 +36,17 @@ pub trait Functions {
     ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)>;
     /// Runs a trigger's function.
     fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum>;
+
+    /// Reads a foreign table through its wrapper.
+    fn read_foreign(
+        &self,
+        scope: &crate::scope::StatementScope<'_>,
+        table: Oid,
+        take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<()>;
+
+    /// Runs an event trigger's function.
+    fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()>;
 }
 
 /// Transaction control from inside a statement. Cursors and notifications follow it, so it is the session's to do.

@@ -16,6 +16,7 @@ pub mod plan_cache;
 mod plan_catalog;
 mod planner_settings;
 pub mod privileges;
+mod published;
 pub mod remembered;
 pub mod run;
 pub mod scope;

@@ -54,6 +54,7 @@ impl Transaction<'_> {
                 && permission.relid < FIRST_NORMAL_OID
                 && let Some(relation) = scope.catalog().relation_by_oid(permission.relid)?
                 && relation.namespace == PG_CATALOG
+                && relation.kind != 'v'
             {
                 return Err(denied(format!("permission denied: \"{}\" is a system catalog", relation.name)));
             }
@@ -62,10 +63,12 @@ impl Transaction<'_> {
             }
             check_permission(&catalog, role, permission)?;
         }
+        plan.others().iter().try_for_each(|other| self.check_permissions(scope, other))?;
         plan.nodes.iter().try_for_each(|node| match &node.kind {
             NodeKind::ModifyTable(modify) if modify.operation != CommandType::Delete => {
-                scope.check_may_store(modify)
+                scope.check_may_store(modify).and_then(|()| scope.check_published(modify))
             }
+            NodeKind::ModifyTable(modify) => scope.check_published(modify),
             _ => Ok(()),
         })
     }

@@ -220,6 +220,9 @@ impl<'s> Transaction<'s> {
     /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new.
     pub fn lock_tables(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
         let mut any_new = false;
+        for other in plan.others() {
+            any_new |= self.lock_tables(scope, other)?;
+        }
         for range in &plan.ranges {
             let RangeKind::Relation { relid, .. } = range.kind else { continue };
             // What is done to a table is done to those that inherit from it.
@@ -372,6 +375,7 @@ impl Bound<'_> {
 pub fn reads(plan: &Plan, relation: Oid) -> bool {
     let is_it = |kind: &RangeKind| matches!(kind, RangeKind::Relation { relid, .. } if *relid == relation);
     plan.ranges.iter().any(|range| is_it(&range.kind))
+        || plan.others().iter().any(|other| reads(other, relation))
 }
 
 /// Refuses to read a materialized view that has no rows yet.

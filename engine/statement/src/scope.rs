@@ -360,6 +360,9 @@ impl Relations for StatementScope<'_> {
         let relation = catalog
             .relation_by_oid(relid)?
             .ok_or_else(|| PgError::internal(format!("could not open relation with OID {relid}")))?;
+        if relation.kind == 'f' {
+            return Err(catalog.foreign_refusal(&relation, "change or lock rows of"));
+        }
         let schema: Arc<str> = catalog
             .namespace_by_oid(relation.namespace)?
             .map_or_else(|| "".into(), |row| row.nspname.clone());
@@ -384,6 +387,30 @@ impl Relations for StatementScope<'_> {
 
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()> {
         self.tx.as_owner(self.relation(relid)?.owner, run)
+    }
+
+    fn in_next_command(
+        &self,
+        snapshot: &Snapshot,
+        run: &mut dyn FnMut(&ExecContext<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        let txn = self.tx.txn();
+        // Functions may have used later commands even if the one before has written nothing itself.
+        txn.command_for_write();
+        txn.advance_command()?;
+        StatementScope::new(self.tx, snapshot.at_command(txn.command()))?.with_executor(run)
+    }
+
+    fn read_foreign(
+        &self,
+        relid: Oid,
+        take: &mut dyn FnMut(&[redoubt_functions::Datum]) -> PgResult<()>,
+    ) -> PgResult<()> {
+        if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
+            let message = "access to non-system foreign table is restricted";
+            return Err(PgError::new(redoubt_error::code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        self.tx.host.read_foreign(self, relid, take)
     }
 
     fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>> {

@@ -50,6 +50,10 @@ pub fn canonical_query(
     query: &Query,
     columns: &[Arc<str>],
 ) -> PgResult<Arc<str>> {
+    if query.ctes.iter().any(|cte| cte.query.result_relation.is_some()) {
+        let message = "views must not contain data-modifying statements in WITH";
+        return Err(PgError::new(redoubt_error::code::FEATURE_NOT_SUPPORTED, message));
+    }
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     Ok(deparse_query(query, Some(columns), context)?.into())

@@ -32,7 +32,11 @@ pub struct TriggerState {
     pub depth: Cell<i32>,
     /// The events that wait for the end of the transaction.
     pub deferred: RefCell<DeferredEvents>,
+    /// The event that event triggers are running for, with the rows that its function returns.
+    pub event: RefCell<Option<Event>>,
 }
+
+type Event = (&'static str, Vec<Vec<Datum>>);
 
 /// A trigger that fires, as its function sees it.
 pub struct Occasion<'a> {

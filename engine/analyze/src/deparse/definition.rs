@@ -19,12 +19,12 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 impl<'a> DeparseContext<'a> {
-    fn again(&self) -> DeparseContext<'a> {
+    pub(super) fn again(&self) -> DeparseContext<'a> {
         DeparseContext { catalog: self.catalog, env: self.env, path: self.path, pretty: self.pretty }
     }
 
     /// How what is stored about an object of a schema is to be read.
-    fn reading<'b>(&self, path: &'b [Oid]) -> AnalyzeContext<'b>
+    pub(super) fn reading<'b>(&self, path: &'b [Oid]) -> AnalyzeContext<'b>
     where
         'a: 'b,
     {
@@ -257,6 +257,14 @@ impl<'a> DeparseContext<'a> {
         let Some(text) = &column.expression else {
             return Ok(columns(table, Some(&[column.attnum])));
         };
+        self.key_expression(text, table)
+    }
+
+    /// An expression as a key of an index or of a statistics object.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn key_expression(&self, text: &str, table: &Relation) -> PgResult<String> {
         let expr = self.read_expression(text, Some(table))?;
         let printed = self.print_expression(&expr, Some(table))?;
         Ok(if looks_like_a_call(&expr) { printed } else { format!("({printed})") })
@@ -305,7 +313,7 @@ impl<'a> DeparseContext<'a> {
     }
 }
 
-fn shape_of(table: &Relation) -> TableShape {
+pub(super) fn shape_of(table: &Relation) -> TableShape {
     TableShape {
         name: table.name.clone(),
         relid: table.oid,
@@ -324,7 +332,7 @@ fn columns(table: &Relation, numbers: Option<&[i16]>) -> String {
 }
 
 /// Such an expression needs no parentheses around it in an index.
-fn looks_like_a_call(expr: &Expr) -> bool {
+pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
     match expr {
         Expr::Call(call) => matches!(call.form, CallForm::Function | CallForm::SqlSyntax),
         expr => matches!(

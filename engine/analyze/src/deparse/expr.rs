@@ -420,7 +420,11 @@ impl Printer<'_> {
         }
     }
 
-    fn subscripts(&mut self, indexes: &[(Option<Expr>, Option<Expr>)], slice: bool) -> PgResult<()> {
+    pub(super) fn subscripts(
+        &mut self,
+        indexes: &[(Option<Expr>, Option<Expr>)],
+        slice: bool,
+    ) -> PgResult<()> {
         for (lower, upper) in indexes {
             self.text("[");
             if slice {

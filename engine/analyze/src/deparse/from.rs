@@ -9,16 +9,17 @@ use redoubt_functions::{Oid, types};
 use std::sync::Arc;
 
 impl Printer<'_> {
-    pub(super) fn print_from(&mut self, query: &Query) -> PgResult<()> {
+    pub(super) fn print_from(&mut self, query: &Query, word: &str) -> PgResult<()> {
         let items: Vec<&FromItem> = query
             .jointree
             .items
             .iter()
             .filter(|item| !matches!(item, FromItem::Rte(rt) if !query.rtable[*rt].in_from_clause))
+            .filter(|item| !matches!(item, FromItem::Rte(rt) if query.result_relation == Some(*rt)))
             .collect();
         for (index, item) in items.iter().enumerate() {
             if index == 0 {
-                self.keyword(" FROM ", -INDENT, INDENT, 2);
+                self.keyword(word, -INDENT, INDENT, 2);
                 self.print_item(item, query)?;
                 continue;
             }
@@ -136,6 +137,12 @@ impl Printer<'_> {
                 let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
                 let names = live.map(|attribute| attribute.name.clone()).collect();
                 self.print_relation(view.oid, &name, &entry.column_names, names)
+            }
+            // It is how the arm below reads back.
+            RteKind::Subquery(inner) if name == "*VALUES*" => {
+                let printed = self.aside(|p| p.query(inner, None, true))?;
+                self.text(&format!("({}) \"{name}\"", printed.trim_start()));
+                self.column_aliases(&entry.column_names, &own_names(inner))
             }
             RteKind::Subquery(inner) => {
                 self.text("(");

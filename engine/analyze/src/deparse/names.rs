@@ -61,7 +61,7 @@ impl Printer<'_> {
             .collect();
         let mut entries = Vec::with_capacity(query.rtable.len());
         for entry in &query.rtable {
-            let named = entry.in_from_clause
+            let named = (entry.in_from_clause || matches!(entry.kind, RteKind::Excluded))
                 && !(matches!(entry.kind, RteKind::Join) && &*entry.alias == "unnamed_join");
             let name = named.then(|| unique_name(&entry.alias, &taken));
             taken.extend(name.clone());

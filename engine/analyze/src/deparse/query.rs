@@ -14,15 +14,15 @@ impl Printer<'_> {
         columns: Option<&[Arc<str>]>,
         names_matter: bool,
     ) -> PgResult<()> {
-        if query.command != CommandType::Select {
-            return Err(PgError::unsupported("printing a statement that changes data"));
-        }
         let scope = self.scope_of(query);
         let (indent, prefix, in_group_by) = (self.indent, self.prefix, self.in_group_by);
         self.prefix = true;
         self.in_group_by = false;
         self.scopes.push(scope);
-        let result = self.select(query, columns, names_matter);
+        let result = match query.result_relation {
+            None => self.select(query, columns, names_matter),
+            Some(rt) => self.change(query, rt),
+        };
         self.scopes.pop();
         (self.indent, self.prefix, self.in_group_by) = (indent, prefix, in_group_by);
         result
@@ -123,7 +123,7 @@ impl Printer<'_> {
             }
         }
         self.target_list(&query.target_list, columns, names_matter)?;
-        self.print_from(query)?;
+        self.print_from(query, " FROM ")?;
         if let Some(condition) = &query.jointree.quals {
             self.keyword(" WHERE ", -INDENT, INDENT, 1);
             self.expr(condition, false)?;
@@ -180,7 +180,7 @@ impl Printer<'_> {
         self.sort_value(&query.target_list[key.target].expr)
     }
 
-    fn target_list(
+    pub(super) fn target_list(
         &mut self,
         targets: &[TargetEntry],
         columns: Option<&[Arc<str>]>,
@@ -310,7 +310,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn with_clause(&mut self, query: &Query) -> PgResult<()> {
+    pub(super) fn with_clause(&mut self, query: &Query) -> PgResult<()> {
         if query.ctes.is_empty() {
             return Ok(());
         }
@@ -348,7 +348,8 @@ impl Printer<'_> {
 
 /// The names of a query's output columns.
 pub(super) fn own_names(query: &Query) -> Vec<Arc<str>> {
-    query.target_list.iter().filter(|target| !target.junk).map(|target| target.name.clone()).collect()
+    let shown = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
+    shown.iter().filter(|target| !target.junk).map(|target| target.name.clone()).collect()
 }
 
 /// The lists of a query that is VALUES and nothing else.

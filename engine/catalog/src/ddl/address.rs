@@ -34,10 +34,21 @@ impl ObjectAddress {
         Self::new(super::class::TYPE, oid)
     }
 
+    /// The catalog that has its row.
+    pub(crate) fn catalog(&self) -> redoubt_error::PgResult<&'static crate::SystemCatalog> {
+        const LARGE_OBJECT_METADATA: Oid = 2995;
+        let catalog =
+            if self.class == super::class::LARGE_OBJECT { LARGE_OBJECT_METADATA } else { self.class };
+        let unknown =
+            || redoubt_error::PgError::internal(format!("unrecognized object class: {}", self.class));
+        crate::system_catalog(catalog).ok_or_else(unknown)
+    }
+
     /// Whether it is part of the system, which cannot lose it.
     pub fn is_pinned(&self) -> bool {
         // The schema public and the databases are made by initdb for the user to drop.
-        let exempt = self.class == super::class::DATABASE
+        // The OID of a large object is its maker's choice.
+        let exempt = matches!(self.class, super::class::DATABASE | super::class::LARGE_OBJECT)
             || (self.class == super::class::NAMESPACE && self.object == 2200);
         self.object < super::FIRST_UNPINNED_OID && !exempt
     }

@@ -9,7 +9,6 @@ use super::{Ddl, DependencyKind, ObjectAddress, class};
 use crate::index_oids as index;
 use crate::relation::has_storage;
 use crate::rows::*;
-use crate::system::system_catalog;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use rustc_hash::FxHashSet;
@@ -103,6 +102,7 @@ impl Ddl<'_> {
         }
         let mut dropped = Dropped::default();
         self.report(&search, behavior, objects, &mut dropped)?;
+        self.note_dropped(&search, &found)?;
         for target in search.targets.iter().filter(|target| Some(target.object) != kept) {
             if !target.reached.as_part {
                 self.drop_one(target.object)?;
@@ -110,6 +110,32 @@ impl Ddl<'_> {
             dropped.objects.push(target.object);
         }
         Ok(dropped)
+    }
+
+    /// Event triggers will ask for the names when they are gone.
+    fn note_dropped(&self, search: &Search<'_>, set: &FxHashSet<ObjectAddress>) -> PgResult<()> {
+        let Some(journal) = self.store.journal().filter(|journal| journal.lock().is_some()) else {
+            return Ok(());
+        };
+        for &Target { object: address, reached, .. } in search.targets.iter().rev() {
+            let Some(identity) = self.view().identify(address)? else { continue };
+            let is_reason = |row: &PgDepend| {
+                row.deptype == 'n'
+                    && row.objsubid == address.sub
+                    && set.contains(&ObjectAddress::new(row.refclassid, row.refobjid))
+            };
+            let normal = !reached.original && !reached.silently
+                || self.dependencies_of(address)?.iter().any(is_reason);
+            if let Some(journal) = &mut *journal.lock() {
+                journal.dropped.push(super::DroppedObject {
+                    address,
+                    identity,
+                    original: reached.original,
+                    normal,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Adds an object to the set after everything that depends on it.
@@ -296,6 +322,10 @@ impl Ddl<'_> {
                 self.remove_all::<PgTsConfigMap>(index::TS_CONFIG_MAP, &key)?;
                 self.remove_object_row(object)?;
             }
+            class::LARGE_OBJECT => {
+                self.remove_pieces(object.object, 0)?;
+                self.remove_object_row(object)?;
+            }
             _ => self.remove_object_row(object)?,
         }
         self.forget_dependencies(object, None, None)?;
@@ -315,8 +345,7 @@ impl Ddl<'_> {
 
     /// Removes the row that an object has in its catalog.
     fn remove_object_row(&self, object: ObjectAddress) -> PgResult<()> {
-        let catalog = system_catalog(object.class)
-            .ok_or_else(|| PgError::internal(format!("unrecognized object class: {}", object.class)))?;
+        let catalog = object.catalog()?;
         let (id, row) = object_row(self.store, object)?.ok_or_else(|| {
             PgError::internal(format!("could not find tuple {} in {}", object.object, catalog.name))
         })?;

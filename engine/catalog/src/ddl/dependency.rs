@@ -192,8 +192,28 @@ impl Ddl<'_> {
         roles.into_iter().try_for_each(|role| self.record_role(policy, role, 'r'))
     }
 
+    /// Puts a relation into a tablespace, 0 being its database's. Only the catalogs change.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn set_tablespace(&self, relation: Oid, tablespace: Oid) -> PgResult<()> {
+        const TABLESPACE: char = 't';
+        let (object, place) =
+            (ObjectAddress::relation(relation), ObjectAddress::new(class::TABLESPACE, tablespace));
+        self.change_relation(relation, |row| row.reltablespace = tablespace)?;
+        self.forget_roles(object, Some(TABLESPACE))?;
+        if !place.is_pinned() {
+            self.hold(place)?;
+        }
+        self.record_shared(object, place, TABLESPACE)
+    }
+
     fn record_role(&self, object: ObjectAddress, role: Oid, deptype: char) -> PgResult<()> {
-        if ObjectAddress::new(class::ROLE, role).is_pinned() {
+        self.record_shared(object, ObjectAddress::new(class::ROLE, role), deptype)
+    }
+
+    fn record_shared(&self, object: ObjectAddress, shared: ObjectAddress, deptype: char) -> PgResult<()> {
+        if shared.is_pinned() {
             return Ok(());
         }
         self.insert(&PgShdepend {
@@ -201,8 +221,8 @@ impl Ddl<'_> {
             classid: object.class,
             objid: object.object,
             objsubid: object.sub,
-            refclassid: class::ROLE,
-            refobjid: role,
+            refclassid: shared.class,
+            refobjid: shared.object,
             deptype,
         })?;
         Ok(())

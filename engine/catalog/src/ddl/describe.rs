@@ -47,6 +47,7 @@ static NAMED: &[Named] = named! {
     FOREIGN_DATA_WRAPPER, "foreign-data wrapper", "fdwname";
     FOREIGN_SERVER, "server", "srvname";
     PUBLICATION, "publication", "pubname";
+    SUBSCRIPTION, "subscription", "subname";
     CONVERSION, "conversion", "conname", "connamespace";
     COLLATION, "collation", "collname", "collnamespace";
     STATISTIC_EXT, "statistics object", "stxname", "stxnamespace";
@@ -145,6 +146,10 @@ impl CatalogView<'_> {
                 self.describe_method_part("family", row.opfnamespace, &row.opfname, row.opfmethod, path)?
             }
             class::AMOP | class::AMPROC => self.describe_family_member(object, path)?,
+            class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
+                self.describe_pair(object, path)?
+            }
+            class::LARGE_OBJECT => format!("large object {oid}"),
             _ => self.describe_named(object, path)?,
         })
     }
@@ -161,18 +166,7 @@ impl CatalogView<'_> {
     fn describe_relation(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
         let relation = self.described_relation(oid)?;
         let name = self.relation_name(&relation, path)?;
-        let word = match relation.kind {
-            'r' | 'p' => "table",
-            'i' | 'I' => "index",
-            'S' => "sequence",
-            't' => "toast table",
-            'v' => "view",
-            'm' => "materialized view",
-            'c' => "composite type",
-            'f' => "foreign table",
-            _ => "relation",
-        };
-        Ok(format!("{word} {name}"))
+        Ok(format!("{} {name}", relation_word(relation.kind)))
     }
 
     fn describe_constraint(&self, oid: Oid, path: &[Oid]) -> PgResult<String> {
@@ -269,7 +263,7 @@ pub(super) fn object_row(
     store: &dyn Store,
     object: ObjectAddress,
 ) -> PgResult<Option<(crate::store::RowId, Vec<Datum>)>> {
-    let index = system_catalog(object.class).and_then(|catalog| catalog.oid_index());
+    let index = object.catalog()?.oid_index();
     let index =
         index.ok_or_else(|| PgError::internal(format!("unrecognized object class: {}", object.class)))?;
     let mut found = None;
@@ -278,6 +272,20 @@ pub(super) fn object_row(
         Ok(())
     })?;
     Ok(found)
+}
+
+pub(super) fn relation_word(kind: char) -> &'static str {
+    match kind {
+        'r' | 'p' => "table",
+        'i' | 'I' => "index",
+        'S' => "sequence",
+        't' => "toast table",
+        'v' => "view",
+        'm' => "materialized view",
+        'c' => "composite type",
+        'f' => "foreign table",
+        _ => "relation",
+    }
 }
 
 fn lost(what: &str, oid: Oid) -> PgError {

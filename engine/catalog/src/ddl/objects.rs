@@ -79,7 +79,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` when there is no such object, or its kind has no owner.
     pub fn change_object_owner(&self, object: ObjectAddress, owner: Oid) -> PgResult<()> {
-        let (catalog, _) = self.named(object)?;
+        let catalog = object.catalog()?;
         let row = self.row_of(object)?;
         let find = |suffix: &str| {
             catalog.columns.columns.iter().map(|(name, _)| *name).find(|name| name.ends_with(suffix))
@@ -105,7 +105,7 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` when there is no such object, or its kind has none.
     pub fn set_object_acl(&self, object: ObjectAddress, acl: Option<Acl>) -> PgResult<()> {
-        let (catalog, _) = self.named(object)?;
+        let catalog = object.catalog()?;
         let column = catalog.columns.columns.iter().find(|(name, _)| name.ends_with("acl"));
         let Some((column, type_oid)) = column else {
             return Err(PgError::internal(format!("objects of {} have no privileges", catalog.name)));
@@ -126,7 +126,7 @@ impl Ddl<'_> {
     /// # Panics
     /// If its catalog has no column of that name.
     pub fn set_object_column(&self, object: ObjectAddress, column: &str, value: Datum) -> PgResult<()> {
-        let (catalog, _) = self.named(object)?;
+        let catalog = object.catalog()?;
         let (id, old) = object_row(self.store, object)?.ok_or_else(|| lost(object))?;
         let mut new = old.clone();
         new[catalog.column(column)] = value;
@@ -207,6 +207,25 @@ impl Ddl<'_> {
 }
 
 impl CatalogView<'_> {
+    /// The row with this OID, which must be there.
+    ///
+    /// # Errors
+    /// `XX000` when it is not.
+    pub fn row_by_oid<R: CatalogRow>(&self, oid: Oid) -> PgResult<R> {
+        let object = ObjectAddress::new(R::CATALOG.oid, oid);
+        R::from_datums(&object_row(self.store(), object)?.ok_or_else(|| lost(object))?.1)
+    }
+
+    /// An object's privileges, if it has others than the default ones.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn object_acl(&self, object: ObjectAddress) -> PgResult<Option<Acl>> {
+        let column = object.catalog()?.columns.columns.iter().position(|(name, _)| name.ends_with("acl"));
+        let found = column.zip(object_row(self.store(), object)?);
+        found.map_or(Ok(None), |(column, (_, row))| Option::<Acl>::from_datum(&row[column]))
+    }
+
     /// The object of a class whose objects have names: in a schema, or without one the first along `path`. Says too
     /// what messages call such an object.
     ///
@@ -252,7 +271,7 @@ impl CatalogView<'_> {
     /// # Errors
     /// Those of reading pages.
     pub fn object_owner(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
-        let Some(catalog) = system_catalog(object.class) else { return Ok(None) };
+        let Ok(catalog) = object.catalog() else { return Ok(None) };
         let column = catalog.columns.columns.iter().position(|(name, _)| name.ends_with("owner"));
         let Some(column) = column else { return Ok(None) };
         object_row(self.store(), object)?.map(|(_, row)| row[column].as_oid()).transpose()

@@ -39,6 +39,27 @@ impl Ddl<'_> {
         Ok(())
     }
 
+    /// Makes a view, as yet without a query, of a table that has no rows and no indexes.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn turn_into_view(&self, table: &crate::Relation) -> PgResult<()> {
+        self.store.drop_storage(table.node)?;
+        for (id, column) in
+            self.find::<crate::rows::PgAttribute>(index::ATTRIBUTE_ATTNUM, &[Datum::Oid(table.oid)])?
+        {
+            if column.attnum < 0 {
+                self.remove(id, &column)?;
+            }
+        }
+        self.set_tablespace(table.oid, 0)?;
+        self.change_relation(table.oid, |row| {
+            (row.relkind, row.relam, row.relfilenode, row.relreplident) = ('v', 0, 0, 'n');
+            (row.relpages, row.reltuples, row.relallvisible, row.relfrozenxid, row.relminmxid) =
+                (0, -1.0, 0, 0, 0);
+        })
+    }
+
     /// Adds a rewrite rule (its `oid` is filled in) and returns its OID.
     ///
     /// # Errors

@@ -61,7 +61,12 @@ fn refuse_directory(name: &str) -> PgResult<()> {
     Ok(())
 }
 
-fn could_not_open(name: &str, purpose: &str, error: &io::Error) -> PgError {
+pub(super) fn could_not_open(name: &str, purpose: &str, error: &io::Error) -> PgError {
+    file_error(&format!("open file \"{name}\" for {purpose}"), error)
+}
+
+/// The error for what could not be done to a file of the server.
+pub fn file_error(what: &str, error: &io::Error) -> PgError {
     let code = match error.kind() {
         io::ErrorKind::NotFound => code::UNDEFINED_FILE,
         io::ErrorKind::AlreadyExists => code::DUPLICATE_FILE,
@@ -71,5 +76,5 @@ fn could_not_open(name: &str, purpose: &str, error: &io::Error) -> PgError {
         _ => code::IO_ERROR,
     };
     let reason = super::os_error(error);
-    PgError::new(code, format!("could not open file \"{name}\" for {purpose}: {reason}"))
+    PgError::new(code, format!("could not {what}: {reason}"))
 }

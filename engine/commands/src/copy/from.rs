@@ -10,7 +10,7 @@ use super::lines::{Lines, bad_format};
 use super::options::{Columns, CopyFormat, CopyOptions, Header};
 use super::{Target, named};
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{AnalyzeContext, Params, Place, TableShape, analyze_condition, analyze_statement};
+use redoubt_analyze::{AnalyzeContext, Params, Place, TableShape, analyze_condition, analyze_copied_row};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Feed, RowSource};
 use redoubt_functions::{Attribute, Datum, Env, Oid, io};
@@ -87,8 +87,7 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
     };
     let types: Vec<Oid> = target.columns.iter().map(|at| target.attribute(*at).type_oid).collect();
     let insert = insert_of_parameters(target);
-    let (mut query, _) =
-        analyze_statement(&ast::DmlStatement::Insert(Box::new(insert)), analysis(Params::fixed(types)))?;
+    let mut query = analyze_copied_row(&insert, analysis(Params::fixed(types)))?;
     if env.apply_policies(&mut query)?.applied {
         let message = "COPY FROM not supported with row-level security";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
@@ -215,7 +214,7 @@ enum Concern {
 }
 
 /// The data's rows, as the executor takes them.
-struct CopyRows<'a> {
+pub(super) struct CopyRows<'a> {
     data: Data<'a>,
     options: CopyOptions,
     columns: Vec<ReadColumn>,
@@ -226,7 +225,7 @@ struct CopyRows<'a> {
 }
 
 impl<'a> CopyRows<'a> {
-    fn new(
+    pub(super) fn new(
         input: Input<'a>,
         options: CopyOptions,
         columns: Vec<ReadColumn>,
@@ -243,7 +242,7 @@ impl<'a> CopyRows<'a> {
     }
 
     /// Adds the CONTEXT line that says where in the data it happened.
-    fn explain(&self, error: PgError) -> PgError {
+    pub(super) fn explain(&self, error: PgError) -> PgError {
         let number = match &self.data {
             Data::Lines { lines, .. } => lines.number,
             Data::Binary { rows, .. } => rows.number,

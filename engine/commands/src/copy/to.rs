@@ -33,6 +33,7 @@ pub(super) fn copy_to(
         }
         CopySource::Query { statement } => {
             let planned = tx.plan(&query_of(statement)?, &Params::fixed(Vec::new()))?;
+            check_has_rows(&planned.plan)?;
             let force_quote = named_outputs(&options.force_quote, &planned.columns)?;
             (planned, force_quote)
         }
@@ -173,14 +174,24 @@ fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
     {
         return refuse("COPY (SELECT INTO) is not supported");
     }
-    let returns = match &dml {
-        DmlStatement::Select(_) => true,
-        DmlStatement::Insert(insert) => !insert.returning.is_empty(),
-        DmlStatement::Update(update) => !update.returning.is_empty(),
-        DmlStatement::Delete(delete) => !delete.returning.is_empty(),
-        DmlStatement::Merge(_) => return refuse("MERGE not supported in COPY"),
+    if matches!(dml, DmlStatement::Merge(_)) { refuse("MERGE not supported in COPY") } else { Ok(dml) }
+}
+
+/// After rules there has to be one statement, with rows.
+fn check_has_rows(plan: &redoubt_plan::Plan) -> PgResult<()> {
+    let message = match (&plan.rewritten, plan.others()) {
+        (Some(rules), [only]) if rules.place.is_none() && only.ranges.is_empty() => {
+            "COPY query must not be a utility command".into()
+        }
+        (Some(rules), others) if others.len() + rules.place.iter().len() != 1 => {
+            format!("{} rules are not supported for COPY", rules.kind)
+        }
+        _ if plan.command == redoubt_analyze::query::CommandType::Select || !plan.columns.is_empty() => {
+            return Ok(());
+        }
+        _ => "COPY query must have a RETURNING clause".into(),
     };
-    if returns { Ok(dml) } else { refuse("COPY query must have a RETURNING clause") }
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
 }
 
 /// The result columns that FORCE_QUOTE names.

@@ -69,7 +69,11 @@ pub(crate) fn lock_of(command: &C) -> LockMode {
 pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
     let (name, kinds) = described(command);
     if kinds.is_empty() || kinds.contains(relation.kind) {
-        return Ok(());
+        return match relation.kind {
+            'f' => super::foreign_table::check_command(command),
+            _ if relation.class.reloftype != 0 => super::typed_table::check_command(command),
+            _ => Ok(()),
+        };
     }
     let message = format!("ALTER action {name} cannot be performed on relation \"{}\"", relation.name);
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)))
@@ -96,7 +100,7 @@ pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
         C::DropIdentity { .. } => ("ALTER COLUMN ... DROP IDENTITY", "rpvf"),
         C::AddConstraint(_) => ("ADD CONSTRAINT", "rpf"),
         C::AlterConstraint { .. } => ("ALTER CONSTRAINT", "rp"),
-        C::ValidateConstraint { .. } => ("VALIDATE CONSTRAINT", "rp"),
+        C::ValidateConstraint { .. } => ("VALIDATE CONSTRAINT", "rpf"),
         C::DropConstraint { .. } => ("DROP CONSTRAINT", "rpf"),
         C::OwnerTo(_) => ("OWNER TO", ""),
         C::ClusterOn { .. } => ("CLUSTER ON", "rpm"),
@@ -111,6 +115,8 @@ pub(crate) fn described(command: &C) -> (&'static str, &'static str) {
         C::Inherit(_) => ("INHERIT", "rf"),
         C::NoInherit(_) => ("NO INHERIT", "rf"),
         C::OfType(_) => ("OF", "rp"),
+        C::ForeignOptions { column: None, .. } => ("OPTIONS", "f"),
+        C::ForeignOptions { .. } => ("ALTER COLUMN ... OPTIONS", "f"),
         C::NotOf => ("NOT OF", "rp"),
         C::ReplicaIdentity(_) => ("REPLICA IDENTITY", "rpm"),
         C::Trigger { state, .. } => (

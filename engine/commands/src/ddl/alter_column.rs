@@ -91,6 +91,7 @@ fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
     };
     let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
     drop(scope);
+    super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::NewColumn)?;
     rewrite_table(tx, table, &[(attnum, value)], &relation.desc)?;
     rebuild_indexes(tx, table)
 }

@@ -97,15 +97,7 @@ pub(super) fn set_statistics_target(
         let message = "cannot refer to non-index column by number";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    let invalid = |message: String| PgError::new(code::INVALID_PARAMETER_VALUE, message);
-    if target < -1 {
-        return Err(invalid(format!("statistics target {target} is too low")));
-    }
-    if target > MAX_STATISTICS_TARGET {
-        let message = format!("lowering statistics target to {MAX_STATISTICS_TARGET}");
-        let warning = PgError::report(Severity::Warning, code::INVALID_PARAMETER_VALUE, message);
-        tx.notice(warning);
-    }
+    let target = statistics_target(tx, target)?;
     let attnum = match (name, number) {
         (Some(name), _) => column_number(&relation, name)?,
         (None, number) => number.unwrap_or(0) as i16,
@@ -133,9 +125,23 @@ pub(super) fn set_statistics_target(
             );
         }
     }
-    let target = target.min(MAX_STATISTICS_TARGET);
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_column(table, attnum, |row| row.attstattarget = target)
+}
+
+/// A target within the limits.
+pub(super) fn statistics_target(tx: Transaction<'_>, target: i32) -> PgResult<i32> {
+    if target < -1 {
+        return Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("statistics target {target} is too low"),
+        ));
+    }
+    if target > MAX_STATISTICS_TARGET {
+        let message = format!("lowering statistics target to {MAX_STATISTICS_TARGET}");
+        tx.notice(PgError::report(Severity::Warning, code::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(target.min(MAX_STATISTICS_TARGET))
 }
 
 /// ALTER COLUMN ... SET (...) and RESET (...).
@@ -215,6 +221,7 @@ pub(super) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char
     }
     let scope = StatementScope::current(tx)?;
     let catalog = scope.catalog();
+    super::publication::check_unpublished(&scope, &relation)?;
     let own = relation.foreign_keys().map(|row| (row.confrelid, "references"));
     let mut others: Vec<(Oid, &str)> = own.collect();
     for trigger in relation.triggers.iter().filter(|trigger| trigger.tgconstraint != 0) {

@@ -18,6 +18,7 @@ use super::rename::relation_to_alter;
 use super::replica_identity::set_replica_identity;
 use super::trigger::enable_triggers;
 use super::truncate::check_not_in_use;
+use super::{column_storage, foreign_table, typed_table};
 use crate::vacuum::cluster::set_clustered;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
@@ -29,9 +30,6 @@ use redoubt_txn::LockMode;
 
 /// Carries out the actions of ALTER TABLE on a relation.
 pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
-    if alter.object == ObjectType::ForeignTable {
-        return Err(PgError::unsupported(format!("ALTER {}", alter.object.tag_words())));
-    }
     // Who detaches at leisure waits for nobody's statement, so the refusal must not either.
     let at_leisure = |command: &AlterTableCommand| match command {
         AlterTableCommand::DetachPartition { concurrently, finalize, .. } => *concurrently || *finalize,
@@ -56,8 +54,11 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     }
     let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
     commands.sort_by_key(|command| pass_of(command));
+    let typed =
+        if relation.kind == 'c' { typed_table::tables_of(tx, &relation, alter.cascade)? } else { Vec::new() };
     for command in commands {
         alter_one(tx, &relation, command, !alter.relation.inherit)?;
+        typed.iter().try_for_each(|table| alter_one(tx, &*current(tx, *table)?, command, false))?;
     }
     Ok(())
 }
@@ -73,7 +74,16 @@ fn alter_one(
     let oid = relation.oid;
     match command {
         C::AddConstraint(constraint) => add_constraint_to_tree(tx, oid, constraint, only),
-        C::AddColumn { if_not_exists, column } => add_column_to_tree(tx, oid, column, *if_not_exists, only),
+        C::AddColumn { if_not_exists, column } => {
+            let is_new = relation.desc.position(column.name.as_str()).is_none() || !if_not_exists;
+            add_column_to_tree(tx, oid, column, *if_not_exists, only)?;
+            foreign_table::set_options(
+                tx,
+                oid,
+                Some(&column.name),
+                if is_new { &column.options } else { &[] },
+            )
+        }
         C::DropColumn { if_exists, name, behavior } => {
             drop_column(tx, oid, name, *if_exists, *behavior, only)
         }
@@ -118,7 +128,25 @@ fn alter_one(
         C::ResetOptions(options) => set_relation_options(tx, oid, options, true),
         // There are no OIDs in rows to be without.
         C::SetWithoutOids => Ok(()),
-        C::SetTablespace(name) => super::check_tablespace(Some(name)),
+        C::SetStorage { name, storage } => {
+            in_tree(tx, oid, only, |oid| column_storage::set_storage(tx, oid, name, storage))
+        }
+        other => alter_property(tx, oid, other, only),
+    }
+}
+
+/// The actions that change one fact in the catalogs.
+fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, only: bool) -> PgResult<()> {
+    use AlterTableCommand as C;
+    match command {
+        C::SetTablespace(name) => super::tablespace::place(tx, oid, Some(name)),
+        C::SetCompression { name, method } => column_storage::set_compression(tx, oid, name, method),
+        C::ForeignOptions { column, options } => {
+            foreign_table::set_options(tx, oid, column.as_ref(), options)
+        }
+        C::OfType(name) => typed_table::set_type(tx, oid, Some(name)),
+        C::NotOf => typed_table::set_type(tx, oid, None),
+        C::Rule { name, state } => super::rule::enable(tx, &*current(tx, oid)?, name.as_str(), *state),
         C::SetAccessMethod(name) if name.as_str() == "heap" => Ok(()),
         C::Trigger { name, state } => enable_triggers(tx, &*current(tx, oid)?, name, *state, only),
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),

@@ -41,8 +41,20 @@ pub(super) fn alter_column_type(
     let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.path)?;
     let shape = shape_of(&relation);
     let generated = relation.attributes[attnum as usize - 1].attgenerated != '\0';
+    if relation.kind == 'f' && using.is_some() {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", relation.name)));
+    }
     let cast = match generated {
         true => None,
+        // There are no rows to convert.
+        false if matches!(relation.kind, 'f' | 'c') => {
+            let ty = redoubt_analyze::query::ColumnType {
+                type_oid: new.type_oid,
+                typmod: new.typmod,
+                collation: new.collation,
+            };
+            Some(Analyzed::Const { value: redoubt_functions::Datum::Null, ty })
+        }
         false => {
             let cast =
                 with_analysis(&scope, |context| analyze_transform(using, attnum, target, &shape, context))?;
@@ -64,10 +76,12 @@ pub(super) fn alter_column_type(
     parts.drop_all(tx)?;
     if !is_same_bytes(&transform, attnum) {
         let desc = with_type(&relation.desc, attnum, &new);
+        super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::ColumnType)?;
         rewrite_table(tx, table, &[(attnum, transform)], &desc)?;
     }
     adopt_type(tx, &relation, attnum, &new, default)?;
     rebuild_indexes(tx, table)?;
+    super::statistics::check_expressions(tx, table)?;
     parts.make_all(tx)
 }
 
@@ -153,9 +167,8 @@ fn parts_on_column(scope: &StatementScope<'_>, relation: &Relation, attnum: i16)
             class::TRIGGER => refuse("in a trigger definition")?,
             class::POLICY => refuse("in a policy definition")?,
             class::PROC => refuse("by a function or procedure")?,
-            _ => {
-                return Err(PgError::unsupported("altering the type of a column with extended statistics"));
-            }
+            class::STATISTIC_EXT => {}
+            _ => refuse("by a publication WHERE clause")?,
         }
     }
     Ok(parts)

@@ -40,6 +40,7 @@ pub(super) fn attach_partition(
     note_partition(&scope, table.oid, &parent, &others, &resolved)?;
     drop(scope);
     disown_parts(tx, table.oid)?;
+    super::foreign_table::check_partition(tx, table.oid, &parent, false)?;
     inherit_indexes(tx, table.oid, &parent)?;
     inherit_triggers(tx, table.oid, parent.oid)?;
     inherit_foreign_keys(tx, table.oid, parent.oid, true)?;
@@ -55,7 +56,7 @@ pub(super) fn attach_partition(
 
 fn check_attachable(scope: &StatementScope<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
     let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
-    if !matches!(table.kind, 'r' | 'p') {
+    if !matches!(table.kind, 'r' | 'p' | 'f') {
         let message =
             format!("ALTER action ATTACH PARTITION cannot be performed on relation \"{}\"", table.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message)

@@ -75,7 +75,7 @@ pub(super) fn address_of(
             })?;
             ObjectAddress::new(class::CONSTRAINT, row.oid)
         }
-        CommentTarget::LargeObject(_) => return Err(PgError::unsupported("large objects")),
+        CommentTarget::LargeObject(number) => super::named_object::find_large_object(scope, number)?,
     })
 }
 
@@ -105,14 +105,8 @@ fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef)
         O::AccessMethod => commented_by_name(scope, class::ACCESS_METHOD, name)?,
         O::Collation => commented_by_name(scope, class::COLLATION, name)?,
         O::Conversion => commented_by_name(scope, class::CONVERSION, name)?,
-        O::EventTrigger => commented_by_name(scope, class::EVENT_TRIGGER, name)?,
         O::Extension => commented_by_name(scope, class::EXTENSION, name)?,
-        O::ForeignDataWrapper => commented_by_name(scope, class::FOREIGN_DATA_WRAPPER, name)?,
-        O::ForeignServer => commented_by_name(scope, class::FOREIGN_SERVER, name)?,
         O::Language => commented_by_name(scope, class::LANGUAGE, name)?,
-        O::Publication => commented_by_name(scope, class::PUBLICATION, name)?,
-        O::Statistics => commented_by_name(scope, class::STATISTIC_EXT, name)?,
-        O::Tablespace => commented_by_name(scope, class::TABLESPACE, name)?,
         O::TextSearchParser => commented_by_name(scope, class::TS_PARSER, name)?,
         O::TextSearchTemplate => commented_by_name(scope, class::TS_TEMPLATE, name)?,
         other => find_object(scope, other, target)?,

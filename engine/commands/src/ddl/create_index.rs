@@ -39,7 +39,6 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
     let scope = StatementScope::current(tx)?;
     check_indexable(&table)?;
     check_owner(&scope, &table)?;
-    super::check_tablespace(create.tablespace.as_ref())?;
     check_column_count(create.columns.len() + create.include.len())?;
     let method = method_of(&scope, create)?;
     let columns = IndexColumns::resolve(&scope, &table, method, create)?;
@@ -68,6 +67,7 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
         check_key_covers_partitions(&scope, &table, &own, "UNIQUE")?;
     }
     let oid = Ddl::new(scope.store(), &scope.path).create_index(&new, None)?;
+    super::tablespace::place(tx, oid, create.tablespace.as_ref())?;
     if !create.concurrently {
         fill_new_index(tx, &table, oid, create.relation.inherit)?;
     }

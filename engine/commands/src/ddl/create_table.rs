@@ -13,6 +13,7 @@ use super::partition_key::set_partition_key;
 use super::place_for;
 use super::serial::add_serials;
 use super::storage_options::table_options;
+use super::typed_table;
 use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
@@ -22,8 +23,16 @@ use redoubt_statement::transaction::Transaction;
 
 /// Makes a table with its constraints and indexes.
 pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
-    refuse_unbuilt(create)?;
-    super::check_tablespace(create.tablespace.as_ref())?;
+    make_table(tx, create, if create.partition_by.is_some() { 'p' } else { 'r' }, |_| Ok(()))
+}
+
+/// Makes a table of any kind. `register` is called as soon as it has its columns.
+pub(super) fn make_table(
+    tx: Transaction<'_>,
+    create: &CreateTable,
+    kind: char,
+    register: impl FnOnce(Oid) -> PgResult<()>,
+) -> PgResult<()> {
     super::check_access_method(create.access_method.as_ref())?;
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
@@ -48,7 +57,7 @@ pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
     let mut said = Vec::new();
     for element in &create.elements {
         match element {
-            TableElement::Column(column) if partition.is_some() => said.push(column),
+            TableElement::Column(column) if column.type_name.is_none() => said.push(column),
             TableElement::Column(column) => {
                 let at = columns.len();
                 columns.push(new_column(&scope, column, at, &place.name, &mut constraints)?);
@@ -66,8 +75,12 @@ pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
     if let Some(partition) = &partition {
         columns = columns_of_partition(&scope, &partition.parent, &said, &mut constraints)?;
     }
-    let kind = if create.partition_by.is_some() { 'p' } else { 'r' };
+
     let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.facts.user_oid());
+    if let Some(of) = create.of_type.as_ref().map(|name| typed_table::lock_type(tx, name)).transpose()? {
+        columns = typed_table::columns_of(&scope, &of, &said, &mut constraints)?;
+        relation.of_type = of.class.reltype;
+    }
     relation.columns = columns;
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
@@ -77,6 +90,7 @@ pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
     }
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    register(table)?;
     for (at, parent) in parents.iter().enumerate() {
         let ddl = Ddl::new(scope.store(), &scope.path);
         ddl.add_inheritance(table, parent.oid, at as i32 + 1, false)?;
@@ -88,6 +102,7 @@ pub fn create_table(tx: Transaction<'_>, create: &CreateTable) -> PgResult<()> {
     if let Some(partition) = &partition {
         join_parent(tx, table, &place.name, partition)?;
     }
+    place_rows(tx, table, create, kind)?;
     add_parts(tx, table, &place.name, constraints)?;
     finish_like(tx, table, after)
 }
@@ -110,10 +125,12 @@ fn add_parts(tx: Transaction<'_>, table: Oid, name: &str, constraints: Constrain
     Ok(())
 }
 
-/// What CREATE TABLE does not do yet, by name.
-fn refuse_unbuilt(create: &CreateTable) -> PgResult<()> {
-    match create.of_type.is_some() {
-        true => Err(PgError::unsupported("typed tables")),
-        false => Ok(()),
+/// What says where the rows are: the tablespace, or the options of a foreign table's columns.
+fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char) -> PgResult<()> {
+    for element in &create.elements {
+        if let TableElement::Column(column) = element {
+            super::foreign_table::set_options(tx, table, Some(&column.name), &column.options)?;
+        }
     }
+    if kind == 'f' { Ok(()) } else { super::tablespace::place(tx, table, create.tablespace.as_ref()) }
 }

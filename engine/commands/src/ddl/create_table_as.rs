@@ -32,7 +32,6 @@ pub fn create_table_as(
     const TAG: &str = "CREATE TABLE AS";
     tx.ensure_transaction()?;
     let into = &create.into;
-    super::check_tablespace(into.tablespace.as_ref())?;
     super::check_access_method(into.access_method.as_ref())?;
     if create.materialized_view {
         return create_materialized_view(tx, create);
@@ -79,6 +78,7 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     relation.options = table_options(None, &into.options)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    super::tablespace::place(tx, table, into.tablespace.as_ref())?;
     tx.state.temporary.at_commit(table, into.on_commit);
     Ok(table)
 }

@@ -4,17 +4,18 @@
 //! Why texts and not trees: docs/decisions/0010-stored-text-is-rewritten.md.
 
 use redoubt_analyze::query::{Expr, Query};
-use redoubt_analyze::{TableShape, domain_shape, rename_in_query};
+use redoubt_analyze::{Rule, TableShape, domain_shape, rename_in_query};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{
-    PgAttrdef, PgConstraint, PgDepend, PgPolicy, PgProc, PgRewrite, PgStatisticExt, PgTrigger, PgType,
+    PgAttrdef, PgConstraint, PgDepend, PgPolicy, PgProc, PgPublicationRel, PgRewrite, PgStatisticExt,
+    PgTrigger, PgType,
 };
 use redoubt_catalog::{Relation, index_oids, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
-    canonical, canonical_query, read_expression, read_over, read_query, shape_of,
+    canonical, canonical_query, read_expression, read_over, read_query, shape_of, with_analysis,
 };
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::collections::HashSet;
@@ -24,22 +25,69 @@ use std::sync::Arc;
 pub(crate) struct DependentTexts(Vec<Dependent>);
 
 enum Dependent {
-    View { view: Oid, rule: Oid, query: Box<Query> },
-    Default { oid: Oid, table: Oid, expr: Expr },
-    Check { oid: Oid, table: Oid, expr: Expr },
-    DomainDefault { domain: Oid, expr: Expr },
-    DomainCheck { oid: Oid, domain: Oid, expr: Expr },
-    ParameterDefaults { function: Oid, exprs: Vec<Expr> },
-    Policy { oid: Oid, table: Oid, conditions: [Option<Expr>; 2] },
-    Trigger { oid: Oid, expr: Expr },
-    Index { oid: Oid, table: Oid, expressions: Vec<Expr>, predicate: Option<Expr> },
+    Rule {
+        oid: Oid,
+        table: Oid,
+        rule: Box<Rule>,
+    },
+    /// The expressions of a statistics object, or the filter of a publication's table: the column that holds them.
+    Expressions {
+        object: ObjectAddress,
+        column: &'static str,
+        table: Oid,
+        exprs: Vec<Expr>,
+    },
+    View {
+        view: Oid,
+        rule: Oid,
+        query: Box<Query>,
+    },
+    Default {
+        oid: Oid,
+        table: Oid,
+        expr: Expr,
+    },
+    Check {
+        oid: Oid,
+        table: Oid,
+        expr: Expr,
+    },
+    DomainDefault {
+        domain: Oid,
+        expr: Expr,
+    },
+    DomainCheck {
+        oid: Oid,
+        domain: Oid,
+        expr: Expr,
+    },
+    ParameterDefaults {
+        function: Oid,
+        exprs: Vec<Expr>,
+    },
+    Policy {
+        oid: Oid,
+        table: Oid,
+        conditions: [Option<Expr>; 2],
+    },
+    Trigger {
+        oid: Oid,
+        expr: Expr,
+    },
+    Index {
+        oid: Oid,
+        table: Oid,
+        expressions: Vec<Expr>,
+        predicate: Option<Expr>,
+    },
 }
 
 impl Dependent {
     /// The catalog and the OID of what has the text.
     fn holder(&self) -> (Oid, Oid) {
         match *self {
-            Dependent::View { rule, .. } => (class::REWRITE, rule),
+            Dependent::View { rule: oid, .. } | Dependent::Rule { oid, .. } => (class::REWRITE, oid),
+            Dependent::Expressions { object, .. } => (object.class, object.object),
             Dependent::Default { oid, .. } => (class::ATTRDEF, oid),
             Dependent::Check { oid, .. } | Dependent::DomainCheck { oid, .. } => (class::CONSTRAINT, oid),
             Dependent::DomainDefault { domain, .. } => (class::TYPE, domain),
@@ -129,71 +177,97 @@ impl DependentTexts {
         let scope = &StatementScope::current(scope.tx)?;
         let ddl = Ddl::new(scope.store(), &scope.path);
         let after = before.map(|before| scope.relation(before.oid)).transpose()?;
-        for dependent in self.0 {
-            match dependent {
-                Dependent::View { view, rule, mut query } => {
-                    if let (Some(before), Some(after)) = (before, &after) {
-                        rename_in_query(&mut query, before, after);
-                    }
-                    let view = scope.relation(view)?;
-                    let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
-                    let names: Vec<Arc<str>> = live.map(|attribute| attribute.name.clone()).collect();
-                    let text = canonical_query(scope, &query, &names)?;
-                    ddl.change::<PgRewrite>(index_oids::REWRITE_OID, rule, |row| row.ev_action = text)?;
-                }
-                Dependent::Default { oid, table, expr } => {
-                    let text = printed(scope, &expr, table)?;
-                    ddl.change::<PgAttrdef>(index_oids::ATTRDEF_OID, oid, |row| row.adbin = text)?;
-                }
-                Dependent::Check { oid, table, expr } => {
-                    let text = printed(scope, &expr, table)?;
-                    ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
-                }
-                Dependent::DomainDefault { domain, expr } => {
-                    let text = Some(canonical(scope, &expr, None)?);
-                    ddl.change::<PgType>(index_oids::TYPE_OID, domain, |row| {
-                        (row.typdefault, row.typdefaultbin) = (text.clone(), text)
-                    })?;
-                }
-                Dependent::DomainCheck { oid, domain, expr } => {
-                    let text = canonical(scope, &expr, Some(&shape_of_domain(scope, domain)?))?;
-                    ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
-                }
-                Dependent::ParameterDefaults { function, exprs } => {
-                    let texts = exprs
-                        .iter()
-                        .map(|expr| canonical(scope, expr, None))
-                        .collect::<PgResult<Vec<_>>>()?;
-                    ddl.change::<PgProc>(index_oids::PROC_OID, function, |row| {
-                        row.proargdefaults = Some(texts.join(", ").into())
-                    })?;
-                }
-                Dependent::Policy { oid, table, mut conditions } => {
-                    if let (Some(before), Some(after)) = (before, &after) {
-                        conditions
-                            .iter_mut()
-                            .flatten()
-                            .for_each(|expr| rename_in_subqueries(expr, before, after));
-                    }
-                    let [using, check] = conditions.map(|expr| expr.map(|expr| printed(scope, &expr, table)));
-                    let texts = (using.transpose()?, check.transpose()?);
-                    ddl.change::<PgPolicy>(index_oids::POLICY_OID, oid, |row| {
-                        (row.polqual, row.polwithcheck) = texts
-                    })?;
-                }
-                Dependent::Trigger { oid, expr } => {
-                    let text = super::trigger::condition_text(scope, &expr)?;
-                    ddl.change_trigger(oid, |row| row.tgqual = Some(text))?;
-                }
-                Dependent::Index { oid, table, expressions, predicate } => {
-                    let print = |expr: &Expr| printed(scope, expr, table);
-                    let texts = expressions.iter().map(print).collect::<PgResult<Vec<_>>>()?;
-                    let predicate = predicate.as_ref().map(print).transpose()?;
-                    ddl.change_index(oid, |row| {
-                        row.indexprs = (!texts.is_empty()).then(|| join_expressions(&texts).into());
-                        row.indpred = predicate;
-                    })?;
-                }
+        self.0.into_iter().try_for_each(|mut dependent| {
+            if let (Some(before), Some(after)) = (before, &after) {
+                dependent.rename(before, after);
+            }
+            dependent.write(scope, ddl)
+        })
+    }
+}
+
+impl Dependent {
+    fn rename(&mut self, before: &Relation, after: &Relation) {
+        match self {
+            Dependent::View { query, .. } => rename_in_query(query, before, after),
+            Dependent::Rule { rule, .. } => {
+                rule.each_query(&mut |query| rename_in_query(query, before, after))
+            }
+            Dependent::Policy { conditions, .. } => {
+                conditions.iter_mut().flatten().for_each(|expr| rename_in_subqueries(expr, before, after))
+            }
+            _ => {}
+        }
+    }
+
+    fn write(self, scope: &StatementScope<'_>, ddl: Ddl<'_>) -> PgResult<()> {
+        match self {
+            Dependent::Rule { oid, table, rule } => {
+                let texts = super::rule::texts_of(scope, &rule, &*scope.relation(table)?)?;
+                ddl.change::<PgRewrite>(index_oids::REWRITE_OID, oid, |row| {
+                    (row.ev_qual, row.ev_action) = texts
+                })?;
+            }
+            Dependent::Expressions { object, column, table, exprs } => {
+                let texts =
+                    exprs.iter().map(|expr| printed(scope, expr, table)).collect::<PgResult<Vec<_>>>()?;
+                ddl.set_object_column(
+                    object,
+                    column,
+                    redoubt_functions::Datum::text(join_expressions(&texts)),
+                )?;
+            }
+            Dependent::View { view, rule, query } => {
+                let view = scope.relation(view)?;
+                let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
+                let names: Vec<Arc<str>> = live.map(|attribute| attribute.name.clone()).collect();
+                let text = canonical_query(scope, &query, &names)?;
+                ddl.change::<PgRewrite>(index_oids::REWRITE_OID, rule, |row| row.ev_action = text)?;
+            }
+            Dependent::Default { oid, table, expr } => {
+                let text = printed(scope, &expr, table)?;
+                ddl.change::<PgAttrdef>(index_oids::ATTRDEF_OID, oid, |row| row.adbin = text)?;
+            }
+            Dependent::Check { oid, table, expr } => {
+                let text = printed(scope, &expr, table)?;
+                ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
+            }
+            Dependent::DomainDefault { domain, expr } => {
+                let text = Some(canonical(scope, &expr, None)?);
+                ddl.change::<PgType>(index_oids::TYPE_OID, domain, |row| {
+                    (row.typdefault, row.typdefaultbin) = (text.clone(), text)
+                })?;
+            }
+            Dependent::DomainCheck { oid, domain, expr } => {
+                let text = canonical(scope, &expr, Some(&shape_of_domain(scope, domain)?))?;
+                ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
+            }
+            Dependent::ParameterDefaults { function, exprs } => {
+                let texts =
+                    exprs.iter().map(|expr| canonical(scope, expr, None)).collect::<PgResult<Vec<_>>>()?;
+                ddl.change::<PgProc>(index_oids::PROC_OID, function, |row| {
+                    row.proargdefaults = Some(texts.join(", ").into())
+                })?;
+            }
+            Dependent::Policy { oid, table, conditions } => {
+                let [using, check] = conditions.map(|expr| expr.map(|expr| printed(scope, &expr, table)));
+                let texts = (using.transpose()?, check.transpose()?);
+                ddl.change::<PgPolicy>(index_oids::POLICY_OID, oid, |row| {
+                    (row.polqual, row.polwithcheck) = texts
+                })?;
+            }
+            Dependent::Trigger { oid, expr } => {
+                let text = super::trigger::condition_text(scope, &expr)?;
+                ddl.change_trigger(oid, |row| row.tgqual = Some(text))?;
+            }
+            Dependent::Index { oid, table, expressions, predicate } => {
+                let print = |expr: &Expr| printed(scope, expr, table);
+                let texts = expressions.iter().map(print).collect::<PgResult<Vec<_>>>()?;
+                let predicate = predicate.as_ref().map(print).transpose()?;
+                ddl.change_index(oid, |row| {
+                    row.indexprs = (!texts.is_empty()).then(|| join_expressions(&texts).into());
+                    row.indpred = predicate;
+                })?;
             }
         }
         Ok(())
@@ -264,9 +338,12 @@ impl Search<'_> {
                 self.found.push(Dependent::Policy { oid: policy.oid, table: policy.polrelid, conditions });
             }
             class::STATISTIC_EXT => {
-                let rows = self.scope.catalog().scan::<PgStatisticExt>()?;
-                let found = rows.iter().find(|other| other.oid == row.objid);
-                refuse(found.is_some_and(|found| found.stxexprs.is_some()), "extended statistics")?;
+                let found: PgStatisticExt = self.scope.catalog().row_by_oid(row.objid)?;
+                self.take_expressions(object, "stxexprs", found.stxrelid, found.stxexprs)?;
+            }
+            class::PUBLICATION_REL => {
+                let found: PgPublicationRel = self.scope.catalog().row_by_oid(row.objid)?;
+                self.take_expressions(object, "prqual", found.prrelid, found.prqual)?;
             }
             class::PROC => {
                 let function = self.scope.catalog().proc_by_oid(row.objid)?;
@@ -288,6 +365,20 @@ impl Search<'_> {
         read_expression(self.scope, text, &*self.scope.relation(table)?)
     }
 
+    fn take_expressions(
+        &mut self,
+        object: ObjectAddress,
+        column: &'static str,
+        table: Oid,
+        texts: Option<Arc<str>>,
+    ) -> PgResult<()> {
+        let Some(texts) = texts else { return Ok(()) };
+        let exprs =
+            split_expressions(&texts).iter().map(|text| self.read(text, table)).collect::<PgResult<_>>()?;
+        self.found.push(Dependent::Expressions { object, column, table, exprs });
+        Ok(())
+    }
+
     fn take_index(&mut self, oid: Oid) -> PgResult<()> {
         let Some(index) = self.scope.catalog().index_by_oid(oid)? else { return Ok(()) };
         let texts = index.row.indexprs.as_deref().map(split_expressions).unwrap_or_default();
@@ -303,7 +394,11 @@ impl Search<'_> {
     fn take_rule(&mut self, oid: Oid) -> PgResult<()> {
         let (_, rule) = self.ddl.find_oid::<PgRewrite>(index_oids::REWRITE_OID, oid)?;
         let relation = self.scope.relation(rule.ev_class)?;
-        refuse(rule.ev_type != '1' || !matches!(relation.kind, 'v' | 'm'), "a rewrite rule")?;
+        if rule.ev_type != '1' {
+            let rule = Box::new(with_analysis(self.scope, |context| Rule::read(&rule, &relation, context))?);
+            self.found.push(Dependent::Rule { oid, table: relation.oid, rule });
+            return Ok(());
+        }
         let query = Box::new(read_query(self.scope, &relation)?);
         self.found.push(Dependent::View { view: relation.oid, rule: oid, query });
         Ok(())

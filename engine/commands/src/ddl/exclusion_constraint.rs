@@ -36,7 +36,6 @@ pub(crate) fn add_exclusion(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(constraint.pos)));
     }
     let create = index_of(constraint, &relation);
-    super::check_tablespace(create.tablespace.as_ref())?;
     check_column_count(create.columns.len() + create.include.len())?;
     check_columns(&create, &relation)?;
     let name = create.method.as_ref().map_or("btree", Ident::as_str);
@@ -74,6 +73,7 @@ pub(crate) fn add_exclusion(
         ..NewConstraint::new('x', relation.namespace, table, name)
     })?;
     let index = ddl.create_index(&new, Some(constraint))?;
+    super::tablespace::place(tx, index, create.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
     if fill { build_index(tx, table, index) } else { Ok(()) }
 }

@@ -50,7 +50,22 @@ pub fn create_extension(
     let (schema, owner) = (lasting_schema(&scope, schema)?, tx.facts.user_oid());
     check_may_install(&scope, extension)?;
     let objects_owner = if tx.facts.superuser() { owner } else { BOOTSTRAP_SUPERUSER };
-    extension.install(Ddl::new(scope.store(), &scope.path), Placement { schema, owner, objects_owner })
+    extension.install(Ddl::new(scope.store(), &scope.path), Placement { schema, owner, objects_owner })?;
+    if name.ends_with("_fdw") { add_wrapper(&scope, name, schema) } else { Ok(()) }
+}
+
+/// An extension `x_fdw` brings a wrapper of its own name, made of its functions `x_fdw_handler` and `x_fdw_validator`.
+fn add_wrapper(scope: &StatementScope<'_>, name: &str, schema: Oid) -> PgResult<()> {
+    let schema = scope.catalog().row_by_oid::<redoubt_catalog::rows::PgNamespace>(schema)?.nspname;
+    let [handler, validator] = ["handler", "validator"]
+        .map(|part| Some(Some(super::recreate::name_of(&schema, &format!("{name}_{part}")))));
+    let extension = owned(scope, name)?;
+    let name = redoubt_sql::tree::Ident { name: name.into(), pos: 0 };
+    let wrapper = super::foreign::create_wrapper(
+        scope.tx,
+        &redoubt_sql::tree::Wrapper { name, handler, validator, options: Vec::new() },
+    )?;
+    change_member(Ddl::new(scope.store(), &scope.path), &extension, wrapper, true)
 }
 
 /// ALTER EXTENSION.
@@ -164,7 +179,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     let texts = DependentTexts::naming(scope, &members)?;
     for member in members {
         match member.class {
-            class::CAST | class::ACCESS_METHOD => {}
+            class::CAST | class::ACCESS_METHOD | class::FOREIGN_DATA_WRAPPER => {}
             class::TYPE => ddl.move_type(member.object, schema)?,
             class::RELATION if scope.relation(member.object)?.kind == 'v' => {
                 ddl.move_relation(member.object, schema)?

@@ -39,7 +39,8 @@ pub(crate) fn find_object(
         O::Policy => super::policy::find_policy(scope, target),
         O::Trigger => find_trigger(scope, target),
         O::Extension => super::extension::find_extension(scope, target.name.last().as_str()),
-        other => Err(PgError::unsupported(format!("{} as the object of a statement", other.tag_words()))),
+        O::Rule => super::rule::find(scope, target),
+        other => super::named_object::find(scope, other, &target.name),
     }
 }
 

@@ -114,14 +114,6 @@ fn grant_object(
             };
             ObjectAddress::new(class::LANGUAGE, row.ok_or_else(missing)?.oid)
         }
-        ObjectType::Tablespace => {
-            let row = catalog.tablespace_by_name(name)?;
-            let missing = || {
-                let message = format!("tablespace \"{name}\" does not exist");
-                PgError::new(code::UNDEFINED_OBJECT, message)
-            };
-            ObjectAddress::new(class::TABLESPACE, row.ok_or_else(missing)?.oid)
-        }
         other => find_object(scope, other, target)?,
     })
 }
@@ -259,10 +251,6 @@ fn grant_on_object(
             }
             (AclObject::Language, row.lanname.to_string(), row.lanowner, row.lanacl.clone())
         }
-        class::TABLESPACE => {
-            let row = catalog.tablespace_by_oid(oid)?.ok_or_else(gone)?;
-            (AclObject::Tablespace, row.spcname.to_string(), row.spcowner, row.spcacl.clone())
-        }
         class::TYPE => {
             let row = catalog.type_by_oid(oid)?.ok_or_else(gone)?;
             if row.row.typelem != 0 && row.row.typlen == -1 && row.row.typcategory == 'A' {
@@ -274,7 +262,12 @@ fn grant_on_object(
             }
             (AclObject::Type, row.row.typname.to_string(), row.row.typowner, row.row.typacl.clone())
         }
-        _ => return Err(PgError::unsupported("privileges on objects of this kind")),
+        class => {
+            let kind = super::named_object::acl_kind(class)
+                .ok_or_else(|| PgError::unsupported("privileges on objects of this kind"))?;
+            let name = catalog.identify(address)?.ok_or_else(gone)?.names.concat();
+            (kind, name, catalog.object_owner(address)?.ok_or_else(gone)?, catalog.object_acl(address)?)
+        }
     };
     let privileges = if wanted.all { kind.all() } else { wanted.privileges };
     let target = Target { name, kind, owner, acl };

@@ -99,7 +99,7 @@ fn inherit_column(
     let attnum = current(tx, table)?.attributes.len() as i16;
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {
-        (own.attislocal, own.attinhcount) = (false, 1);
+        (own.attislocal, own.attinhcount, own.attcompression) = (false, 1, row.attcompression);
     })?;
     drop(scope);
     children.iter().try_for_each(|child| inherit_column(tx, child.oid, row, definition))
@@ -138,7 +138,7 @@ pub(super) fn definition_of_column(
         name: Ident { name: row.attname.clone(), pos: 0 },
         type_name: Some(redoubt_sql::parse_type_name(&text)?),
         compression: None,
-        storage: None,
+        options: Vec::new(),
         collation,
         constraints: kinds.into_iter().map(constraint).collect(),
         pos: 0,

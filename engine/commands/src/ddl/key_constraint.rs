@@ -76,7 +76,6 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     super::create_index::check_indexable(&relation)?;
-    super::check_tablespace(spec.index.tablespace.as_ref())?;
     if spec.primary && relation.primary_key.is_some() {
         let message = format!("multiple primary keys for table \"{}\" are not allowed", relation.name);
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
@@ -104,6 +103,7 @@ pub(crate) fn add_key(tx: Transaction<'_>, table: Oid, spec: &KeySpec, fill: boo
         ..NewConstraint::new(if spec.primary { 'p' } else { 'u' }, relation.namespace, table, name)
     })?;
     let index = ddl.create_index(&new, Some(constraint))?;
+    super::tablespace::place(tx, index, spec.index.tablespace.as_ref())?;
     ddl.set_constraint_index(constraint, index)?;
     if relation.kind == 'p' {
         fill_new_index(tx, &relation, index, fill)?;

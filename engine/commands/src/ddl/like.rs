@@ -28,6 +28,8 @@ use std::sync::Arc;
 /// What is to be added when the new table is there.
 #[derive(Default)]
 pub(super) struct AfterLike {
+    /// The tables whose statistics objects are copied, and whether with their comments.
+    statistics: Vec<(Arc<Relation>, bool)>,
     indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
     column_comments: Vec<(i16, Arc<str>)>,
     constraint_comments: Vec<(Arc<str>, Arc<str>)>,
@@ -77,6 +79,9 @@ pub(super) fn take_like(
     }
     if including.contains(&LikeOption::Constraints) {
         take_checks(&scope, &source, &including, constraints, after)?;
+    }
+    if including.contains(&LikeOption::Statistics) {
+        after.statistics.push((source.clone(), including.contains(&LikeOption::Comments)));
     }
     if including.contains(&LikeOption::Indexes) {
         take_indexes(&scope, &source, &including, constraints, after)?;
@@ -176,6 +181,9 @@ pub(super) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> 
         if let (Some(oid), Some(text)) = (made, comment) {
             self::comment(tx, ObjectAddress::relation(oid), &text)?;
         }
+    }
+    for (source, with_comments) in after.statistics {
+        super::statistics::copy_all(tx, &source, &relation, with_comments)?;
     }
     for (attnum, text) in after.column_comments {
         self::comment(tx, ObjectAddress::column(table, attnum), &text)?;

@@ -65,6 +65,7 @@ pub(super) fn create_materialized_view(tx: Transaction<'_>, create: &CreateTable
     let ddl = Ddl::new(scope.store(), &scope.path);
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let view = ddl.create_relation(&relation)?;
+    super::tablespace::place(tx, view, create.into.tablespace.as_ref())?;
     ddl.set_view_query(view, &text, &references)?;
     drop(scope);
     if !create.with_data {

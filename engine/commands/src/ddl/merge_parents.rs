@@ -160,6 +160,7 @@ fn merge_inherited(
         let message = format!("inherited column \"{name}\" has a generation conflict");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
+    super::column_storage::merge_compression(column, row.attcompression)?;
     column.inherited_count += 1;
     column.not_null |= row.attnotnull;
     let default = match (&known.default, default) {
@@ -214,6 +215,7 @@ fn merge_own(
             ));
         }
     }
+    super::column_storage::merge_compression(column, own.compression)?;
     column.is_local = true;
     column.not_null |= own.not_null;
     column.identity = own.identity;

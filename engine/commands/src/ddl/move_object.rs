@@ -25,10 +25,11 @@ pub fn set_schema(
 ) -> PgResult<()> {
     use ObjectType as O;
     tx.ensure_transaction()?;
-    if matches!(object, O::TextSearchConfiguration | O::TextSearchDictionary) {
+    if matches!(object, O::TextSearchConfiguration | O::Statistics | O::TextSearchDictionary) {
         return super::text_search::set_schema(tx, object, target, new_schema);
     }
-    if !matches!(object, O::Table | O::View | O::MaterializedView | O::Sequence | O::Index) {
+    if !matches!(object, O::Table | O::View | O::MaterializedView | O::Sequence | O::Index | O::ForeignTable)
+    {
         return Err(PgError::unsupported(format!("ALTER {} SET SCHEMA", object.tag_words())));
     }
     let found = relation_to_alter(tx, &target.name, object, LockMode::AccessExclusive, if_exists)?;
@@ -83,6 +84,9 @@ pub fn alter_owner(
     tx.ensure_transaction()?;
     if matches!(object, ObjectType::TextSearchConfiguration | ObjectType::TextSearchDictionary) {
         return super::text_search::set_owner(tx, object, target, new_owner);
+    }
+    if super::named_object::class_of(object).is_some() {
+        return super::named_object::set_owner(tx, object, target, new_owner);
     }
     if object != ObjectType::Schema {
         return Err(PgError::unsupported(format!("ALTER {} OWNER TO", object.tag_words())));

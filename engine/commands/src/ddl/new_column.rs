@@ -45,11 +45,7 @@ pub(crate) fn new_column(
     table: &str,
     constraints: &mut Constraints,
 ) -> PgResult<NewColumn> {
-    let type_name =
-        column.type_name.as_ref().ok_or_else(|| PgError::unsupported("columns of typed tables"))?;
-    if column.storage.is_some() || column.compression.is_some() {
-        return Err(PgError::unsupported("STORAGE and COMPRESSION of columns"));
-    }
+    let type_name = column.type_name.as_ref().ok_or_else(|| PgError::internal("a column has a type"))?;
     let serial = serial_type(type_name)?;
     let (type_oid, typmod) = match serial {
         Some(integer) => (integer, -1),
@@ -57,6 +53,7 @@ pub(crate) fn new_column(
     };
     let collation = column_collation(scope, type_oid, column.collation.as_ref(), Some(column.pos))?;
     let mut new = NewColumn::new(column.name.as_str(), type_oid, typmod, collation);
+    new.compression = super::column_storage::compression(scope, type_oid, column.compression.as_ref())?;
     new.dimensions = type_name.array_bounds.len() as i32;
     let mut said = Said { serial: serial.is_some(), ..Said::default() };
     for constraint in &column.constraints {

@@ -59,7 +59,12 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
             revoke_all(&scope, object_of(&row), role)?;
         }
         let owned = shared_dependents(&scope, role, OWNER)?;
-        dropped.extend(owned.iter().map(object_of).filter(|object| object.class != class::DATABASE));
+        dropped.extend(
+            owned
+                .iter()
+                .map(object_of)
+                .filter(|object| !matches!(object.class, class::DATABASE | class::TABLESPACE)),
+        );
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
     let done = ddl.drop_objects(&dropped, behavior_of(behavior))?;
@@ -113,7 +118,9 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
         }
         class::TYPE => ddl.change_type_owner(object.object, owner),
         class::DATABASE => Err(PgError::unsupported("REASSIGN OWNED of a database")),
-        _ => ddl.change_object_owner(object, owner),
+        // A mapping is about its role, not the role's property.
+        class::USER_MAPPING => Ok(()),
+        _ => super::named_object::give(scope, object, owner),
     }
 }
 
@@ -139,28 +146,16 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
             let row = scope.catalog().namespace_by_oid(object.object)?;
             ddl.set_schema_acl(object.object, row.and_then(|row| row.nspacl.as_ref().and_then(without)))
         }
-        class::DATABASE => {
-            let row = scope.catalog().database_by_oid(object.object)?;
-            let acl = row.and_then(|row| row.datacl.as_ref().and_then(without));
-            ddl.set_object_acl(object, acl)
-        }
         class::TYPE => {
             let row = scope.catalog().type_by_oid(object.object)?;
             ddl.set_type_acl(object.object, row.and_then(|row| row.row.typacl.as_ref().and_then(without)))
-        }
-        class::PROC => {
-            let row = scope.catalog().proc_by_oid(object.object)?;
-            ddl.set_object_acl(object, row.and_then(|row| row.proacl.as_ref().and_then(without)))
         }
         class::DEFAULT_ACL => {
             let (_, row) = ddl.find_oid::<PgDefaultAcl>(DEFAULT_ACL_OID, object.object)?;
             let left = without(&row.defaclacl).filter(|acl| !acl.0.is_empty());
             ddl.set_default_acl(row.defaclrole, row.defaclnamespace, row.defaclobjtype, left)
         }
-        _ => {
-            let described = scope.catalog().describe_object(object, &scope.path)?;
-            Err(PgError::unsupported(format!("DROP OWNED BY a role with privileges on {described}")))
-        }
+        _ => ddl.set_object_acl(object, scope.catalog().object_acl(object)?.as_ref().and_then(without)),
     }
 }
 

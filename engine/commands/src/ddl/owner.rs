@@ -89,6 +89,6 @@ pub(crate) fn owner_of(
             };
             table.map(|table| (table.owner, 0, format!("relation {}", table.name)))
         }
-        _ => None,
+        _ => super::named_object::owner_of(scope, address)?,
     })
 }

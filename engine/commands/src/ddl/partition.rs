@@ -119,6 +119,7 @@ pub(super) fn join_parent(
         check_default(tx, &others.tables[default], false)?;
     }
     drop(scope);
+    super::foreign_table::check_partition(tx, table, &new.parent, true)?;
     inherit_indexes(tx, table, &new.parent)?;
     inherit_triggers(tx, table, new.parent.oid)?;
     inherit_foreign_keys(tx, table, new.parent.oid, false)

@@ -62,6 +62,15 @@ pub(super) fn fill_new_index(
 pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<Index>) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(partition)?;
+    if table.kind == 'f' {
+        let name = &scope.relation(parent.table)?.name;
+        let error = PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("cannot create unique index on partitioned table \"{name}\""),
+        )
+        .detail(format!("Table \"{name}\" contains partitions that are foreign tables."));
+        return if parent.row.indisunique { Err(error) } else { Ok(()) };
+    }
     let ddl = Ddl::new(scope.store(), &scope.path);
     let constraint = ddl.constraint_of_index(parent.oid)?;
     for own in scope.catalog().indexes_of(&table)? {

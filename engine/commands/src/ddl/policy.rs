@@ -91,7 +91,7 @@ pub(super) fn remove_role(tx: Transaction<'_>, policy: ObjectAddress, role: Oid)
     Ok(true)
 }
 
-fn table_name(target: &ObjectRef) -> PgResult<&ObjectName> {
+pub(super) fn table_name(target: &ObjectRef) -> PgResult<&ObjectName> {
     target.of.as_ref().ok_or_else(|| PgError::internal("a policy is named with its table"))
 }
 

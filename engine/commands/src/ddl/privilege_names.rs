@@ -91,6 +91,9 @@ fn allowed_on(object: ObjectType) -> PgResult<(Privileges, &'static str)> {
         ObjectType::Schema => (Privileges::ALL_SCHEMA, "schema"),
         ObjectType::Tablespace => (Privileges::CREATE, "tablespace"),
         ObjectType::Type => (Privileges::USAGE, "type"),
+        ObjectType::ForeignDataWrapper => (Privileges::USAGE, "foreign-data wrapper"),
+        ObjectType::ForeignServer => (Privileges::USAGE, "foreign server"),
+        ObjectType::LargeObject => (AclObject::LargeObject.all(), "large object"),
         other => return Err(PgError::unsupported(format!("GRANT ON {}", other.tag_words()))),
     })
 }

@@ -138,6 +138,7 @@ pub(super) fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) 
         &mut constraint.kind
         && let Some(found) = scope.catalog().index_by_oid(row.conindid)?
     {
+        index.tablespace = super::tablespace::clause_of(scope, found.oid)?;
         index.options = found.options.iter().map(|option| option_of(option)).collect();
     }
     Ok(constraint)
@@ -147,7 +148,9 @@ pub(super) fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) 
 pub(super) fn parsed_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
     let text = definition_of_index(scope, index)?;
     match parsed(&text)? {
-        UtilityStatement::CreateIndex(create) => Ok(create),
+        UtilityStatement::CreateIndex(create) => {
+            Ok(CreateIndex { tablespace: super::tablespace::clause_of(scope, index.oid)?, ..create })
+        }
         _ => Err(unreadable(&text)),
     }
 }

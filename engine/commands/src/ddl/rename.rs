@@ -29,7 +29,9 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
             let scope = StatementScope::current(tx)?;
             rename_role(&scope, rename.target.name.last().as_str(), rename.new_name.as_str())
         }
-        O::Table | O::View | O::MaterializedView | O::Index | O::Sequence => rename_relation(tx, rename),
+        O::Table | O::View | O::MaterializedView | O::Index | O::ForeignTable | O::Sequence => {
+            rename_relation(tx, rename)
+        }
         O::Column if rename.relation_kind != O::Type => rename_column(tx, rename),
         O::TableConstraint => rename_constraint(tx, rename),
         O::Policy => super::policy::rename_policy(tx, &rename.target, rename.new_name.as_str()),
@@ -38,6 +40,13 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
             super::text_search::rename(tx, rename.object, &rename.target, rename.new_name.as_str())
         }
         O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),
+        O::Rule => super::rule::rename(tx, &rename.target, rename.new_name.as_str()),
+        other if super::named_object::class_of(other).is_some() => {
+            if other == O::Tablespace {
+                super::tablespace::check_name(rename.new_name.as_str())?;
+            }
+            super::text_search::rename(tx, other, &rename.target, rename.new_name.as_str())
+        }
         other => Err(PgError::unsupported(format!("ALTER {} RENAME", other.tag_words()))),
     }
 }
@@ -68,6 +77,9 @@ fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     if !matches!(relation.kind, 'r' | 'v' | 'm' | 'c' | 'i' | 'I' | 'f' | 'p') {
         let message = format!("cannot rename columns of relation \"{}\"", relation.name);
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)));
+    }
+    if relation.class.reloftype != 0 {
+        return super::typed_table::refuse("rename column of");
     }
     if !relation.attributes.iter().any(|a| !a.attisdropped && *a.attname == *old.name) {
         if system_column(old.as_str()).is_some() && !matches!(relation.kind, 'v' | 'i') {

@@ -43,7 +43,8 @@ pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgR
 pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<()> {
     let text =
         format!("SELECT 1 FROM ONLY {} WHERE {} IS NULL", qualified(tx, table)?, quote_identifier(column));
-    if query_latest(tx, &text, 1)?.is_empty() {
+    // What is said of a foreign table's rows is believed.
+    if table.kind == 'f' || query_latest(tx, &text, 1)?.is_empty() {
         return Ok(());
     }
     let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
@@ -63,7 +64,7 @@ pub(crate) fn check_rows_satisfy(
     condition: &str,
 ) -> PgResult<()> {
     let text = format!("SELECT 1 FROM ONLY {} WHERE NOT ({condition})", qualified(tx, table)?);
-    if query_latest(tx, &text, 1)?.is_empty() {
+    if table.kind == 'f' || query_latest(tx, &text, 1)?.is_empty() {
         return Ok(());
     }
     let message =

@@ -35,8 +35,10 @@ fn check_type(
                 let other = scope.relation(row.objid)?;
                 let column = &other.attributes[row.objsubid as usize - 1].attname;
                 if matches!(other.kind, 'r' | 'm' | 'p') {
-                    let (what, used) =
-                        if table.kind == 'c' { ("type", "it") } else { ("table", "its row type") };
+                    let (what, used) = (
+                        redoubt_statement::object_names::kind_word(table.kind),
+                        if table.kind == 'c' { "it" } else { "its row type" },
+                    );
                     let message = format!(
                         "cannot alter {what} \"{}\" because column \"{}.{column}\" uses {used}",
                         table.name, other.name

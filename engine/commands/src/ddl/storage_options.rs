@@ -214,3 +214,22 @@ fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
         }
     }
 }
+
+/// A tablespace's parameters.
+pub(crate) fn tablespace_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    const COST: Kind = Kind::Real(0.0, f64::MAX);
+    const READS: Kind = Kind::Int(0, 1000);
+    merged(
+        before,
+        options,
+        &[
+            ("seq_page_cost", COST),
+            ("random_page_cost", COST),
+            ("effective_io_concurrency", READS),
+            ("maintenance_io_concurrency", READS),
+        ],
+    )
+}

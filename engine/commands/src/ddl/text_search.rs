@@ -98,7 +98,7 @@ pub(super) fn set_owner(
 }
 
 /// The current role's object, locked, and the catalogs as they are once it is.
-fn lock_own<'s>(
+pub(super) fn lock_own<'s>(
     tx: Transaction<'s>,
     object: ObjectType,
     target: &ObjectRef,

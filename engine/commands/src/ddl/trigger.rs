@@ -51,7 +51,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
         }
     };
     depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));
-    let function = trigger_function(&scope, &create.function)?;
+    let function = trigger_function(&scope, &create.function, types::TRIGGER)?;
     let mut row = PgTrigger {
         oid: 0,
         tgrelid: table.oid,
@@ -160,7 +160,11 @@ fn trigger_type(create: &CreateTrigger, table: &Relation) -> PgResult<(i16, Vec<
 }
 
 /// The function that the trigger calls: it has no arguments and returns `trigger`.
-fn trigger_function(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Arc<PgProc>> {
+pub(super) fn trigger_function(
+    scope: &StatementScope<'_>,
+    name: &ObjectName,
+    result: Oid,
+) -> PgResult<Arc<PgProc>> {
     let schemas = match name.schema() {
         None => scope.path.clone(),
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
@@ -174,8 +178,9 @@ fn trigger_function(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<A
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
     };
     redoubt_statement::privileges::check_execute(&scope.catalog(), scope.facts().user_oid(), row.oid)?;
-    if row.prorettype != types::TRIGGER {
-        return Err(invalid(format!("function {} must return type trigger", name.dotted())));
+    if row.prorettype != result {
+        let result = scope.catalog().format_type(result, None, &scope.path)?;
+        return Err(invalid(format!("function {} must return type {result}", name.dotted())));
     }
     Ok(row)
 }
@@ -227,12 +232,7 @@ pub(crate) fn enable_triggers(
     state: TriggerState,
     only: bool,
 ) -> PgResult<()> {
-    let letter = match state {
-        TriggerState::Enabled => 'O',
-        TriggerState::Disabled => 'D',
-        TriggerState::Always => 'A',
-        TriggerState::Replica => 'R',
-    };
+    let letter = state.letter();
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let mut found = false;
@@ -300,8 +300,24 @@ fn check_table(create: &CreateTrigger, table: &Relation) -> PgResult<()> {
             wrong(format!("\"{name}\" is a view"), "Views cannot have row-level BEFORE or AFTER triggers.")
         }
         'v' if truncates => wrong(format!("\"{name}\" is a view"), "Views cannot have TRUNCATE triggers."),
-        'v' => Err(PgError::unsupported("triggers on views")),
-        'f' => Err(PgError::unsupported("triggers on foreign tables")),
+        'v' if !create.transitions.is_empty() => {
+            wrong(format!("\"{name}\" is a view"), "Triggers on views cannot have transition tables.")
+        }
+        'v' => Ok(()),
+        'f' => {
+            let detail = match () {
+                () if create.timing == TriggerTiming::InsteadOf => {
+                    "Foreign tables cannot have INSTEAD OF triggers."
+                }
+                () if truncates => "Foreign tables cannot have TRUNCATE triggers.",
+                () if create.is_constraint => "Foreign tables cannot have constraint triggers.",
+                () if !create.transitions.is_empty() => {
+                    "Triggers on foreign tables cannot have transition tables."
+                }
+                () => return Ok(()),
+            };
+            wrong(format!("\"{name}\" is a foreign table"), detail)
+        }
         _ => {
             let message = format!("relation \"{name}\" cannot have triggers");
             let detail = redoubt_statement::object_names::not_for(table.kind);

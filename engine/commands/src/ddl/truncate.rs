@@ -93,6 +93,7 @@ fn restart_sequences_of(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
 fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     match table.kind {
         'r' | 'p' => {}
+        'f' => return Err(scope.catalog().foreign_refusal(table, "truncate")),
         _ => {
             let message = format!("\"{}\" is not a table", table.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
@@ -140,6 +141,9 @@ fn add_inheriting(
         }
         tx.lock_relation(&scope, oid, LockMode::AccessExclusive)?;
         let child = StatementScope::current(tx)?.relation(oid)?;
+        if child.kind == 'f' {
+            check_truncatable(tx, &child)?;
+        }
         check_not_in_use(tx, &child, "TRUNCATE")?;
         tables.push(child);
     }

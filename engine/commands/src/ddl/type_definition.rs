@@ -148,7 +148,13 @@ fn own_type(scope: &StatementScope<'_>, object: ObjectType, name: &ObjectName) -
 pub fn rename_in_type(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
     let name = &rename.target.name;
     match (rename.object, &rename.subname) {
-        (ObjectType::Column, Some(old)) => rename_attribute(tx, name, old, &rename.new_name),
+        (ObjectType::Column, Some(old)) => rename_attribute(
+            tx,
+            name,
+            old,
+            &rename.new_name,
+            rename.behavior == redoubt_sql::tree::DropBehavior::Cascade,
+        ),
         (ObjectType::DomainConstraint, Some(old)) => {
             rename_domain_constraint(tx, name, old.as_str(), rename.new_name.as_str())
         }
@@ -219,7 +225,13 @@ pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, sch
 }
 
 /// ALTER TYPE ... RENAME ATTRIBUTE.
-fn rename_attribute(tx: Transaction<'_>, name: &ObjectName, old: &Ident, new: &Ident) -> PgResult<()> {
+fn rename_attribute(
+    tx: Transaction<'_>,
+    name: &ObjectName,
+    old: &Ident,
+    new: &Ident,
+    cascade: bool,
+) -> PgResult<()> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let oid = own_type(&scope, ObjectType::Type, name)?;
@@ -234,6 +246,10 @@ fn rename_attribute(tx: Transaction<'_>, name: &ObjectName, old: &Ident, new: &I
         return Err(PgError::new(code::DUPLICATE_COLUMN, message));
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
+    tx.lock_relation(&scope, relation.oid, redoubt_txn::LockMode::AccessExclusive)?;
+    for table in super::typed_table::tables_of(tx, &relation, cascade)? {
+        super::inherited_columns::rename_column_in_tree(tx, table, old, new.as_str(), false)?;
+    }
     let texts = DependentTexts::naming_relation(&scope, &relation)?;
     ddl.rename_column(relation.oid, at as i16 + 1, new.as_str())?;
     texts.write(&scope, Some(&relation))

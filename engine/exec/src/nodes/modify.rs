@@ -9,6 +9,7 @@ mod insert;
 mod merge;
 mod routing;
 mod tree;
+mod view;
 
 use crate::context::OpenIndex;
 use crate::exec::Exec;
@@ -157,6 +158,9 @@ impl Node for ModifyTableState {
             // The command counts even if it finds no row, as rows' `cmin` shows.
             x.ctx.storage.txn.command_for_write();
             x.before_statement(node)?;
+        }
+        if node.rules.relation.kind == 'v' {
+            return self.next_in_view(x, node);
         }
         if let Some(tree) = &node.tree {
             return self.next_in_tree(x, node, tree);

@@ -15,11 +15,18 @@ pub(crate) struct SeqScanState {
     open: Option<(TableReader, HeapScan)>,
     /// TABLESAMPLE, once its arguments are known.
     sampling: Option<Sampling>,
+    foreign: super::foreign_scan::ForeignScan,
 }
 
 impl SeqScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        SeqScanState { id, tally: ScanTally::default(), open: None, sampling: None }
+        SeqScanState {
+            id,
+            tally: ScanTally::default(),
+            open: None,
+            foreign: Default::default(),
+            sampling: None,
+        }
     }
 }
 
@@ -27,6 +34,11 @@ impl Node for SeqScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::SeqScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if self.open.is_none() {
+            if let redoubt_plan::range::RangeKind::Relation { relkind: 'f', desc, .. } =
+                &x.plan.ranges[node.scan.range].kind
+            {
+                return self.foreign.next(x, &node.scan, desc);
+            }
             let reader = TableReader::open(x, node.scan.range)?;
             let scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
@@ -50,7 +62,7 @@ impl Node for SeqScanState {
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.sampling = None;
+        (self.sampling, self.foreign.at) = (None, 0);
         if let Some((_, scan)) = &mut self.open {
             scan.rewind();
             self.tally.scans += 1;

@@ -146,6 +146,15 @@ impl Firing<'_> {
         // Who may delete a row need not have any privilege on what refers to it.
         outer.relations.as_owner_of(table, &mut || {
             let plan = outer.relations.plan_internal(text, types)?;
+            if let Some(rewritten) = &plan.rewritten {
+                if rewritten.counted.is_none() {
+                    let name = outer.relations.open(table)?.name;
+                    let message = format!("referential integrity query on \"{name}\" gave unexpected result");
+                    let error = redoubt_error::PgError::internal(message);
+                    return Err(error.hint("This is most likely due to a rule having rewritten the query."));
+                }
+                return Execution::new(plan, params).next(&context).map(drop);
+            }
             let mut x = Exec::resume(&plan, &context, Execution::new(plan.clone(), params).into_runtime());
             x.events = std::mem::take(&mut self.events);
             let mut root = PlanState::new(&plan, plan.root);

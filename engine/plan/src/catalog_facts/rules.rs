@@ -42,7 +42,6 @@ impl CatalogFacts<'_> {
             let raw = redoubt_sql::parse_expression(&default.expression)?;
             rules.generated.push((attno, analyze_generated(&raw, attribute, &shape, self.analysis())?));
         }
-        self.refuse_rules(relation)?;
         for constraint in relation.foreign_keys() {
             rules.foreign_keys.push(Arc::new(self.foreign_key(constraint)?));
         }
@@ -52,16 +51,5 @@ impl CatalogFacts<'_> {
 
     pub(super) fn schema_name(&self, oid: redoubt_functions::Oid) -> PgResult<Arc<str>> {
         Ok(self.view.namespace_by_oid(oid)?.map_or_else(|| "".into(), |row| row.nspname.clone()))
-    }
-
-    /// Rules and policies that would change what DML does must not be passed over.
-    fn refuse_rules(&self, relation: &Relation) -> PgResult<()> {
-        if !relation.rules.is_empty() {
-            return Err(PgError::unsupported(format!(
-                "changing table \"{}\", which has rules",
-                relation.name
-            )));
-        }
-        Ok(())
     }
 }

@@ -195,7 +195,11 @@ impl<'a> Explainer<'a> {
             NodeKind::Result { .. } => plain("Result"),
             NodeKind::ProjectSet(_) => plain("ProjectSet"),
             NodeKind::SeqScan(scan) => {
-                let name = if scan.sample.is_some() { "Sample Scan" } else { "Seq Scan" };
+                let name = match self.plan.ranges[scan.scan.range].kind {
+                    crate::range::RangeKind::Relation { relkind: 'f', .. } => "Foreign Scan",
+                    _ if scan.sample.is_some() => "Sample Scan",
+                    _ => "Seq Scan",
+                };
                 self.scan_title(name, scan.scan.range)?
             }
             NodeKind::IndexScan(scan) => {

@@ -45,8 +45,7 @@ impl LevelPlanner<'_, '_> {
         Ok(match &mut entry.kind {
             RteKind::Relation { relkind, .. } => {
                 match *relkind {
-                    'r' | 'm' | 't' | 'S' | 'p' => {}
-                    'f' => return Err(PgError::unsupported("reading a foreign table")),
+                    'r' | 'm' | 't' | 'S' | 'p' | 'f' => {}
                     kind => {
                         return Err(PgError::internal(format!(
                             "relation \"{}\" of kind {kind} cannot be scanned",
@@ -434,6 +433,8 @@ pub(crate) fn empty_query() -> Query {
         ctes: Vec::new(),
         set_operation: None,
         constraint_deps: Vec::new(),
+        overriding_system: None,
+        rewritten: None,
         view_checks: Vec::new(),
         policy_checks: Vec::new(),
     }

@@ -174,9 +174,7 @@ impl Builder<'_> {
             return Err(PgError::internal("the target of DML is no table"));
         };
         match relkind {
-            'r' | 't' | 'p' => {}
-            'v' => return Err(PgError::unsupported("changing a view")),
-            'f' => return Err(PgError::unsupported("changing a foreign table")),
+            'r' | 't' | 'p' | 'v' | 'f' => {}
             _ => {
                 let name = &self.ranges[range].alias;
                 return Err(PgError::new(
@@ -222,7 +220,8 @@ impl Builder<'_> {
                 .collect();
             return self.project(child, &outputs);
         }
-        node.ctid = Some(self.column(target.range, -1));
+        let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');
+        node.ctid = Some(if view_row.is_some() { self.new_slot() } else { self.column(target.range, -1) });
         // DELETE returns the row as it was.
         node.old_row = Some(if node.operation == CommandType::Delete {
             target.new_row
@@ -235,6 +234,11 @@ impl Builder<'_> {
             node.assigned.push((entry.target_attno, slot));
             outputs.push((entry.expr.clone(), slot));
         }
+        if let Some(row) = view_row {
+            // A view's row has no place, and is never looked at again: it comes whole instead.
+            outputs.extend(node.ctid.map(|slot| (row.expr.clone(), slot)));
+            return self.project(child, &outputs);
+        }
         self.project(child, &outputs)?;
         node.marks = self.source_marks(level, target.range);
         Ok(())
@@ -246,7 +250,8 @@ impl Builder<'_> {
         ranges
             .into_iter()
             .map(|range| match self.ranges[range].kind {
-                RangeKind::Relation { relid, .. } => {
+                // A foreign row has no place to be read from again.
+                RangeKind::Relation { relid, relkind, .. } if relkind != 'f' => {
                     let ctid = Some(self.column(range, -1));
                     SourceMark { range, ctid, relid, slots: Vec::new(), tree: self.tree_members(range) }
                 }

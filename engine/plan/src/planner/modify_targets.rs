@@ -38,7 +38,7 @@ impl Builder<'_> {
                     origin: (0, 0),
                 });
             }
-        } else {
+        } else if target.rules.relation.kind != 'v' {
             let is_source = |item: &FromItem| contains_range(item, target.range);
             if !query.jointree.items.iter().any(is_source) {
                 query.jointree.items.insert(0, FromItem::Rte(target.range));

@@ -69,12 +69,11 @@ impl Builder<'_> {
                 'p' => {
                     RouterPlace::Further(Box::new(self.router(root, target, partition.relid, row, leaves)?))
                 }
-                'r' => {
+                _ => {
                     let leaf = self.routed_table(root, target, partition.clone())?;
                     leaves.push(leaf);
                     RouterPlace::Leaf(leaves.len() - 1)
                 }
-                _ => return Err(PgError::unsupported("partitions that are foreign tables")),
             });
         }
         Ok(Router { relid, name: name.clone(), program, keys, table, places })

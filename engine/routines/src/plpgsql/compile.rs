@@ -169,6 +169,7 @@ impl Compiler<'_> {
         let catalog = self.scope.catalog();
         let shape = match self.source.result {
             types::TRIGGER => Shape::AnyRow,
+            types::EVENT_TRIGGER => Shape::Void,
             result => shape_of_result(&catalog, &row, result, outputs.clone())?,
         };
         let modes: Vec<char> = match &row.proargmodes {
@@ -203,6 +204,17 @@ impl Compiler<'_> {
     }
 
     fn trigger_variables(&mut self) -> PgResult<Option<(Slot, Slot)>> {
+        if self.source.result == types::EVENT_TRIGGER {
+            if !self.parameters.is_empty() {
+                let message = "event trigger functions cannot have declared arguments";
+                return Err(PgError::new(code::INVALID_FUNCTION_DEFINITION, message));
+            }
+            // They stand where other triggers have their rows.
+            return Ok(Some((
+                self.add_value("tg_event", types::TEXT)?,
+                self.add_value("tg_tag", types::TEXT)?,
+            )));
+        }
         if self.source.result != types::TRIGGER || self.source.row.is_none() {
             return Ok(None);
         }

@@ -39,6 +39,29 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
     })
 }
 
+/// Runs an event trigger's function.
+pub fn call_event_trigger(
+    caller: Caller<'_>,
+    function: redoubt_functions::Oid,
+    event: &str,
+    tag: &str,
+) -> PgResult<()> {
+    let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
+    let Some(row) = scope.catalog().proc_by_oid(function)? else { return Ok(()) };
+    if scope.catalog().language_by_oid(row.prolang)?.is_none_or(|language| &*language.lanname != PLPGSQL) {
+        return Err(PgError::unsupported("an event trigger function in a language other than plpgsql"));
+    }
+    drop(scope);
+    deeper(caller.tx, &row, || {
+        let shape = CallShape { function, arguments: Vec::new(), result: types::EVENT_TRIGGER };
+        let mut machine = Machine::new(caller, compiled(caller, &row, shape)?, None, true);
+        if let Some(slots) = machine.function.rows {
+            (machine.values[slots.0], machine.values[slots.1]) = (Datum::text(event), Datum::text(tag));
+        }
+        run_body(&mut machine, |_, _| Ok(()))
+    })
+}
+
 impl Machine<'_> {
     /// Gives the variables of a trigger function their values.
     fn set_occasion(&mut self, occasion: &Occasion<'_>) -> PgResult<()> {
@@ -46,11 +69,10 @@ impl Machine<'_> {
             return Err(PgError::internal("a trigger calls a function that is none for triggers"));
         };
         let (trigger, table) = (occasion.trigger, occasion.table);
-        if trigger.is_row() {
-            self.table_row = Some((table.class.reltype, table.desc.clone()));
-            self.values[new] = occasion.new.clone();
-            self.values[old] = occasion.old.clone();
-        }
+        // For a statement the rows are NULL, and so are their fields.
+        self.table_row = Some((table.class.reltype, table.desc.clone()));
+        self.values[new] = occasion.new.clone();
+        self.values[old] = occasion.old.clone();
         let arguments: Vec<Datum> = trigger.arguments().into_iter().map(Datum::text).collect();
         let name = Datum::Text(table.name.clone());
         let values = [

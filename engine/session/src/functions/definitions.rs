@@ -4,7 +4,6 @@ use super::{Family, SetFamily, all_rows, columns, row, session_functions, sessio
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_catalog::ddl::ObjectAddress;
-use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::{PgDepend, PgPartitionedTable, PgRewrite, PgStatisticExt, PgTrigger};
 use redoubt_catalog::{IndexColumn, Relation, index_oids, split_expressions};
@@ -130,14 +129,7 @@ fn rule(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(row) = env.catalog.probe::<PgRewrite>(index_oids::REWRITE_OID, &key)?.pop() else {
         return Ok(Datum::Null);
     };
-    if row.ev_type != '1' {
-        return Err(PgError::unsupported("printing a rewrite rule"));
-    }
-    let relation = relation_must(env, row.ev_class)?;
-    let name = env.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?;
-    let query = printer(env, pretty(args, 1)).view_definition(&relation)?;
-    let rule = quote_identifier(&row.rulename);
-    Ok(Datum::text(format!("CREATE RULE {rule} AS\n    ON SELECT TO {name} DO INSTEAD {query}")))
+    Ok(Datum::text(printer(env, pretty(args, 1)).rule_definition(&row, &*relation_must(env, row.ev_class)?)?))
 }
 
 fn relation_must(env: &Env<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
@@ -320,7 +312,7 @@ fn statistics_list(env: &Env<'_>, row: &PgStatisticExt) -> PgResult<String> {
     let mut parts: Vec<String> =
         row.stxkeys.iter().map(|number| column_names(&table, std::slice::from_ref(number))).collect();
     for text in row.stxexprs.as_deref().map(split_expressions).unwrap_or_default() {
-        parts.push(format!("({})", printer(env, false).stored_expression(&text, Some(&table))?));
+        parts.push(printer(env, true).key_expression(&text, &table)?);
     }
     Ok(parts.join(", "))
 }
@@ -391,17 +383,16 @@ fn describe(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
         return Ok(Datum::Null);
     }
     let address = ObjectAddress { class, object, sub };
+    if env.catalog.identify(address)?.is_none() {
+        return Ok(Datum::Null);
+    }
     Ok(Datum::text(env.catalog.describe_object(address, env.path)?))
 }
 
 /// Whether a publication may contain the relation: ordinary and partitioned tables of users that are logged.
 fn is_publishable(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
-    Ok(Datum::Bool(
-        matches!(relation.kind, 'r' | 'p')
-            && relation.class.relpersistence == 'p'
-            && relation.oid >= FIRST_NORMAL_OID,
-    ))
+    Ok(Datum::Bool(relation.class.is_publishable()))
 }
 
 /// Options as catalogs keep them, `name=value`, one row each.
@@ -419,40 +410,24 @@ fn options(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(all_rows(rows))
 }
 
-/// Events that can be carried out on a relation: bits of UPDATE, INSERT and DELETE.
-const ALL_EVENTS: i32 = (1 << 2) | (1 << 3) | DELETE_EVENT;
-const DELETE_EVENT: i32 = 1 << 4;
-
-/// Which columns of a view can be assigned to, if it can be changed.
-fn assignable(env: &Env<'_>, view: &Arc<Relation>) -> Option<Vec<bool>> {
-    let params = redoubt_analyze::Params::default();
-    let context = redoubt_analyze::AnalyzeContext { catalog: env.catalog, env, path: env.path, params };
-    redoubt_analyze::assignable_columns(view, context)
+/// Whether UPDATE, INSERT and DELETE are possible. The last argument says whether triggers count.
+fn possible_changes(env: &Env<'_>, args: &[Datum], column: Option<i16>) -> PgResult<[bool; 3]> {
+    let Some(relation) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok([false; 3]) };
+    let triggers = matches!(args.last(), Some(Datum::Bool(true)));
+    Ok(redoubt_analyze::possible_changes(
+        &relation,
+        column,
+        triggers,
+        redoubt_statement::scope::analysis(env.scope, env),
+    ))
 }
 
-/// Through a view none of whose columns can be assigned to, rows can still be deleted.
 fn updatable_events(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Int4(match env.catalog.relation_by_oid(args[0].as_oid()?)? {
-        Some(relation) if matches!(relation.kind, 'r' | 'p') => ALL_EVENTS,
-        Some(relation) if relation.kind == 'v' => match assignable(env, &relation) {
-            Some(columns) if columns.contains(&true) => ALL_EVENTS,
-            Some(_) => DELETE_EVENT,
-            None => 0,
-        },
-        _ => 0,
-    }))
+    let bits = possible_changes(env, args, None)?.into_iter().zip(2..);
+    Ok(Datum::Int4(bits.map(|(possible, bit)| i32::from(possible) << bit).sum()))
 }
 
-/// All columns of a table can be changed, and those of a view that are columns of its table.
 fn is_updatable_column(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some(at) = usize::try_from(args[1].as_int2()?).ok().and_then(|number| number.checked_sub(1)) else {
-        return Ok(Datum::Bool(false));
-    };
-    Ok(Datum::Bool(match env.catalog.relation_by_oid(args[0].as_oid()?)? {
-        Some(relation) if matches!(relation.kind, 'r' | 'p') => true,
-        Some(relation) if relation.kind == 'v' => {
-            assignable(env, &relation).is_some_and(|columns| columns.get(at) == Some(&true))
-        }
-        _ => false,
-    }))
+    let attno = args[1].as_int2()?;
+    Ok(Datum::Bool(attno > 0 && matches!(possible_changes(env, args, Some(attno))?, [true, _, true])))
 }

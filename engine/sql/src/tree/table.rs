@@ -88,7 +88,8 @@ pub struct ColumnDef {
     /// `None` in a typed table or a partition (`col WITH OPTIONS ...`).
     pub type_name: Option<TypeName>,
     pub compression: Option<Ident>,
-    pub storage: Option<Ident>,
+    /// OPTIONS of a foreign table's column.
+    pub options: Vec<super::ForeignOption>,
     pub collation: Option<ObjectName>,
     pub constraints: Vec<ColumnConstraint>,
     pub pos: usize,
@@ -247,6 +248,8 @@ pub struct AlterTable {
     pub if_exists: bool,
     pub relation: RelationName,
     pub commands: Vec<AlterTableCommand>,
+    /// ALTER TYPE ... CASCADE: the tables of the type change with it.
+    pub cascade: bool,
 }
 
 /// One action of ALTER TABLE.
@@ -350,6 +353,11 @@ pub enum AlterTableCommand {
     NoInherit(ObjectName),
     OfType(TypeName),
     NotOf,
+    /// OPTIONS of a foreign table, or of its column.
+    ForeignOptions {
+        column: Option<Ident>,
+        options: Vec<super::ForeignOption>,
+    },
     ReplicaIdentity(ReplicaIdentity),
     /// ENABLE or DISABLE TRIGGER.
     Trigger {
@@ -402,4 +410,16 @@ pub enum TriggerState {
     Disabled,
     Always,
     Replica,
+}
+
+impl TriggerState {
+    /// As the catalogs have it.
+    pub fn letter(self) -> char {
+        match self {
+            TriggerState::Enabled => 'O',
+            TriggerState::Disabled => 'D',
+            TriggerState::Always => 'A',
+            TriggerState::Replica => 'R',
+        }
+    }
 }

@@ -224,16 +224,7 @@ pub enum UtilityStatement {
         if_not_exists: bool,
         options: Vec<DefElem>,
     },
-    CreateTablespace {
-        name: Ident,
-        owner: Option<RoleSpec>,
-        location: String,
-        options: Vec<DefElem>,
-    },
-    DropTablespace {
-        name: Ident,
-        if_exists: bool,
-    },
+    Object(Box<super::ObjectStatement>),
     /// A statement of PostgreSQL's that is not built yet; running it is 0A000.
     NotYet {
         /// The statement's name, such as `CREATE TRIGGER`.

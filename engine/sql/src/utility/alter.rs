@@ -47,6 +47,10 @@ impl Cursor<'_> {
             return self.alter_relation(*object);
         }
         if let Some((object, what)) = self.object_words(NAMED)? {
+            if object == ObjectType::Statistics && self.if_exists()? {
+                let name = self.any_name()?;
+                return self.alter_statistics(name, true);
+            }
             let target = ObjectRef::named(self.any_name()?);
             return match self.alter_shared(object, target.clone())? {
                 Some(statement) => Ok(statement),
@@ -57,11 +61,11 @@ impl Cursor<'_> {
                 {
                     self.alter_text_search(object, target.name)
                 }
-                None => self.not_yet(what),
+                None => self.alter_catalog_object(object, target.name, what),
             };
         }
         match self.word() {
-            Some("user") if self.at_nth(1, "mapping") => self.not_yet("ALTER USER MAPPING"),
+            Some("user") if self.at_nth(1, "mapping") => self.user_mapping(ListAction::Set),
             Some("role" | "user" | "group") => self.alter_role(),
             Some("database") => self.alter_database(),
             Some("default") => self.alter_default_privileges(),
@@ -75,7 +79,7 @@ impl Cursor<'_> {
                 self.advance();
                 self.set_or_reset().map(UtilityStatement::AlterSystem)
             }
-            Some("large") => self.not_yet("ALTER LARGE OBJECT"),
+            Some("large") => self.alter_large_object(),
             _ => self.unexpected(),
         }
     }
@@ -108,7 +112,7 @@ impl Cursor<'_> {
 
     fn alter_relation(&mut self, object: ObjectType) -> PgResult<UtilityStatement> {
         if object != ObjectType::Sequence && self.at_seq(&["all", "in"]) {
-            return self.not_yet("ALTER TABLE ALL IN TABLESPACE");
+            return self.move_all(object);
         }
         let if_exists = self.if_exists()?;
         let relation = match object {
@@ -158,7 +162,7 @@ impl Cursor<'_> {
             return self.not_yet("ALTER MATERIALIZED VIEW DEPENDS ON EXTENSION");
         }
         let commands = self.alter_table_commands()?;
-        Ok(UtilityStatement::AlterTable(AlterTable { object, if_exists, relation, commands }))
+        Ok(UtilityStatement::AlterTable(AlterTable { object, if_exists, relation, commands, cascade: false }))
     }
 
     /// What stands behind `ALTER TABLE name RENAME`.
@@ -287,13 +291,23 @@ impl Cursor<'_> {
         if self.at("set") && *self.peek_nth(1) == Token::LParen {
             return self.not_yet("ALTER TYPE SET");
         }
-        let commands = self.comma_list(Self::alter_attribute)?;
+        let mut cascade = true;
+        let commands = self.comma_list(|c| {
+            let mut command = c.alter_attribute()?;
+            let said = c.drop_behavior();
+            if let AlterTableCommand::DropColumn { behavior, .. } = &mut command {
+                *behavior = said;
+            }
+            cascade &= said == DropBehavior::Cascade;
+            Ok(command)
+        })?;
         let relation = RelationName { name, inherit: true, alias: None };
         Ok(UtilityStatement::AlterTable(AlterTable {
             object: ObjectType::Type,
             if_exists: false,
             relation,
             commands,
+            cascade,
         }))
     }
 
@@ -304,13 +318,12 @@ impl Cursor<'_> {
         Ok(match word {
             "add" => {
                 let column = self.type_attribute()?;
-                self.drop_behavior();
                 AlterTableCommand::AddColumn { if_not_exists: false, column }
             }
             "drop" => {
                 let if_exists = self.if_exists()?;
                 let name = self.col_id()?;
-                AlterTableCommand::DropColumn { if_exists, name, behavior: self.drop_behavior() }
+                AlterTableCommand::DropColumn { if_exists, name, behavior: DropBehavior::Restrict }
             }
             _ => {
                 let name = self.col_id()?;
@@ -318,7 +331,6 @@ impl Cursor<'_> {
                 self.expect("type")?;
                 let type_name = self.type_name()?;
                 let collation = if self.eat("collate") { Some(self.any_name()?) } else { None };
-                self.drop_behavior();
                 AlterTableCommand::AlterType { name, type_name, collation, using: None }
             }
         })

@@ -28,6 +28,9 @@ impl Cursor<'_> {
 
     fn alter_table_command(&mut self) -> PgResult<AlterTableCommand> {
         use AlterTableCommand as C;
+        if self.at("options") {
+            return Ok(C::ForeignOptions { column: None, options: self.foreign_options(true)? });
+        }
         let word = self.expect_one(&[
             "add", "alter", "drop", "set", "reset", "validate", "owner", "cluster", "inherit", "no", "of",
             "not", "replica", "enable", "disable", "force",
@@ -143,6 +146,9 @@ impl Cursor<'_> {
             return Ok(C::SetStatistics { name: None, number: Some(number), target });
         }
         let name = self.col_id()?;
+        if self.at("options") {
+            return Ok(C::ForeignOptions { column: Some(name), options: self.foreign_options(true)? });
+        }
         match self.expect_one(&["set", "drop", "reset", "type", "add", "restart"])? {
             "set" => self.alter_column_set(name),
             "drop" => Ok(match self.expect_one(&["default", "not", "identity", "expression"])? {
@@ -237,18 +243,23 @@ impl Cursor<'_> {
         Ok(AlterTableCommand::SetIdentity { name, always, options })
     }
 
+    /// What follows ENABLE or DISABLE.
+    pub(super) fn trigger_state(&mut self, enable: bool) -> TriggerState {
+        match enable {
+            false => TriggerState::Disabled,
+            true if self.eat("always") => TriggerState::Always,
+            true if self.eat("replica") => TriggerState::Replica,
+            true => TriggerState::Enabled,
+        }
+    }
+
     fn enable_or_disable(&mut self, enable: bool) -> PgResult<AlterTableCommand> {
         use AlterTableCommand as C;
         if self.eat("row") {
             self.expect_seq(&["level", "security"])?;
             return Ok(C::RowSecurity { enable });
         }
-        let state = match enable {
-            false => TriggerState::Disabled,
-            true if self.eat("always") => TriggerState::Always,
-            true if self.eat("replica") => TriggerState::Replica,
-            true => TriggerState::Enabled,
-        };
+        let state = self.trigger_state(enable);
         if self.expect_one(&["trigger", "rule"])? == "rule" {
             return Ok(C::Rule { name: self.col_id()?, state });
         }

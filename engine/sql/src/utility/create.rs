@@ -11,21 +11,13 @@ const NOT_YET: &[(&[&str], &str)] = &[
     (&["collation"], "CREATE COLLATION"),
     (&["conversion"], "CREATE CONVERSION"),
     (&["default", "conversion"], "CREATE CONVERSION"),
-    (&["event", "trigger"], "CREATE EVENT TRIGGER"),
-    (&["foreign", "data"], "CREATE FOREIGN DATA WRAPPER"),
-    (&["foreign", "table"], "CREATE FOREIGN TABLE"),
     (&["language"], "CREATE LANGUAGE"),
     (&["operator", "class"], "CREATE OPERATOR CLASS"),
     (&["operator", "family"], "CREATE OPERATOR FAMILY"),
     (&["procedural"], "CREATE LANGUAGE"),
-    (&["publication"], "CREATE PUBLICATION"),
-    (&["rule"], "CREATE RULE"),
-    (&["server"], "CREATE SERVER"),
-    (&["statistics"], "CREATE STATISTICS"),
     (&["subscription"], "CREATE SUBSCRIPTION"),
     (&["transform"], "CREATE TRANSFORM"),
     (&["trusted"], "CREATE LANGUAGE"),
-    (&["user", "mapping"], "CREATE USER MAPPING"),
 ];
 
 impl Cursor<'_> {
@@ -40,6 +32,7 @@ impl Cursor<'_> {
                 Some("function" | "procedure") => self.create_function(true),
                 Some("aggregate") => self.create_aggregate(true),
                 Some("trigger" | "constraint") => self.create_trigger(true),
+                Some("rule") => self.create_rule(true),
                 _ => {
                     let persistence = self.persistence();
                     self.create_view(true, persistence)
@@ -50,6 +43,13 @@ impl Cursor<'_> {
             Some("function" | "procedure") => self.create_function(false),
             Some("trigger" | "constraint") => self.create_trigger(false),
             Some("policy") => self.create_policy(),
+            Some("rule") => self.create_rule(false),
+            Some("event") => self.create_event_trigger(),
+            Some("publication") => self.create_publication(),
+            Some("statistics") => self.create_statistics(),
+            Some("foreign") => self.create_foreign(),
+            Some("server") => self.create_server(),
+            Some("user") if self.at_nth(1, "mapping") => self.user_mapping(ListAction::Add),
             Some("unique" | "index") => self.create_index(),
             Some("schema") => self.create_schema(),
             Some("database") => self.create_database(),
@@ -269,6 +269,6 @@ impl Cursor<'_> {
         self.expect("location")?;
         let location = self.string()?;
         let options = self.with_reloptions()?;
-        Ok(UtilityStatement::CreateTablespace { name, owner, location, options })
+        Ok(ObjectStatement::CreateTablespace { name, owner, location, options }.into())
     }
 }

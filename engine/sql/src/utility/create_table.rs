@@ -172,8 +172,9 @@ impl Cursor<'_> {
         let pos = name.pos;
         let type_name = Some(self.type_name()?);
         let compression = if self.eat("compression") { Some(self.compression_method()?) } else { None };
+        let options = self.foreign_options(false)?;
         let (collation, constraints) = self.column_qualifiers()?;
-        Ok(ColumnDef { name, type_name, compression, storage: None, collation, constraints, pos })
+        Ok(ColumnDef { name, type_name, compression, options, collation, constraints, pos })
     }
 
     /// A compression method, or DEFAULT.
@@ -198,7 +199,7 @@ impl Cursor<'_> {
                 name,
                 type_name: None,
                 compression: None,
-                storage: None,
+                options: Vec::new(),
                 collation,
                 constraints,
                 pos,

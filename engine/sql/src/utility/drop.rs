@@ -51,14 +51,14 @@ impl Cursor<'_> {
             Some("tablespace") => {
                 self.advance();
                 let if_exists = self.if_exists()?;
-                Ok(UtilityStatement::DropTablespace { name: self.col_id()?, if_exists })
+                Ok(ObjectStatement::DropTablespace { name: self.col_id()?, if_exists }.into())
             }
             Some("owned") => {
                 self.expect_seq(&["owned", "by"])?;
                 let roles = self.role_list()?;
                 Ok(UtilityStatement::DropOwned { roles, behavior: self.drop_behavior() })
             }
-            Some("user") if self.at_nth(1, "mapping") => self.not_yet("DROP USER MAPPING"),
+            Some("user") if self.at_nth(1, "mapping") => self.user_mapping(ListAction::Drop),
             Some("role" | "user" | "group") => {
                 self.advance();
                 let if_exists = self.if_exists()?;

@@ -42,7 +42,7 @@ impl Cursor<'_> {
         }
     }
 
-    fn policy_condition(&mut self, words: &[&str]) -> PgResult<Option<Expr>> {
+    pub(super) fn policy_condition(&mut self, words: &[&str]) -> PgResult<Option<Expr>> {
         if !self.eat_seq(words) {
             return Ok(None);
         }

@@ -294,7 +294,7 @@ impl Cursor<'_> {
             name,
             type_name,
             compression: None,
-            storage: None,
+            options: Vec::new(),
             collation,
             constraints: Vec::new(),
             pos,

@@ -32,7 +32,7 @@ const RULES: &[(&str, Rule)] = &[
     ("explain", |c| c.explain()),
     ("fetch", |c| c.fetch()),
     ("grant", |c| c.grant()),
-    ("import", |c| c.not_yet("IMPORT FOREIGN SCHEMA")),
+    ("import", |c| c.import_foreign_schema()),
     ("listen", |c| c.listen()),
     ("load", |c| c.load()),
     ("lock", |c| c.lock()),

@@ -108,7 +108,7 @@ parameters! {
     DebugPrintRewritten "debug_print_rewritten" Kind::Bool, "off", User, [Inert], "Reporting and Logging / What to Log", NO_LOG;
     DefaultStatisticsTarget "default_statistics_target" Kind::Int(1, 10000, Unit::None), "100", User, [], "Query Tuning / Other Planner Options", "Most common values and histogram bins that ANALYZE keeps of a column.";
     DefaultTableAccessMethod "default_table_access_method" Kind::Only(&Kind::Text, &["heap"]), "heap", User, [], "Client Connection Defaults / Statement Behavior", "Table access method of new tables.";
-    DefaultTablespace "default_tablespace" Kind::Only(&Kind::Text, &["", "pg_default"]), "", User, [], "Client Connection Defaults / Statement Behavior", "Tablespace of new tables; the volume is the one there is.";
+    DefaultTablespace "default_tablespace" Kind::Text, "", User, [], "Client Connection Defaults / Statement Behavior", "Tablespace of new tables and indexes.";
     DefaultTextSearchConfig "default_text_search_config" Kind::Text, "pg_catalog.english", User, [], "Client Connection Defaults / Locale and Formatting", "Text search configuration of functions that are given none.";
     DefaultToastCompression "default_toast_compression" Kind::Enum(&["pglz", "lz4"]), "pglz", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
     DefaultTransactionDeferrable "default_transaction_deferrable" Kind::Bool, "off", User, [], "Client Connection Defaults / Statement Behavior", "Whether new transactions are deferrable.";
@@ -195,7 +195,7 @@ parameters! {
     LcNumeric "lc_numeric" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Form of numbers.";
     LcTime "lc_time" Kind::Only(&Kind::Text, &["C", "POSIX", "C.UTF-8"]), "C", User, [], "Client Connection Defaults / Locale and Formatting", "Names of days and months.";
     ListenAddresses "listen_addresses" Kind::Text, "127.0.0.1", Postmaster, [List], "Connections and Authentication / Connection Settings", "Addresses to listen on.";
-    LoCompatPrivileges "lo_compat_privileges" Kind::Bool, "off", Superuser, [Inert], "Version and Platform Compatibility / Previous PostgreSQL Versions", NO_FEATURE;
+    LoCompatPrivileges "lo_compat_privileges" Kind::Bool, "off", Superuser, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Lets everybody read, write and unlink any large object.";
     LocalPreloadLibraries "local_preload_libraries" Kind::Only(&Kind::Text, &[""]), "", User, [], "Client Connection Defaults / Shared Library Preloading", "Libraries to load; none can be.";
     LockTimeout "lock_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "0", User, [], "Client Connection Defaults / Statement Behavior", "Longest wait for a lock; 0 is no limit.";
     LogAutovacuumMinDuration "log_autovacuum_min_duration" Kind::Int(-1, MAX_INT, Unit::Ms), "600000", Sighup, [Inert], "Reporting and Logging / What to Log", NO_LOG;

@@ -17,7 +17,7 @@ use redoubt_access::{Tid, TupleRef, form_tuple};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::facts::TriggerEvent;
-use redoubt_plan::modify::{ModifyTable, Routing};
+use redoubt_plan::modify::ModifyTable;
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -72,8 +72,8 @@ impl Feed {
         let node = modify_table(&x, plan.root);
         let mut child = PlanState::new(&plan, node.child);
         x.before_statement(node)?;
-        if let Some(routing) = &node.routing {
-            return run_routed(&mut x, &plan, node, routing, &mut child, source);
+        if node.routing.is_some() || node.rules.relation.kind == 'v' {
+            return run_singly(&mut x, &plan, node, &mut child, source);
         }
         let mut target = Target::open(&x, node)?;
         let mut batch = Batch::default();
@@ -242,11 +242,12 @@ fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &Target, tuple: &[u8]) -> 
 }
 
 /// Rows of a partitioned table go to their partitions one by one.
-fn run_routed<'a>(
+/// So do the rows for a view's triggers.
+fn run_singly<'a>(
     x: &mut Exec<'a>,
     plan: &Plan,
     node: &'a ModifyTable,
-    routing: &'a Routing,
+
     child: &mut PlanState,
     source: &mut dyn RowSource,
 ) -> PgResult<u64> {
@@ -271,7 +272,11 @@ fn run_routed<'a>(
         {
             continue;
         }
-        if place_row(x, node, routing, &mut leaves)? && node.sets_tag {
+        let counts = match &node.routing {
+            Some(routing) => place_row(x, node, routing, &mut leaves)?,
+            None => super::view::instead_of_row(x, node)?,
+        };
+        if counts && node.sets_tag {
             x.processed += 1;
         }
     }

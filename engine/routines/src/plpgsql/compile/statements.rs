@@ -367,7 +367,7 @@ impl Compiler<'_> {
     }
 
     fn returns_void(&self) -> bool {
-        self.source.row.is_none() || self.source.result == types::VOID
+        self.source.row.is_none() || matches!(self.source.result, types::VOID | types::EVENT_TRIGGER)
     }
 
     fn returned_next(&self, value: Option<&Fragment>, statement: &ast::Statement) -> PgResult<Kind> {

@@ -1,0 +1,45 @@
+-- Large objects. \lo_unlink and \lo_export use the protocol's function call.
+\pset format unaligned
+select lo_from_bytea(7, 'hello'), lo_create(8);
+select lo_put(7, 2046, 'across'), lo_put(7, 9000, 'far'), lo_put(7, 1, 'E');
+select length(lo_get(7)), lo_get(7, 0, 7), lo_get(7, 2044, 10), lo_get(7, 8999, 100), lo_get(7, 99999, 1);
+begin;
+select lo_open(7, 393216), lo_open(7, 262144);
+select lo_lseek(0, -3, 2), loread(0, 10), lo_tell(0), lo_truncate(0, 2048), lo_lseek64(0, 0, 2);
+savepoint s;
+select lowrite(1, 'x');
+rollback to s;
+select lo_open(8, 131072), lowrite(2, 'undone');
+rollback to s;
+select lo_tell(2);
+rollback;
+select length(lo_get(7)), lo_get(8);
+select lo_tell(0);
+-- A statement does not meet its own rows because of the objects that it writes.
+create table files as select 0::oid as content;
+update files set content = lo_from_bytea(9, 'x');
+insert into files select lo_from_bytea(10, lo_get(content) || 'y') from files;
+select content, lo_get(content) from files order by 1;
+create role visitor;
+grant select on large object 9 to visitor;
+alter large object 8 owner to visitor;
+comment on large object 9 is 'nine';
+\dl+
+set role visitor;
+select lo_get(9);
+select lo_put(9, 0, 'z');
+select lo_get(7);
+select lo_export(9, '/dev/null');
+\lo_unlink 9
+\lo_export 9 /dev/null
+reset role;
+begin read only;
+select lo_get(10);
+commit;
+\lo_import large_objects.sql
+select encode(lo_get(:LASTOID, 0, 16), 'escape');
+\lo_unlink :LASTOID
+\lo_unlink 7
+drop owned by visitor;
+drop role visitor;
+select oid, (select count(*) from pg_largeobject) from pg_largeobject_metadata order by 1;

@@ -1,0 +1,237 @@
+//! Rules, and INSERT, UPDATE and DELETE as they were written, which is how rules have them.
+
+use super::names::Scope;
+use super::{DeparseContext, INDENT, Printer};
+use crate::conflict::ConflictTarget;
+use crate::query::*;
+use crate::rewrite::event_word;
+use crate::rule::{NO_CONDITION, Rule, RuleAction};
+use crate::update::shared_subquery;
+use redoubt_catalog::Relation;
+use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::rows::PgRewrite;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::quote_literal;
+use std::sync::Arc;
+
+impl DeparseContext<'_> {
+    /// CREATE RULE, as `pg_get_ruledef` shows it.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn rule_definition(&self, row: &PgRewrite, relation: &Relation) -> PgResult<String> {
+        let table = match self.pretty {
+            true => self.catalog.relation_name(relation, self.path)?,
+            false => self.catalog.quote_in_schema(Some(relation.namespace), &relation.name)?,
+        };
+        let (name, event) = (quote_identifier(&row.rulename), event_word(row.ev_type));
+        let head = format!("CREATE RULE {name} AS\n    ON {event} TO {table}");
+        if event == "SELECT" {
+            return Ok(format!("{head} DO INSTEAD {}", self.view_definition(relation)?));
+        }
+        let (condition, actions) =
+            self.rule_parts(&Rule::read(row, relation, self.reading(&[]))?, relation)?;
+        let condition = condition.map_or_else(String::new, |text| format!("\n   WHERE {text}"));
+        let actions = match actions.as_slice() {
+            [] => "NOTHING".to_string(),
+            [only] => only.clone(),
+            several => format!("({};\n)", several.join(";\n")),
+        };
+        let instead = if row.is_instead { " INSTEAD" } else { "" };
+        let gap = if actions.starts_with('\n') { "" } else { " " };
+        Ok(format!("{head}{condition} DO{instead}{gap}{actions};"))
+    }
+
+    /// `ev_qual` and `ev_action`.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn rule_texts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Arc<str>, Arc<str>)> {
+        let (condition, actions) = self.rule_parts(rule, relation)?;
+        Ok((condition.as_deref().unwrap_or(NO_CONDITION).into(), actions.join(";\n").into()))
+    }
+
+    fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {
+        let mut rows = Scope::of_table(&super::definition::shape_of(relation));
+        rows.entries = ["old", "new"].map(|name| (Some(name.to_string()), rows.entries[0].1.clone())).into();
+        let mut printer = Printer { scopes: vec![rows], prefix: true, ..Printer::new(self.again()) };
+        let mut actions = Vec::new();
+        for action in &rule.actions {
+            actions.push(match action {
+                RuleAction::Query(query) => printer.aside(|p| p.query(query, None, true))?,
+                RuleAction::Notify { channel, payload } => {
+                    let payload = payload
+                        .as_ref()
+                        .map_or_else(String::new, |text| format!(", {}", quote_literal(text)));
+                    format!("\n NOTIFY {}{payload}", quote_identifier(channel))
+                }
+            });
+        }
+        printer.indent = INDENT;
+        let condition = rule.condition.as_ref().map(|expr| printer.aside(|p| p.expr(expr, false)));
+        Ok((condition.transpose()?, actions))
+    }
+}
+
+impl Printer<'_> {
+    pub(super) fn change(&mut self, query: &Query, rt: usize) -> PgResult<()> {
+        self.with_clause(query)?;
+        self.indent += INDENT;
+        let (entry, inserts) = (&query.rtable[rt], query.command == CommandType::Insert);
+        self.text(match query.command {
+            CommandType::Insert => " INSERT INTO ",
+            CommandType::Update => " UPDATE ",
+            CommandType::Delete => " DELETE FROM ",
+            _ => return Err(PgError::unsupported("printing MERGE")),
+        });
+        if entry.only && !inserts {
+            self.text("ONLY ");
+        }
+        let (printed, own) = self.relation_name(entry.perms_relid)?;
+        self.text(&printed);
+        if let Some(alias) =
+            self.scopes.last().and_then(|scope| scope.entries[rt].0.clone()).filter(|alias| **alias != *own)
+        {
+            self.text(if inserts { " AS " } else { " " });
+            self.ident(&alias);
+        }
+        match query.command {
+            CommandType::Insert => self.insert(query, rt)?,
+            CommandType::Update => {
+                self.assignments(&query.target_list, entry)?;
+                self.print_from(query, " FROM ")?;
+            }
+            _ => self.print_from(query, " USING ")?,
+        }
+        self.where_clause(query.jointree.quals.as_ref())?;
+        if query.returning.is_empty() {
+            return Ok(());
+        }
+        self.keyword(" RETURNING", -INDENT, INDENT, 1);
+        self.target_list(&query.returning, None, true)
+    }
+
+    fn insert(&mut self, query: &Query, rt: usize) -> PgResult<()> {
+        let (table, targets) = (&query.rtable[rt], &query.target_list);
+        self.text(" ");
+        if !targets.is_empty() {
+            self.text("(");
+            self.list(targets, |p, target| p.assigned_column(target, table))?;
+            self.text(") ");
+        }
+        self.text(match query.overriding_system {
+            None => "",
+            Some(true) => "OVERRIDING SYSTEM VALUE ",
+            Some(false) => "OVERRIDING USER VALUE ",
+        });
+        match query.rtable.get(rt + 1).map(|source| &source.kind) {
+            Some(RteKind::Subquery(select)) => self.query(select, None, false)?,
+            Some(RteKind::Values(rows)) => self.values(rows)?,
+            _ if targets.is_empty() => self.text("DEFAULT VALUES"),
+            _ => {
+                self.keyword("VALUES (", -INDENT, INDENT, 2);
+                self.list(targets, |p, target| p.top_level(assigned_value(&target.expr), false))?;
+                self.text(")");
+            }
+        }
+        let Some(conflict) = &query.on_conflict else { return Ok(()) };
+        self.text(" ON CONFLICT");
+        self.prefix = false;
+        conflict.target.iter().try_for_each(|target| self.conflict_target(target))?;
+        self.prefix = true;
+        if !conflict.do_update {
+            self.text(" DO NOTHING");
+            return Ok(());
+        }
+        self.text(" DO UPDATE");
+        self.assignments(&conflict.set, table)?;
+        self.where_clause(conflict.where_clause.as_ref())
+    }
+
+    fn conflict_target(&mut self, target: &ConflictTarget) -> PgResult<()> {
+        if let Some(constraint) = self.context.catalog.constraint_by_oid(target.constraint)? {
+            self.text(" ON CONSTRAINT ");
+            self.ident(&constraint.conname);
+            return Ok(());
+        }
+        self.text("(");
+        self.list(&target.elements, |p, element| {
+            let printed = p.aside(|p| p.expr(&element.expr, false))?;
+            let is_bare =
+                matches!(element.expr, Expr::Var(_)) || super::definition::looks_like_a_call(&element.expr);
+            p.text(&if is_bare { printed } else { format!("({printed})") });
+            if let Some(collation) = element.collation {
+                p.text(&format!(" COLLATE {}", p.collation_name(collation)?));
+            }
+            if let Some(class) = p.context.catalog.opclass_by_oid(element.opclass.unwrap_or(0))? {
+                let schema = Some(class.opcnamespace).filter(|schema| !p.context.path.contains(schema));
+                p.text(&format!(" {}", p.context.catalog.quote_in_schema(schema, &class.opcname)?));
+            }
+            Ok(())
+        })?;
+        self.text(")");
+        self.where_clause(target.condition.as_ref())
+    }
+
+    fn where_clause(&mut self, condition: Option<&Expr>) -> PgResult<()> {
+        let Some(condition) = condition else { return Ok(()) };
+        self.keyword(" WHERE ", -INDENT, INDENT, 1);
+        self.expr(condition, false)
+    }
+
+    fn assignments(&mut self, mut targets: &[TargetEntry], table: &RangeTblEntry) -> PgResult<()> {
+        let mut separator = " SET ";
+        while let Some(first) = targets.first() {
+            self.text(std::mem::replace(&mut separator, ", "));
+            let value = assigned_value(&first.expr);
+            let Some((select, count)) = shared_subquery(value) else {
+                self.assigned_column(first, table)?;
+                self.text(" = ");
+                self.expr(value, false)?;
+                targets = &targets[1..];
+                continue;
+            };
+            let (together, rest) = targets.split_at(count.min(targets.len()));
+            self.text("(");
+            self.list(together, |p, target| p.assigned_column(target, table))?;
+            self.text(") = (");
+            // The level that makes one value of its columns is not shown.
+            self.scopes.push(self.scope_of(&crate::setop::placeholder()));
+            self.query(select, None, false)?;
+            self.scopes.pop();
+            self.text(")");
+            targets = rest;
+        }
+        Ok(())
+    }
+
+    /// A column, with the fields and subscripts of the part that is assigned to.
+    fn assigned_column(&mut self, target: &TargetEntry, table: &RangeTblEntry) -> PgResult<()> {
+        self.ident(&table.column_names[target.target_attno as usize - 1]);
+        let mut value = &target.expr;
+        while let Some(store) = store_in(value) {
+            match &store.part {
+                StorePart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
+                StorePart::Field(attno) => {
+                    let desc = self.context.catalog.composite_desc(store.ty.type_oid)?;
+                    self.text(".");
+                    self.ident(&desc.attrs[*attno as usize - 1].name);
+                }
+            }
+            value = &store.new;
+        }
+        Ok(())
+    }
+}
+
+fn store_in(expr: &Expr) -> Option<&Store> {
+    match expr {
+        Expr::Store(store) => Some(store),
+        Expr::Relabel { arg, .. } => store_in(arg),
+        _ => None,
+    }
+}
+
+fn assigned_value(expr: &Expr) -> &Expr {
+    store_in(expr).map_or(expr, |store| assigned_value(&store.new))
+}

@@ -1,0 +1,362 @@
+//! The rewriter: INSERT, UPDATE and DELETE as they were written become the queries that are run.
+//!
+//! Each round is about one target relation: its defaults are filled in, its rules fire, and a view gives way to what is
+//! under it. Every query that comes of a round has a round of its own.
+
+pub(crate) mod action;
+
+use crate::analyzer::Analyzer;
+use crate::query::{CommandType, Expr, Query, RteKind};
+use crate::store::merge;
+use crate::updatable_view::{cannot, has_instead_trigger};
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, types};
+use std::sync::Arc;
+
+/// How many rules and views may lie between a statement and a table.
+const MAX_DEPTH: usize = 100;
+/// How many actions one statement may set off. Rules with several actions multiply.
+const MAX_ACTIONS: usize = 10_000;
+
+/// What rules have made of a statement. It hangs on the query or plan whose rows the client gets.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Rewritten<T> {
+    /// What the statement was.
+    pub command: CommandType,
+    /// The other queries, in the order in which they run.
+    pub others: Vec<T>,
+    /// How many of them run before this one; `None` if this one is a mere placeholder.
+    pub place: Option<usize>,
+    /// Whose count of rows is the statement's, by its place among all that run.
+    pub counted: Option<usize>,
+    /// The kind of rule that stands in the way where exactly one query is needed.
+    pub kind: &'static str,
+}
+
+/// Where a query comes from.
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    Statement,
+    Instead,
+    ConditionalInstead,
+    Also,
+}
+
+type Products = Vec<(Query, Origin)>;
+
+/// What the rules of one relation make of one query.
+#[derive(Default)]
+struct Fired {
+    actions: Products,
+    /// An unconditional INSTEAD rule has taken the query's place.
+    replaced: bool,
+    /// Conditions of INSTEAD rules: the query is left with the rows that satisfy none.
+    diverted: Vec<Expr>,
+}
+
+/// The rounds of one statement.
+#[derive(Default)]
+struct Rounds {
+    under_way: Vec<(Oid, CommandType)>,
+    actions: usize,
+}
+
+impl Analyzer<'_> {
+    /// Rewrites a whole statement.
+    pub(crate) fn rewrite(&mut self, mut query: Query) -> PgResult<Query> {
+        let mut rounds = Rounds::default();
+        self.rewrite_ctes(&mut query, &mut rounds)?;
+        let command = query.command;
+        if command == CommandType::Select {
+            return Ok(query);
+        }
+        let has_ctes = !query.ctes.is_empty();
+        let mut products = self.round(query, Origin::Statement, false, &mut rounds)?;
+        if has_ctes && products.iter().filter(|(query, _)| !query.ctes.is_empty()).count() > 1 {
+            return Err(refusal(
+                "WITH cannot be used in a query that is rewritten by rules into multiple queries",
+            ));
+        }
+        let counted = products.iter().position(|(_, origin)| *origin == Origin::Statement).or_else(|| {
+            products.iter().rposition(|(query, origin)| query.command == command && *origin != Origin::Also)
+        });
+        if products.len() == 1 && counted.is_some() {
+            return Ok(products.remove(0).0);
+        }
+        let kind = kind_of(&products);
+        let place = products.iter().position(|(query, _)| !query.returning.is_empty()).or(counted);
+        let mut main = place.map_or_else(no_rows, |place| products.remove(place).0);
+        let others = products.into_iter().map(|(query, _)| query).collect();
+        main.rewritten = Some(Box::new(Rewritten { command, others, place, counted, kind }));
+        Ok(main)
+    }
+
+    fn rewrite_ctes(&mut self, query: &mut Query, rounds: &mut Rounds) -> PgResult<()> {
+        for cte in query.ctes.iter_mut().filter(|cte| cte.query.command != CommandType::Select) {
+            let written = std::mem::replace(&mut *cte.query, no_rows());
+            let mut products = self.round(written, Origin::Statement, false, rounds)?;
+            if products.len() != 1 || products[0].0.rtable.is_empty() {
+                let kind = if products.len() == 1 { "DO INSTEAD NOTIFY" } else { kind_of(&products) };
+                return Err(refusal(format!(
+                    "{kind} rules are not supported for data-modifying statements in WITH"
+                )));
+            }
+            *cte.query = products.remove(0).0;
+        }
+        Ok(())
+    }
+
+    /// `cascades` says that a view above the target has WITH CASCADED CHECK OPTION.
+    fn round(
+        &mut self,
+        mut query: Query,
+        origin: Origin,
+        cascades: bool,
+        rounds: &mut Rounds,
+    ) -> PgResult<Products> {
+        if query.command == CommandType::Select {
+            return Ok(vec![(query, origin)]);
+        }
+        let (relation, command) = (self.target_of(&query)?, query.command);
+        if command == CommandType::Merge {
+            check_merge(&relation)?;
+            return Ok(vec![(query, origin)]);
+        }
+        self.complete(&mut query, &relation)?;
+        if relation.rules.is_empty() {
+            return Ok(vec![(self.last_round(query, &relation)?, origin)]);
+        }
+        rounds.enter(&relation, command)?;
+        let fired = self.fire_rules(&query, &relation, rounds)?;
+        let passes_down = relation.kind == 'v' && !fired.replaced && !has_instead_trigger(&relation, command);
+        check_fired(&query, &relation, &fired, passes_down)?;
+        let mut products = Vec::new();
+        for (action, origin) in fired.actions {
+            products.extend(self.round(action, origin, false, rounds)?);
+        }
+        let own = if fired.replaced {
+            Vec::new()
+        } else if passes_down {
+            let cascades = self.pass_through_view(&mut query, &relation, cascades)?;
+            self.round(query, origin, cascades, rounds)?
+        } else {
+            for condition in fired.diverted {
+                restrict(
+                    &mut query,
+                    Expr::BooleanTest { arg: Box::new(condition), value: Some(true), negated: true },
+                );
+            }
+            vec![(self.last_round(query, &relation)?, origin)]
+        };
+        // Actions are to see the rows that are inserted, and those that are about to be changed.
+        let place = if command == CommandType::Insert { 0 } else { products.len() };
+        products.splice(place..place, own);
+        rounds.under_way.pop();
+        Ok(products)
+    }
+
+    pub(crate) fn target_of(&self, query: &Query) -> PgResult<Arc<Relation>> {
+        let relid = query.result_relation.map_or(0, |rt| query.rtable[rt].perms_relid);
+        let found = self.catalog.relation_by_oid(relid)?;
+        found.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {relid}")))
+    }
+
+    /// Leaves one assignment for each column, with the relation's defaults.
+    pub(crate) fn complete(&mut self, query: &mut Query, relation: &Relation) -> PgResult<()> {
+        let written = std::mem::take(&mut query.target_list);
+        if query.command != CommandType::Insert {
+            query.target_list = self.finish_assignments(written, relation)?;
+            return Ok(());
+        }
+        let has_defaults =
+            |rows: &[Vec<Expr>]| rows.iter().flatten().any(|value| matches!(value, Expr::SetToDefault(_)));
+        let values_rt = query
+            .rtable
+            .iter()
+            .position(|entry| matches!(&entry.kind, RteKind::Values(rows) if has_defaults(rows)));
+        let (written, overriding) = (merge(written, relation)?, query.overriding_system);
+        query.target_list = self.with_ranges(query, |analyzer| match relation.kind {
+            'v' => analyzer.view_defaults(relation, written, values_rt),
+            _ => analyzer.complete_row(written, relation, overriding, values_rt),
+        })?;
+        if let Some(conflict) = &mut query.on_conflict {
+            conflict.set = self.finish_assignments(std::mem::take(&mut conflict.set), relation)?;
+        }
+        Ok(())
+    }
+
+    /// Opens a finished query's level again, for what works on the range table.
+    pub(crate) fn with_ranges<T>(
+        &mut self,
+        query: &mut Query,
+        f: impl FnOnce(&mut Self) -> PgResult<T>,
+    ) -> PgResult<T> {
+        self.in_level(|analyzer| {
+            analyzer.level().rtable = std::mem::take(&mut query.rtable);
+            let result = f(analyzer);
+            query.rtable = std::mem::take(&mut analyzer.level().rtable);
+            result
+        })
+    }
+
+    /// The last step, once it is certain that this relation is the one to be changed.
+    fn last_round(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
+        if relation.kind == 'f' {
+            return Err(self.catalog.foreign_refusal(
+                relation,
+                match query.command {
+                    CommandType::Insert => "insert into",
+                    CommandType::Update => "update",
+                    _ => "delete from",
+                },
+            ));
+        }
+        if let Some(conflict) = &mut query.on_conflict {
+            self.choose_arbiters(conflict, relation)?;
+        }
+        if relation.kind == 'v' && query.command != CommandType::Insert {
+            self.leave_to_triggers(&mut query, relation)?;
+        }
+        Ok(query)
+    }
+
+    fn fire_rules(&mut self, query: &Query, relation: &Relation, rounds: &mut Rounds) -> PgResult<Fired> {
+        const REPLICA: f64 = 1.0;
+        let mut fired = Fired::default();
+        for row in relation.rules.iter().filter(|row| row.ev_type == event_letter(query.command)) {
+            let is_replica = self.env.real_parameter("session_replication_role")? == REPLICA;
+            if row.ev_enabled != 'A' && row.ev_enabled != if is_replica { 'R' } else { 'O' } {
+                continue;
+            }
+            let rule = self.rule_to_fire(relation, row)?;
+            let origin = match (&rule.condition, row.is_instead) {
+                (_, false) => Origin::Also,
+                (None, true) => Origin::Instead,
+                (Some(condition), true) => {
+                    fired.diverted.push(self.rows_of(query, relation)?.put_in_condition(condition));
+                    Origin::ConditionalInstead
+                }
+            };
+            fired.replaced |= origin == Origin::Instead;
+            for action in rule.actions {
+                rounds.actions += 1;
+                if rounds.actions > MAX_ACTIONS {
+                    let message = format!("statement sets off more than {MAX_ACTIONS} rule actions");
+                    return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
+                }
+                let product = match action {
+                    crate::rule::RuleAction::Notify { channel, payload } => {
+                        self.notification(&channel, payload)?
+                    }
+                    crate::rule::RuleAction::Query(mut action) => {
+                        self.rewrite_ctes(&mut action, rounds)?;
+                        self.join_action(*action, rule.condition.as_ref(), query, relation)?
+                    }
+                };
+                fired.actions.push((product, origin));
+            }
+        }
+        Ok(fired)
+    }
+}
+
+impl Rounds {
+    fn enter(&mut self, relation: &Relation, command: CommandType) -> PgResult<()> {
+        if self.under_way.contains(&(relation.oid, command)) {
+            let message = format!("infinite recursion detected in rules for relation \"{}\"", relation.name);
+            return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+        }
+        // Views alone are bounded by what reading them costs.
+        if self.under_way.len().min(self.actions) >= MAX_DEPTH {
+            let message = format!("rules are nested more than {MAX_DEPTH} levels deep");
+            return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
+        }
+        self.under_way.push((relation.oid, command));
+        Ok(())
+    }
+}
+
+/// `pg_rewrite.ev_type`.
+pub(crate) fn event_letter(command: CommandType) -> char {
+    match command {
+        CommandType::Select => '1',
+        CommandType::Update => '2',
+        CommandType::Insert => '3',
+        CommandType::Delete => '4',
+        CommandType::Merge => '5',
+    }
+}
+
+/// The key word for a `pg_rewrite.ev_type`.
+pub(crate) fn event_word(letter: char) -> &'static str {
+    match letter {
+        '1' => "SELECT",
+        '2' => "UPDATE",
+        '3' => "INSERT",
+        _ => "DELETE",
+    }
+}
+
+/// Adds a condition to WHERE.
+pub(crate) fn restrict(query: &mut Query, condition: Expr) {
+    query.jointree.quals = Some(match query.jointree.quals.take() {
+        None => condition,
+        Some(own) => Expr::And(vec![own, condition]),
+    });
+}
+
+pub(crate) fn refusal(message: impl Into<String>) -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+}
+
+fn no_rows() -> Query {
+    let mut query = crate::setop::placeholder();
+    restrict(&mut query, crate::coerce::constant(Datum::Bool(false), types::BOOL));
+    query
+}
+
+fn kind_of(products: &Products) -> &'static str {
+    let kind = products.iter().find_map(|(_, origin)| match origin {
+        Origin::ConditionalInstead => Some("conditional DO INSTEAD"),
+        Origin::Also => Some("DO ALSO"),
+        _ => None,
+    });
+    kind.unwrap_or(if products.is_empty() { "DO INSTEAD NOTHING" } else { "multi-statement DO INSTEAD" })
+}
+
+fn check_merge(relation: &Relation) -> PgResult<()> {
+    if relation.rules.iter().all(|rule| rule.ev_enabled == 'D') {
+        return Ok(());
+    }
+    Err(refusal(format!("cannot execute MERGE on relation \"{}\"", relation.name))
+        .detail("MERGE is not supported for relations with rules."))
+}
+
+/// What a statement cannot have together with the rules that it has met.
+fn check_fired(query: &Query, relation: &Relation, fired: &Fired, passes_down: bool) -> PgResult<()> {
+    if passes_down {
+        let detail = "Views with conditional DO INSTEAD rules are not automatically updatable.";
+        return if fired.diverted.is_empty() {
+            Ok(())
+        } else {
+            Err(cannot(relation, query.command).detail(detail))
+        };
+    }
+    let lists = fired.actions.iter().filter(|(action, _)| !action.returning.is_empty()).count();
+    if lists > 1 {
+        return Err(refusal("cannot have RETURNING lists in multiple rules"));
+    }
+    if lists == 0 && !query.returning.is_empty() && (fired.replaced || !fired.diverted.is_empty()) {
+        let event = event_word(event_letter(query.command));
+        return Err(refusal(format!("cannot perform {event} RETURNING on relation \"{}\"", relation.name))
+            .hint(format!("You need an unconditional ON {event} DO INSTEAD rule with a RETURNING clause.")));
+    }
+    let has_update_rule = relation.rules.iter().any(|rule| rule.ev_type == event_letter(CommandType::Update));
+    if query.on_conflict.is_some() && (has_update_rule || !fired.actions.is_empty()) {
+        return Err(refusal(
+            "INSERT with ON CONFLICT clause cannot be used with table that has INSERT or UPDATE rules",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,289 @@
+//! Joining a rule's action to the statement that sets it off: the action gets the statement's tables and conditions,
+//! and OLD and NEW become expressions over them.
+
+use super::{refusal, restrict};
+use crate::analyzer::Analyzer;
+use crate::assign::column_type;
+use crate::coerce::constant;
+use crate::query::{ColumnType, CommandType, Expr, FromItem, Position, Query, RteKind, TargetEntry};
+use crate::rule::{NEW, mentioned_rows};
+use crate::scope::var;
+use crate::updatable_view::{put, row_type};
+use crate::visit;
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid, types};
+
+/// What OLD and NEW stand for in one statement.
+pub(super) struct Rows {
+    /// The statement's target, which OLD is a row of.
+    target: usize,
+    new: Vec<Expr>,
+    row_type: ColumnType,
+}
+
+impl Rows {
+    /// A rule's condition as one of the statement.
+    pub(super) fn put_in_condition(&self, condition: &Expr) -> Expr {
+        let mut condition = condition.clone();
+        visit::rewrite(&mut condition, 0, &mut |node, depth| self.replace(node, depth, 0));
+        condition
+    }
+
+    /// OLD and NEW are `above` levels above the query that the walk began in, which has the statement's tables.
+    fn replace(&self, node: &mut Expr, depth: usize, above: usize) -> bool {
+        let Expr::Var(var) = node else { return true };
+        if var.levels_up != depth + above {
+            return true;
+        }
+        (var.levels_up, var.position) = (depth, Position::default());
+        if var.rt == NEW && var.attno >= 0 {
+            return put(node, depth, NEW, &self.new, self.row_type);
+        }
+        var.rt = self.target;
+        false
+    }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn rows_of(&mut self, statement: &Query, relation: &Relation) -> PgResult<Rows> {
+        let target = statement.result_relation.ok_or_else(|| PgError::internal("DML without a target"))?;
+        let mut new = Vec::with_capacity(relation.desc.len());
+        for (attribute, attno) in relation.desc.attrs.iter().zip(1..) {
+            let assigned = statement.target_list.iter().find(|entry| entry.target_attno == attno);
+            new.push(match assigned.map(|entry| &entry.expr) {
+                None if statement.command == CommandType::Update && !attribute.dropped => {
+                    Expr::Var(var(target, attno, column_type(attribute), 0, Position::default()))
+                }
+                None | Some(Expr::SetToDefault(_)) => Self::null_of(attribute),
+                Some(value) => value.clone(),
+            });
+        }
+        for default in &relation.defaults {
+            let at = default.attnum as usize - 1;
+            if relation.desc.attrs[at].generated == 0 {
+                continue;
+            }
+            let value = self.index_expression(&default.expression, relation)?;
+            let mut value = self.cast_default(value, &relation.desc.attrs[at], 0)?;
+            visit::rewrite(&mut value, 0, &mut |node, depth| match node {
+                Expr::Var(var) if var.attno < 0 => {
+                    *node = constant(Datum::Oid(relation.oid), types::OID);
+                    false
+                }
+                _ => put(node, depth, 0, &new, row_type(relation)),
+            });
+            new[at] = value;
+        }
+        Ok(Rows { target, new, row_type: row_type(relation) })
+    }
+
+    pub(super) fn join_action(
+        &mut self,
+        mut action: Query,
+        condition: Option<&Expr>,
+        statement: &Query,
+        relation: &Relation,
+    ) -> PgResult<Query> {
+        let mut statement = statement.clone();
+        let reads_rows = mentioned_rows(&action, condition).contains(&true);
+        // INSERT ... SELECT joins inside its SELECT, below any grouping and limits.
+        let source = source_of(&action);
+        let depth = usize::from(source.is_some());
+        let host = match source {
+            None => &mut action,
+            Some(rt) => match &mut action.rtable[rt].kind {
+                RteKind::Subquery(select) => &mut **select,
+                _ => unreachable!("the source is a subquery"),
+            },
+        };
+        make_room(&mut statement, host);
+        let returning = std::mem::take(&mut statement.returning);
+        visit::shift_outer_levels(&mut statement, depth);
+        let rows = self.rows_of(&statement, relation)?;
+        self.keep_source(&mut statement, rows.target, host.rtable.len(), reads_rows, relation)?;
+        check_join(host, &statement, depth)?;
+        check_assignments(host, &rows, depth + 1)?;
+        visit::rewrite_query(host, 0, &mut |node, inner| rows.replace(node, inner, depth + 1));
+        mark_lateral(host);
+        host.rtable.append(&mut statement.rtable);
+        host.ctes.append(&mut statement.ctes);
+        host.jointree.items.splice(..0, statement.jointree.items);
+        host.has_target_srfs |= statement.has_target_srfs;
+        let condition = condition.map(|condition| rows.put_in_condition(condition));
+        condition.into_iter().chain(statement.jointree.quals).for_each(|qual| restrict(host, qual));
+        action.returning = returned(returning, &action.returning, &rows, depth)?;
+        Ok(action)
+    }
+
+    /// The target of UPDATE or DELETE is read only if something asks about its rows.
+    fn keep_source(
+        &mut self,
+        statement: &mut Query,
+        target: usize,
+        offset: usize,
+        reads_rows: bool,
+        relation: &Relation,
+    ) -> PgResult<()> {
+        let is_target =
+            |node: &Expr, depth| matches!(node, Expr::Var(var) if var.rt == target && var.levels_up == depth);
+        let filters =
+            statement.jointree.quals.as_ref().is_some_and(|quals| visit::any(quals, &mut { is_target }));
+        let entry = &mut statement.rtable[target - offset];
+        if statement.command == CommandType::Insert || !(reads_rows || filters) {
+            entry.security_quals.clear();
+            statement.jointree.items.retain(|item| *item != FromItem::Rte(target));
+        } else if relation.kind == 'v' {
+            self.expand_target(entry, target, relation)?;
+        } else if relation.class.relrowsecurity && !entry.security_quals.is_empty() {
+            return Err(PgError::unsupported(
+                "a rule on a table with row security under a security barrier view",
+            ));
+        }
+        Ok(())
+    }
+
+    /// NOTIFY as a query.
+    pub(super) fn notification(&mut self, channel: &str, payload: Option<String>) -> PgResult<Query> {
+        const PG_NOTIFY: Oid = 3036;
+        let args = [channel, payload.as_deref().unwrap_or_default()]
+            .map(|text| constant(Datum::text(text), types::TEXT));
+        let expr = Expr::Call(Box::new(self.call_of(&*self.proc_must(PG_NOTIFY)?, args.into())));
+        let mut query = crate::setop::placeholder();
+        query.target_list.push(TargetEntry {
+            expr,
+            name: "pg_notify".into(),
+            junk: false,
+            target_attno: 0,
+            origin: (0, 0),
+        });
+        Ok(query)
+    }
+}
+
+/// The SELECT of INSERT ... SELECT as it was written.
+pub(crate) fn source_of(query: &Query) -> Option<usize> {
+    match (query.command, query.jointree.items.as_slice()) {
+        (CommandType::Insert, [FromItem::Rte(rt)])
+            if matches!(query.rtable[*rt].kind, RteKind::Subquery(_)) =>
+        {
+            Some(*rt)
+        }
+        _ => None,
+    }
+}
+
+/// Numbers the statement's tables and WITH queries as they will be behind the host's. DEFAULT that was left to a table
+/// under a view is NULL to the view's rules.
+fn make_room(statement: &mut Query, host: &Query) {
+    fn shift(item: &mut FromItem, by: usize) {
+        match item {
+            FromItem::Rte(rt) => *rt += by,
+            FromItem::Join { left, right, rt, .. } => {
+                *rt += by;
+                shift(left, by);
+                shift(right, by);
+            }
+        }
+    }
+    let by = host.rtable.len();
+    statement.jointree.items.iter_mut().for_each(|item| shift(item, by));
+    statement.result_relation = statement.result_relation.map(|rt| rt + by);
+    visit::rewrite_query(statement, 0, &mut |node, depth| {
+        match node {
+            Expr::Var(var) if var.levels_up == depth => var.rt += by,
+            Expr::SetToDefault(ty) if depth == 0 => *node = Expr::Const { value: Datum::Null, ty: *ty },
+            _ => {}
+        }
+        true
+    });
+    visit::each_query(statement, 0, &mut |query, depth| {
+        for entry in &mut query.rtable {
+            if let RteKind::Cte { levels_up, index, .. } = &mut entry.kind
+                && *levels_up == depth
+            {
+                *index += host.ctes.len();
+            }
+        }
+    });
+}
+
+fn check_join(host: &Query, statement: &Query, depth: usize) -> PgResult<()> {
+    if host.set_operation.is_some()
+        && (!statement.jointree.items.is_empty() || statement.jointree.quals.is_some())
+    {
+        return Err(refusal("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
+    }
+    for cte in &statement.ctes {
+        if host.ctes.iter().any(|own| own.name == cte.name) {
+            let name = &cte.name;
+            return Err(refusal(format!(
+                "WITH query name \"{name}\" appears in both a rule action and the query being rewritten"
+            )));
+        }
+        if depth > 0 && cte.query.command != CommandType::Select {
+            return Err(refusal(
+                "INSERT...SELECT rule actions are not supported for queries having data-modifying statements in WITH",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_assignments(host: &Query, rows: &Rows, above: usize) -> PgResult<()> {
+    let reads_part = visit::any_in_query(host, &mut |node, depth| match node {
+        Expr::Var(var) if var.levels_up == depth + above && var.rt == NEW && var.attno > 0 => {
+            crate::update::shared_subquery(&rows.new[var.attno as usize - 1]).is_some()
+        }
+        _ => false,
+    });
+    let message = "NEW variables in ON UPDATE rules cannot reference columns that are part of a multiple assignment in the \
+                   subject UPDATE command";
+    if reads_part { Err(refusal(message)) } else { Ok(()) }
+}
+
+/// Items of FROM that spoke of OLD or NEW now read their neighbours.
+fn mark_lateral(host: &mut Query) {
+    let beside = |above| move |node: &Expr, depth: usize| matches!(node, Expr::Var(var) if var.levels_up == depth + above);
+    for entry in &mut host.rtable {
+        entry.lateral |= match &entry.kind {
+            RteKind::Subquery(inner) => visit::any_in_query(inner, &mut beside(1)),
+            RteKind::Function { functions, .. } => {
+                functions.iter().any(|function| visit::any(&function.call, &mut beside(0)))
+            }
+            RteKind::Values(rows) => rows.iter().flatten().any(|value| visit::any(value, &mut beside(0))),
+            _ => false,
+        };
+    }
+}
+
+/// The statement's RETURNING over the action's, which has a value for each column of the rule's relation.
+fn returned(
+    mut wanted: Vec<TargetEntry>,
+    offered: &[TargetEntry],
+    rows: &Rows,
+    depth: usize,
+) -> PgResult<Vec<TargetEntry>> {
+    if offered.is_empty() {
+        return Ok(Vec::new());
+    }
+    let columns: Vec<Expr> = offered.iter().map(|entry| entry.expr.clone()).collect();
+    let mut is_lost = |node: &Expr, inner: usize| match node {
+        Expr::Var(var) if var.levels_up == inner && var.rt == rows.target => {
+            var.attno < 0
+                || var.attno as usize > columns.len()
+                || var.attno == 0 && columns.len() < rows.new.len()
+        }
+        Expr::Var(var) => var.levels_up == inner && depth > 0,
+        _ => false,
+    };
+    for entry in &mut wanted {
+        if visit::any(&entry.expr, &mut is_lost) {
+            return Err(PgError::unsupported("RETURNING a column that the rule does not return"));
+        }
+        visit::rewrite(&mut entry.expr, 0, &mut |node, inner| {
+            put(node, inner, rows.target, &columns, rows.row_type)
+        });
+    }
+    Ok(wanted)
+}

@@ -1,0 +1,259 @@
+//! Rules as trees. OLD and NEW are the two entries of a query level around the rule's actions; its condition stands at
+//! that level. The actions are as they were written: `rewrite.rs` has not seen them.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::query::{Expr, Perms, Query, RteKind};
+use crate::references::{references_of_policy, references_of_query};
+use crate::rewrite::action::source_of;
+use crate::rewrite::{event_word, refusal};
+use crate::statement::AnalyzeContext;
+use crate::view::{PG_CATALOG, read_as, without_position};
+use crate::{equal, visit};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::ObjectAddress;
+use redoubt_catalog::rows::PgRewrite;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree as ast;
+use std::sync::Arc;
+
+/// `pg_rewrite.ev_qual` of a rule without a condition.
+pub const NO_CONDITION: &str = "<>";
+pub(crate) const OLD: usize = 0;
+pub(crate) const NEW: usize = 1;
+
+/// A rule's condition and actions.
+pub struct Rule {
+    /// WHERE.
+    pub condition: Option<Expr>,
+    /// None for NOTHING.
+    pub actions: Vec<RuleAction>,
+}
+
+/// One thing that a rule does.
+pub enum RuleAction {
+    /// SELECT, INSERT, UPDATE or DELETE.
+    Query(Box<Query>),
+    /// NOTIFY.
+    Notify {
+        /// The channel.
+        channel: Arc<str>,
+        /// The payload.
+        payload: Option<String>,
+    },
+}
+
+impl Rule {
+    /// Analyzes CREATE RULE.
+    ///
+    /// # Errors
+    /// Those of its statements; `42P17` for OLD or NEW where the event has none.
+    pub fn analyze(
+        create: &ast::CreateRule,
+        relation: &Relation,
+        context: AnalyzeContext<'_>,
+    ) -> PgResult<Rule> {
+        context.analyzer().rule(relation, create.event, create.condition.as_ref(), &create.actions)
+    }
+
+    /// Reads a rule from the catalog.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn read(row: &PgRewrite, relation: &Relation, context: AnalyzeContext<'_>) -> PgResult<Rule> {
+        context.analyzer().stored_rule(relation, row)
+    }
+
+    /// Its actions but NOTIFY.
+    pub fn queries(&self) -> impl Iterator<Item = &Query> {
+        self.actions.iter().filter_map(|action| match action {
+            RuleAction::Query(query) => Some(&**query),
+            RuleAction::Notify { .. } => None,
+        })
+    }
+
+    /// Calls `f` on the actions and on the outermost subqueries of the condition.
+    pub fn each_query(&mut self, f: &mut dyn FnMut(&mut Query)) {
+        for action in &mut self.actions {
+            if let RuleAction::Query(query) = action {
+                f(query);
+            }
+        }
+        let Some(condition) = &mut self.condition else { return };
+        visit::rewrite(condition, 0, &mut |node, depth| {
+            if let (Expr::SubLink(link), 0) = (node, depth) {
+                f(&mut link.query);
+            }
+            depth == 0
+        });
+    }
+
+    /// Everything that it names.
+    pub fn references(&self, relation: Oid) -> Vec<ObjectAddress> {
+        let mut found: Vec<_> =
+            self.condition.iter().flat_map(|expr| references_of_policy(expr, relation)).collect();
+        for query in self.queries() {
+            found.extend(references_of_query(query));
+            visit::visit_query(query, 0, &mut |node, depth| {
+                if let Expr::Var(var) = node
+                    && var.levels_up > depth
+                    && var.attno > 0
+                {
+                    found.push(ObjectAddress::column(relation, var.attno));
+                }
+                true
+            });
+        }
+        found
+    }
+}
+
+impl Analyzer<'_> {
+    /// A rule acts with the privileges of its relation's owner.
+    pub(crate) fn rule_to_fire(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
+        let mut rule = self.stored_rule(relation, row)?;
+        rule.each_query(&mut |query| read_as(relation.owner, query));
+        Ok(rule)
+    }
+
+    fn stored_rule(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
+        let read = || {
+            let condition =
+                (&*row.ev_qual != NO_CONDITION).then(|| redoubt_sql::parse_expression(&row.ev_qual));
+            let actions = redoubt_sql::parse(&row.ev_action)?;
+            self.detached(&[PG_CATALOG]).rule(
+                relation,
+                row.ev_type,
+                condition.transpose()?.as_ref(),
+                &actions,
+            )
+        };
+        read().map_err(without_position)
+    }
+
+    fn rule(
+        &mut self,
+        relation: &Relation,
+        event: char,
+        condition: Option<&ast::Expr>,
+        actions: &[ast::Statement],
+    ) -> PgResult<Rule> {
+        let event = event_word(event);
+        let available = [matches!(event, "UPDATE" | "DELETE"), matches!(event, "UPDATE" | "INSERT")];
+        self.in_level(|analyzer| {
+            let mut rows = Vec::new();
+            for name in ["old", "new"] {
+                let alias =
+                    ast::Alias { name: ast::Ident { name: name.into(), pos: 0 }, columns: Vec::new() };
+                rows.push(analyzer.add_relation(relation, Some(&alias), Perms::default())?);
+            }
+            analyzer.level().scope.items = rows.iter().filter(|row| available[row.rt]).cloned().collect();
+            let mut rule = Rule {
+                condition: analyzer.condition(condition, Place::Where, "WHERE")?,
+                actions: Vec::new(),
+            };
+            analyzer.level().scope.is_rule = true;
+            rows.iter_mut().for_each(|row| row.cols_visible = false);
+            for action in actions {
+                analyzer.level().scope.items.clone_from(&rows);
+                rule.actions.push(analyzer.rule_action(action, condition.is_some())?);
+            }
+            if analyzer.level().has_aggs {
+                return Err(PgError::unsupported("an aggregate of OLD or NEW alone"));
+            }
+            for query in rule.queries() {
+                check_rows(query, event, available)?;
+                check_shape(query, relation, condition.is_some())?;
+            }
+            Ok(rule)
+        })
+    }
+
+    fn rule_action(&mut self, action: &ast::Statement, is_conditional: bool) -> PgResult<RuleAction> {
+        if let Some(statement) = action.kind.as_dml() {
+            return Ok(RuleAction::Query(Box::new(self.as_written(&statement)?)));
+        }
+        if let ast::StatementKind::Utility(utility) = &action.kind
+            && let ast::UtilityStatement::Notify { channel, payload } = &**utility
+            && !is_conditional
+        {
+            return Ok(RuleAction::Notify { channel: channel.name.clone(), payload: payload.clone() });
+        }
+        let message = "rules with WHERE conditions can only have SELECT, INSERT, UPDATE, or DELETE actions";
+        Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
+    }
+
+    /// Whether the query at hand is a whole statement, or a whole action of a rule.
+    pub(crate) fn is_top_level(&self) -> bool {
+        self.levels.len() == 1 + usize::from(self.levels[0].scope.is_rule)
+    }
+}
+
+/// Whether an action or the condition speaks of OLD, and of NEW.
+pub(crate) fn mentioned_rows(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
+    [OLD, NEW].map(|row| {
+        visit::any_in_query(action, &mut is_row(row, 1))
+            || condition.is_some_and(|expr| visit::any(expr, &mut is_row(row, 0)))
+    })
+}
+
+fn is_row(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> bool {
+    move |node, depth| matches!(node, Expr::Var(var) if var.rt == row && var.levels_up == depth + above)
+}
+
+/// The query that will be joined to a statement, and how far below OLD and NEW it is.
+fn host_of(action: &Query) -> (&Query, usize) {
+    match source_of(action).map(|rt| &action.rtable[rt].kind) {
+        Some(RteKind::Subquery(select)) => (select, 2),
+        _ => (action, 1),
+    }
+}
+
+fn check_rows(action: &Query, event: &str, available: [bool; 2]) -> PgResult<()> {
+    for (row, word) in [(OLD, "OLD"), (NEW, "NEW")] {
+        if !available[row] && mentioned_rows(action, None)[row] {
+            return Err(PgError::new(
+                code::INVALID_OBJECT_DEFINITION,
+                format!("ON {event} rule cannot use {word}"),
+            ));
+        }
+        for (query, above) in [(action, 1), host_of(action)] {
+            if query.ctes.iter().any(|cte| visit::any_in_query(&cte.query, &mut is_row(row, above + 1))) {
+                return Err(refusal(format!("cannot refer to {word} within WITH query")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// OLD and NEW will be columns of the action's own level, so they have to be grouped by like any other.
+fn check_shape(action: &Query, relation: &Relation, is_conditional: bool) -> PgResult<()> {
+    let (host, above) = host_of(action);
+    if host.set_operation.is_some() && is_conditional {
+        return Err(refusal("conditional UNION/INTERSECT/EXCEPT statements are not implemented"));
+    }
+    let is_key =
+        |node: &Expr| host.group_by.iter().any(|key| equal::same(node, &host.target_list[key.target].expr));
+    let mut loose = None;
+    for expr in host.target_list.iter().map(|entry| &entry.expr).chain(&host.having).filter(|_| host.has_aggs)
+    {
+        visit::visit(expr, 0, &mut |node, depth| {
+            if depth == 0 && (matches!(node, Expr::Aggregate(_)) || is_key(node)) {
+                return false;
+            }
+            if let Expr::Var(var) = node
+                && var.levels_up == depth + above
+            {
+                loose.get_or_insert(*var);
+            }
+            true
+        });
+    }
+    let Some(var) = loose else { return Ok(()) };
+    let column = usize::try_from(var.attno - 1).map_or("*", |at| &relation.desc.attrs[at].name);
+    let row = ["old", "new"][var.rt];
+    let message = format!(
+        "column \"{row}.{column}\" must appear in the GROUP BY clause or be used in an aggregate function"
+    );
+    Err(PgError::new(code::GROUPING_ERROR, message).at(var.position.offset()))
+}

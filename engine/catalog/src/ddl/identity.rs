@@ -1,0 +1,284 @@
+//! Objects for machines to read, as `pg_identify_object` and event triggers show them: the same under any search path.
+
+use super::describe::{named_class, object_row};
+use super::{ObjectAddress, PG_CATALOG, class};
+use crate::names::{quote_identifier, quote_qualified};
+use crate::rows::*;
+use crate::system::system_catalog;
+use crate::view::CatalogView;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, types};
+
+/// How an object is identified.
+#[derive(Debug, Default)]
+pub struct Identity {
+    /// `table`, `view column`, `aggregate`.
+    pub kind: String,
+    /// Its schema, if its catalog has one; any temporary one is `pg_temp`.
+    pub schema: Option<String>,
+    /// Its name, if that and the schema are enough to find it.
+    pub name: Option<String>,
+    /// All that is needed to find it, as one text.
+    pub text: String,
+    /// The same as `pg_get_object_address` takes it.
+    pub names: Vec<String>,
+    /// Likewise.
+    pub args: Vec<String>,
+}
+
+impl Identity {
+    /// What objects of a catalog are called when nothing else is known.
+    ///
+    /// # Errors
+    /// `22023` for what is no catalog of objects.
+    pub fn kind_of(catalog: Oid) -> PgResult<&'static str> {
+        let unknown =
+            || PgError::new(code::INVALID_PARAMETER_VALUE, format!("unrecognized object class: {catalog}"));
+        Ok(match catalog {
+            class::RELATION => "relation",
+            class::TYPE => "type",
+            class::PROC => "routine",
+            class::CAST => "cast",
+            class::CONSTRAINT => "constraint",
+            class::ATTRDEF => "default value",
+            class::AMOP => "operator of access method",
+            class::AMPROC => "function of access method",
+            class::DEFAULT_ACL => "default acl",
+            class::LARGE_OBJECT => "large object",
+            class::USER_MAPPING => "user mapping",
+            class::PUBLICATION_REL => "publication relation",
+            class::PUBLICATION_NAMESPACE => "publication namespace",
+            class::TRANSFORM => "transform",
+            _ => named_class(catalog).ok_or_else(unknown)?.word,
+        })
+    }
+
+    fn of(text: String, names: Vec<String>, args: Vec<String>) -> Identity {
+        Identity { text, names, args, ..Identity::default() }
+    }
+
+    fn part(mut self, name: &str) -> Identity {
+        self.names.push(name.into());
+        Identity::of(format!("{} on {}", quote_identifier(name), self.text), self.names, Vec::new())
+    }
+}
+
+impl CatalogView<'_> {
+    /// The identity of an object, if it exists.
+    ///
+    /// # Errors
+    /// As for [`Identity::kind_of`]; those of reading pages.
+    pub fn identify(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
+        let kind = Identity::kind_of(object.class)?;
+        let Some((_, row)) = object_row(self.store(), object)? else { return Ok(None) };
+        let mut identity = match object.class {
+            class::RELATION => return self.identify_relation(object),
+            class::TYPE => {
+                let (row, text) = (PgType::from_datums(&row)?, self.full_type_name(object.object)?);
+                Identity { names: vec![text.clone()], text, ..self.named_in(row.typnamespace, &row.typname)? }
+            }
+            class::PROC | class::OPERATOR | class::CAST => self.identify_by_types(object, &row)?,
+            class::CONSTRAINT | class::ATTRDEF | class::REWRITE | class::TRIGGER | class::POLICY => {
+                self.identify_part(object, &row)?
+            }
+            class::AMOP | class::AMPROC => self.identify_member(object, &row)?,
+            class::LARGE_OBJECT => {
+                Identity::of(object.object.to_string(), vec![object.object.to_string()], Vec::new())
+            }
+            class::DEFAULT_ACL => self.identify_default_acl(&PgDefaultAcl::from_datums(&row)?)?,
+            class::USER_MAPPING | class::PUBLICATION_REL | class::PUBLICATION_NAMESPACE => {
+                self.identify_pair(object, &row)?
+            }
+            _ => self.identify_named(object, &row)?,
+        };
+        if identity.kind.is_empty() {
+            identity.kind = kind.into();
+        }
+        Ok(Some(identity))
+    }
+
+    /// A user mapping or a member of a publication in words.
+    pub(super) fn describe_pair(&self, object: ObjectAddress, path: &[Oid]) -> PgResult<String> {
+        let Identity { names, args, .. } = self.known(object.class, object.object)?;
+        let member = match object.class {
+            class::USER_MAPPING => return Ok(format!("user mapping for {} on server {}", names[0], args[0])),
+            class::PUBLICATION_NAMESPACE => format!("schema {}", names[0]),
+            _ => self.describe_object(
+                ObjectAddress::relation(self.row_by_oid::<PgPublicationRel>(object.object)?.prrelid),
+                path,
+            )?,
+        };
+        Ok(format!("publication of {member} in publication {}", args[0]))
+    }
+
+    fn known(&self, class: Oid, oid: Oid) -> PgResult<Identity> {
+        let found = self.identify(ObjectAddress::new(class, oid))?;
+        found.ok_or_else(|| {
+            PgError::internal(format!("cache lookup failed for object {oid} of class {class}"))
+        })
+    }
+
+    fn named_in(&self, schema: Oid, name: &str) -> PgResult<Identity> {
+        let schema = self.namespace_by_oid(schema)?.map(|row| match row.nspname.starts_with("pg_temp_") {
+            true => "pg_temp".to_string(),
+            false => row.nspname.to_string(),
+        });
+        let names = schema.iter().cloned().chain([name.to_string()]).collect();
+        let text = quote_qualified(schema.as_deref(), name);
+        Ok(Identity { schema, name: Some(name.into()), ..Identity::of(text, names, Vec::new()) })
+    }
+
+    /// Only the types that the grammar has words for go without their schema.
+    fn full_type_name(&self, oid: Oid) -> PgResult<String> {
+        let row = &self.type_must(oid)?.row;
+        if let Some(element) = self.array_element(oid)?.filter(|_| row.typstorage != 'p') {
+            return Ok(self.full_type_name(element)? + "[]");
+        }
+        let shown = self.format_type(oid, None, &[PG_CATALOG])?;
+        let is_word =
+            shown != quote_identifier(&row.typname) || matches!(oid, types::NUMERIC | types::INTERVAL);
+        Ok(if row.typnamespace == PG_CATALOG && is_word {
+            shown
+        } else {
+            self.named_in(row.typnamespace, &row.typname)?.text
+        })
+    }
+
+    fn full_type_names(&self, types: &[Oid]) -> PgResult<Vec<String>> {
+        types
+            .iter()
+            .map(|oid| if *oid == 0 { Ok("NONE".into()) } else { self.full_type_name(*oid) })
+            .collect()
+    }
+
+    fn identify_relation(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
+        let Some(relation) = self.relation_by_oid(object.object)? else { return Ok(None) };
+        let kind = super::describe::relation_word(relation.kind).to_string();
+        let mut identity = Identity { kind, ..self.named_in(relation.namespace, &relation.name)? };
+        if object.sub != 0 {
+            let column = relation.attributes.iter().find(|row| i32::from(row.attnum) == object.sub);
+            let Some(column) = column else { return Ok(None) };
+            identity.kind += " column";
+            identity.text += &format!(".{}", quote_identifier(&column.attname));
+            identity.names.push(column.attname.to_string());
+        }
+        Ok(Some(identity))
+    }
+
+    fn identify_by_types(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+        let (mut identity, types) = match object.class {
+            class::PROC => {
+                let row = PgProc::from_datums(row)?;
+                let kind = match row.prokind {
+                    'a' => "aggregate",
+                    'p' => "procedure",
+                    _ => "function",
+                };
+                (
+                    Identity { kind: kind.into(), ..self.named_in(row.pronamespace, &row.proname)? },
+                    row.proargtypes,
+                )
+            }
+            class::OPERATOR => {
+                let row = PgOperator::from_datums(row)?;
+                let named = self.named_in(row.oprnamespace, &row.oprname)?;
+                let text = format!("{}.{}", quote_identifier(&named.names[0]), row.oprname);
+                (Identity { text, ..named }, vec![row.oprleft, row.oprright])
+            }
+            _ => {
+                let row = PgCast::from_datums(row)?;
+                let (source, target) =
+                    (self.full_type_name(row.castsource)?, self.full_type_name(row.casttarget)?);
+                return Ok(Identity::of(format!("({source} AS {target})"), vec![source], vec![target]));
+            }
+        };
+        (identity.name, identity.args) = (None, self.full_type_names(&types)?);
+        identity.text += &format!("({})", identity.args.join(","));
+        identity.args.retain(|name| name != "NONE");
+        Ok(identity)
+    }
+
+    fn identify_part(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+        let (table, name) = match object.class {
+            class::REWRITE => PgRewrite::from_datums(row).map(|row| (row.ev_class, row.rulename))?,
+            class::TRIGGER => PgTrigger::from_datums(row).map(|row| (row.tgrelid, row.tgname))?,
+            class::POLICY => PgPolicy::from_datums(row).map(|row| (row.polrelid, row.polname))?,
+            class::ATTRDEF => {
+                let row = PgAttrdef::from_datums(row)?;
+                let column =
+                    self.identify(ObjectAddress::column(row.adrelid, row.adnum))?.unwrap_or_default();
+                return Ok(Identity::of(format!("for {}", column.text), column.names, Vec::new()));
+            }
+            _ => {
+                let row = PgConstraint::from_datums(row)?;
+                let (word, whole) = match row.conrelid {
+                    0 => ("domain", self.known(class::TYPE, row.contypid)?),
+                    table => ("table", self.known(class::RELATION, table)?),
+                };
+                let (kind, schema) = (format!("{word} constraint"), whole.schema.clone());
+                let mut identity = Identity { kind, schema, ..whole.part(&row.conname) };
+                if row.conrelid == 0 {
+                    identity.args.extend(identity.names.pop());
+                }
+                return Ok(identity);
+            }
+        };
+        Ok(self.known(class::RELATION, table)?.part(&name))
+    }
+
+    /// `pg_amop` and `pg_amproc` begin alike: OID, family, two types, a number.
+    fn identify_member(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+        let word = if object.class == class::AMOP { "operator" } else { "function" };
+        let (mut family, number) = (self.known(class::OPFAMILY, row[1].as_oid()?)?, row[4].as_int2()?);
+        let types = self.full_type_names(&[row[2].as_oid()?, row[3].as_oid()?])?;
+        family.names.push(number.to_string());
+        Ok(Identity::of(
+            format!("{word} {number} ({}) of {}", types.join(", "), family.text),
+            family.names,
+            types,
+        ))
+    }
+
+    fn identify_default_acl(&self, row: &PgDefaultAcl) -> PgResult<Identity> {
+        let Identity { mut text, mut names, .. } = self.known(class::ROLE, row.defaclrole)?;
+        if let Some(schema) = self.identify(ObjectAddress::new(class::NAMESPACE, row.defaclnamespace))? {
+            text += &format!(" in schema {}", schema.text);
+            names.extend(schema.names);
+        }
+        let objects = match row.defaclobjtype {
+            'r' => "tables",
+            'S' => "sequences",
+            'f' => "functions",
+            'T' => "types",
+            _ => "schemas",
+        };
+        Ok(Identity::of(format!("for role {text} on {objects}"), names, vec![row.defaclobjtype.into()]))
+    }
+
+    /// Rows that tie two objects together, in their second and third columns.
+    fn identify_pair(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+        let (first, second) = (row[1].as_oid()?, row[2].as_oid()?);
+        let (member, link, whole) = if object.class == class::USER_MAPPING {
+            let user = if first == 0 { self.named_in(0, "public")? } else { self.known(class::ROLE, first)? };
+            (user, "on server", self.known(class::FOREIGN_SERVER, second)?)
+        } else {
+            let of = if object.class == class::PUBLICATION_REL { class::RELATION } else { class::NAMESPACE };
+            (self.known(of, second)?, "in publication", self.known(class::PUBLICATION, first)?)
+        };
+        Ok(Identity::of(format!("{} {link} {}", member.text, whole.names[0]), member.names, whole.names))
+    }
+
+    fn identify_named(&self, object: ObjectAddress, row: &[Datum]) -> PgResult<Identity> {
+        let Some((catalog, named)) = system_catalog(object.class).zip(named_class(object.class)) else {
+            return Err(PgError::unsupported(format!("identifying a {}", Identity::kind_of(object.class)?)));
+        };
+        let schema = named.schema.map_or(Ok(0), |column| row[catalog.column(column)].as_oid())?;
+        let mut identity = self.named_in(schema, row[catalog.column(named.name)].as_str()?)?;
+        if matches!(object.class, class::OPCLASS | class::OPFAMILY) {
+            let method = self.known(class::ACCESS_METHOD, row[1].as_oid()?)?;
+            identity.text += &format!(" USING {}", method.text);
+            identity.names.splice(..0, method.names);
+        }
+        Ok(identity)
+    }
+}

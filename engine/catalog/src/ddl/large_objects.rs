@@ -1,0 +1,154 @@
+//! Large objects: a row of `pg_largeobject_metadata`, and their bytes in rows of `pg_largeobject`. A piece may be short
+//! or missing; what is missing before the end reads as zeros.
+
+use super::{Ddl, ObjectAddress, class};
+use crate::index_oids as index;
+use crate::rows::{PgLargeobject, PgLargeobjectMetadata};
+use crate::store::catalog_of;
+use crate::view::CatalogView;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+
+const PIECE_BYTES: u64 = 2048;
+/// Pieces are numbered by an `integer`.
+pub const MAX_LARGE_OBJECT_BYTES: u64 = i32::MAX as u64 * PIECE_BYTES;
+
+fn key(oid: Oid, piece: u64) -> [Datum; 2] {
+    [Datum::Oid(oid), Datum::Int4(piece as i32)]
+}
+
+impl CatalogView<'_> {
+    /// A large object's owner and privileges.
+    ///
+    /// # Errors
+    /// `42704` if there is none.
+    pub fn large_object(&self, oid: Oid) -> PgResult<PgLargeobjectMetadata> {
+        let found = self.probe(index::LARGEOBJECT_METADATA_OID, &[Datum::Oid(oid)])?.pop();
+        found
+            .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, format!("large object {oid} does not exist")))
+    }
+
+    /// Where a large object ends. All its pieces are looked at.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn large_object_bytes(&self, oid: Oid) -> PgResult<u64> {
+        let Some(last) = self.pieces(oid)?.into_iter().max() else { return Ok(0) };
+        Ok(last * PIECE_BYTES + self.piece(oid, last)?.len() as u64)
+    }
+
+    /// Up to `length` bytes from `start` on. `reached` is an offset that the object is known to reach; it is raised,
+    /// so that the end is not looked for at every hole.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn read_large_object(
+        &self,
+        oid: Oid,
+        start: u64,
+        length: u64,
+        reached: &mut u64,
+    ) -> PgResult<Vec<u8>> {
+        let (mut bytes, mut at, mut end) = (Vec::new(), start, (start + length).min(MAX_LARGE_OBJECT_BYTES));
+        while at < end {
+            let first = at - at % PIECE_BYTES;
+            let mut piece = self.piece(oid, at / PIECE_BYTES)?;
+            if first + (piece.len() as u64) < end.min(first + PIECE_BYTES) && *reached < end {
+                *reached = self.large_object_bytes(oid)?;
+                end = end.min(*reached).max(at);
+            }
+            let stop = end.min(first + PIECE_BYTES);
+            piece.resize((stop - first) as usize, 0);
+            bytes.extend_from_slice(&piece[(at - first) as usize..]);
+            at = stop;
+        }
+        Ok(bytes)
+    }
+
+    fn piece(&self, oid: Oid, number: u64) -> PgResult<Vec<u8>> {
+        let found = self.probe::<PgLargeobject>(index::LARGEOBJECT_LOID, &key(oid, number))?.pop();
+        Ok(found.map(|row| row.data).unwrap_or_default())
+    }
+
+    fn pieces(&self, oid: Oid) -> PgResult<Vec<u64>> {
+        let mut numbers = Vec::new();
+        self.store().probe(
+            &catalog_of::<PgLargeobject>().indexes[0],
+            &[Datum::Oid(oid)],
+            &mut |_, row| {
+                numbers.push(u64::from(row[1].as_int4()?.unsigned_abs()));
+                Ok(())
+            },
+        )?;
+        Ok(numbers)
+    }
+}
+
+impl Ddl<'_> {
+    /// Makes an empty large object, with any free OID if `oid` is 0.
+    ///
+    /// # Errors
+    /// `23505` if the OID is taken.
+    pub fn create_large_object(&self, mut oid: Oid, owner: Oid) -> PgResult<Oid> {
+        while oid == 0 {
+            // A restored dump has brought its own numbers.
+            let next = self.allocate_oid()?;
+            if self
+                .find::<PgLargeobjectMetadata>(index::LARGEOBJECT_METADATA_OID, &[Datum::Oid(next)])?
+                .is_empty()
+            {
+                oid = next;
+            }
+        }
+        self.insert(&PgLargeobjectMetadata { oid, lomowner: owner, lomacl: None })?;
+        self.record_owner(ObjectAddress::new(class::LARGE_OBJECT, oid), owner).map(|()| oid)
+    }
+
+    /// Overwrites or extends a large object.
+    ///
+    /// # Errors
+    /// `22023` beyond [`MAX_LARGE_OBJECT_BYTES`].
+    pub fn write_large_object(&self, oid: Oid, mut at: u64, mut bytes: &[u8]) -> PgResult<()> {
+        if at + bytes.len() as u64 > MAX_LARGE_OBJECT_BYTES {
+            let message = format!("invalid large object write request size: {}", bytes.len());
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+        while !bytes.is_empty() {
+            let within = (at % PIECE_BYTES) as usize;
+            let (part, rest) = bytes.split_at(bytes.len().min(PIECE_BYTES as usize - within));
+            self.change_piece(oid, at / PIECE_BYTES, |data| {
+                data.resize(data.len().max(within + part.len()), 0);
+                data[within..][..part.len()].copy_from_slice(part);
+            })?;
+            (at, bytes) = (at + part.len() as u64, rest);
+        }
+        Ok(())
+    }
+
+    /// Makes a large object end at `length`, which may be beyond its end.
+    ///
+    /// # Errors
+    /// Those of writing pages.
+    pub fn truncate_large_object(&self, oid: Oid, length: u64) -> PgResult<()> {
+        self.remove_pieces(oid, length / PIECE_BYTES + 1)?;
+        self.change_piece(oid, length / PIECE_BYTES, |data| data.resize((length % PIECE_BYTES) as usize, 0))
+    }
+
+    pub(super) fn remove_pieces(&self, oid: Oid, first: u64) -> PgResult<()> {
+        let mut numbers = self.view().pieces(oid)?.into_iter().filter(|number| *number >= first);
+        numbers.try_for_each(|number| {
+            self.remove_all::<PgLargeobject>(index::LARGEOBJECT_LOID, &key(oid, number))
+        })
+    }
+
+    fn change_piece(&self, loid: Oid, number: u64, edit: impl FnOnce(&mut Vec<u8>)) -> PgResult<()> {
+        let found = self.find::<PgLargeobject>(index::LARGEOBJECT_LOID, &key(loid, number))?.pop();
+        let data = found.as_ref().map(|(_, old)| old.data.clone()).unwrap_or_default();
+        let mut new = PgLargeobject { loid, pageno: number as i32, data };
+        edit(&mut new.data);
+        match found {
+            Some((id, old)) => self.update(id, &old, &new),
+            None => self.insert(&new).map(drop),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! `file_fdw`: foreign tables over files of the server, read as COPY FROM reads them.
+
+use super::from::{CopyRows, ReadColumn};
+use super::input::{Input, Source};
+use super::options::{CopyFormat, CopyOptions};
+use crate::options::{check_foreign_names, option_boolean};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::class;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::RowSource;
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{DefElem, DefValue, Ident};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+const HANDLER: &str = "file_fdw:file_fdw_handler()";
+
+/// Checks the options of an object of `catalog`. Whoever names a file must be allowed to read any.
+pub fn validate_file_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
+    const PG_READ_SERVER_FILES: Oid = 4569;
+    let known = match catalog {
+        class::FOREIGN_TABLE => "filename, program, format, header, delimiter, quote, escape, null, encoding",
+        class::ATTRIBUTE => "force_not_null, force_null",
+        _ => "",
+    };
+    check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
+    if catalog != class::FOREIGN_TABLE {
+        return options.iter().try_for_each(|option| option_boolean(&element(option)).map(drop));
+    }
+    table_options(options)?;
+    if StatementScope::current(tx)?.catalog().has_privileges_of(tx.facts.user_oid(), PG_READ_SERVER_FILES)? {
+        return Ok(());
+    }
+    let message = "only superuser or a role with privileges of the pg_read_server_files role may specify the filename \
+                   option of a file_fdw foreign table";
+    Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// Hands every row of a foreign table to `take`.
+pub fn read_foreign_table(
+    scope: &StatementScope<'_>,
+    table: Oid,
+    take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+) -> PgResult<()> {
+    let (catalog, table) = (scope.catalog(), scope.relation(table)?);
+    let foreign = catalog.foreign_table(table.oid)?;
+    let wrapper = catalog.working_wrapper(foreign.ftserver)?;
+    if &*catalog.row_by_oid::<PgProc>(wrapper.fdwhandler)?.prosrc != HANDLER {
+        return Err(PgError::unsupported(format!(
+            "reading through foreign-data wrapper \"{}\"",
+            wrapper.fdwname
+        )));
+    }
+    let (name, options) = table_options(&foreign.ftoptions.unwrap_or_default())?;
+    let file =
+        std::fs::File::open(&name).map_err(|error| super::files::could_not_open(&name, "reading", &error))?;
+    let mut input = Input::new(Source::File(file));
+    if options.format != CopyFormat::Binary {
+        input.convert_from(options.encoding.unwrap_or(scope.tx.client_encoding()));
+    }
+    let (places, columns): (Vec<_>, _) = columns_of(&table).unzip();
+    let env = scope.env();
+    let mut rows = CopyRows::new(input, options, columns, table.name.clone(), &env);
+    let (mut values, mut row) = (Vec::new(), vec![Datum::Null; table.desc.len()]);
+    redoubt_buffer::blocking(|| {
+        while rows.next_row(&mut values).map_err(|error| rows.explain(error))?.is_some() {
+            places.iter().zip(values.drain(..)).for_each(|(at, value)| row[*at] = value);
+            take(&row)?;
+        }
+        Ok(())
+    })
+}
+
+fn columns_of(table: &Relation) -> impl Iterator<Item = (usize, ReadColumn)> {
+    let stored =
+        table.desc.attrs.iter().enumerate().filter(|(_, column)| !column.dropped && column.generated == 0);
+    stored.map(|(at, attribute)| {
+        let is_on = |name| {
+            let mut options =
+                table.attributes[at].attfdwoptions.iter().flatten().map(|option| element(option));
+            options.any(|option| option.name.as_str() == name && matches!(option_boolean(&option), Ok(true)))
+        };
+        (
+            at,
+            ReadColumn {
+                attribute: attribute.clone(),
+                force_not_null: is_on("force_not_null"),
+                force_null: is_on("force_null"),
+            },
+        )
+    })
+}
+
+/// The file's name, and how it is read.
+fn table_options(options: &[impl AsRef<str>]) -> PgResult<(String, CopyOptions)> {
+    let elements = options.iter().map(|option| element(option.as_ref()));
+    let (file, rest): (Vec<_>, Vec<_>) = elements.partition(|option| option.name.as_str() == "filename");
+    if rest.iter().any(|option| option.name.as_str() == "program") {
+        return Err(PgError::unsupported("option \"program\" of file_fdw"));
+    }
+    let options = CopyOptions::read(&rest, true).map_err(redoubt_analyze::without_position)?;
+    let message = "either filename or program is required for file_fdw foreign tables";
+    let name = file
+        .first()
+        .and_then(DefElem::string)
+        .ok_or_else(|| PgError::new(code::FDW_DYNAMIC_PARAMETER_VALUE_NEEDED, message))?;
+    Ok((name, options))
+}
+
+fn element(option: &str) -> DefElem {
+    let (name, value) = option.split_once('=').unwrap_or((option, ""));
+    DefElem {
+        namespace: None,
+        name: Ident { name: name.into(), pos: 0 },
+        value: Some(DefValue::String(value.into())),
+        pos: 0,
+    }
+}

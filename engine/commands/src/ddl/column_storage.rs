@@ -1,0 +1,98 @@
+//! STORAGE and COMPRESSION of columns. The catalogs keep them for dumps; the heap stores all long values in one way.
+
+use super::alter_column::column_number;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree::Ident;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+
+pub(super) fn set_storage(tx: Transaction<'_>, table: Oid, column: &Ident, storage: &Ident) -> PgResult<()> {
+    let letter = match &*storage.name.to_ascii_lowercase() {
+        "plain" => 'p',
+        "external" => 'e',
+        "extended" => 'x',
+        "main" => 'm',
+        _ => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("invalid storage type \"{}\"", storage.name),
+            ));
+        }
+    };
+    let scope = StatementScope::current(tx)?;
+    let (ddl, relation) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    let attnum = column_number(&relation, column)?;
+    if letter != 'p' {
+        check_can_be_long(
+            &scope,
+            relation.attributes[attnum as usize - 1].atttypid,
+            "can only have storage PLAIN",
+        )?;
+    }
+    for index in scope.catalog().indexes_of(&relation)? {
+        if let Some(at) = index.columns.iter().position(|key| key.attnum == attnum) {
+            ddl.change_column(index.oid, at as i16 + 1, |row| row.attstorage = letter)?;
+        }
+    }
+    ddl.change_column(table, attnum, |row| row.attstorage = letter)
+}
+
+pub(super) fn set_compression(
+    tx: Transaction<'_>,
+    table: Oid,
+    column: &Ident,
+    method: &Ident,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let relation = scope.relation(table)?;
+    let attnum = column_number(&relation, column)?;
+    let letter = compression(&scope, relation.attributes[attnum as usize - 1].atttypid, Some(method))?;
+    Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attcompression = letter)
+}
+
+/// `pg_attribute.attcompression`.
+pub(super) fn compression(
+    scope: &StatementScope<'_>,
+    type_oid: Oid,
+    method: Option<&Ident>,
+) -> PgResult<char> {
+    let Some(method) = method.map(Ident::as_str).filter(|method| *method != "default") else {
+        return Ok('\0');
+    };
+    check_can_be_long(scope, type_oid, "does not support compression")?;
+    match method {
+        "pglz" => Ok('p'),
+        "lz4" => Ok('l'),
+        _ => Err(PgError::new(
+            code::INVALID_PARAMETER_VALUE,
+            format!("invalid compression method \"{method}\""),
+        )),
+    }
+}
+
+/// Two definitions of one column may not name different methods.
+pub(super) fn merge_compression(column: &mut redoubt_catalog::ddl::NewColumn, other: char) -> PgResult<()> {
+    let detail = match (column.compression, other) {
+        ('p', 'l') => "pglz versus lz4",
+        ('l', 'p') => "lz4 versus pglz",
+        (own, _) => {
+            column.compression = own.max(other);
+            return Ok(());
+        }
+    };
+    Err(PgError::new(
+        code::DATATYPE_MISMATCH,
+        format!("column \"{}\" has a compression method conflict", column.name),
+    )
+    .detail(detail))
+}
+
+fn check_can_be_long(scope: &StatementScope<'_>, type_oid: Oid, otherwise: &str) -> PgResult<()> {
+    if scope.catalog().type_must(type_oid)?.typstorage != 'p' {
+        return Ok(());
+    }
+    let shown = scope.catalog().format_type(type_oid, None, &scope.path)?;
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, format!("column data type {shown} {otherwise}")))
+}

@@ -1,0 +1,387 @@
+//! Event triggers: defining them, and firing them around a statement. What the statement did is read from the journal
+//! that the catalogs keep meanwhile.
+
+use super::alter_actions::{Pass, pass_of};
+use super::comment::address_of;
+use super::named_object::{bare, check_superuser, is_free};
+use super::text_search::lock_own;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::ddl::{DroppedObject, Journal};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::PgEventTrigger;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::ArrayValue;
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_sql::tree::{Ident, ObjectName, ObjectStatement, ObjectType, TriggerState, UtilityStatement};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+const START: &str = "ddl_command_start";
+/// The event whose rows `pg_event_trigger_ddl_commands` returns.
+pub const END: &str = "ddl_command_end";
+/// The event whose rows `pg_event_trigger_dropped_objects` returns.
+pub const DROP: &str = "sql_drop";
+/// The event whose one row has the table and the reason.
+pub const REWRITE: &str = "table_rewrite";
+
+/// Why a table is written anew.
+#[derive(Clone, Copy)]
+pub(super) enum Reason {
+    NewColumn = 2,
+    ColumnType = 4,
+}
+
+/// What CREATE, ALTER and DROP fire event triggers for, by catalog.
+const OBJECTS: &[(Oid, &[&str])] = &[
+    (
+        class::RELATION,
+        &["TABLE", "TABLE AS", "FOREIGN TABLE", "INDEX", "SEQUENCE", "VIEW", "MATERIALIZED VIEW"],
+    ),
+    (class::PROC, &["FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"]),
+    (class::TYPE, &["TYPE", "DOMAIN"]),
+    (class::ACCESS_METHOD, &["ACCESS METHOD"]),
+    (class::CAST, &["CAST"]),
+    (class::COLLATION, &["COLLATION"]),
+    (class::CONVERSION, &["CONVERSION"]),
+    (class::EXTENSION, &["EXTENSION"]),
+    (class::FOREIGN_DATA_WRAPPER, &["FOREIGN DATA WRAPPER"]),
+    (class::FOREIGN_SERVER, &["SERVER"]),
+    (class::LANGUAGE, &["LANGUAGE"]),
+    (class::LARGE_OBJECT, &["LARGE OBJECT"]),
+    (class::NAMESPACE, &["SCHEMA"]),
+    (class::OPCLASS, &["OPERATOR CLASS"]),
+    (class::OPERATOR, &["OPERATOR"]),
+    (class::OPFAMILY, &["OPERATOR FAMILY"]),
+    (class::POLICY, &["POLICY"]),
+    (class::PUBLICATION, &["PUBLICATION"]),
+    (class::REWRITE, &["RULE"]),
+    (class::STATISTIC_EXT, &["STATISTICS"]),
+    (class::SUBSCRIPTION, &["SUBSCRIPTION"]),
+    (class::TRANSFORM, &["TRANSFORM"]),
+    (class::TRIGGER, &["TRIGGER"]),
+    (class::TS_CONFIG, &["TEXT SEARCH CONFIGURATION"]),
+    (class::TS_DICT, &["TEXT SEARCH DICTIONARY"]),
+    (class::TS_PARSER, &["TEXT SEARCH PARSER"]),
+    (class::TS_TEMPLATE, &["TEXT SEARCH TEMPLATE"]),
+    (class::USER_MAPPING, &["USER MAPPING"]),
+];
+const OTHER_TAGS: &[&str] = &[
+    "ALTER DEFAULT PRIVILEGES",
+    "COMMENT",
+    "DROP OWNED",
+    "GRANT",
+    "IMPORT FOREIGN SCHEMA",
+    "REFRESH MATERIALIZED VIEW",
+    "REVOKE",
+    "SECURITY LABEL",
+    "SELECT INTO",
+];
+
+fn object_of(tag: &str) -> Option<&str> {
+    ["CREATE ", "ALTER ", "DROP "].iter().find_map(|verb| tag.strip_prefix(verb))
+}
+
+/// The catalog of the object that a command is about, if it is a command that fires event triggers.
+fn class_of(tag: &str) -> Option<Oid> {
+    let found = object_of(tag).and_then(|object| OBJECTS.iter().find(|(_, words)| words.contains(&object)));
+    found.map(|(class, _)| *class).or(OTHER_TAGS.contains(&tag).then_some(class::RELATION))
+}
+
+pub(super) fn create(
+    tx: Transaction<'_>,
+    name: &Ident,
+    event: &Ident,
+    filters: &[(Ident, Vec<String>)],
+    function: &ObjectName,
+) -> PgResult<()> {
+    check_superuser(tx, "create", "an event trigger", name)?;
+    let wrong = |message| Err(PgError::new(code::SYNTAX_ERROR, message));
+    if ![START, END, DROP, REWRITE].contains(&event.as_str()) {
+        return wrong(format!("unrecognized event name \"{}\"", event.name));
+    }
+    if let Some((variable, _)) = filters.iter().find(|(variable, _)| variable.as_str() != "tag") {
+        return wrong(format!("unrecognized filter variable \"{}\"", variable.name));
+    }
+    let evttags = match filters {
+        [] => None,
+        [(_, tags)] => {
+            Some(tags.iter().map(|tag| checked_tag(tag, event.as_str())).collect::<PgResult<_>>()?)
+        }
+        _ => return wrong("filter variable \"tag\" specified more than once".into()),
+    };
+    let scope = StatementScope::current(tx)?;
+    is_free(&scope, class::EVENT_TRIGGER, None, name, false)?;
+    let evtfoid = super::trigger::trigger_function(&scope, function, types::EVENT_TRIGGER)?.oid;
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let row = PgEventTrigger {
+        oid: ddl.allocate_oid()?,
+        evtname: name.name.clone(),
+        evtevent: event.name.clone(),
+        evtowner: owner,
+        evtfoid,
+        evtenabled: 'O',
+        evttags,
+    };
+    ddl.create_object(
+        &row,
+        row.oid,
+        &ObjectTies { owner, needs: &[ObjectAddress::new(class::PROC, evtfoid)], ..Default::default() },
+    )
+}
+
+fn checked_tag(written: &str, event: &str) -> PgResult<Arc<str>> {
+    let tag = written.to_ascii_uppercase();
+    let rewrites = matches!(&*tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER MATERIALIZED VIEW");
+    if class_of(&tag).is_some() && (event != REWRITE || rewrites) {
+        return Ok(tag.into());
+    }
+    Err(
+        match event == REWRITE
+            || matches!(object_of(&tag), Some("DATABASE" | "ROLE" | "TABLESPACE" | "EVENT TRIGGER"))
+        {
+            true => PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("event triggers are not supported for {written}"),
+            ),
+            false => PgError::new(
+                code::SYNTAX_ERROR,
+                format!("filter value \"{written}\" not recognized for filter variable \"tag\""),
+            ),
+        },
+    )
+}
+
+pub(super) fn enable(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, ObjectType::EventTrigger, &bare(name))?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.change::<PgEventTrigger>(index::EVENT_TRIGGER_OID, address.object, |row| {
+        row.evtenabled = state.letter()
+    })
+}
+
+/// A statement that event triggers are watching. It keeps the journal of the statement that it runs inside of.
+pub struct Watch(Option<Journal>);
+
+impl Watch {
+    /// Fires `ddl_command_start`. There is no watch if no trigger can fire.
+    pub fn begin(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<Option<Watch>> {
+        use ObjectType as O;
+        let is_global = matches!(
+            statement,
+            UtilityStatement::Comment { object, .. } | UtilityStatement::Grant(redoubt_sql::tree::Grant { object, .. })
+                if matches!(object, O::Database | O::Role | O::Tablespace | O::EventTrigger)
+        );
+        let tag = statement.tag();
+        // The elements of CREATE SCHEMA are parts of it.
+        if is_global || class_of(&tag).is_none() || tx.state.schema_in_making.get().is_some() {
+            return Ok(None);
+        }
+        tx.ensure_transaction()?;
+        if StatementScope::current(tx)?.catalog().scan::<PgEventTrigger>()?.is_empty() {
+            return Ok(None);
+        }
+        fire(tx, START, &tag, || Ok(Vec::new()))?;
+        Ok(Some(Watch(tx.catalog.journal().lock().replace(Journal { tag, ..Journal::default() }))))
+    }
+
+    /// Fires `sql_drop` and `ddl_command_end`, unless the statement has failed.
+    pub fn end<T>(
+        watch: Option<Watch>,
+        tx: Transaction<'_>,
+        statement: &UtilityStatement,
+        result: PgResult<T>,
+    ) -> PgResult<T> {
+        let journal =
+            watch.and_then(|Watch(outer)| std::mem::replace(&mut *tx.catalog.journal().lock(), outer));
+        let Some(mut journal) = journal.filter(|_| result.is_ok()) else { return result };
+        tx.ensure_transaction()?;
+        journal.dropped.retain(|object| object.address.class != class::EVENT_TRIGGER);
+        // What is dropped only to be made again is nobody's business.
+        let means_to_drop = match statement {
+            UtilityStatement::AlterTable(alter) => {
+                alter.commands.iter().any(|command| pass_of(command) == Pass::Drop)
+            }
+            _ => !journal.tag.starts_with("CREATE"),
+        };
+        if means_to_drop && !journal.dropped.is_empty() {
+            fire(tx, DROP, &journal.tag, || Ok(journal.dropped.iter().map(dropped_row).collect()))?;
+        }
+        fire(tx, END, &journal.tag, || commands(&StatementScope::current(tx)?, statement, &journal))?;
+        result
+    }
+}
+
+/// Fires `table_rewrite`.
+pub(super) fn before_rewrite(tx: Transaction<'_>, table: &Relation, reason: Reason) -> PgResult<()> {
+    let tag = tx.catalog.journal().lock().as_ref().map(|journal| journal.tag.clone());
+    let Some(tag) = tag.filter(|_| table.has_storage()) else { return Ok(()) };
+    fire(tx, REWRITE, &tag, || Ok(vec![vec![Datum::Oid(table.oid), Datum::Int4(reason as i32)]]))
+}
+
+fn fire(
+    tx: Transaction<'_>,
+    event: &'static str,
+    tag: &str,
+    rows: impl FnOnce() -> PgResult<Vec<Vec<Datum>>>,
+) -> PgResult<()> {
+    let role = if &*tx.settings.text(Parameter::SessionReplicationRole) == "replica" { 'R' } else { 'O' };
+    let mut triggers = StatementScope::current(tx)?.catalog().scan::<PgEventTrigger>()?;
+    triggers.retain(|row| {
+        let has_tag = row.evttags.as_ref().is_none_or(|tags| tags.iter().any(|own| **own == *tag));
+        *row.evtevent == *event && has_tag && ['A', role].contains(&row.evtenabled)
+    });
+    if triggers.is_empty() {
+        return Ok(());
+    }
+    triggers.sort_by(|a, b| a.evtname.cmp(&b.evtname));
+    let outer = tx.state.triggers.event.replace(Some((event, rows()?)));
+    let result = triggers.iter().try_for_each(|row| {
+        tx.host.call_event_trigger(row.evtfoid, event, tag)?;
+        tx.txn().advance_command()
+    });
+    tx.state.triggers.event.replace(outer);
+    result
+}
+
+/// A `text[]`.
+pub fn text_array(texts: &[String]) -> Datum {
+    Datum::Array(Arc::new(ArrayValue::from_elems(
+        types::TEXT,
+        texts.iter().map(|text| Datum::text(&**text)).collect(),
+    )))
+}
+
+fn row_of(address: ObjectAddress, rest: impl IntoIterator<Item = Datum>) -> Vec<Datum> {
+    [Datum::Oid(address.class), Datum::Oid(address.object), Datum::Int4(address.sub)]
+        .into_iter()
+        .chain(rest)
+        .collect()
+}
+
+fn text_or_null(text: Option<&String>) -> Datum {
+    text.map_or(Datum::Null, |text| Datum::text(&**text))
+}
+
+fn dropped_row(DroppedObject { address, identity, original, normal }: &DroppedObject) -> Vec<Datum> {
+    let is_part = matches!(address.class, class::ATTRDEF | class::TRIGGER | class::POLICY);
+    let schema = if is_part { identity.names.first() } else { identity.schema.as_ref() };
+    let flags = [*original, *normal, schema.is_some_and(|name| name == "pg_temp")].map(Datum::Bool);
+    let name = identity.name.as_ref().filter(|_| address.sub == 0);
+    let texts = [Some(&identity.kind), schema, name, Some(&identity.text)].map(text_or_null);
+    row_of(
+        *address,
+        flags.into_iter().chain(texts).chain([text_array(&identity.names), text_array(&identity.args)]),
+    )
+}
+
+/// The rows of `pg_event_trigger_ddl_commands`.
+fn commands(
+    scope: &StatementScope<'_>,
+    statement: &UtilityStatement,
+    journal: &Journal,
+) -> PgResult<Vec<Vec<Datum>>> {
+    let privileges_on = match statement {
+        UtilityStatement::Grant(grant) => Some(grant.object.tag_words().to_string()),
+        UtilityStatement::AlterDefaultPrivileges(alter) => {
+            Some(format!("{}S", alter.action.object.tag_words()))
+        }
+        _ => None,
+    };
+    if let Some(kind) = &privileges_on {
+        let texts = [None, None, None, Some(&journal.tag), Some(kind), None, None].map(text_or_null);
+        return Ok(vec![texts.into_iter().chain([Datum::Bool(false), Datum::Null]).collect()]);
+    }
+    let mut rows = Vec::new();
+    let in_extension = matches!(statement, UtilityStatement::CreateExtension { .. });
+    for (tag, address) in steps(scope, statement, journal)? {
+        let Some(identity) = scope.catalog().identify(address)? else { continue };
+        let texts = [Some(&tag), Some(&identity.kind), identity.schema.as_ref(), Some(&identity.text)]
+            .map(text_or_null);
+        let is_member = Datum::Bool(in_extension && address.class != class::EXTENSION);
+        rows.push(row_of(address, texts.into_iter().chain([is_member, Datum::Null])));
+    }
+    Ok(rows)
+}
+
+/// The statement's own object, amid what was made for it: sequences before, indexes and the sequences' ties after.
+fn steps(
+    scope: &StatementScope<'_>,
+    statement: &UtilityStatement,
+    journal: &Journal,
+) -> PgResult<Vec<(String, ObjectAddress)>> {
+    let Some(subject) = subject(scope, statement, journal)? else { return Ok(Vec::new()) };
+    let (mut before, mut after, mut last) = (Vec::new(), Vec::new(), Vec::new());
+    let creates = journal.tag.starts_with("CREATE") && journal.tag != "CREATE INDEX";
+    for &(address, _) in journal.written.iter().filter(|(address, is_new)| *is_new && *address != subject) {
+        let Some(identity) = scope.catalog().identify(address)? else { continue };
+        let step = (format!("CREATE {}", identity.kind.to_uppercase()), address);
+        match &*identity.kind {
+            "function" | "aggregate" | "operator" if subject.class == class::EXTENSION => before.push(step),
+            "sequence" if subject.class == class::RELATION => {
+                before.push(step);
+                last.push(("ALTER SEQUENCE".into(), address));
+            }
+            "index" | "table" | "view" | "sequence" if creates => after.push(step),
+            _ => {}
+        }
+    }
+    if journal.tag == "CREATE TABLE"
+        && scope
+            .catalog()
+            .relation_by_oid(subject.object)?
+            .is_some_and(|table| table.foreign_keys().next().is_some())
+    {
+        after.push(("ALTER TABLE".into(), subject));
+    }
+    Ok([before, vec![(journal.tag.clone(), subject)], after, last].concat())
+}
+
+fn subject(
+    scope: &StatementScope<'_>,
+    statement: &UtilityStatement,
+    journal: &Journal,
+) -> PgResult<Option<ObjectAddress>> {
+    use UtilityStatement as U;
+    use redoubt_sql::tree::AlterEnum as E;
+    let relation = |name| Ok(scope.find_relation(name)?.map(|found| ObjectAddress::relation(found.oid)));
+    let mut written = journal.written.iter().map(|(address, _)| *address);
+    match statement {
+        _ if journal.tag.starts_with("DROP") => Ok(None),
+        U::Comment { object, target, .. } => address_of(scope, *object, target).map(Some),
+        U::AlterTable(alter) => relation(&alter.relation.name),
+        U::AlterSequence(alter) => relation(&alter.name),
+        U::RefreshMaterializedView { name, .. } => relation(name),
+        U::AlterDomain { name, .. }
+        | U::AlterEnum(E::AddValue { name, .. } | E::RenameValue { name, .. }) => {
+            super::find_object::find_type_object(scope, ObjectType::Type, name).map(Some)
+        }
+        U::Rename(rename) if rename.object == ObjectType::Column => {
+            Ok(scope.find_relation(&rename.target.name)?.and_then(|table| {
+                Some(ObjectAddress::column(
+                    table.oid,
+                    table.desc.position(rename.new_name.as_str())? as i16 + 1,
+                ))
+            }))
+        }
+        U::Rename(rename) if rename.subname.is_some() => {
+            Ok(written.rfind(|address| address.class == class::CONSTRAINT))
+        }
+        U::Object(inner) if matches!(**inner, ObjectStatement::AlterPublication { .. }) => Ok(written.next()),
+        _ => {
+            for address in written.filter(|address| Some(address.class) == class_of(&journal.tag)) {
+                if address.class != class::TYPE
+                    || scope
+                        .catalog()
+                        .type_by_oid(address.object)?
+                        .is_some_and(|found| found.typarray != 0 || found.typelem == 0)
+                {
+                    return Ok(Some(address));
+                }
+            }
+            Ok(None)
+        }
+    }
+}

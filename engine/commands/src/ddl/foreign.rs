@@ -1,0 +1,260 @@
+//! Foreign data wrappers, their servers and user mappings, and the options that all of them have.
+
+use super::named_object::{bare, check_may_use, check_superuser, is_free, row_named, skipping};
+use super::text_search::lock_own;
+use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer, PgProc, PgUserMapping};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_sql::tree::{
+    ForeignOption, Ident, ListAction, ObjectName, ObjectType, RoleSpec, Server, UserMapping, Wrapper,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
+
+/// `name=value` each.
+type Options = Option<Vec<Arc<str>>>;
+
+pub(super) fn create_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult<ObjectAddress> {
+    check_superuser(tx, "create", "a foreign-data wrapper", &wrapper.name)?;
+    let scope = StatementScope::current(tx)?;
+    is_free(&scope, class::FOREIGN_DATA_WRAPPER, None, &wrapper.name, false)?;
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let mut row = PgForeignDataWrapper {
+        oid: ddl.allocate_oid()?,
+        fdwname: wrapper.name.name.clone(),
+        fdwowner: owner,
+        fdwhandler: 0,
+        fdwvalidator: 0,
+        fdwacl: None,
+        fdwoptions: None,
+    };
+    let needs = &take_functions(&scope, wrapper, &mut row)?;
+    row.fdwoptions =
+        changed_options(&scope, row.fdwvalidator, class::FOREIGN_DATA_WRAPPER, None, &wrapper.options)?;
+    ddl.create_object(&row, row.oid, &ObjectTies { owner, needs, ..Default::default() })?;
+    Ok(ObjectAddress::new(class::FOREIGN_DATA_WRAPPER, row.oid))
+}
+
+pub(super) fn alter_wrapper(tx: Transaction<'_>, wrapper: &Wrapper) -> PgResult<()> {
+    check_superuser(tx, "alter", "a foreign-data wrapper", &wrapper.name)?;
+    let (scope, address) = lock_own(tx, ObjectType::ForeignDataWrapper, &bare(&wrapper.name))?;
+    let mut row = scope.catalog().row_by_oid(address.object)?;
+    let needs = take_functions(&scope, wrapper, &mut row)?;
+    let warn = |what| tx.warn(code::WARNING, format!("changing the foreign-data wrapper {what}"));
+    if wrapper.handler.is_some() {
+        warn("handler can change behavior of existing foreign tables");
+    }
+    if matches!(wrapper.validator, Some(Some(_))) {
+        warn("validator can cause the options for dependent objects to become invalid");
+    }
+    if !wrapper.options.is_empty() {
+        row.fdwoptions =
+            changed_options(&scope, row.fdwvalidator, address.class, row.fdwoptions, &wrapper.options)?;
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    ddl.forget_dependencies(address, Some(DependencyKind::Normal), None)?;
+    ddl.record_dependencies(address, &needs, DependencyKind::Normal)?;
+    ddl.change(index::FOREIGN_DATA_WRAPPER_OID, row.oid, |old| *old = row)
+}
+
+fn take_functions(
+    scope: &StatementScope<'_>,
+    wrapper: &Wrapper,
+    row: &mut PgForeignDataWrapper,
+) -> PgResult<[ObjectAddress; 2]> {
+    if let Some(name) = &wrapper.handler {
+        let found =
+            name.as_ref().map(|name| super::trigger::trigger_function(scope, name, types::FDW_HANDLER));
+        row.fdwhandler = found.transpose()?.map_or(0, |function| function.oid);
+    }
+    if let Some(name) = &wrapper.validator {
+        row.fdwvalidator = name.as_ref().map_or(Ok(0), |name| validator_named(scope, name))?;
+    }
+    Ok([row.fdwhandler, row.fdwvalidator].map(|oid| ObjectAddress::new(class::PROC, oid)))
+}
+
+fn validator_named(scope: &StatementScope<'_>, name: &ObjectName) -> PgResult<Oid> {
+    const ARGUMENTS: [Oid; 2] = [types::TEXT_ARRAY, types::OID];
+    let found = redoubt_statement::stored_text::with_analysis(scope, |context| {
+        redoubt_analyze::resolve_function(name, &ARGUMENTS, context)
+    })?;
+    let missing = || {
+        PgError::new(
+            code::UNDEFINED_FUNCTION,
+            format!("function {}(text[], oid) does not exist", name.dotted()),
+        )
+    };
+    Ok(found.filter(|found| found.proc.proargtypes == ARGUMENTS).ok_or_else(missing)?.proc.oid)
+}
+
+pub(super) fn create_server(
+    tx: Transaction<'_>,
+    server: &Server,
+    kind: Option<&str>,
+    wrapper: &Ident,
+    if_not_exists: bool,
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    if !is_free(&scope, class::FOREIGN_SERVER, None, &server.name, if_not_exists)? {
+        return Ok(());
+    }
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let wrapper: PgForeignDataWrapper = row_named(&scope, wrapper)?;
+    check_may_use(&scope, owner, class::FOREIGN_DATA_WRAPPER, wrapper.oid)?;
+    let row = PgForeignServer {
+        oid: ddl.allocate_oid()?,
+        srvname: server.name.name.clone(),
+        srvowner: owner,
+        srvfdw: wrapper.oid,
+        srvtype: kind.map(Arc::from),
+        srvversion: server.version.clone().flatten().map(Arc::from),
+        srvacl: None,
+        srvoptions: changed_options(
+            &scope,
+            wrapper.fdwvalidator,
+            class::FOREIGN_SERVER,
+            None,
+            &server.options,
+        )?,
+    };
+    let needs = &[ObjectAddress::new(class::FOREIGN_DATA_WRAPPER, wrapper.oid)];
+    ddl.create_object(&row, row.oid, &ObjectTies { owner, needs, ..Default::default() })
+}
+
+pub(super) fn alter_server(tx: Transaction<'_>, server: &Server) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, ObjectType::ForeignServer, &bare(&server.name))?;
+    let mut row: PgForeignServer = scope.catalog().row_by_oid(address.object)?;
+    if let Some(version) = &server.version {
+        row.srvversion = version.as_deref().map(Arc::from);
+    }
+    if !server.options.is_empty() {
+        row.srvoptions = options_under(&scope, row.oid, address.class, row.srvoptions, &server.options)?;
+    }
+    Ddl::new(scope.store(), &scope.path).change(index::FOREIGN_SERVER_OID, row.oid, |old| *old = row)
+}
+
+pub(super) fn user_mapping(tx: Transaction<'_>, mapping: &UserMapping) -> PgResult<()> {
+    let result = change_mapping(&StatementScope::current(tx)?, mapping);
+    skipping(tx, mapping.may_skip && mapping.action == ListAction::Drop, result)
+}
+
+fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult<()> {
+    let user = if matches!(mapping.user, RoleSpec::Public) {
+        0
+    } else {
+        super::role::role_oid(scope, &mapping.user)?
+    };
+    let server =
+        ObjectAddress::new(class::FOREIGN_SERVER, row_named::<PgForeignServer>(scope, &mapping.server)?.oid);
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let found =
+        ddl.find::<PgUserMapping>(index::USER_MAPPING_USER, &[user, server.object].map(Datum::Oid))?.pop();
+    let name = scope.catalog().role_by_oid(user)?.map_or("public".into(), |role| role.rolname.clone());
+    let wrong = |code, what| {
+        Err(PgError::new(
+            code,
+            format!("user mapping for \"{name}\" {what} for server \"{}\"", mapping.server.name),
+        ))
+    };
+    if found.is_none() && mapping.action != ListAction::Add {
+        return wrong(code::UNDEFINED_OBJECT, "does not exist");
+    }
+    // The server's owner maps anybody; who may use it maps himself.
+    match super::owner::check_object_owner(scope, server, false) {
+        Err(_) if user == scope.facts().user_oid() => {
+            check_may_use(scope, user, server.class, server.object)?
+        }
+        other => other?,
+    }
+    let options = |before| options_under(scope, server.object, class::USER_MAPPING, before, &mapping.options);
+    match (found, mapping.action) {
+        (None, _) => {
+            let row = PgUserMapping {
+                oid: ddl.allocate_oid()?,
+                umuser: user,
+                umserver: server.object,
+                umoptions: options(None)?,
+            };
+            ddl.create_object(
+                &row,
+                row.oid,
+                &ObjectTies { owner: user, needs: &[server], ..Default::default() },
+            )
+        }
+        (Some(_), ListAction::Add) => {
+            skipping(scope.tx, mapping.may_skip, wrong(code::DUPLICATE_OBJECT, "already exists"))
+        }
+        (Some((id, old)), ListAction::Set) => {
+            ddl.update(id, &old, &PgUserMapping { umoptions: options(old.umoptions.clone())?, ..old })
+        }
+        (Some((_, old)), ListAction::Drop) => {
+            ddl.drop_objects(&[ObjectAddress::new(class::USER_MAPPING, old.oid)], Behavior::Cascade).map(drop)
+        }
+    }
+}
+
+pub(super) fn import_schema(tx: Transaction<'_>, server: &Ident, into: &Ident) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let server = usable_server(&scope, server)?;
+    scope.check_may_create_in(scope.schema_named(into.as_str())?)?;
+    let name = scope.catalog().working_wrapper(server)?.fdwname;
+    Err(PgError::new(
+        code::FDW_NO_SCHEMAS,
+        format!("foreign-data wrapper \"{name}\" does not support IMPORT FOREIGN SCHEMA"),
+    ))
+}
+
+pub(super) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {
+    let oid = row_named::<PgForeignServer>(scope, name)?.oid;
+    check_may_use(scope, scope.facts().user_oid(), class::FOREIGN_SERVER, oid).map(|()| oid)
+}
+
+/// The options of a server, or of an object of `catalog` that belongs to one, after the changes.
+pub(super) fn options_under(
+    scope: &StatementScope<'_>,
+    server: Oid,
+    catalog: Oid,
+    before: Options,
+    changes: &[ForeignOption],
+) -> PgResult<Options> {
+    changed_options(scope, scope.catalog().wrapper_of(server)?.fdwvalidator, catalog, before, changes)
+}
+
+fn changed_options(
+    scope: &StatementScope<'_>,
+    validator: Oid,
+    catalog: Oid,
+    before: Options,
+    changes: &[ForeignOption],
+) -> PgResult<Options> {
+    let mut options = before.unwrap_or_default();
+    for ForeignOption { action, name: Ident { name, .. }, value } in changes {
+        if name.contains('=') {
+            let message = format!("invalid option name \"{name}\": must not contain \"=\"");
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+        let wrong = |code, what| Err(PgError::new(code, format!("option \"{name}\" {what}")));
+        match (action, options.iter().position(|option| option.split('=').next() == Some(name))) {
+            (ListAction::Add, None) => options.push(format!("{name}={value}").into()),
+            (ListAction::Add, Some(_)) => return wrong(code::DUPLICATE_OBJECT, "provided more than once"),
+            (_, None) => return wrong(code::UNDEFINED_OBJECT, "not found"),
+            (ListAction::Set, Some(at)) => options[at] = format!("{name}={value}").into(),
+            (ListAction::Drop, Some(at)) => drop(options.remove(at)),
+        }
+    }
+    if validator != 0 {
+        let function: PgProc = scope.catalog().row_by_oid(validator)?;
+        let name = scope.catalog().quote_in_schema(Some(function.pronamespace), &function.proname)?;
+        let list: Vec<_> =
+            options.iter().map(|option| redoubt_functions::quote_literal(option).to_string()).collect();
+        super::row_check::query_latest(
+            scope.tx,
+            &format!("SELECT {name}(ARRAY[{}]::text[], {catalog}::oid)", list.join(",")),
+            1,
+        )?;
+    }
+    Ok((!options.is_empty()).then_some(options))
+}

@@ -1,0 +1,282 @@
+//! `pg_get_object_address`: the way back from what `pg_identify_object_as_address` says.
+
+use super::comment::address_of;
+use super::named_object::row_named;
+use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{
+    PgAmop, PgAmproc, PgAuthid, PgDatabase, PgDefaultAcl, PgExtension, PgForeignServer, PgPublication,
+    PgUserMapping,
+};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::parse_type_name;
+use redoubt_sql::tree::{
+    CommentTarget, FunctionParameter, Ident, ObjectName, ObjectRef, ObjectType, ParameterMode,
+};
+use redoubt_statement::scope::StatementScope;
+
+/// The kinds that statements can name too. Most are called as in command tags.
+fn object_type(kind: &str) -> PgResult<ObjectType> {
+    use ObjectType::*;
+    const TAGGED: &[ObjectType] = &[
+        AccessMethod,
+        Aggregate,
+        Cast,
+        Collation,
+        Conversion,
+        Database,
+        EventTrigger,
+        Extension,
+        ForeignServer,
+        ForeignTable,
+        Function,
+        Index,
+        Language,
+        LargeObject,
+        MaterializedView,
+        Operator,
+        OperatorClass,
+        OperatorFamily,
+        Policy,
+        Procedure,
+        Publication,
+        Role,
+        Rule,
+        Schema,
+        Sequence,
+        Subscription,
+        Table,
+        Tablespace,
+        Transform,
+        Trigger,
+        TextSearchConfiguration,
+        TextSearchDictionary,
+        TextSearchParser,
+        TextSearchTemplate,
+        Type,
+        View,
+    ];
+    Ok(match kind {
+        "table column" | "foreign table column" => Column,
+        "table constraint" => TableConstraint,
+        "domain constraint" => DomainConstraint,
+        "foreign-data wrapper" => ForeignDataWrapper,
+        "statistics object" => Statistics,
+        _ if kind.ends_with(" column") || matches!(kind, "toast table" | "composite type") => {
+            return Err(invalid(format!("unsupported object type \"{kind}\"")));
+        }
+        _ => {
+            let found = TAGGED.iter().find(|object| object.tag_words().to_lowercase() == kind);
+            *found.ok_or_else(|| invalid(format!("unrecognized object type \"{kind}\"")))?
+        }
+    })
+}
+
+/// The object of this kind that has these names and arguments.
+pub fn object_address(
+    scope: &StatementScope<'_>,
+    kind: &str,
+    names: &[&str],
+    args: &[&str],
+) -> PgResult<ObjectAddress> {
+    let catalog = scope.catalog();
+    let (class, oid, what) = match kind {
+        "operator of access method" | "function of access method" => {
+            return family_member(scope, &kind[..8], names, args);
+        }
+        "default value" => {
+            let column = named(scope, ObjectType::Column, names, args)?;
+            let oid = scope.relation(column.object)?.default_of(column.sub as i16).map(|default| default.oid);
+            (class::ATTRDEF, oid, format!("default value for column \"{}\"", names.join(".")))
+        }
+        "user mapping" => {
+            let ([server], user) = (exactly(args, "argument")?, at_least(names, 1)?[0]);
+            let role =
+                if user == "public" { Some(0) } else { catalog.role_by_name(user)?.map(|role| role.oid) };
+            let mut found = Vec::<PgUserMapping>::new();
+            if let Some(role) = role {
+                let key = [role, row_named::<PgForeignServer>(scope, &ident(server))?.oid].map(Datum::Oid);
+                found = catalog.probe(index::USER_MAPPING_USER, &key)?;
+            }
+            (
+                class::USER_MAPPING,
+                found.pop().map(|row| row.oid),
+                format!("user mapping for user \"{user}\" on server \"{server}\""),
+            )
+        }
+        "default acl" => {
+            let ([objects], user) = (exactly(args, "argument")?, at_least(names, 1)?[0]);
+            let letter = objects.chars().next().unwrap_or(' ');
+            if !"rSfTn".contains(letter) {
+                return Err(invalid(format!("unrecognized default ACL object type \"{letter}\"")));
+            }
+            let key = (
+                row_named::<PgAuthid>(scope, &ident(user))?.oid,
+                names.get(1).map_or(Ok(0), |name| scope.schema_named(name))?,
+                letter,
+            );
+            let found = catalog
+                .scan::<PgDefaultAcl>()?
+                .into_iter()
+                .find(|row| (row.defaclrole, row.defaclnamespace, row.defaclobjtype) == key);
+            (class::DEFAULT_ACL, found.map(|row| row.oid), format!("default ACL for user \"{user}\""))
+        }
+        "publication relation" | "publication namespace" => {
+            let ([name], names) = (exactly(args, "argument")?, at_least(names, 1)?);
+            let publication = || row_named::<PgPublication>(scope, &ident(name)).map(|row| row.oid);
+            let what = format!("{kind} \"{}\" in publication \"{name}\"", names.join("."));
+            if kind == "publication relation" {
+                let table = scope.relation_named(&name_of(names))?.oid;
+                (
+                    class::PUBLICATION_REL,
+                    catalog.published_table(publication()?, table)?.map(|row| row.oid),
+                    what,
+                )
+            } else {
+                let schema = scope.schema_named(names[0])?;
+                (
+                    class::PUBLICATION_NAMESPACE,
+                    catalog.published_schema(publication()?, schema)?.map(|row| row.oid),
+                    what,
+                )
+            }
+        }
+        _ => return named(scope, object_type(kind)?, names, args),
+    };
+    existing(class, oid, &what)
+}
+
+fn named(
+    scope: &StatementScope<'_>,
+    object: ObjectType,
+    names: &[&str],
+    args: &[&str],
+) -> PgResult<ObjectAddress> {
+    use ObjectType as O;
+    let (name, argument) =
+        (|| exactly(names, "name").map(|[name]| name), || exactly(args, "argument").map(|[arg]| arg));
+    let mut target = ObjectRef::named(name_of(at_least(names, 1)?));
+    let special = |target| address_of(scope, object, &target).map_err(redoubt_analyze::without_position);
+    match object {
+        O::Type => return special(CommentTarget::Type(parse_type_name(name()?)?)),
+        O::Cast => {
+            return special(CommentTarget::Cast {
+                source: parse_type_name(name()?)?,
+                target: parse_type_name(argument()?)?,
+            });
+        }
+        O::DomainConstraint => {
+            return special(CommentTarget::DomainConstraint {
+                domain: parse_type_name(name()?)?,
+                constraint: ident(argument()?),
+            });
+        }
+        O::Database => {
+            return Ok(ObjectAddress::new(
+                class::DATABASE,
+                row_named::<PgDatabase>(scope, &ident(name()?))?.oid,
+            ));
+        }
+        O::Extension => {
+            return Ok(ObjectAddress::new(
+                class::EXTENSION,
+                row_named::<PgExtension>(scope, &ident(name()?))?.oid,
+            ));
+        }
+        O::AccessMethod
+        | O::EventTrigger
+        | O::ForeignDataWrapper
+        | O::ForeignServer
+        | O::Language
+        | O::LargeObject
+        | O::Publication
+        | O::Role
+        | O::Schema
+        | O::Subscription
+        | O::Tablespace => name().map(drop)?,
+        O::Function | O::Procedure | O::Aggregate | O::Operator => {
+            if object == O::Operator {
+                exactly::<2>(args, "argument")?;
+            }
+            let parameter = |type_name| FunctionParameter {
+                name: None,
+                mode: ParameterMode::Default,
+                type_name,
+                default: None,
+            };
+            target.args =
+                Some(args.iter().map(|text| parse_type_name(text).map(parameter)).collect::<PgResult<_>>()?);
+        }
+        O::OperatorClass | O::OperatorFamily => {
+            let (method, name) = at_least(names, 2)?.split_at(1);
+            (target.name, target.of) = (name_of(name), Some(name_of(method)));
+        }
+        O::Rule | O::Trigger | O::Policy | O::TableConstraint => {
+            let (table, name) = names.split_at(names.len() - 1);
+            if table.is_empty() {
+                return Err(PgError::new(code::SYNTAX_ERROR, "must specify relation and object name"));
+            }
+            (target.name, target.of) = (name_of(name), Some(name_of(table)));
+        }
+        _ => {}
+    }
+    special(CommentTarget::Object(target))
+}
+
+fn family_member(
+    scope: &StatementScope<'_>,
+    word: &str,
+    names: &[&str],
+    args: &[&str],
+) -> PgResult<ObjectAddress> {
+    let ((family, number), [left, right]) =
+        (at_least(names, 3)?.split_at(names.len() - 1), exactly(args, "argument")?);
+    let (catalog, family) = (scope.catalog(), named(scope, ObjectType::OperatorFamily, family, &[])?);
+    let number: i16 = number[0].parse().unwrap_or(0);
+    let type_of = |name| named(scope, ObjectType::Type, &[name], &[]).map(|found| Datum::Oid(found.object));
+    let key = [Datum::Oid(family.object), type_of(left)?, type_of(right)?, Datum::Int2(number)];
+    let what =
+        format!("{word} {number} ({left}, {right}) of {}", catalog.describe_object(family, &scope.path)?);
+    match word {
+        "operator" => existing(
+            class::AMOP,
+            catalog.probe::<PgAmop>(index::AMOP_FAMILY, &key)?.pop().map(|row| row.oid),
+            &what,
+        ),
+        _ => existing(
+            class::AMPROC,
+            catalog.probe::<PgAmproc>(index::AMPROC_FAMILY, &key)?.pop().map(|row| row.oid),
+            &what,
+        ),
+    }
+}
+
+fn existing(class: Oid, oid: Option<Oid>, what: &str) -> PgResult<ObjectAddress> {
+    let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("{what} does not exist"));
+    Ok(ObjectAddress::new(class, oid.ok_or_else(missing)?))
+}
+
+fn exactly<'a, const N: usize>(list: &[&'a str], of: &str) -> PgResult<[&'a str; N]> {
+    list.try_into().map_err(|_| invalid(format!("{of} list length must be exactly {N}")))
+}
+
+fn at_least<'a>(names: &'a [&'a str], count: usize) -> PgResult<&'a [&'a str]> {
+    if names.len() < count {
+        Err(invalid(format!("name list length must be at least {count}")))
+    } else {
+        Ok(names)
+    }
+}
+
+fn ident(name: &str) -> Ident {
+    Ident { name: name.into(), pos: 0 }
+}
+
+fn name_of(parts: &[&str]) -> ObjectName {
+    ObjectName { parts: parts.iter().copied().map(ident).collect() }
+}
+
+fn invalid(message: String) -> PgError {
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}

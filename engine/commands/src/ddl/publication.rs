@@ -1,0 +1,504 @@
+//! CREATE and ALTER PUBLICATION.
+
+use super::lookup::lock_existing;
+use super::named_object::{bare, is_free};
+use super::text_search::lock_own;
+use crate::options::option_boolean;
+use redoubt_analyze::query::{CallForm, Expr};
+use redoubt_analyze::{Place, analyze_condition, references_of_policy, visit};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_catalog::rows::{PgPublication, PgPublicationNamespace, PgPublicationRel};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, Published};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+
+const VIA_ROOT: &str = "publish_via_partition_root";
+
+/// A table that a statement lists, or one that inherits from it.
+struct Listed<'a> {
+    table: Arc<Relation>,
+    columns: &'a [Ident],
+    filter: Option<&'a ast::Expr>,
+}
+
+pub(super) fn create(
+    tx: Transaction<'_>,
+    name: &Ident,
+    all_tables: bool,
+    members: &[Published],
+    options: &[DefElem],
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    super::schema::check_may_create_in_database(&scope)?;
+    check_superuser(tx, all_tables, "create FOR ALL TABLES publication")?;
+    is_free(&scope, class::PUBLICATION, None, name, false)?;
+    let (ddl, owner) = (Ddl::new(scope.store(), &scope.path), tx.facts.user_oid());
+    let mut row = PgPublication {
+        oid: ddl.allocate_oid()?,
+        pubname: name.name.clone(),
+        pubowner: owner,
+        puballtables: all_tables,
+        pubinsert: true,
+        pubupdate: true,
+        pubdelete: true,
+        pubtruncate: true,
+        pubviaroot: false,
+    };
+    take_options(&mut row, options)?;
+    ddl.create_object(&row, row.oid, &ObjectTies { owner, ..Default::default() })?;
+    let schemas = listed_schemas(&scope, members)?;
+    check_superuser(tx, !schemas.is_empty(), "create FOR TABLES IN SCHEMA publication")?;
+    change_members(tx, &row, ListAction::Add, members, &schemas)?;
+    let message = "wal_level is insufficient to publish logical changes";
+    let warning = PgError::report(Severity::Warning, code::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    tx.notice(warning.hint("Set wal_level to \"logical\" before creating subscriptions."));
+    Ok(())
+}
+
+pub(super) fn set_options(tx: Transaction<'_>, name: &Ident, options: &[DefElem]) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, ObjectType::Publication, &bare(name))?;
+    let mut row: PgPublication = scope.catalog().row_by_oid(address.object)?;
+    take_options(&mut row, options)?;
+    for member in tables_of(&scope, row.oid)?.iter().filter(|_| !row.pubviaroot) {
+        let table = scope.relation(member.prrelid)?;
+        let part =
+            member.prqual.as_ref().map(|_| "WHERE clause").or(member.prattrs.as_ref().map(|_| "column list"));
+        if let Some(part) = part.filter(|_| table.kind == 'p') {
+            let message =
+                format!("cannot set parameter \"{VIA_ROOT}\" to false for publication \"{}\"", name.name);
+            return Err(invalid(message).detail(format!(
+                "The publication contains a {part} for partitioned table \"{}\", which is not allowed when \
+                 \"{VIA_ROOT}\" is false.",
+                table.name
+            )));
+        }
+    }
+    Ddl::new(scope.store(), &scope.path).change(index::PUBLICATION_OID, row.oid, |old| *old = row)
+}
+
+pub(super) fn alter(
+    tx: Transaction<'_>,
+    name: &Ident,
+    action: ListAction,
+    members: &[Published],
+) -> PgResult<()> {
+    let (scope, address) = lock_own(tx, ObjectType::Publication, &bare(name))?;
+    let (row, schemas) =
+        (scope.catalog().row_by_oid::<PgPublication>(address.object)?, listed_schemas(&scope, members)?);
+    check_superuser(tx, action != ListAction::Drop && !schemas.is_empty(), "add or set schemas")?;
+    if row.puballtables {
+        let what = if schemas.is_empty() { "Tables" } else { "Schemas" };
+        let message = format!("publication \"{}\" is defined as FOR ALL TABLES", name.name);
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .detail(format!("{what} cannot be added to or dropped from FOR ALL TABLES publications.")));
+    }
+    change_members(tx, &row, action, members, &schemas)
+}
+
+pub(super) fn schemas_of(
+    scope: &StatementScope<'_>,
+    publication: Oid,
+) -> PgResult<Vec<PgPublicationNamespace>> {
+    Ok(scope
+        .catalog()
+        .scan::<PgPublicationNamespace>()?
+        .into_iter()
+        .filter(|row| row.pnpubid == publication)
+        .collect())
+}
+
+/// SET UNLOGGED.
+pub(super) fn check_unpublished(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    if scope
+        .catalog()
+        .probe::<PgPublicationRel>(index::PUBLICATION_REL_PRRELID, &[Datum::Oid(table.oid)])?
+        .is_empty()
+    {
+        return Ok(());
+    }
+    let message =
+        format!("cannot change table \"{}\" to unlogged because it is part of a publication", table.name);
+    Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .detail("Unlogged relations cannot be replicated."))
+}
+
+fn tables_of(scope: &StatementScope<'_>, publication: Oid) -> PgResult<Vec<PgPublicationRel>> {
+    scope.catalog().probe(index::PUBLICATION_REL_PRPUBID, &[Datum::Oid(publication)])
+}
+
+fn take_options(row: &mut PgPublication, options: &[DefElem]) -> PgResult<()> {
+    let wrong = |message: String| PgError::new(code::SYNTAX_ERROR, message);
+    for (at, option) in options.iter().enumerate() {
+        if options[..at].iter().any(|other| other.name == option.name) {
+            return Err(wrong("conflicting or redundant options".into()).at(Some(option.pos)));
+        }
+        match option.name.as_str() {
+            VIA_ROOT => row.pubviaroot = option_boolean(option)?,
+            "publish" => {
+                let list = option
+                    .string()
+                    .ok_or_else(|| wrong("publish requires a parameter".into()))?
+                    .to_lowercase();
+                let mut chosen = [false; 4];
+                for word in list.trim().split_terminator(',').map(str::trim) {
+                    let known =
+                        ["insert", "update", "delete", "truncate"].iter().position(|known| *known == word);
+                    let unknown = || {
+                        wrong(format!("unrecognized value for publication option \"publish\": \"{word}\""))
+                    };
+                    chosen[known.ok_or_else(unknown)?] = true;
+                }
+                [row.pubinsert, row.pubupdate, row.pubdelete, row.pubtruncate] = chosen;
+            }
+            other => return Err(wrong(format!("unrecognized publication parameter: \"{other}\""))),
+        }
+    }
+    Ok(())
+}
+
+fn listed_schemas(scope: &StatementScope<'_>, members: &[Published]) -> PgResult<Vec<Oid>> {
+    let mut schemas = Vec::new();
+    for member in members {
+        let oid = match member {
+            Published::Table { .. } => continue,
+            Published::Schema(Some(name)) => scope.schema_named(name.as_str())?,
+            Published::Schema(None) => scope.creation_namespace().ok().flatten().ok_or_else(|| {
+                PgError::new(code::UNDEFINED_SCHEMA, "no schema has been selected for CURRENT_SCHEMA")
+            })?,
+        };
+        if !schemas.contains(&oid) {
+            redoubt_catalog::WriteStore::lock_against_drop(
+                scope.store(),
+                ObjectAddress::new(class::NAMESPACE, oid),
+            )?;
+            schemas.push(oid);
+        }
+    }
+    Ok(schemas)
+}
+
+/// Partitions follow their parent without being listed; other children are members of their own.
+fn listed_tables<'a>(tx: Transaction<'_>, members: &'a [Published]) -> PgResult<Vec<Listed<'a>>> {
+    let mut listed = std::collections::BTreeMap::<Oid, Listed<'a>>::new();
+    for member in members {
+        let Published::Table { name, columns, filter } = member else { continue };
+        let mut tree = vec![lock_existing(tx, &name.name, LockMode::ShareUpdateExclusive)?.oid];
+        let mut seen = std::collections::HashSet::new();
+        while let Some(oid) = tree.pop() {
+            tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::ShareUpdateExclusive)?;
+            let scope = StatementScope::current(tx)?;
+            let Some(table) = scope.catalog().relation_by_oid(oid)?.filter(|_| seen.insert(oid)) else {
+                continue;
+            };
+            if name.inherit && table.kind != 'p' {
+                tree.extend(scope.catalog().children_of(oid)?.iter().map(|row| row.inhrelid));
+            }
+            let Some(other) = listed.insert(oid, Listed { table, columns, filter: filter.as_deref() }) else {
+                continue;
+            };
+            let parts = match () {
+                () if filter.is_some() || other.filter.is_some() => "WHERE clauses",
+                () if !columns.is_empty() || !other.columns.is_empty() => "column lists",
+                () => continue,
+            };
+            let message = format!("conflicting or redundant {parts} for table \"{}\"", other.table.name);
+            return Err(PgError::new(code::DUPLICATE_OBJECT, message));
+        }
+    }
+    Ok(listed.into_values().collect())
+}
+
+fn change_members(
+    tx: Transaction<'_>,
+    publication: &PgPublication,
+    action: ListAction,
+    members: &[Published],
+    schemas: &[Oid],
+) -> PgResult<()> {
+    let tables = listed_tables(tx, members)?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if action == ListAction::Drop {
+        return ddl
+            .drop_objects(&members_to_drop(&scope, publication.oid, &tables, schemas)?, Behavior::Cascade)
+            .map(drop);
+    }
+    let old_schemas = schemas_of(&scope, publication.oid)?;
+    let has_schemas = !schemas.is_empty() || action == ListAction::Add && !old_schemas.is_empty();
+    let mut rows = tables
+        .iter()
+        .map(|listed| table_row(&scope, publication, listed, has_schemas))
+        .collect::<PgResult<Vec<_>>>()?;
+    let mut schemas = schemas.to_vec();
+    if action == ListAction::Set {
+        // What stays as it is keeps its row.
+        let mut gone = Vec::new();
+        for old in tables_of(&scope, publication.oid)? {
+            match rows.iter().position(|(new, _)| {
+                (new.prrelid, &new.prqual, &new.prattrs) == (old.prrelid, &old.prqual, &old.prattrs)
+            }) {
+                Some(at) => drop(rows.remove(at)),
+                None => gone.push(ObjectAddress::new(class::PUBLICATION_REL, old.oid)),
+            }
+        }
+        let unlisted = old_schemas.iter().filter(|old| !schemas.contains(&old.pnnspid));
+        gone.extend(unlisted.map(|old| ObjectAddress::new(class::PUBLICATION_NAMESPACE, old.oid)));
+        schemas.retain(|schema| old_schemas.iter().all(|old| old.pnnspid != *schema));
+        ddl.drop_objects(&gone, Behavior::Cascade)?;
+    }
+    for (row, needs) in rows {
+        if scope.catalog().published_table(publication.oid, row.prrelid)?.is_some() {
+            return Err(already_member("relation", &scope.relation(row.prrelid)?.name, publication));
+        }
+        let goes_with =
+            &[ObjectAddress::new(class::PUBLICATION, publication.oid), ObjectAddress::relation(row.prrelid)];
+        let oid = ddl.allocate_oid()?;
+        ddl.create_object(
+            &PgPublicationRel { oid, ..row },
+            oid,
+            &ObjectTies { needs: &needs, goes_with, ..Default::default() },
+        )?;
+    }
+    schemas.into_iter().try_for_each(|schema| add_schema(&scope, publication, schema))
+}
+
+fn members_to_drop(
+    scope: &StatementScope<'_>,
+    publication: Oid,
+    tables: &[Listed<'_>],
+    schemas: &[Oid],
+) -> PgResult<Vec<ObjectAddress>> {
+    let missing =
+        |what: String| PgError::new(code::UNDEFINED_OBJECT, format!("{what} not part of the publication"));
+    let mut found = Vec::new();
+    for Listed { table, columns, filter } in tables {
+        if !columns.is_empty() {
+            return Err(PgError::new(
+                code::SYNTAX_ERROR,
+                "column list must not be specified in ALTER PUBLICATION ... DROP",
+            ));
+        }
+        let row = scope.catalog().published_table(publication, table.oid)?;
+        let row = row.ok_or_else(|| missing(format!("relation \"{}\" is", table.name)))?;
+        if filter.is_some() {
+            return Err(PgError::new(
+                code::SYNTAX_ERROR,
+                "cannot use a WHERE clause when removing a table from a publication",
+            ));
+        }
+        found.push(ObjectAddress::new(class::PUBLICATION_REL, row.oid));
+    }
+    for schema in schemas {
+        let (row, name) =
+            (scope.catalog().published_schema(publication, *schema)?, schema_name(scope, *schema)?);
+        let row = row.ok_or_else(|| missing(format!("tables from schema \"{name}\" are")))?;
+        found.push(ObjectAddress::new(class::PUBLICATION_NAMESPACE, row.oid));
+    }
+    Ok(found)
+}
+
+fn add_schema(scope: &StatementScope<'_>, publication: &PgPublication, schema: Oid) -> PgResult<()> {
+    let name = schema_name(scope, schema)?;
+    if tables_of(scope, publication.oid)?.iter().any(|row| row.prattrs.is_some()) {
+        let detail = "Schemas cannot be added if any tables that specify a column list are already part of the publication.";
+        return Err(
+            invalid(format!("cannot add schema to publication \"{}\"", publication.pubname)).detail(detail)
+        );
+    }
+    if scope.catalog().published_schema(publication.oid, schema)?.is_some() {
+        return Err(already_member("schema", &name, publication));
+    }
+    if name.starts_with("pg_") {
+        return Err(invalid(format!("cannot add schema \"{name}\" to publication")).detail(
+            match scope.is_temporary_schema(schema)? {
+                true => "Temporary schemas cannot be replicated.",
+                false => "This operation is not supported for system schemas.",
+            },
+        ));
+    }
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let row = PgPublicationNamespace { oid: ddl.allocate_oid()?, pnpubid: publication.oid, pnnspid: schema };
+    let goes_with = &[
+        ObjectAddress::new(class::PUBLICATION, publication.oid),
+        ObjectAddress::new(class::NAMESPACE, schema),
+    ];
+    ddl.create_object(&row, row.oid, &ObjectTies { goes_with, ..Default::default() })
+}
+
+/// A table's row, without its OID, and the columns that it needs.
+fn table_row(
+    scope: &StatementScope<'_>,
+    publication: &PgPublication,
+    listed: &Listed<'_>,
+    has_schemas: bool,
+) -> PgResult<(PgPublicationRel, Vec<ObjectAddress>)> {
+    let table = &listed.table;
+    check_publishable(scope, table)?;
+    let is_split = table.kind == 'p' && !publication.pubviaroot;
+    let mut row = PgPublicationRel {
+        oid: 0,
+        prpubid: publication.oid,
+        prrelid: table.oid,
+        prqual: None,
+        prattrs: None,
+    };
+    let mut needs = Vec::new();
+    if let Some(raw) = listed.filter {
+        if is_split {
+            return Err(invalid(format!(
+                "cannot use publication WHERE clause for relation \"{}\"",
+                table.name
+            ))
+            .detail(format!(
+                "WHERE clause cannot be used for a partitioned table when {VIA_ROOT} is false."
+            )));
+        }
+        let shape = shape_of(table);
+        let filter = with_analysis(scope, |context| {
+            analyze_condition(raw, Place::Where, "PUBLICATION WHERE", &shape, context)
+        })?;
+        check_filter(&filter, raw)?;
+        (row.prqual, needs) =
+            (Some(canonical(scope, &filter, Some(&shape))?), references_of_policy(&filter, table.oid));
+    }
+    if listed.columns.is_empty() {
+        return Ok((row, needs));
+    }
+    if has_schemas || is_split {
+        let (schema, name) = (schema_name(scope, table.namespace)?, &publication.pubname);
+        let place = match has_schemas {
+            true => "in publications containing FOR TABLES IN SCHEMA elements".to_string(),
+            false => format!("for partitioned tables when {VIA_ROOT} is false"),
+        };
+        return Err(invalid(format!(
+            "cannot use column list for relation \"{schema}.{}\" in publication \"{name}\"",
+            table.name
+        ))
+        .detail(format!("Column lists cannot be specified {place}.")));
+    }
+    let numbers = row.prattrs.insert(column_numbers(table, listed.columns)?);
+    needs.extend(numbers.iter().map(|attnum| ObjectAddress::column(table.oid, *attnum)));
+    Ok((row, needs))
+}
+
+fn check_publishable(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
+    super::owner::check_object_owner(scope, ObjectAddress::relation(table.oid), false)?;
+    let not_for = |kind| format!("This operation is not supported for {kind} tables.");
+    let detail = match table.persistence {
+        _ if table.class.is_publishable() => return Ok(()),
+        _ if !matches!(table.kind, 'r' | 'p') => redoubt_statement::object_names::not_for(table.kind),
+        't' => not_for("temporary"),
+        'u' => not_for("unlogged"),
+        _ => not_for("system"),
+    };
+    Err(invalid(format!("cannot add relation \"{}\" to publication", table.name)).detail(detail))
+}
+
+fn column_numbers(table: &Relation, columns: &[Ident]) -> PgResult<Vec<i16>> {
+    let mut numbers = std::collections::BTreeSet::new();
+    for column in columns {
+        let wrong = |code, what| {
+            Err(PgError::new(code, format!("{what} column \"{}\" in publication column list", column.name)))
+        };
+        if redoubt_catalog::ddl::system_column(column.as_str()).is_some() {
+            return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use system");
+        }
+        let attnum = super::alter_column::column_number(table, column)?;
+        if table.desc.attrs[attnum as usize - 1].generated != 0 {
+            return wrong(code::INVALID_COLUMN_REFERENCE, "cannot use generated");
+        }
+        if !numbers.insert(attnum) {
+            return wrong(code::DUPLICATE_OBJECT, "duplicate");
+        }
+    }
+    Ok(numbers.into_iter().collect())
+}
+
+/// A filter has to mean the same whenever the change is read, so nothing in it may be dropped or redefined.
+fn check_filter(filter: &Expr, raw: &ast::Expr) -> PgResult<()> {
+    let mut fault = None;
+    visit::any(filter, &mut |node, _| {
+        fault = fault_of(node).map(|detail| (detail, position_of(node, filter, raw)));
+        fault.is_some()
+    });
+    let Some((detail, position)) = fault else { return Ok(()) };
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "invalid publication WHERE expression")
+        .detail(detail)
+        .at(Some(position)))
+}
+
+/// Analyzed trees know only where their columns stood, so the written one is followed as far as it has the same shape.
+fn position_of(node: &Expr, within: &Expr, raw: &ast::Expr) -> usize {
+    let (parts, written): (&[Expr], Vec<_>) = match (within, raw) {
+        (Expr::Call(call), ast::Expr::Op(op)) => (&call.args, op.left.iter().chain([&op.right]).collect()),
+        (Expr::And(parts) | Expr::Or(parts), ast::Expr::And { args, .. } | ast::Expr::Or { args, .. }) => {
+            (parts, args.iter().collect())
+        }
+        _ => (&[], Vec::new()),
+    };
+    let inner = parts
+        .iter()
+        .zip(written)
+        .find(|(part, _)| visit::any(part, &mut |other, _| std::ptr::eq(other, node)));
+    inner.map_or(raw.location(), |(part, raw)| position_of(node, part, raw))
+}
+
+fn fault_of(node: &Expr) -> Option<&'static str> {
+    let calls = || visit::own_calls(node);
+    Some(match node {
+        Expr::Var(var) if var.attno < 0 => "System columns are not allowed.",
+        Expr::SubLink(_)
+        | Expr::SqlValue { .. }
+        | Expr::CoerceViaIo { .. }
+        | Expr::ArrayCoerce { .. }
+        | Expr::FieldSelect { .. }
+        | Expr::Subscript { .. } => {
+            "Only columns, constants, built-in operators, built-in data types, built-in collations, and immutable \
+             built-in functions are allowed."
+        }
+        _ if calls()
+            .any(|call| matches!(call.form, CallForm::Operator { oid, .. } if oid >= FIRST_NORMAL_OID)) =>
+        {
+            "User-defined operators are not allowed."
+        }
+        _ if node.ty().type_oid >= FIRST_NORMAL_OID => "User-defined types are not allowed.",
+        _ if calls().any(|call| call.proc_oid >= FIRST_NORMAL_OID || call.volatility != 'i') => {
+            "User-defined or built-in mutable functions are not allowed."
+        }
+        _ if node.ty().collation >= FIRST_NORMAL_OID
+            || calls().flat_map(|call| &call.args).any(|arg| arg.ty().collation >= FIRST_NORMAL_OID) =>
+        {
+            "User-defined collations are not allowed."
+        }
+        _ => return None,
+    })
+}
+
+fn schema_name(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Arc<str>> {
+    let gone = || PgError::new(code::UNDEFINED_SCHEMA, format!("schema with OID {schema} does not exist"));
+    Ok(scope.catalog().namespace_by_oid(schema)?.ok_or_else(gone)?.nspname.clone())
+}
+
+fn check_superuser(tx: Transaction<'_>, is_needed: bool, what: &str) -> PgResult<()> {
+    if is_needed && !tx.facts.superuser() {
+        return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {what}")));
+    }
+    Ok(())
+}
+
+fn already_member(word: &str, name: &str, publication: &PgPublication) -> PgError {
+    let message = format!("{word} \"{name}\" is already member of publication \"{}\"", publication.pubname);
+    PgError::new(code::DUPLICATE_OBJECT, message)
+}
+
+fn invalid(message: String) -> PgError {
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}

@@ -1,0 +1,58 @@
+//! Changing a view by its INSTEAD OF triggers.
+
+use super::{ModifyTableState, finish_row};
+use crate::exec::Exec;
+use crate::triggers::Fired;
+use redoubt_analyze::query::CommandType;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_plan::facts::{TriggerEvent, TriggerTiming};
+use redoubt_plan::modify::ModifyTable;
+
+impl ModifyTableState {
+    pub(super) fn next_in_view<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
+        while self.child.next(x)? {
+            x.ctx.check_for_interrupts()?;
+            if instead_of_row(x, node)? && finish_row(x, node)? {
+                return Ok(true);
+            }
+        }
+        self.done = true;
+        Ok(false)
+    }
+}
+
+/// Hands the row at hand from one trigger to the next, and says whether it counts: none has returned NULL.
+pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<bool> {
+    let event = match node.operation {
+        CommandType::Insert => TriggerEvent::Insert,
+        CommandType::Update => TriggerEvent::Update,
+        _ => TriggerEvent::Delete,
+    };
+    let slots = node.new_row.index()..node.new_row.index() + node.rules.desc.len();
+    let old = match node.ctid.map(|slot| x.get(slot)) {
+        Some(Datum::Record(row)) => Some(&row.fields[..]),
+        _ => None,
+    };
+    let mut row = old.unwrap_or(&x.frame[slots.clone()]).to_vec();
+    for &(attno, slot) in &node.assigned {
+        row[attno as usize - 1] = x.get(slot).clone();
+    }
+    let (relations, has_new) = (x.ctx.storage.relations, event != TriggerEvent::Delete);
+    for trigger in &node.rules.triggers {
+        if trigger.timing() != TriggerTiming::InsteadOf
+            || !trigger.is_for(event)
+            || !relations.is_enabled(trigger)
+        {
+            continue;
+        }
+        let new = has_new.then_some(&row[..]);
+        match relations.fire(&Fired { trigger, event, old, new, changed: None, assigned: &[] })? {
+            None => return Ok(false),
+            Some(returned) if has_new => row = returned,
+            Some(_) => {}
+        }
+    }
+    x.frame[slots].clone_from_slice(&row);
+    Ok(true)
+}

@@ -1,0 +1,36 @@
+//! Utility statements between their event triggers.
+
+use crate::session::Session;
+use crate::utility::defines_nothing;
+use redoubt_commands::ddl::event_trigger::Watch;
+use redoubt_error::PgResult;
+use redoubt_sql::tree::UtilityStatement;
+use redoubt_statement::client::Client;
+use redoubt_statement::run::Bound;
+
+impl Session {
+    /// Runs a utility statement inside the transaction that is open.
+    pub(crate) fn run_bound_utility(
+        &self,
+        utility: &UtilityStatement,
+        text: &str,
+        bound: Bound<'_>,
+        client: &mut dyn Client,
+    ) -> PgResult<String> {
+        self.check_utility_read_only(utility)?;
+        let watch = if defines_nothing(utility) { None } else { Watch::begin(self.tx(), utility)? };
+        let result = self.carry_out(utility, text, bound, client);
+        Watch::end(watch, self.tx(), utility, result)
+    }
+
+    /// Runs one that commits on its way.
+    pub(crate) fn run_in_steps(
+        &mut self,
+        utility: &UtilityStatement,
+        run: impl FnOnce(&mut Session) -> PgResult<()>,
+    ) -> PgResult<String> {
+        let watch = Watch::begin(self.tx(), utility)?;
+        let result = run(self);
+        Watch::end(watch, self.tx(), utility, result).map(|()| utility.tag())
+    }
+}

@@ -1,0 +1,110 @@
+//! The protocol's FunctionCall message, by which libpq and JDBC reach large objects. The call is planned as a query, so
+//! privileges and strictness are as in any other.
+
+use crate::portal::{pick, read_format};
+use crate::session::Session;
+use redoubt_analyze::Params;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::Oid;
+use redoubt_functions::io;
+use redoubt_statement::client::{Client, Format};
+use redoubt_statement::scope::StatementScope;
+use std::sync::Arc;
+
+/// A FunctionCall message.
+pub struct FunctionCall<'a> {
+    /// The function.
+    pub function: Oid,
+    /// Format codes of the arguments: none, one for all, or one each.
+    pub formats: Vec<i16>,
+    /// The arguments.
+    pub args: Vec<Option<&'a [u8]>>,
+    /// Format code of the result.
+    pub result_format: i16,
+}
+
+impl Session {
+    /// Calls a function and gives its result, which may be NULL; nothing if the client was told of an error.
+    ///
+    /// # Errors
+    /// Only those that end the connection.
+    pub fn function_call(
+        &mut self,
+        call: &FunctionCall<'_>,
+        client: &mut dyn Client,
+    ) -> PgResult<Option<Option<Vec<u8>>>> {
+        self.begin_message();
+        self.report_running("fastpath function call");
+        let mut answer = None;
+        let result = self.start_statement_timer().and_then(|()| {
+            let value = self.call_function(call)?;
+            client.hold_until(self.facts.backend.dependency());
+            self.finish_implicit(client).map(|()| answer = Some(value))
+        });
+        self.stop_statement_timer();
+        let settled = self.settle(result, "", client);
+        self.report_waiting();
+        settled.map(|()| answer)
+    }
+
+    fn call_function(&self, call: &FunctionCall<'_>) -> PgResult<Option<Vec<u8>>> {
+        self.block.check_not_failed()?;
+        let tx = self.tx();
+        tx.ensure_transaction()?;
+        let scope = StatementScope::current(tx)?;
+        let (function, env) = (called(&scope, call)?, scope.env());
+        let mut values = Vec::new();
+        for (at, (bytes, type_oid)) in call.args.iter().zip(&function.proargtypes).enumerate() {
+            values.push(match (bytes, read_format(pick(&call.formats, at))?) {
+                (None, _) => io::null_input(*type_oid, &env)?,
+                (Some(bytes), Format::Binary) => io::recv(*type_oid, -1, bytes, &env)?,
+                (Some(bytes), Format::Text) => {
+                    io::input(*type_oid, -1, &self.client_encoding().decode(bytes)?, &env)?
+                }
+            });
+        }
+        let name = scope.catalog().quote_in_schema(Some(function.pronamespace), &function.proname)?;
+        let marker =
+            |number| if function.provariadic != 0 && number == values.len() { "VARIADIC " } else { "" };
+        let list: Vec<_> = (1..=values.len()).map(|number| format!("{}${number}", marker(number))).collect();
+        let query = redoubt_sql::parse(&format!("SELECT {name}({})", list.join(",")))?
+            .pop()
+            .and_then(|only| only.kind.as_dml());
+        let query = query.ok_or_else(|| PgError::internal("a call is a query"))?;
+        let planned = tx.plan(&query, &Params::fixed(function.proargtypes.clone()))?;
+        let mut execution = Execution::new(planned.plan.clone(), &values);
+        scope.with_executor(|context| execution.next(context))?;
+        tx.txn().advance_command()?;
+        let (value, type_oid, mut bytes) = (&execution.row()[0], planned.columns[0].type_oid, Vec::new());
+        match read_format(call.result_format)? {
+            _ if value.is_null() => return Ok(None),
+            Format::Binary => io::send(value, type_oid, &env, &mut bytes)?,
+            Format::Text => {
+                io::output(value, type_oid, &env, &mut bytes)?;
+                self.client_encoding().encode_tail(&mut bytes, 0)?;
+            }
+        }
+        Ok(Some(bytes))
+    }
+}
+
+fn called(scope: &StatementScope<'_>, call: &FunctionCall<'_>) -> PgResult<Arc<PgProc>> {
+    let missing = || {
+        PgError::new(code::UNDEFINED_FUNCTION, format!("function with OID {} does not exist", call.function))
+    };
+    let function = scope.catalog().proc_by_oid(call.function)?.ok_or_else(missing)?;
+    if function.prokind != 'f' || function.proretset {
+        let message = format!("cannot call function \"{}\" via fastpath interface", function.proname);
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let wrong = match (call.args.len(), function.proargtypes.len(), call.formats.len()) {
+        (given, needed, _) if given != needed => format!("{given} arguments but function requires {needed}"),
+        (given, _, formats) if formats > 1 && formats != given => {
+            format!("{formats} argument formats but {given} arguments")
+        }
+        _ => return Ok(function),
+    };
+    Err(PgError::new(code::PROTOCOL_VIOLATION, format!("function call message contains {wrong}")))
+}

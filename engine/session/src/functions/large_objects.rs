@@ -1,0 +1,318 @@
+//! The `lo_*` functions, and the descriptors that a transaction has open.
+
+use super::{Family, session_functions};
+use crate::session::Session;
+use redoubt_catalog::acl::{AclObject, Privileges};
+use redoubt_catalog::ddl::MAX_LARGE_OBJECT_BYTES;
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
+use redoubt_catalog::{CatalogView, PageStore, WriteStore};
+use redoubt_commands::copy::file_error;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::LockMode;
+use redoubt_txn::{LockTag, LockWait, Snapshot};
+use std::io::{Read, Write};
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "be_lo_creat": |env, _, _| create(env, "lo_creat", 0).map(Datum::Oid);
+    "be_lo_create": |env, _, args| create(env, "lo_create", args[0].as_oid()?).map(Datum::Oid);
+    "be_lo_from_bytea": |env, _, args| fill(env, "lo_from_bytea", args[0].as_oid()?, args[1].as_bytes()?);
+    "be_lo_import": |env, _, args| import(env, args[0].as_str()?, 0);
+    "be_lo_import_with_oid": |env, _, args| import(env, args[0].as_str()?, args[1].as_oid()?);
+    "be_lo_export": |env, _, args| export(env, args[0].as_oid()?, args[1].as_str()?);
+    "be_lo_unlink": |env, _, args| unlink(env, args[0].as_oid()?);
+    "be_lo_get": |env, _, args| get(env, args[0].as_oid()?, 0, i32::MAX);
+    "be_lo_get_fragment": |env, _, args| get(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_int4()?);
+    "be_lo_put": |env, _, args| put(env, args[0].as_oid()?, args[1].as_int8()?, args[2].as_bytes()?);
+    "be_lo_open": |env, _, args| open(env, args[0].as_oid()?, args[1].as_int4()?);
+    "be_lo_close": |env, _, args| close(env, args);
+    "be_loread": |env, _, args| with(env, args, |object| Ok(Datum::Bytea(object.read(env, args[1].as_int4()?)?.into())));
+    "be_lowrite": |env, _, args| with(env, args, |object| object.write(env, args[1].as_bytes()?));
+    "be_lo_lseek": |env, _, args| with(env, args, |object| {
+        object.seek(env, args[1].as_int4()?.into(), args[2].as_int4()?)?.narrow_position("lo_lseek")
+    });
+    "be_lo_lseek64": |env, _, args| with(env, args, |object| {
+        Ok(Datum::Int8(object.seek(env, args[1].as_int8()?, args[2].as_int4()?)?.position as i64))
+    });
+    "be_lo_tell": |env, _, args| with(env, args, |object| object.narrow_position("lo_tell"));
+    "be_lo_tell64": |env, _, args| with(env, args, |object| Ok(Datum::Int8(object.position as i64)));
+    "be_lo_truncate": |env, _, args| with(env, args, |object| object.truncate(env, args[1].as_int4()?.into()));
+    "be_lo_truncate64": |env, _, args| with(env, args, |object| object.truncate(env, args[1].as_int8()?));
+};
+
+const INV_WRITE: i32 = 0x2_0000;
+const INV_READ: i32 = 0x4_0000;
+const SEEK_SET: i32 = 0;
+/// The longest `bytea`.
+const MAX_READ_BYTES: u64 = (1 << 30) - 5;
+/// How much is moved between two looks for a cancel request.
+const STEP_BYTES: u64 = 1 << 18;
+
+type Env<'a> = StatementEnv<'a>;
+
+/// The open large objects of a transaction, by number.
+#[derive(Default)]
+pub(crate) struct Descriptors(Vec<Option<Open>>);
+
+impl Descriptors {
+    /// Closes those of this subtransaction and the ones inside it; with 0, all.
+    pub(crate) fn close_from(&mut self, level: usize) {
+        self.close_where(|object| object.level >= level);
+    }
+
+    /// Hands those of a subtransaction that ends well to the one around it.
+    pub(crate) fn release(&mut self, level: usize) {
+        self.0.iter_mut().flatten().for_each(|object| object.level = object.level.min(level - 1));
+    }
+
+    fn close_where(&mut self, test: impl Fn(&Open) -> bool) {
+        self.0.iter_mut().for_each(|slot| drop(slot.take_if(|object| test(object))));
+        while self.0.pop_if(|slot| slot.is_none()).is_some() {}
+    }
+}
+
+struct Open {
+    oid: Oid,
+    number: i32,
+    position: u64,
+    /// A reader stays with the commits that it saw when it was opened; a writer has no snapshot and sees the latest.
+    snapshot: Option<Snapshot>,
+    level: usize,
+}
+
+impl Open {
+    fn new(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Open> {
+        if mode & (INV_READ | INV_WRITE) == 0 {
+            return Err(invalid(format!("invalid flags for opening a large object: {mode}")));
+        }
+        let writes = mode & INV_WRITE != 0;
+        let snapshot = (!writes).then(|| env.scope.snapshot.clone());
+        let object = Open { oid, number: 0, position: 0, snapshot, level: env.tx.subtransactions() };
+        let row = object.look(env, |view| view.large_object(oid))?;
+        let held = env.catalog.privileges(
+            env.facts.user_oid(),
+            AclObject::LargeObject,
+            row.lomowner,
+            row.lomacl.as_ref(),
+        )?;
+        if is_unchecked(env)
+            || held.contains(Privileges::SELECT) && (!writes || held.contains(Privileges::UPDATE))
+        {
+            return Ok(object);
+        }
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("permission denied for large object {oid}")))
+    }
+
+    fn look<T>(&self, env: &Env<'_>, read: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
+        let snapshot = self.snapshot.clone().map_or_else(|| env.tx.txn().latest_snapshot(), Ok)?;
+        let shared = &env.facts.shared;
+        read(PageStore::new(&shared.engine, &shared.catalog, env.tx.catalog, env.tx.txn(), &snapshot).view())
+    }
+
+    fn read(&mut self, env: &Env<'_>, length: i32) -> PgResult<Vec<u8>> {
+        let (mut bytes, mut reached, length) = (Vec::new(), 0, u64::try_from(length).unwrap_or(0));
+        self.look(env, |view| {
+            if length > MAX_READ_BYTES && view.large_object_bytes(self.oid)? > self.position + MAX_READ_BYTES
+            {
+                return Err(PgError::new(
+                    code::PROGRAM_LIMIT_EXCEEDED,
+                    "large object read request is too large",
+                ));
+            }
+            loop {
+                env.facts.backend.check_for_interrupts()?;
+                let done = bytes.len() as u64;
+                let step = view.read_large_object(
+                    self.oid,
+                    self.position + done,
+                    STEP_BYTES.min(length - done),
+                    &mut reached,
+                )?;
+                bytes.extend_from_slice(&step);
+                if (step.len() as u64) < STEP_BYTES {
+                    return Ok(());
+                }
+            }
+        })?;
+        self.position += bytes.len() as u64;
+        Ok(bytes)
+    }
+
+    fn write(&mut self, env: &Env<'_>, bytes: &[u8]) -> PgResult<Datum> {
+        self.change(env, "lowrite", |ddl| ddl.write_large_object(self.oid, self.position, bytes))?;
+        self.position += bytes.len() as u64;
+        Ok(Datum::Int4(bytes.len() as i32))
+    }
+
+    fn truncate(&self, env: &Env<'_>, length: i64) -> PgResult<Datum> {
+        self.change(env, "lo_truncate", |ddl| {
+            ddl.truncate_large_object(self.oid, offset(length, "truncation")?)
+        })?;
+        Ok(Datum::Int4(0))
+    }
+
+    /// Writers of one object take turns.
+    fn change(
+        &self,
+        env: &Env<'_>,
+        function: &str,
+        run: impl FnOnce(Ddl<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        if self.snapshot.is_some() {
+            let message = format!("large object descriptor {} was not opened for writing", self.number);
+            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let tag = LockTag::Object {
+            database: env.facts.database,
+            class: class::LARGE_OBJECT,
+            object: self.oid,
+            sub: 0,
+        };
+        env.tx.txn().lock(tag, LockMode::Exclusive, LockWait::Block)?;
+        change(env, function, |ddl| ddl.view().large_object(self.oid).and_then(|_| run(ddl)))
+    }
+
+    fn seek(&mut self, env: &Env<'_>, by: i64, whence: i32) -> PgResult<&mut Open> {
+        let from = match whence {
+            SEEK_SET => 0,
+            1 => self.position,
+            2 => self.look(env, |view| view.large_object_bytes(self.oid))?,
+            _ => return Err(invalid(format!("invalid whence setting: {whence}"))),
+        };
+        self.position = offset((from as i64).saturating_add(by), "seek")?;
+        Ok(self)
+    }
+
+    fn narrow_position(&self, function: &str) -> PgResult<Datum> {
+        i32::try_from(self.position).map(Datum::Int4).map_err(|_| {
+            let message =
+                format!("{function} result out of range for large-object descriptor {}", self.number);
+            PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, message)
+        })
+    }
+}
+
+/// Changes catalogs in the middle of a statement, which then goes on as the command that it was.
+fn change<T>(env: &Env<'_>, function: &str, run: impl FnOnce(Ddl<'_>) -> PgResult<T>) -> PgResult<T> {
+    if env.tx.settings.bool(Parameter::TransactionReadOnly) {
+        let message = format!("cannot execute {function}() in a read-only transaction");
+        return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
+    }
+    let (txn, scope) = (env.tx.txn(), StatementScope::new(env.tx, env.scope.snapshot.clone())?);
+    let command = txn.command();
+    txn.advance_command()?;
+    let result = run(Ddl::new(scope.store(), &scope.path));
+    txn.resume_command(command);
+    result
+}
+
+fn create(env: &Env<'_>, function: &str, oid: Oid) -> PgResult<Oid> {
+    change(env, function, |ddl| ddl.create_large_object(oid, env.facts.user_oid()))
+}
+
+fn fill(env: &Env<'_>, function: &str, oid: Oid, mut source: impl Read) -> PgResult<Datum> {
+    let (oid, mut at, mut step) = (create(env, function, oid)?, 0, Vec::new());
+    while source
+        .by_ref()
+        .take(STEP_BYTES)
+        .read_to_end(&mut step)
+        .map_err(|error| file_error("read server file", &error))?
+        > 0
+    {
+        env.facts.backend.check_for_interrupts()?;
+        change(env, function, |ddl| ddl.write_large_object(oid, at, &step))?;
+        at += step.len() as u64;
+        step.clear();
+    }
+    Ok(Datum::Oid(oid))
+}
+
+fn import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
+    let file = std::fs::File::open(name)
+        .map_err(|error| file_error(&format!("open server file \"{name}\""), &error))?;
+    redoubt_buffer::blocking(|| fill(env, "lo_import", oid, file))
+}
+
+fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
+    let mut object = Open::new(env, oid, INV_READ)?;
+    let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);
+    let mut file = std::fs::File::create(name).map_err(|error| failed("create", error))?;
+    redoubt_buffer::blocking(|| {
+        loop {
+            match object.read(env, STEP_BYTES as i32)?.as_slice() {
+                [] => return Ok(Datum::Int4(1)),
+                bytes => file.write_all(bytes).map_err(|error| failed("write", error))?,
+            }
+        }
+    })
+}
+
+fn unlink(env: &Env<'_>, oid: Oid) -> PgResult<Datum> {
+    change(env, "lo_unlink", |ddl| {
+        if !env.catalog.has_privileges_of(env.facts.user_oid(), ddl.view().large_object(oid)?.lomowner)?
+            && !is_unchecked(env)
+        {
+            return Err(PgError::new(
+                code::INSUFFICIENT_PRIVILEGE,
+                format!("must be owner of large object {oid}"),
+            ));
+        }
+        ddl.drop_objects(&[ObjectAddress::new(class::LARGE_OBJECT, oid)], Behavior::Cascade)
+    })?;
+    Session::of(env.tx).large_objects.borrow_mut().close_where(|object| object.oid == oid);
+    Ok(Datum::Int4(1))
+}
+
+fn get(env: &Env<'_>, oid: Oid, start: i64, length: i32) -> PgResult<Datum> {
+    if length < 0 {
+        return Err(invalid("requested length cannot be negative".into()));
+    }
+    Ok(Datum::Bytea(Open::new(env, oid, INV_READ)?.seek(env, start, SEEK_SET)?.read(env, length)?.into()))
+}
+
+fn put(env: &Env<'_>, oid: Oid, start: i64, bytes: &[u8]) -> PgResult<Datum> {
+    Open::new(env, oid, INV_WRITE)?
+        .change(env, "lo_put", |ddl| ddl.write_large_object(oid, offset(start, "seek")?, bytes))?;
+    Ok(Datum::Void)
+}
+
+fn open(env: &Env<'_>, oid: Oid, mode: i32) -> PgResult<Datum> {
+    let object = Open::new(env, oid, mode)?;
+    let slots = &mut Session::of(env.tx).large_objects.borrow_mut().0;
+    let number = slots.len() as i32;
+    slots.push(Some(Open { number, ..object }));
+    Ok(Datum::Int4(number))
+}
+
+fn close(env: &Env<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let number = with(env, args, |object| Ok(object.number))?;
+    let slots = &mut Session::of(env.tx).large_objects.borrow_mut().0;
+    slots[number as usize] = None;
+    while slots.pop_if(|slot| slot.is_none()).is_some() {}
+    Ok(Datum::Int4(0))
+}
+
+/// Works with the descriptor that the first argument names.
+fn with<T>(env: &Env<'_>, args: &[Datum], run: impl FnOnce(&mut Open) -> PgResult<T>) -> PgResult<T> {
+    let (number, mut descriptors) = (args[0].as_int4()?, Session::of(env.tx).large_objects.borrow_mut());
+    let found = usize::try_from(number).ok().and_then(|at| descriptors.0.get_mut(at)?.as_mut());
+    run(found.ok_or_else(|| {
+        PgError::new(code::UNDEFINED_OBJECT, format!("invalid large-object descriptor: {number}"))
+    })?)
+}
+
+fn is_unchecked(env: &Env<'_>) -> bool {
+    env.facts.superuser() || env.tx.settings.bool(Parameter::LoCompatPrivileges)
+}
+
+fn offset(target: i64, of: &str) -> PgResult<u64> {
+    let valid = u64::try_from(target).ok().filter(|target| *target <= MAX_LARGE_OBJECT_BYTES);
+    valid.ok_or_else(|| invalid(format!("invalid large object {of} target: {target}")))
+}
+
+fn invalid(message: String) -> PgError {
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}

@@ -1,0 +1,142 @@
+//! Functions about objects of any kind: their identities, what event triggers are told, what publications contain.
+
+use super::{Family, SetFamily, all_rows, row, session_functions, session_sets, text_or_null};
+use redoubt_catalog::ddl::Identity;
+use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::names::quote_identifier;
+use redoubt_catalog::rows::{CatalogRow, PgClass, PgProc};
+use redoubt_commands::ddl::event_trigger::{DROP, END, REWRITE, text_array};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_functions::{Attribute, CallContext, Rows, TupleDesc};
+use redoubt_statement::env::StatementEnv;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "pg_identify_object": identify;
+    "pg_identify_object_as_address": identify_as_address;
+    "pg_get_object_address": address;
+    "pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][0].clone());
+    "pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][1].clone());
+    "postgresql_fdw_validator": validate_connection;
+    "file_fdw:file_fdw_validator(text[],oid)": |env, _, args| {
+        redoubt_commands::copy::validate_file_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
+    };
+    "test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
+    // No value is stored compressed.
+    "pg_column_compression": |_, _, _| Ok(Datum::Null);
+};
+
+pub(super) const SETS: SetFamily = session_sets! {
+    "pg_event_trigger_dropped_objects": |env, context, _| results(env, context, event_rows(env, context, DROP)?);
+    "pg_event_trigger_ddl_commands": |env, context, _| results(env, context, event_rows(env, context, END)?);
+    "pg_get_publication_tables": published_tables;
+};
+
+/// The output parameters of the function that is being called.
+fn outputs(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<TupleDesc> {
+    let function: PgProc = env.catalog.row_by_oid(context.function)?;
+    let all = function.proargnames.into_iter().flatten().zip(function.proallargtypes.into_iter().flatten());
+    Ok(TupleDesc::new(
+        all.skip(function.proargtypes.len()).map(|(name, oid)| Attribute::new(name, oid)).collect::<Vec<_>>(),
+    ))
+}
+
+fn results(env: &StatementEnv<'_>, context: &CallContext<'_>, rows: Vec<Vec<Datum>>) -> PgResult<Rows> {
+    let desc = outputs(env, context)?;
+    Ok(all_rows(rows.into_iter().map(|fields| row(&desc, fields)).collect()))
+}
+
+fn texts(array: &Datum) -> PgResult<Vec<&str>> {
+    let null = || PgError::new(code::INVALID_PARAMETER_VALUE, "name or argument lists may not contain nulls");
+    let Datum::Array(array) = array else { return Err(PgError::internal("a list of texts is an array")) };
+    array.elems.iter().map(|text| if text.is_null() { Err(null()) } else { text.as_str() }).collect()
+}
+
+/// The kind of an object, and the rest if it exists.
+fn identity(env: &StatementEnv<'_>, args: &[Datum]) -> PgResult<(Datum, Option<Identity>)> {
+    let whole = ObjectAddress::new(args[0].as_oid()?, args[1].as_oid()?);
+    if let Some(found) = env.catalog.identify(ObjectAddress { sub: args[2].as_int4()?, ..whole })? {
+        return Ok((Datum::text(&*found.kind), Some(found)));
+    }
+    let column = env.catalog.identify(whole)?.map(|table| table.kind + " column");
+    Ok((Datum::text(column.as_deref().unwrap_or(Identity::kind_of(whole.class)?)), None))
+}
+
+fn identify(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (kind, found) = identity(env, args)?;
+    let (schema, name, text) =
+        found.map(|found| (found.schema, found.name, Some(found.text))).unwrap_or_default();
+    let quoted = |name: Option<String>| text_or_null(name.as_deref().map(quote_identifier));
+    Ok(row(&outputs(env, context)?, vec![kind, quoted(schema), quoted(name), text_or_null(text)]))
+}
+
+fn identify_as_address(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (kind, found) = identity(env, args)?;
+    let (names, args) =
+        found.map_or((Datum::Null, Datum::Null), |found| (text_array(&found.names), text_array(&found.args)));
+    Ok(row(&outputs(env, context)?, vec![kind, names, args]))
+}
+
+fn address(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let found = redoubt_commands::ddl::object_address(
+        env.scope,
+        args[0].as_str()?,
+        &texts(&args[1])?,
+        &texts(&args[2])?,
+    )?;
+    Ok(row(
+        &outputs(env, context)?,
+        vec![Datum::Oid(found.class), Datum::Oid(found.object), Datum::Int4(found.sub)],
+    ))
+}
+
+fn event_rows(env: &StatementEnv<'_>, context: &CallContext<'_>, wanted: &str) -> PgResult<Vec<Vec<Datum>>> {
+    match &*env.tx.state.triggers.event.borrow() {
+        Some((event, rows)) if *event == wanted => return Ok(rows.clone()),
+        Some(_) if wanted == END => return Ok(Vec::new()),
+        _ => {}
+    }
+    let name = env.catalog.row_by_oid::<PgProc>(context.function)?.proname;
+    let which = if wanted == END { "an".to_string() } else { format!("a {wanted}") };
+    let message = format!("{name}() can only be called in {which} event trigger function");
+    Err(PgError::new(code::E_R_I_E_EVENT_TRIGGER_PROTOCOL_VIOLATED, message))
+}
+
+fn published_tables(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let (name, all) = (args[0].as_str()?, env.catalog.publications()?);
+    let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"));
+    let publication = all.iter().find(|row| *row.pubname == *name).ok_or_else(missing)?;
+    let mut tables = env.catalog.scan::<PgClass>()?;
+    tables.retain(|table| table.is_publishable() && (table.relkind == 'r' || publication.pubviaroot));
+    tables.sort_by_key(|table| table.oid);
+    let mut rows = Vec::new();
+    for table in tables {
+        if env
+            .catalog
+            .published_as(publication, &env.scope.relation(table.oid)?)?
+            .is_none_or(|shown| shown.oid != table.oid)
+        {
+            continue;
+        }
+        // With its schema a table is published whole.
+        let is_whole = env.catalog.published_schema(publication.oid, table.relnamespace)?.is_some();
+        let member = env.catalog.published_table(publication.oid, table.oid)?.filter(|_| !is_whole);
+        rows.push(match member.map(|row| row.to_datums()).as_deref() {
+            Some([.., filter, columns]) => vec![Datum::Oid(table.oid), columns.clone(), filter.clone()],
+            _ => vec![Datum::Oid(table.oid), Datum::Null, Datum::Null],
+        });
+    }
+    results(env, context, rows)
+}
+
+fn validate_connection(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let known = match args[1].as_oid()? {
+        class::FOREIGN_SERVER => {
+            "authtype, service, connect_timeout, dbname, host, hostaddr, port, tty, options, requiressl, sslmode, gsslib"
+        }
+        class::USER_MAPPING => "user, password",
+        _ => "",
+    };
+    redoubt_commands::options::check_foreign_names(&texts(&args[0])?, known, code::SYNTAX_ERROR)
+        .map(|()| Datum::Bool(true))
+}

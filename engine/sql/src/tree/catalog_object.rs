@@ -1,0 +1,200 @@
+//! Rules, event triggers, publications, foreign data, statistics objects and tablespaces.
+
+#![allow(missing_docs)] // Fields bear the grammar's own names; types and variants are documented.
+
+use super::*;
+
+/// A statement about one of these objects. DROP, RENAME, OWNER TO and COMMENT are as for any other.
+#[derive(Clone, Debug)]
+pub enum ObjectStatement {
+    CreateRule(Box<CreateRule>),
+    CreateEventTrigger {
+        name: Ident,
+        event: Ident,
+        filters: Vec<(Ident, Vec<String>)>,
+        function: ObjectName,
+    },
+    AlterEventTrigger {
+        name: Ident,
+        state: TriggerState,
+    },
+    CreatePublication {
+        name: Ident,
+        all_tables: bool,
+        members: Vec<Published>,
+        options: Vec<DefElem>,
+    },
+    AlterPublicationOptions {
+        name: Ident,
+        options: Vec<DefElem>,
+    },
+    AlterPublication {
+        name: Ident,
+        action: ListAction,
+        members: Vec<Published>,
+    },
+    CreateWrapper(Wrapper),
+    AlterWrapper(Wrapper),
+    CreateServer {
+        if_not_exists: bool,
+        kind: Option<String>,
+        wrapper: Ident,
+        server: Server,
+    },
+    AlterServer(Server),
+    /// CREATE, ALTER or DROP USER MAPPING.
+    UserMapping(UserMapping),
+    CreateForeignTable {
+        table: Box<CreateTable>,
+        server: Ident,
+        options: Vec<ForeignOption>,
+    },
+    ImportForeignSchema {
+        server: Ident,
+        into: Ident,
+    },
+    CreateStatistics(CreateStatistics),
+    AlterStatistics {
+        name: ObjectName,
+        if_exists: bool,
+        target: i32,
+    },
+    CreateTablespace {
+        name: Ident,
+        owner: Option<RoleSpec>,
+        location: String,
+        options: Vec<DefElem>,
+    },
+    AlterTablespace {
+        name: Ident,
+        options: Vec<DefElem>,
+        reset: bool,
+    },
+    DropTablespace {
+        name: Ident,
+        if_exists: bool,
+    },
+    /// ALTER TABLE ALL IN TABLESPACE.
+    MoveAll {
+        object: ObjectType,
+        from: Ident,
+        owners: Vec<RoleSpec>,
+        to: Ident,
+        nowait: bool,
+    },
+}
+
+/// CREATE RULE.
+#[derive(Clone, Debug)]
+pub struct CreateRule {
+    pub or_replace: bool,
+    pub name: Ident,
+    /// As `pg_rewrite.ev_type`.
+    pub event: char,
+    pub relation: ObjectName,
+    pub condition: Option<Expr>,
+    pub instead: bool,
+    pub actions: Vec<Statement>,
+}
+
+/// What a publication is to contain.
+#[derive(Clone, Debug)]
+pub enum Published {
+    Table {
+        name: RelationName,
+        columns: Vec<Ident>,
+        filter: Option<Box<Expr>>,
+    },
+    /// `None` is CURRENT_SCHEMA.
+    Schema(Option<Ident>),
+}
+
+/// What is done to a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListAction {
+    Add,
+    Set,
+    Drop,
+}
+
+/// An entry of OPTIONS (...).
+#[derive(Clone, Debug, PartialEq)]
+pub struct ForeignOption {
+    pub action: ListAction,
+    pub name: Ident,
+    pub value: String,
+}
+
+/// CREATE and ALTER FOREIGN DATA WRAPPER. `Some(None)` is NO HANDLER or NO VALIDATOR.
+#[derive(Clone, Debug)]
+pub struct Wrapper {
+    pub name: Ident,
+    pub handler: Option<Option<ObjectName>>,
+    pub validator: Option<Option<ObjectName>>,
+    pub options: Vec<ForeignOption>,
+}
+
+/// What CREATE SERVER and ALTER SERVER both say.
+#[derive(Clone, Debug)]
+pub struct Server {
+    pub name: Ident,
+    pub version: Option<Option<String>>,
+    pub options: Vec<ForeignOption>,
+}
+
+/// A user mapping to add, change or drop.
+#[derive(Clone, Debug)]
+pub struct UserMapping {
+    pub action: ListAction,
+    /// IF EXISTS, or IF NOT EXISTS.
+    pub may_skip: bool,
+    pub user: RoleSpec,
+    pub server: Ident,
+    pub options: Vec<ForeignOption>,
+}
+
+/// CREATE STATISTICS.
+#[derive(Clone, Debug)]
+pub struct CreateStatistics {
+    pub name: ObjectName,
+    pub if_not_exists: bool,
+    pub kinds: Vec<Ident>,
+    pub keys: Vec<Expr>,
+    pub table: ObjectName,
+}
+
+impl ObjectStatement {
+    /// The command tag.
+    pub fn tag(&self) -> String {
+        use ObjectType as O;
+        let (verb, object) = match self {
+            Self::CreateRule(_) => ("CREATE", O::Rule),
+            Self::CreateEventTrigger { .. } => ("CREATE", O::EventTrigger),
+            Self::AlterEventTrigger { .. } => ("ALTER", O::EventTrigger),
+            Self::CreatePublication { .. } => ("CREATE", O::Publication),
+            Self::AlterPublicationOptions { .. } | Self::AlterPublication { .. } => ("ALTER", O::Publication),
+            Self::CreateWrapper(_) => ("CREATE", O::ForeignDataWrapper),
+            Self::AlterWrapper(_) => ("ALTER", O::ForeignDataWrapper),
+            Self::CreateServer { .. } => ("CREATE", O::ForeignServer),
+            Self::AlterServer(_) => ("ALTER", O::ForeignServer),
+            Self::UserMapping(mapping) => {
+                (["CREATE", "ALTER", "DROP"][mapping.action as usize], O::UserMapping)
+            }
+            Self::CreateForeignTable { .. } => ("CREATE", O::ForeignTable),
+            Self::ImportForeignSchema { .. } => ("IMPORT FOREIGN", O::Schema),
+            Self::CreateStatistics(_) => ("CREATE", O::Statistics),
+            Self::AlterStatistics { .. } => ("ALTER", O::Statistics),
+            Self::CreateTablespace { .. } => ("CREATE", O::Tablespace),
+            Self::AlterTablespace { .. } => ("ALTER", O::Tablespace),
+            Self::DropTablespace { .. } => ("DROP", O::Tablespace),
+            Self::MoveAll { object, .. } => ("ALTER", *object),
+        };
+        format!("{verb} {}", object.tag_words())
+    }
+}
+
+impl From<ObjectStatement> for UtilityStatement {
+    fn from(statement: ObjectStatement) -> Self {
+        UtilityStatement::Object(Box::new(statement))
+    }
+}

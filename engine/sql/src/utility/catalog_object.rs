@@ -1,0 +1,161 @@
+//! Rules, event triggers, statistics objects, large objects and tablespaces.
+
+use crate::cursor::Cursor;
+use crate::tree::*;
+use redoubt_error::{PgError, PgResult, code};
+use sqlparser::tokenizer::Token;
+
+impl Cursor<'_> {
+    pub(super) fn create_rule(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+        self.expect("rule")?;
+        let name = self.col_id()?;
+        self.expect_seq(&["as", "on"])?;
+        let event = match self.expect_one(&["select", "update", "insert", "delete"])? {
+            "select" => '1',
+            "update" => '2',
+            "insert" => '3',
+            _ => '4',
+        };
+        self.expect("to")?;
+        let relation = self.qualified_name()?;
+        let condition = if self.eat("where") { Some(self.expr()?) } else { None };
+        self.expect("do")?;
+        let instead = !self.eat("also") && self.eat("instead");
+        let actions = self.rule_actions()?;
+        let rule = CreateRule { or_replace, name, event, relation, condition, instead, actions };
+        Ok(ObjectStatement::CreateRule(Box::new(rule)).into())
+    }
+
+    fn rule_actions(&mut self) -> PgResult<Vec<Statement>> {
+        if self.eat("nothing") {
+            return Ok(Vec::new());
+        }
+        if !self.eat_token(&Token::LParen) {
+            return Ok(vec![self.rule_action()?]);
+        }
+        let mut actions = Vec::new();
+        loop {
+            if !matches!(self.peek(), Token::SemiColon | Token::RParen) {
+                actions.push(self.rule_action()?);
+            }
+            if !self.eat_token(&Token::SemiColon) {
+                return self.expect_rparen().map(|()| actions);
+            }
+        }
+    }
+
+    fn rule_action(&mut self) -> PgResult<Statement> {
+        const FIRST: &[&str] = &["select", "values", "table", "with", "insert", "update", "delete", "notify"];
+        if self.at_any(FIRST) || *self.peek() == Token::LParen { self.statement() } else { self.unexpected() }
+    }
+
+    pub(super) fn create_event_trigger(&mut self) -> PgResult<UtilityStatement> {
+        self.expect_seq(&["event", "trigger"])?;
+        let name = self.col_id()?;
+        self.expect("on")?;
+        let event = self.col_label()?;
+        let mut filters = Vec::new();
+        while self.eat(if filters.is_empty() { "when" } else { "and" }) {
+            let variable = self.col_id()?;
+            self.expect("in")?;
+            self.expect_lparen()?;
+            filters.push((variable, self.comma_list(Self::string)?));
+            self.expect_rparen()?;
+        }
+        self.expect("execute")?;
+        self.expect_one(&["function", "procedure"])?;
+        let function = self.function_name()?;
+        self.expect_lparen()?;
+        self.expect_rparen()?;
+        Ok(ObjectStatement::CreateEventTrigger { name, event, filters, function }.into())
+    }
+
+    pub(super) fn create_statistics(&mut self) -> PgResult<UtilityStatement> {
+        self.expect("statistics")?;
+        let (if_not_exists, name, kinds) =
+            (self.if_not_exists()?, self.any_name()?, self.optional_column_list()?);
+        self.expect("on")?;
+        let keys = self.comma_list(|c| {
+            let key = c.index_element()?;
+            let is_plain = key.collation.is_none()
+                && key.opclass.is_none()
+                && key.nulls_first.is_none()
+                && key.direction == SortDirection::Default;
+            if !is_plain {
+                c.back();
+                return c.unexpected();
+            }
+            Ok(key.expr)
+        })?;
+        self.expect("from")?;
+        let message = match self.table_refs()?.as_slice() {
+            [TableRef::Relation { relation, sample: None }] => {
+                let create =
+                    CreateStatistics { name, if_not_exists, kinds, keys, table: relation.name.clone() };
+                return Ok(ObjectStatement::CreateStatistics(create).into());
+            }
+            [_] => "CREATE STATISTICS only supports relation names in the FROM clause",
+            _ => "only a single relation is allowed in CREATE STATISTICS",
+        };
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    }
+
+    pub(super) fn alter_statistics(
+        &mut self,
+        name: ObjectName,
+        if_exists: bool,
+    ) -> PgResult<UtilityStatement> {
+        self.expect_seq(&["set", "statistics"])?;
+        Ok(ObjectStatement::AlterStatistics { name, if_exists, target: self.signed_integer()? }.into())
+    }
+
+    /// What follows the name in ALTER, if it is none of the forms that all objects share.
+    pub(super) fn alter_catalog_object(
+        &mut self,
+        object: ObjectType,
+        full: ObjectName,
+        what: &'static str,
+    ) -> PgResult<UtilityStatement> {
+        let name = full.last().clone();
+        let statement = match object {
+            ObjectType::Statistics => return self.alter_statistics(full, false),
+            ObjectType::Publication => self.alter_publication(name)?,
+            ObjectType::ForeignDataWrapper => ObjectStatement::AlterWrapper(self.wrapper(name, true)?),
+            ObjectType::ForeignServer => self.alter_server(name)?,
+            ObjectType::EventTrigger => {
+                let enable = self.expect_one(&["enable", "disable"])? == "enable";
+                ObjectStatement::AlterEventTrigger { name, state: self.trigger_state(enable) }
+            }
+            ObjectType::Tablespace => {
+                let reset = self.expect_one(&["set", "reset"])? == "reset";
+                ObjectStatement::AlterTablespace { name, options: self.reloptions()?, reset }
+            }
+            _ => return self.not_yet(what),
+        };
+        Ok(statement.into())
+    }
+
+    pub(super) fn alter_large_object(&mut self) -> PgResult<UtilityStatement> {
+        self.expect_seq(&["large", "object"])?;
+        let number = Ident { pos: self.pos(), name: self.numeric_only()?.into() };
+        self.expect_seq(&["owner", "to"])?;
+        let target = ObjectRef::named(ObjectName { parts: vec![number] });
+        Ok(UtilityStatement::AlterOwner {
+            object: ObjectType::LargeObject,
+            target,
+            new_owner: self.role_spec()?,
+        })
+    }
+
+    pub(super) fn move_all(&mut self, object: ObjectType) -> PgResult<UtilityStatement> {
+        if !matches!(object, ObjectType::Table | ObjectType::Index | ObjectType::MaterializedView) {
+            return self.unexpected();
+        }
+        self.expect_seq(&["all", "in", "tablespace"])?;
+        let from = self.col_id()?;
+        let owners = if self.eat_phrase(&["owned", "by"])? { self.role_list()? } else { Vec::new() };
+        self.expect_seq(&["set", "tablespace"])?;
+        Ok(ObjectStatement::MoveAll { object, from, owners, to: self.col_id()?, nowait: self.eat("nowait") }
+            .into())
+    }
+}

@@ -1,0 +1,56 @@
+//! CREATE and ALTER PUBLICATION.
+
+use crate::cursor::Cursor;
+use crate::tree::*;
+use redoubt_error::{PgError, PgResult, code};
+use sqlparser::tokenizer::Token;
+
+impl Cursor<'_> {
+    pub(super) fn create_publication(&mut self) -> PgResult<UtilityStatement> {
+        self.expect("publication")?;
+        let name = self.col_id()?;
+        let all_tables = self.eat_seq(&["for", "all", "tables"]);
+        let members = if !all_tables && self.eat("for") { self.published()? } else { Vec::new() };
+        let options = if self.eat("with") { self.definition()? } else { Vec::new() };
+        Ok(ObjectStatement::CreatePublication { name, all_tables, members, options }.into())
+    }
+
+    pub(super) fn alter_publication(&mut self, name: Ident) -> PgResult<ObjectStatement> {
+        let action = self.list_action()?;
+        if action == ListAction::Set && *self.peek() == Token::LParen {
+            return Ok(ObjectStatement::AlterPublicationOptions { name, options: self.definition()? });
+        }
+        Ok(ObjectStatement::AlterPublication { name, action, members: self.published()? })
+    }
+
+    /// A name without key words before it is of the kind of the one before.
+    fn published(&mut self) -> PgResult<Vec<Published>> {
+        let mut are_tables = None;
+        self.comma_list(|c| {
+            if c.eat_seq(&["tables", "in", "schema"]) {
+                are_tables = Some(false);
+                return Ok(Published::Schema(if c.eat("current_schema") { None } else { Some(c.col_id()?) }));
+            }
+            let pos = c.pos();
+            let wrong = |message: &str| PgError::new(code::SYNTAX_ERROR, message).at(Some(pos));
+            let is_announced = c.eat("table");
+            are_tables = if is_announced { Some(true) } else { are_tables };
+            let Some(is_table) = are_tables else {
+                let detail = "One of TABLE or TABLES IN SCHEMA must be specified before a standalone table or schema name.";
+                return Err(wrong("invalid publication object list").detail(detail));
+            };
+            if !is_announced && c.eat("current_schema") {
+                return if is_table { Err(wrong("invalid table name")) } else { Ok(Published::Schema(None)) };
+            }
+            let (name, columns) = (c.relation_expr()?, c.optional_column_list()?);
+            let filter = c.policy_condition(&["where"])?.map(Box::new);
+            match name.name.parts.as_slice() {
+                _ if is_table => Ok(Published::Table { name, columns, filter }),
+                _ if filter.is_some() => Err(wrong("WHERE clause not allowed for schema")),
+                _ if !columns.is_empty() => Err(wrong("column specification not allowed for schema")),
+                [schema] if name.inherit => Ok(Published::Schema(Some(schema.clone()))),
+                _ => Err(wrong("invalid schema name")),
+            }
+        })
+    }
+}
