@@ -12,7 +12,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover package test-install test-console advisories
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover moments bench-archive package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -30,6 +30,8 @@ help:
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
 	@echo "make faults         twenty minutes of kills, pauses, partitions, full disks and damage under load; needs root  (FAULT_MINUTES=, SEED=)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
+	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
+	@echo "make bench-archive  what the archive costs; times of snapshot, clone, restore, backtrack, a standby  (ARCHIVE=\"SECONDS SCALE\")"
 	@echo "make build          the binary alone: $(BIN)"
 	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=, REDOUBT_BIN= packs that binary)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
@@ -121,6 +123,16 @@ failover: build
 	@tools/install-test-tools
 	REDOUBT_FAILOVERS=$(FAILOVERS) cargo test --release --package redoubt-conformance --test cluster -- --nocapture histories machines
 	REDOUBT_BIN=$(BIN) tools/bench-readers
+
+MOMENTS ?= 50
+LOAD_SECONDS ?= 600
+moments: build
+	@tools/install-client
+	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup moments::embedded
+
+bench-archive: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) tools/bench-archive $(ARCHIVE)
 
 opening: build
 	@tools/install-client

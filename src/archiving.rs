@@ -1,7 +1,6 @@
 //! The archive of a running writer: its settings, and what it tells SQL, `ctl` and `/metrics`.
 
-pub(crate) mod requests;
-
+use crate::requests::{self, Call};
 use crate::{config, directory};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use redoubt_archive::{Archive, Archiver, Files, Host, Limits, Location, Position, Request, Time};
@@ -24,6 +23,8 @@ pub(crate) const FILES: [&str; 3] = ["postgresql.conf", config::AUTO_FILE, "pg_h
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
 /// Says where a data directory was last archived, whichever way the server was told.
 const LOCATION_FILE: &str = "archive_location";
+/// Where commands reach the archiver, whichever process is the writer.
+const SOCKET: &str = "archiver";
 /// How often a session that waits for the archive looks whether it was cancelled.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -61,7 +62,11 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     }
     let asked = Arc::clone(instance);
     let archiver = spawn(volume, directory, move || asked.settings())?;
-    if let Err(error) = requests::serve(directory, archiver.clone()) {
+    let asked = archiver.clone();
+    let answer = move |request, call: Call| {
+        call.answer(asked.wait_for(request).map(Lsn::get).map_err(|error| error.to_string()))
+    };
+    if let Err(error) = requests::serve(directory, SOCKET, answer) {
         tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
     }
     instance.set_archiving(Box::new(ForSessions(archiver.clone())));
@@ -69,10 +74,19 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     Ok(())
 }
 
+/// Has the archiver of the cluster in this directory do something. Returns a position that can be restored then.
+pub(crate) fn ask(directory: &Path, request: &Request, limit: Option<Duration>) -> Result<Lsn, String> {
+    let call = Call::to(directory, SOCKET).map_err(|error| {
+        format!("no server with archive_mode=on answers in \"{}\": {error}", directory.display())
+    })?;
+    call.ask(request, limit).map(Lsn::new)
+}
+
 /// Goes on with the archive of a cluster that does not run, wherever that was last kept. Nothing expires meanwhile.
 pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver, Box<dyn Error>> {
     let noted = fs::read_to_string(directory.join(LOCATION_FILE))?;
-    let (location, most) = (noted.rsplit_once('/').unwrap_or_default().0, &*i32::MAX.to_string());
+    let location = &*Location::parse(noted.trim_end(), Path::new(""))?.parent().to_string();
+    let most = &*i32::MAX.to_string();
     let mut settings = Settings::default();
     for (name, value) in [("location", location), ("retention", most), ("size", most)] {
         settings.set_base(&format!("redoubt.archive_{name}"), value, Source::CommandLine)?;
@@ -81,9 +95,9 @@ pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver, Box<
     Ok(spawn(volume, directory, move || Arc::clone(&settings))?)
 }
 
-/// Archives the last records. For when sessions have ended and the volume has not.
-pub(crate) fn stop() {
-    running().inspect(Archiver::stop);
+/// Archives the last records. For when sessions have ended and the volume has not. Only the first call counts.
+pub(crate) fn stop(is_final: bool) {
+    running().inspect(|archiver| archiver.stop(is_final));
 }
 
 /// For `ctl`; null when nothing is archived here.
@@ -160,7 +174,10 @@ impl Host for Server {
         let settings = (self.settings)();
         let number = |parameter| settings.int(parameter) as u64;
         Limits {
-            interval: Duration::from_secs(number(Parameter::ArchiveTimeout).max(1)),
+            interval: match number(Parameter::ArchiveTimeout) {
+                0 => Duration::from_millis(number(Parameter::ArchiveInterval)),
+                timeout_s => Duration::from_secs(timeout_s),
+            },
             retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
             size_bytes: number(Parameter::ArchiveSize) << 20,
         }
@@ -181,7 +198,8 @@ impl Host for Server {
 
     fn note_folder(&self, folder: &str) {
         let path = self.directory.join(LOCATION_FILE);
-        let text = format!("{}/{folder}\n", (self.settings)().text(Parameter::ArchiveLocation));
+        let location = Location::parse((self.settings)().text(Parameter::ArchiveLocation), Path::new(""));
+        let text = format!("{}\n", location.expect("the archiver was started with it").join(folder));
         if fs::read_to_string(&path).ok().as_ref() != Some(&text)
             && let Err(error) = directory::write_durably(&path, &text)
         {

@@ -1,16 +1,19 @@
-//! `redoubt backtrack`: a stopped cluster is made what it was, in place.
+//! `redoubt backtrack`: a cluster is made what it was, in place. One that runs is stopped meanwhile.
 //!
 //! The pages that have changed since get their old images as new records. The log only grows, so that the archive keeps what
 //! was undone, and another backtrack brings it back.
 
 use crate::directory::{self, Found, Mode};
+use crate::joining::Machine;
+use crate::owner::{self, Description};
 use crate::restore::{self, TargetArguments};
-use crate::{archiving, ctl, offline, progress, settings};
+use crate::{archiving, cloning, ctl, offline, progress, settings};
 use clap::Args;
 use redoubt_archive::{Archiver, Position, Request, Target};
 use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
 use redoubt_client::Volume;
 use redoubt_page::PageId;
+use redoubt_session::settings::Settings;
 use std::error::Error;
 use std::path::Path;
 
@@ -36,11 +39,25 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
         return Err(format!("directory \"{}\" holds no cluster", dir.display()).into());
     }
     archiving::open(&arguments.directory)?;
-    let settings = settings::load_for_node(dir, &arguments.settings)?;
-    let report = offline::with_volume(dir, mode, None, &settings, |volume| {
+    let Ok(running) = owner::ask::<Description>(dir, &owner::Request::Describe) else {
+        return run_stopped(arguments, mode, &settings::load_for_node(dir, &arguments.settings)?);
+    };
+    if Machine::read(dir)?.is_some() {
+        return Err("a cluster on several machines cannot be backtracked; use redoubt restore".into());
+    }
+    // A slip in the command costs no session.
+    let settings = settings::load_for_node(dir, &[&running.settings[..], &arguments.settings].concat())?;
+    arguments.target.plan(&arguments.directory)?;
+    owner::while_suspended(dir, running.pid, || run_stopped(arguments, mode, &settings))?
+}
+
+fn run_stopped(arguments: &Arguments, mode: Mode, settings: &Settings) -> Result<(), Box<dyn Error>> {
+    let dir = Path::new(&arguments.directory);
+    let report = offline::with_volume(dir, mode, None, settings, |volume| {
+        volume.inherit(&cloning::opener(dir))?;
         let archiver = archiving::resume(volume, dir)?;
         let report = go(arguments, volume, &archiver);
-        archiver.stop();
+        archiver.stop(true);
         report
     })?;
     Ok(ctl::print(&report)?)
@@ -63,7 +80,7 @@ fn go(arguments: &Arguments, volume: &Volume, archiver: &Archiver) -> Result<Str
     let pages = progress::show("writing", |progress| past.put_back(volume, archiver, &meanwhile, progress))?;
     Ok(format!(
         "{pages} pages backtracked to {}\nundo it with: redoubt backtrack -D {dir} --lsn {}\n",
-        restore::moment(&past),
+        restore::moment(past.lsn, past.last_commit),
         Position(origin)
     ))
 }

@@ -1,9 +1,8 @@
 //! `redoubt ctl backup` and `snapshot`: what an archive holds, and whether it can be read back.
 
-use crate::archiving::requests;
 use crate::{archiving, ctl, progress};
 use clap::{Args, Subcommand};
-use redoubt_archive::{Archive, Kind, Moment, Name, Position, Window};
+use redoubt_archive::{Archive, Kind, Moment, Name, Position, Request, Window};
 use serde_json::{Value, json};
 use std::error::Error;
 use std::path::Path;
@@ -61,7 +60,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
             which.print(&list, table(&list))
         }
         Arguments::Create(which) => {
-            let lsn = Position(requests::ask(Path::new(&which.place), requests::BASE, None)?);
+            let lsn = Position(archiving::ask(Path::new(&which.place), &Request::Base, None)?);
             which.print(
                 &json!({ "lsn": lsn.to_string() }),
                 format!("base backup done; archived up to LSN {lsn}\n"),
@@ -75,7 +74,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
 pub(crate) fn snapshot(arguments: &SnapshotArguments) -> Result<(), Box<dyn Error>> {
     match arguments {
         SnapshotArguments::Create(Named { name, which }) => {
-            let lsn = Position(requests::ask(Path::new(&which.place), requests::FLUSH, None)?);
+            let lsn = Position(archiving::ask(Path::new(&which.place), &Request::Flush, None)?);
             archiving::open(&which.place)?.create_snapshot(name, lsn.0)?;
             which.print(
                 &json!({ "name": name, "lsn": lsn.to_string() }),
@@ -122,7 +121,7 @@ fn list(archive: &Archive, archiver: &Value) -> Result<Value, Box<dyn Error>> {
     let point = |point: &Name| json!({ "at": moment(point.end()), "name": archive.point_name(point).ok() });
     let mut snapshots = Vec::new();
     for name in archive.snapshots()? {
-        let kept = archive.snapshot(&name)?.catalog;
+        let kept = archive.snapshot(&name).map(|snapshot| snapshot.catalog).unwrap_or_default();
         let at = kept.of(Kind::Point).next().map(|end| moment(end.end()));
         snapshots.push(json!({ "at": at, "name": name, "bytes": kept.bytes() }));
     }

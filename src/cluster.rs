@@ -24,6 +24,9 @@ use std::path::Path;
 /// A writer and fifteen readers.
 pub(crate) const MAX_INSTANCES: u16 = 16;
 
+/// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
+pub(crate) const PROTOCOL_VERSION: u32 = 1;
+
 /// The number in `instance-N`, or in `N`.
 pub(crate) fn parse_instance(name: &str) -> Result<u16, String> {
     let number = name.strip_prefix("instance-").unwrap_or(name).parse().ok();
@@ -46,4 +49,9 @@ pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member, Stri
         Order::Promoted(writer) => Err(format!("{} has become the writer instead", writer.name())),
         _ => Err("the router gave an unexpected answer".into()),
     }
+}
+
+/// Has a reader begin to start again. Its sessions wait for it.
+pub(crate) fn restart_reader(directory: &Path, id: u16) -> Result<(), String> {
+    Link::ask(directory, &Request::Restart { id }).map(drop)
 }

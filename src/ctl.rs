@@ -2,7 +2,7 @@
 
 use crate::directory::{self, Found, Mode};
 use crate::members::Cluster;
-use crate::{archiving, backup, cluster, control, inspect};
+use crate::{archiving, backup, cloning, cluster, control, inspect, standby, upgrade};
 use clap::{Args, Subcommand};
 use redoubt_client::{ChangeStep, Volume};
 use redoubt_protocol::NodeId;
@@ -56,6 +56,22 @@ enum What {
     /// Moments that are kept until they are dropped. `backup list` shows them.
     #[command(subcommand)]
     Snapshot(backup::SnapshotArguments),
+    /// Makes a new data directory that shares its pages with an archive, as of now or of any moment in it.
+    Clone(cloning::Arguments),
+    /// Has a running clone copy the pages that it shares into its own volume, and waits for that.
+    Detach {
+        /// The clone's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+    },
+    /// Makes a running standby a cluster of its own. Stop its primary first.
+    Promote(standby::PromoteArguments),
+    /// Starts the members of a cluster with readers again, one at a time, from the binary that is installed now.
+    Upgrade {
+        /// The cluster's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
 /// Does what was asked. The error is the one line that the user sees.
@@ -63,7 +79,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
     let text = match &arguments.what {
         What::Status { directory, json } => {
             let status = status(directory)?;
-            if *json { format!("{status:#}\n") } else { table(&status) }
+            match &status["standby"] {
+                _ if *json => format!("{status:#}\n"),
+                Value::Null => table(&status),
+                said => standby::table(said),
+            }
         }
         What::Failover { directory, to } => {
             format!("{} is the writer\n", cluster::failover(directory, *to)?.name())
@@ -76,6 +96,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
         }
         What::Node(arguments) => crate::draining::run(arguments).map_err(|error| error.to_string())?,
         What::Key(arguments) => crate::encryption::run(arguments)?,
+        What::Clone(arguments) => cloning::run(arguments)?,
+        What::Detach { directory } => cloning::detach(directory)?,
+        What::Promote(arguments) => standby::promote(arguments)?,
+        What::Upgrade { directory } => upgrade::run(directory)?,
         What::Inspect(arguments) => inspect::run(arguments)?,
         What::Backup(arguments) => return backup::run(arguments).map_err(|error| error.to_string()),
         What::Snapshot(arguments) => return backup::snapshot(arguments).map_err(|error| error.to_string()),
@@ -129,6 +153,7 @@ pub(crate) fn describe(volume: &Volume, zones: &[(NodeId, char)], port: i64) -> 
         "unacked_bytes": status.unacked_bytes,
         "hedged_reads": status.hedged_reads,
         "damaged_reads": status.damaged_reads,
+        "origin_lsn": volume.origin_lsn().map(|lsn| lsn.get()),
         "archiver": archiving::describe(),
         "groups": groups.collect::<Vec<_>>(),
     })
@@ -148,6 +173,11 @@ pub(crate) fn status(directory: &Path) -> Result<Value, String> {
     let mode = Mode::of(directory).unwrap_or(Mode::Embedded);
     if directory::examine(directory, mode)? != Found::Cluster {
         return Err(format!("directory \"{}\" holds no cluster", directory.display()));
+    }
+    if standby::is_one(directory) {
+        return Ok(
+            json!({ "mode": "standby", "standby": standby::status(directory)?, "writer": null, "nodes": [] }),
+        );
     }
     if let Some(machine) = crate::joining::Machine::read(directory)? {
         let [writer, node] = [MemberName::Writer, MemberName::Node(NodeId::new(machine.id))]

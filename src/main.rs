@@ -5,6 +5,7 @@ mod backtrack;
 mod backup;
 mod caches;
 mod capacity;
+mod cloning;
 mod cluster;
 mod config;
 mod control;
@@ -20,12 +21,16 @@ mod members;
 mod metrics;
 mod node;
 mod offline;
+mod owner;
 mod processes;
 mod progress;
+mod requests;
 mod restore;
 mod server;
 mod settings;
 mod signals;
+mod standby;
+mod upgrade;
 mod web;
 mod writer;
 
@@ -68,8 +73,11 @@ enum Command {
     Ctl(ctl::Arguments),
     /// Makes a new data directory from an archive, as of any moment in it.
     Restore(restore::Arguments),
-    /// Takes a stopped cluster back to a moment of its archive, in place, or forward again.
+    /// Takes a cluster back to a moment of its archive, in place, or forward again.
     Backtrack(backtrack::Arguments),
+    /// Prints the versions of formats and protocols, for `ctl upgrade`.
+    #[command(hide = true)]
+    Formats,
 }
 
 /// Arguments of `redoubt start`.
@@ -159,6 +167,7 @@ fn start(start: &Start) -> Result<(), String> {
         None if start.readers == 0 && !start.endpoint.is_empty() => {
             Err("--endpoint needs --readers or --join".into())
         }
+        None if standby::is_one(&start.directory) => standby::run(start).map_err(|error| error.to_string()),
         None if start.processes => processes::run(start),
         None => server::run(start),
     }
@@ -171,7 +180,8 @@ fn main() -> ExitCode {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(is_terminal).with_target(false).init();
     let done = match &arguments.command {
         Command::Start(start @ Start { print: Some(name), .. }) => settings::print(start, name),
-        Command::Start(arguments) => start(arguments),
+        Command::Start(arguments) => owner::run(arguments, start),
+        Command::Formats => ctl::print(&(upgrade::formats() + "\n")),
         Command::Node(arguments) => node::run(arguments),
         Command::Writer(arguments) => writer::run(arguments),
         Command::Reader(arguments) => cluster::run_instance(arguments),

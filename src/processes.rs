@@ -9,6 +9,7 @@ use crate::cluster::{self, Router, RouterHandle};
 use crate::directory::{self, Found, Mode};
 use crate::joining::Machine;
 use crate::members::{Cluster, NodeEntry};
+use crate::owner::{self, Owner};
 use crate::server;
 use crate::{NodeArguments, Start, WriterArguments, node, signals, writer};
 use redoubt_io::{DirectoryLock, LockError};
@@ -107,8 +108,7 @@ struct Members {
 
 impl Members {
     fn start(start: &Start, cluster: &Cluster, router: Option<RouterHandle>) -> Result<Self, String> {
-        let binary =
-            std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
+        let binary = owner::binary()?;
         let id = cluster.machine.as_ref().map_or(1, |machine| machine.id);
         let first = match router {
             Some(_) => (Owned::Instance(id), instance_line(start, id)),
@@ -146,6 +146,7 @@ impl Members {
     fn attend(mut self, start: &Start, cluster: &Cluster, wanted: Option<Wanted>) -> Result<(), String> {
         let reloads =
             signals::reloads_until_stop().map_err(|error| format!("could not start threads: {error}"))?;
+        let owner = Owner::serve(start)?;
         let writer_home = cluster.member_dir(MemberName::Writer);
         // Readers come when there is a volume.
         let mut due: Vec<_> = (2..=start.readers + 1).map(|id| (id, Instant::now())).collect();
@@ -156,6 +157,9 @@ impl Members {
                 Ok(()) if was_ready => self.reload(),
                 Ok(()) | Err(mpsc::TryRecvError::Empty) => {}
                 Err(mpsc::TryRecvError::Disconnected) => break,
+            }
+            for (id, call) in owner.restarts.try_iter() {
+                call.answer(cluster.node(id).and_then(|entry| self.restart_node(start, entry)));
             }
             was_ready = was_ready || writer::is_ready(&writer_home);
             for (member, status) in self.reap() {
@@ -205,6 +209,17 @@ impl Members {
         }
         due.retain(|(id, _)| missing.remove(id));
         due.extend(missing.into_iter().map(|id| (id, Instant::now())));
+    }
+
+    fn restart_node(&mut self, start: &Start, entry: &NodeEntry) -> Result<(), String> {
+        let node = Owned::Member(MemberName::Node(entry.node()));
+        let at = self.running.iter().position(|(member, _)| *member == node);
+        let old = self
+            .running
+            .remove(at.ok_or(format!("{node} was started by hand; restart the cluster instead"))?);
+        // Apart from the others, whose ends must not go unnoticed meanwhile.
+        Self { binary: self.binary.clone(), running: vec![old], router: None }.stop();
+        self.spawn(node, &node_line(start, entry))
     }
 
     /// Passes SIGHUP on.

@@ -2,14 +2,14 @@
 //!
 //! It is made in a folder of the target and moved up when it is whole, so that no server takes half of one for a cluster.
 
-use crate::archiving::{self, ENGINE_EPOCH, requests};
+use crate::archiving::{self, ENGINE_EPOCH};
 use crate::directory::{self, Mode};
 use crate::offline::{self, NewVolume};
-use crate::{ctl, progress, server};
+use crate::{ctl, progress, server, standby};
 use clap::Args;
-use redoubt_archive::{Archive, Files, Plan, Position, Restored, Target, Time};
-use redoubt_buffer::backtrack_origin;
-use redoubt_page::{Page, PageId, RecordRef};
+use redoubt_archive::{Archive, Files, Manifest, Plan, Position, Request, Restored, Target, Time};
+use redoubt_buffer::{backtrack_origin, kinds};
+use redoubt_page::{Lsn, Page, PageId, PageKind, RecordRef};
 use redoubt_session::settings::Settings;
 use std::error::Error;
 use std::fs;
@@ -33,6 +33,9 @@ pub(crate) struct Arguments {
     /// Makes a directory for `redoubt start --processes`.
     #[arg(long)]
     processes: bool,
+    /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
+    #[arg(long, conflicts_with = "TargetArguments")]
+    standby: bool,
 }
 
 #[derive(Args)]
@@ -53,7 +56,9 @@ pub(crate) struct TargetArguments {
 }
 
 impl TargetArguments {
-    fn plan(&self, place: &str) -> Result<(Archive, Plan), Box<dyn Error>> {
+    pub(crate) fn plan(&self, place: &str) -> Result<(Archive, Plan), Box<dyn Error>> {
+        // A writer that runs may have a second's commits to add. One that cannot is the reason for many a restore.
+        let _in_vain = archiving::ask(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT));
         let mut archive = archiving::open(place)?;
         if let Some(name) = &self.snapshot {
             archive = archive.snapshot(name)?;
@@ -71,15 +76,33 @@ impl TargetArguments {
 
 /// Restores. The error is the one line that the user sees.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
-    let dir = &arguments.directory;
+    let Arguments { from, directory, target, processes, standby } = arguments;
+    let report =
+        make_directory(from, target, directory, *processes, if *standby { standby::make } else { make })?;
+    ctl::print(&format!("{report}\n{}", how_to_start(directory, *processes)))
+}
+
+pub(crate) fn how_to_start(dir: &Path, processes: bool) -> String {
+    format!(
+        "start it with: redoubt start -D {}{}\n",
+        dir.display(),
+        if processes { " --processes" } else { "" }
+    )
+}
+
+/// Has `make` begin and fill a data directory, which is there whole or not at all.
+pub(crate) fn make_directory<T>(
+    from: &str,
+    target: &TargetArguments,
+    dir: &Path,
+    processes: bool,
+    make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T, Box<dyn Error>>,
+) -> Result<T, String> {
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(format!("directory \"{}\" is not empty; a restore makes a new one", dir.display()));
+        return Err(format!("directory \"{}\" is not empty", dir.display()));
     }
-    // A writer that runs may have a second's commits to add. One that cannot is the reason for many a restore.
-    let _in_vain = requests::ask(Path::new(&arguments.from), requests::FLUSH, Some(FLUSH_LIMIT));
-    let (archive, plan) = arguments.target.plan(&arguments.from).map_err(|error| error.to_string())?;
-    let (mode, flag) =
-        if arguments.processes { (Mode::Processes, " --processes") } else { (Mode::Embedded, "") };
+    let (archive, plan) = target.plan(from).map_err(|error| error.to_string())?;
+    let mode = if processes { Mode::Processes } else { Mode::Embedded };
     let unfinished = dir.join(UNFINISHED);
     let failed = |error| format!("could not make directory \"{}\": {error}", dir.display());
     fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).map_err(failed)?;
@@ -87,11 +110,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
         let _in_vain = fs::remove_dir_all(&unfinished);
         error.to_string()
     })?;
-    directory::move_up(&unfinished, dir).map_err(failed)?;
-    ctl::print(&format!("{report}\nstart it with: redoubt start -D {}{flag}\n", dir.display()))
+    directory::finish(&unfinished, mode)
+        .and_then(|()| directory::move_up(&unfinished, dir))
+        .map_err(failed)?;
+    Ok(report)
 }
 
-/// Makes a whole data directory, and says of which moment.
+/// Fills a data directory, and says of which moment it is.
 fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<String, Box<dyn Error>> {
     let files = archive.files(plan)?;
     let mut past = read(archive, plan, dir)?;
@@ -101,8 +126,7 @@ fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<String
         Ok(progress::show("writing", |progress| past.fill(volume, progress))?)
     })?;
     write_files(dir, &files)?;
-    directory::finish(dir, mode)?;
-    Ok(format!("restored to {}", moment(&past)))
+    Ok(format!("restored to {}", moment(past.lsn, past.last_commit)))
 }
 
 /// The volume at a plan's target, if an engine can open that.
@@ -113,27 +137,34 @@ pub(crate) fn read<'a>(
 ) -> Result<Restored<'a>, Box<dyn Error>> {
     let mut past =
         progress::show("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
-    let version = past.manifest.format_version;
-    if version > directory::FORMAT_VERSION {
-        return Err(format!("the archive has format version {version}, which is too new").into());
-    }
-    if let Some(origin) = backtrack_origin(past.page(PageId::new(0))?)?.map(Position) {
-        return Err(format!("the target is in the middle of a backtrack, which began at LSN {origin}").into());
-    }
+    check(&past.manifest.clone(), past.page(PageId::new(0))?)?;
     Ok(past)
 }
 
+/// Fails unless an engine can open the volume with this first page.
+pub(crate) fn check(manifest: &Manifest, control: &Page) -> Result<(), Box<dyn Error>> {
+    let version = manifest.format_version;
+    if version > directory::FORMAT_VERSION {
+        return Err(format!("the archive has format version {version}, which is too new").into());
+    }
+    if let Some(origin) = backtrack_origin(control)?.map(Position) {
+        return Err(format!("the target is in the middle of a backtrack, which began at LSN {origin}").into());
+    }
+    Ok(())
+}
+
 /// Of when a volume is, for the user.
-pub(crate) fn moment(past: &Restored<'_>) -> String {
-    let last = past.last_commit.map(|time| format!("; the last transaction committed at {time}"));
-    format!("LSN {}{}", Position(past.lsn), last.unwrap_or_default())
+pub(crate) fn moment(lsn: Lsn, last_commit: Option<Time>) -> String {
+    let last = last_commit.map(|time| format!("; the last transaction committed at {time}"));
+    format!("LSN {}{}", Position(lsn), last.unwrap_or_default())
 }
 
-fn commit_time(page: &Page, record: &RecordRef<'_>) -> Option<Time> {
-    redoubt_txn::commit_time_us(page, record).map(|time_us| Time(time_us.saturating_add(ENGINE_EPOCH.0)))
+pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
+    let time_us = redoubt_txn::commit_time_us(record)?;
+    Some((kinds::TRANSACTION_STATUS, Time(time_us.saturating_add(ENGINE_EPOCH.0))))
 }
 
-fn write_files(dir: &Path, files: &Files) -> std::io::Result<()> {
+pub(crate) fn write_files(dir: &Path, files: &Files) -> std::io::Result<()> {
     let mut known = files.iter().filter(|(name, _)| archiving::FILES.contains(&name.as_str()));
     known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))
 }

@@ -7,7 +7,8 @@ use crate::control::Control;
 use crate::directory::{self, Found, Mode};
 use crate::group_commit::GroupCommit;
 use crate::metrics::MetricsServer;
-use crate::{Start, archiving, caches, config, ctl, settings, signals};
+use crate::owner::Owner;
+use crate::{Start, archiving, caches, cloning, config, ctl, settings, signals};
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
 use redoubt_catalog::Catalog;
@@ -75,6 +76,8 @@ pub(crate) fn serve(
 ) -> Result<(), String> {
     let front = Front::bind(start, found, "", 0)?;
     let storage = open(found, &front.settings)?;
+    let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start)).transpose()?;
+    storage.volume.inherit(&cloning::opener(&start.directory)).map_err(|error| error.to_string())?;
     let (volume, nodes) = (storage.volume.clone(), storage.nodes.clone());
     let engine = open_engine(&volume, &front.settings)?;
     prepare_catalogs(start, found, mode, &engine)?;
@@ -250,6 +253,7 @@ impl Writing {
         volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
         instance.start_autovacuum().map_err(no_threads)?;
         archiving::start(&volume, instance, &start.directory)?;
+        cloning::attend(&volume, engine.pool(), &start.directory).map_err(no_threads)?;
         let port = instance.settings().int(Parameter::Port);
         Ok(Self { storage, control: Control::serve(home, move || ctl::describe(&volume, &zones, port)) })
     }
@@ -259,7 +263,7 @@ impl Writing {
         drop(self.control);
         // Commits that were answered without waiting are in the log when a clean stop ends.
         self.storage.volume.send();
-        archiving::stop();
+        archiving::stop(true);
         (self.storage.stop)()
     }
 }

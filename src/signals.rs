@@ -2,7 +2,14 @@
 
 use std::io::Read;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
+
+static STOP: Notify = Notify::const_new();
+
+/// Tells this process to stop, as SIGTERM does.
+pub(crate) fn stop() {
+    STOP.notify_one();
+}
 
 /// Completes at SIGINT or SIGTERM; with `owned`, also when standard input ends, which its owner holds open.
 pub(crate) async fn told_to_stop(owned: bool) {
@@ -15,6 +22,7 @@ pub(crate) async fn told_to_stop(owned: bool) {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
                 () = orphaned => {}
+                () = STOP.notified() => {}
             }
         }
         (Err(error), _) | (_, Err(error)) => {

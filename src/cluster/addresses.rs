@@ -128,6 +128,12 @@ impl Address {
         Ok(Self { name: name.to_owned(), target, listeners, _files, waiting: VecDeque::new(), turn: 0 })
     }
 
+    /// Where the sessions of a reader wait while it starts again.
+    pub(super) fn of_reader(id: u16) -> Self {
+        let (name, target) = (format!("instance-{id}"), Target::Chosen(vec![id]));
+        Self { name, target, listeners: Vec::new(), _files: Vec::new(), waiting: VecDeque::new(), turn: 0 }
+    }
+
     /// The sockets at which it accepts clients now.
     pub(super) fn listeners(&self) -> &[OwnedFd] {
         if self.waiting.len() < MAX_WAITING { &self.listeners } else { &[] }

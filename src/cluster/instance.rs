@@ -13,7 +13,7 @@ use crate::directory::{self, Found, Mode};
 use crate::members::{Cluster, MemberLock};
 use crate::server::{self, Front, Server, Storage, Writing};
 use crate::writer::Nodes;
-use crate::{Start, signals};
+use crate::{Start, archiving, cloning, owner, signals};
 use parking_lot::Mutex;
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
@@ -64,7 +64,7 @@ struct Run {
 /// Runs an instance until it is told to stop. The error is the one line that the user sees.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
     // Asked now: later the file may have been replaced.
-    let binary = std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
+    let binary = owner::binary()?;
     let (link, Order::Admitted(admission)) =
         Link::ask(&arguments.directory, &Request::Join { id: arguments.id })?
     else {
@@ -128,8 +128,9 @@ impl Run {
                 && let Ok((first, _)) = stream::read(&mut &*stream)
             {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
-                let replay =
-                    Replay::attach(&self.state, first, self.nodes.read_only()?, pages).map_err(plain)?;
+                let volume = self.nodes.read_only()?;
+                volume.inherit(&cloning::opener(&self.start.directory)).map_err(|error| error.to_string())?;
+                let replay = Replay::attach(&self.state, first, volume, pages).map_err(plain)?;
                 let server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
                 self.state.take_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
@@ -152,6 +153,7 @@ impl Run {
     /// before it got here does not know its readers.
     fn open(&self, found: &Found, lead: &Lead) -> Result<(Storage, Log), String> {
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO)?;
+        storage.volume.inherit(&cloning::opener(&self.start.directory)).map_err(|error| error.to_string())?;
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
             volume.ask_for_confirmation();
@@ -194,6 +196,9 @@ impl Run {
         feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
         self.state.written.get_or_init(|| storage.volume.clone());
         replay.engine.promote().map_err(plain)?;
+        // The writer before may have been an older program.
+        server::prepare_catalogs(&self.start, &Found::Cluster, Mode::Processes, &replay.engine)?;
+        replay.catalog.invalidate(self.state.vdl());
         self.write(storage, &replay.engine, instance)?;
         tracing::info!(after_ms = self.state.now_ms() - begun_ms, "promoted");
         Ok(())
@@ -241,7 +246,10 @@ impl Run {
             match end {
                 // Its records and its archive are the next writer's affair.
                 Some(End::Failed(_)) => drop(writing),
-                _ => writing.stop()?,
+                _ => {
+                    archiving::stop(end.is_none());
+                    writing.stop()?;
+                }
             }
         }
         Ok(end)

@@ -45,10 +45,14 @@ pub(super) enum Request {
         pid: i32,
         secret: i32,
     },
-    /// From a writer that steps down, with a client's socket and a file that describes its session.
+    /// From an instance that steps down, with a client's socket and a file that describes its session.
     Session,
     Failover {
         to: Option<u16>,
+    },
+    /// A reader is to step down and start again.
+    Restart {
+        id: u16,
     },
     Status,
 }

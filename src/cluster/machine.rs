@@ -202,7 +202,11 @@ impl MachineRouter {
                     router.failover(to).map_err(|error| tracing::warn!(%error, "no promotion"))
                 });
             }
-            Request::Join { .. } | Request::Ready | Request::Session | Request::Status => {}
+            Request::Join { .. }
+            | Request::Ready
+            | Request::Restart { .. }
+            | Request::Session
+            | Request::Status => {}
         }
     }
 

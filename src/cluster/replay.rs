@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How often the writer hears of a reader that waits for a lock.
+/// How often the writer hears of a reader that waits for a lock, or is paused.
 const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// See the module.
@@ -63,6 +63,12 @@ impl Replay {
                 ToReader::Frame { vdl, outcomes, sent_us } => {
                     let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
                     state.update(|status| status.receiver = Some(receiver));
+                    while state.is_paused_for(LOCK_INTERVAL) {
+                        // Without its writer it may be needed as the next one.
+                        if !self.report() {
+                            state.update(|status| status.pause.wish(false));
+                        }
+                    }
                     self.apply(&records, Lsn::new(vdl))?;
                     let locks = self.lock(&outcomes.effects.locks, Lsn::new(vdl), sent_us, instance);
                     self.show(&outcomes, Lsn::new(vdl), sent_us)?;

@@ -33,6 +33,8 @@ struct Peer {
     /// Under which writer it was last given a stream; 0 if never.
     fed_in_term: u64,
     has_offer: bool,
+    /// Once it is a reader that starts again: the address at which its sessions wait.
+    returns_at: Option<usize>,
     /// When it asked for a failover that is not done yet.
     asked_ms: Option<u64>,
 }
@@ -141,8 +143,14 @@ impl Router {
             && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
         {
             self.last_peer += 1;
-            let peer =
-                Peer { link: Link(socket), member: None, fed_in_term: 0, has_offer: false, asked_ms: None };
+            let peer = Peer {
+                link: Link(socket),
+                member: None,
+                fed_in_term: 0,
+                has_offer: false,
+                returns_at: None,
+                asked_ms: None,
+            };
             self.peers.insert(self.last_peer, peer);
         }
         for key in heard {
@@ -157,13 +165,14 @@ impl Router {
 
     fn handle(&mut self, key: u64, request: Request, files: Vec<OwnedFd>) {
         let is_writer = self.writer() == Some(key);
+        let returns_at = self.peers.get(&key).and_then(|peer| peer.returns_at);
         let answer = match request {
             Request::Join { id } => self.admit(key, id).map_or_else(Order::Refused, Order::Admitted),
             Request::Heartbeat { sent_ms, member } => return self.on_heartbeat(key, sent_ms, member),
             Request::Ready => return self.hand_over(key),
             Request::Evict { reader } if is_writer && reader != key => return self.remove(reader),
-            Request::Session if is_writer && files.len() == 2 => {
-                return self.addresses[0].waiting.push_back(Waiting {
+            Request::Session if (is_writer || returns_at.is_some()) && files.len() == 2 => {
+                return self.addresses[returns_at.unwrap_or(0)].waiting.push_back(Waiting {
                     files,
                     since_ms: self.now_ms,
                     instance: None,
@@ -175,6 +184,9 @@ impl Router {
                 Ok(()) => return,
                 Err(reason) => Order::Refused(reason),
             },
+            Request::Restart { id } => {
+                self.restart(id).map_or_else(Order::Refused, |()| Order::Members(self.members()))
+            }
             Request::Status => Order::Members(self.members()),
         };
         self.tell(key, &answer, &[]);
@@ -226,6 +238,15 @@ impl Router {
         self.lease.prefer(to);
         self.is_stepping_down = true;
         self.peers.entry(key).and_modify(|peer| peer.asked_ms = Some(self.now_ms));
+        Ok(())
+    }
+
+    fn restart(&mut self, id: u16) -> Result<(), String> {
+        let reader = self.serving().find(|(_, member)| member.id == id && member.role == Role::Reader);
+        let key = reader.map(|(key, _)| key).filter(|key| self.tell(*key, &Order::StepDown, &[]));
+        let key = key.ok_or(format!("instance-{id} is not a running reader"))?;
+        self.peers.entry(key).and_modify(|peer| peer.returns_at = Some(self.addresses.len()));
+        self.addresses.push(Address::of_reader(id));
         Ok(())
     }
 
@@ -377,13 +398,13 @@ impl Router {
 
     /// Those that take clients now.
     fn serving(&self) -> impl Iterator<Item = (u64, &Member)> {
-        self.instances().filter(|(_, member)| {
+        self.instances().filter(|(key, member)| {
             let has_lease = self.lease.holder() == Some(member.id);
             self.lease.is_alive(member.id, self.now_ms)
                 && self.scaler.as_ref().is_none_or(|scaler| scaler.takes_clients(member))
                 && match member.role {
                     Role::Starting => false,
-                    Role::Reader => !has_lease,
+                    Role::Reader => !has_lease && self.peers[key].returns_at.is_none(),
                     Role::Writer => has_lease && !self.is_stepping_down,
                 }
         })

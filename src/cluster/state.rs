@@ -24,7 +24,7 @@ const SILENCE_US: u64 = 1_000_000;
 /// Why an instance ends its sessions and starts again.
 #[derive(Clone, Debug)]
 pub(super) enum End {
-    /// It is the writer, and another is to be.
+    /// Another is to be the writer, or it is a reader that is upgraded.
     StepDown,
     Failed(String),
 }
@@ -149,6 +149,13 @@ impl State {
         self.changed.notify_all();
     }
 
+    /// Waits while replay is paused, `patience` at most. Returns whether it still is.
+    pub(super) fn is_paused_for(&self, patience: Duration) -> bool {
+        self.changed
+            .wait_while_for(&mut self.status.lock(), |status| status.pause.take_effect(), patience)
+            .timed_out()
+    }
+
     pub(super) fn tell_router(&self, request: &Request) {
         // A broken link is noticed by the thread that reads it.
         let _ = self.link.send(request, &[]);
@@ -199,11 +206,15 @@ impl Cluster for State {
         self.tell_router(&Request::Cancel { pid, secret });
     }
 
-    fn ask_writer(&self) -> Goal {
+    fn ask_writer(&self) -> Option<Goal> {
         let question = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
         // Without a writer it is put to the next one.
         self.tell_writer(&ToWriter::Question(question));
-        Goal::Answered(question)
+        Some(Goal::Answered(question))
+    }
+
+    fn pause_replay(&self, is_wanted: bool) {
+        self.update(|status| status.pause.wish(is_wanted));
     }
 
     fn wait(&self, goal: Goal, patience: Duration) -> bool {

@@ -6,8 +6,8 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
-use tokio::sync::watch;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
 
 /// How long sessions that were told to end, or to leave, are waited for.
 const LEAVING: Duration = Duration::from_secs(2);
@@ -37,6 +37,8 @@ pub(crate) struct Handover {
     stopped: AtomicUsize,
     may_leave: watch::Sender<bool>,
     left: Mutex<Vec<(OwnedFd, Luggage)>>,
+    /// A connection has stopped, left or ended, or a session has.
+    changed: Arc<Notify>,
 }
 
 /// One connection's part in it, from when its socket is accepted.
@@ -51,27 +53,28 @@ impl Handover {
     /// Gives running transactions `patience` to end. Returns the sessions that can move, listeners first; all others are over.
     pub(crate) async fn run(&self, instance: &Instance, patience: Duration) -> Vec<(OwnedFd, Vec<u8>)> {
         let all_stopped = || self.stopped.load(Ordering::SeqCst) >= self.connections.load(Ordering::SeqCst);
+        let changed = self.changed.clone();
+        instance.on_session_left(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
         instance.wake_all();
-        wait_until(patience, all_stopped).await;
+        self.wait_until(patience, all_stopped).await;
         instance.shut_down();
         // From here on nobody commits, so no notification is lost.
-        wait_until(LEAVING, || instance.session_count() <= self.stopped.load(Ordering::SeqCst)).await;
+        self.wait_until(LEAVING, || instance.session_count() <= self.stopped.load(Ordering::SeqCst)).await;
         self.may_leave.send_replace(true);
-        wait_until(LEAVING, || self.left.lock().len() >= self.stopped.load(Ordering::SeqCst)).await;
+        self.wait_until(LEAVING, || self.left.lock().len() >= self.stopped.load(Ordering::SeqCst)).await;
         let mut left = std::mem::take(&mut *self.left.lock());
         left.sort_by_key(|(_, luggage)| !luggage.session.listens());
         left.into_iter().map(|(socket, luggage)| (socket, luggage.encode())).collect()
     }
-}
 
-async fn wait_until(patience: Duration, is_done: impl Fn() -> bool) {
-    let begun = Instant::now();
-    loop {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-        if is_done() || begun.elapsed() >= patience {
-            return;
-        }
+    async fn wait_until(&self, patience: Duration, is_done: impl Fn() -> bool) {
+        let done = async {
+            while !is_done() {
+                self.changed.notified().await;
+            }
+        };
+        let _late = tokio::time::timeout(patience, done).await;
     }
 }
 
@@ -84,6 +87,7 @@ impl Ticket {
     /// Waits for all others. [`Ticket::leave`] must follow.
     pub(crate) async fn stop(&self) {
         self.0.stopped.fetch_add(1, Ordering::SeqCst);
+        self.0.changed.notify_one();
         let _sender_is_ours = self.0.may_leave.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
     }
 
@@ -91,11 +95,13 @@ impl Ticket {
     pub(crate) fn leave(&self, moved: Option<(OwnedFd, Luggage)>) {
         self.0.stopped.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
         self.0.left.lock().extend(moved);
+        self.0.changed.notify_one();
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Ordering::SeqCst);
+        self.0.changed.notify_one();
     }
 }

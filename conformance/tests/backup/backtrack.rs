@@ -1,7 +1,7 @@
 //! Back and forth in place.
 
 use crate::{Home, ask_restored, folder, redoubt, refusal, start, verify, wait_until};
-use redoubt_conformance::{Server, redoubt_binary, unused_port};
+use redoubt_conformance::{OpenSession, Server, redoubt_binary, unused_port};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -32,7 +32,7 @@ fn undoing(said: &str) -> String {
 
 fn back_and_forth(mode: &[&str]) {
     let home = Home::new("backtrack");
-    let server = start(&home.0, mode);
+    let server = start(&home.0, &[mode, &["--segment-pages=65536"]].concat());
     server.psql(
         "CREATE TABLE t (n int PRIMARY KEY, p point, filler text); CREATE INDEX ON t USING gist (p);
                  CREATE TABLE doomed AS SELECT generate_series(1, 3000); SELECT pg_switch_wal();
@@ -43,15 +43,15 @@ fn back_and_forth(mode: &[&str]) {
         server.psql(sql);
     }
     let after = dump(&server);
-    assert!(redoubt(&["backtrack", "--time", &time], &home.0).expect_err("it runs").contains("in use"));
-    assert_eq!(server.stop(), Some(0));
+    let mut session = OpenSession::start(&server);
+    assert_eq!(session.run("SELECT;"), "00000");
     assert!(redoubt(&["backtrack"], &home.0).expect_err("no target").contains("required"));
     assert!(
         redoubt(&["backtrack", "--lsn", "1"], &home.0).expect_err("too old").contains("the archive covers")
     );
+    assert_eq!(session.run("SELECT;"), "00000", "a refusal stops nothing");
 
     let forward = backtrack(&home.0, "--time", &time);
-    let server = start(&home.0, mode);
     assert!(dump(&server) == before);
     // Into pages that the other future has used, and which this base backup must have.
     redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");

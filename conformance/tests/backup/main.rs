@@ -1,9 +1,12 @@
 //! Going back in time as an operator does: `archive_mode`, `redoubt restore`, `redoubt ctl backup`.
 
 mod backtrack;
+mod clones;
 mod faults;
 mod moments;
 mod operating;
+mod regions;
+mod s3;
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use serde_json::Value;
@@ -33,13 +36,20 @@ impl Drop for Home {
 fn start(dir: &Path, words: &[&str]) -> Server {
     let words = ["archive_mode=on"].iter().chain(words);
     let arguments = words.flat_map(|word| if word.starts_with('-') { vec![*word] } else { vec!["-c", word] });
-    Server::start_with(dir, unused_port(), &arguments.collect::<Vec<_>>())
+    let port = unused_port();
+    let mut command = Server::command(dir, port, &arguments.collect::<Vec<_>>());
+    s3::give_keys(&mut command);
+    Server::start_by(command, dir, port)
 }
 
 /// All that a command prints, as an error if it fails.
 fn redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
-    let output =
-        Command::new(redoubt_binary()).args(words).arg("-D").arg(dir).output().expect("the binary starts");
+    let output = s3::give_keys(&mut Command::new(redoubt_binary()))
+        .args(words)
+        .arg("-D")
+        .arg(dir)
+        .output()
+        .expect("the binary starts");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(!text.contains("panicked"), "{text}");
     if output.status.success() { Ok(text) } else { Err(text) }
@@ -53,6 +63,22 @@ fn restore(from: &Path, target: &[&str], to: &Path) -> Result<String, String> {
 fn ask_restored(from: &Path, target: &[&str], sql: &str) -> String {
     let home = Home::new("restored");
     restore(from, target, &home.0).unwrap_or_else(|error| panic!("{target:?}: {error}"));
+    ask_new(&home, target, sql)
+}
+
+fn clone(from: &Path, target: &[&str]) -> Home {
+    let home = Home::new("clone");
+    let words = [&["ctl", "clone", home.0.to_str().expect("UTF-8")], target].concat();
+    redoubt(&words, from).unwrap_or_else(|error| panic!("{target:?}: {error}"));
+    home
+}
+
+/// What a clone answers.
+fn ask_cloned(from: &Path, target: &[&str], sql: &str) -> String {
+    ask_new(&clone(from, target), target, sql)
+}
+
+fn ask_new(home: &Home, target: &[&str], sql: &str) -> String {
     let mode: Vec<_> = target.iter().copied().filter(|word| *word == "--processes").collect();
     let server = Server::start_with(&home.0, unused_port(), &mode);
     let answer = server.psql(sql);

@@ -1,6 +1,6 @@
-//! Moments of a TPC-B run with DDL, vacuum, growth and kills of the writer are restored exactly.
+//! Moments of a TPC-B run with DDL, vacuum, growth and kills of the writer are restored and cloned exactly.
 
-use crate::{Home, ask_restored, count, redoubt, start, verify, wait_until};
+use crate::{Home, ask_cloned, ask_restored, count, redoubt, start, verify, wait_until};
 use redoubt_conformance::members::{is_running, kill_9, pid};
 use redoubt_conformance::{Server, pgbench};
 use std::process::{Command, Stdio};
@@ -21,7 +21,7 @@ struct Moment {
     history: std::ops::RangeInclusive<u64>,
 }
 
-fn load(server: &Server, arguments: &[&str]) -> Command {
+pub(crate) fn load(server: &Server, arguments: &[&str]) -> Command {
     let mut command = Command::new(pgbench());
     command.args(["-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"]);
     command.args(arguments).arg("postgres").stdout(Stdio::null()).stderr(Stdio::null());
@@ -60,21 +60,29 @@ fn kill_writer(server: Server, is_embedded: bool) {
     }
 }
 
-/// Three moments in the life of each writer; `BACKUP_WRITERS` asks for more of them.
+fn number_from(variable: &str) -> Option<usize> {
+    std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
+}
+
+/// Three moments in the life of each writer. `make moments` asks for more, at random times of a longer run.
 fn check(mode: &[&str], writers: usize) {
-    let writers = std::env::var("BACKUP_WRITERS").map_or(writers, |text| text.parse().expect("a number"));
+    let wanted = number_from("BACKUP_MOMENTS").unwrap_or(3 * writers);
+    let longest_pause_ms = (number_from("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
     let home = Home::new("moments");
     // What follows a restore point is archived by the next writer, from the nodes.
-    let settings = [mode, &["archive_timeout=1h"]].concat();
+    let settings = [mode, &["archive_timeout=1h", "redoubt.archive_size=1TB"]].concat();
     let mut server = start(&home.0, &[&settings[..], &["--segment-pages=1024"]].concat());
     assert!(load(&server, &["-i"]).status().expect("pgbench runs").success());
     server.psql("CREATE TABLE marks (n int)");
     let mut moments = Vec::new();
-    for _ in 0..writers {
-        let mut clients = load(&server, &["-n", "-c", "3", "-T", "600"]).spawn().expect("pgbench runs");
+    for writer in 1..=writers {
+        let mut clients = load(&server, &["-n", "-c", "3", "-T", "86400"]).spawn().expect("pgbench runs");
         moments.push(note(&server, moments.len()));
         redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-        (0..2).for_each(|_| moments.push(note(&server, moments.len())));
+        while moments.len() < wanted * writer / writers {
+            server.psql(&format!("SELECT pg_sleep(random() * {longest_pause_ms} / 1000)"));
+            moments.push(note(&server, moments.len()));
+        }
         kill_writer(server, mode.is_empty());
         clients.wait().expect("pgbench ends");
         server = start(&home.0, &settings);
@@ -84,6 +92,7 @@ fn check(mode: &[&str], writers: usize) {
     assert_eq!((count(&home.0, "windows"), count(&home.0, "base_backups")), (1, writers + 1));
     for (n, Moment { target, history }) in moments.iter().enumerate() {
         let answer = ask_restored(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}"));
+        assert_eq!(ask_cloned(&home.0, &[&target[0], &target[1]], &format!("{CHECK}; {HISTORY}")), answer);
         let (checks, found) = answer.rsplit_once('\n').expect("several answers");
         assert_eq!(checks, format!("{n}|1\n1\n{n}|6000"), "{target:?}");
         assert!(history.contains(&found.parse().expect("a number")), "{target:?}: {found} of {history:?}");

@@ -33,8 +33,10 @@ fn a_restored_server_is_one_like_any_other() {
 #[test]
 fn refusals() {
     let home = Home::new("refusals");
-    let s3 = ["-c", "archive_mode=on", "-c", "redoubt.archive_location=s3://bucket"];
-    assert!(Server::start_that_fails(&home.0, unused_port(), &s3).stderr.contains("s3:// is not supported"));
+    let other = ["-c", "archive_mode=on", "-c", "redoubt.archive_location=tape://shelf"];
+    assert!(
+        Server::start_that_fails(&home.0, unused_port(), &other).stderr.contains("tape:// is not supported")
+    );
     let server = start(&home.0, &["archive_mode=off"]);
     assert!(
         server.try_psql("SELECT pg_create_restore_point('p')").expect_err("off").contains("archive_mode")

@@ -5,6 +5,7 @@ mod archive;
 mod failover;
 mod histories;
 mod machines;
+mod maintenance;
 mod readers;
 mod serverless;
 
@@ -12,6 +13,7 @@ use redoubt_conformance::raw_client::{Message, RawClient, startup};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use serde_json::Value;
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
@@ -59,9 +61,20 @@ impl Cluster {
 
     /// Unless a test says otherwise, nobody is given up for being slow.
     fn start_with(readers: usize, arguments: impl FnOnce(u16) -> Vec<String>) -> Self {
+        Self::start_at(&redoubt_binary(), scratch_dir("cluster").join("data"), readers, arguments)
+    }
+
+    fn start_at(
+        binary: &Path,
+        dir: PathBuf,
+        readers: usize,
+        arguments: impl FnOnce(u16) -> Vec<String>,
+    ) -> Self {
         let _turn = MACHINE.read().expect("no panic");
-        let ((port, _reserved), dir) = (reserve_ports(), scratch_dir("cluster").join("data"));
-        let mut command = Server::command(&dir, port, &["--processes", "--readers", &readers.to_string()]);
+        let ((port, _reserved), mut command) = (reserve_ports(), Command::new(binary));
+        command.args(
+            Server::command(&dir, port, &["--processes", "--readers", &readers.to_string()]).get_args(),
+        );
         command.args([
             "-credoubt.writer_lease_ms=60s",
             "-credoubt.reader_timeout_s=120",

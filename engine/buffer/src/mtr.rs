@@ -15,6 +15,8 @@ use crate::pool::BufferPool;
 use crate::volume::{Budget, PageChange};
 use crate::{Count, Wait};
 
+mod inherited;
+
 /// A page latched by an [`Mtr`]; valid only with that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latched(usize);
@@ -177,6 +179,7 @@ impl<'p> Mtr<'p> {
             return Lsn::ZERO;
         }
         let budget = self.budget.take().expect("an MTR commits once");
+        self.take_over_inherited(&budget);
         let mut on_cpl = Some(on_cpl);
         let (pages, used) = (&mut self.pages, self.used);
         let appended = self.pool.volume().append(budget, &mut self.changes[..used], &mut |index, lsn| {

@@ -50,7 +50,7 @@ pub fn bootstrap(engine: &Engine) -> PgResult<()> {
 fn write_facts(engine: &Engine, write: fn(&Engine, &Txn) -> PgResult<()>) -> PgResult<()> {
     let backend = engine.txns().connect(0);
     let txn = engine.txns().begin(&backend, Isolation::ReadCommitted);
-    let end = write(engine, &txn).and_then(|()| txn.commit());
+    let end = write(engine, &txn).and_then(|()| txn.note_catalog_change()).and_then(|()| txn.commit());
     drop(txn);
     engine.txns().disconnect(&backend);
     // Snapshots see what is durable.

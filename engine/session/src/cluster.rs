@@ -100,6 +100,37 @@ pub struct ClusterStatus {
     pub receiver: Option<Receiver>,
     /// When the last transaction that it has replayed committed.
     pub last_commit_us: Option<i64>,
+    /// On a reader.
+    pub pause: Pause,
+}
+
+/// What has become of `pg_wal_replay_pause()`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pause {
+    /// Replay goes on.
+    #[default]
+    Off,
+    /// It may still apply what it is at.
+    Requested,
+    /// It applies nothing.
+    Paused,
+}
+
+impl Pause {
+    /// For who pauses or resumes.
+    pub fn wish(&mut self, is_wanted: bool) {
+        if is_wanted == (*self == Self::Off) {
+            *self = if is_wanted { Self::Requested } else { Self::Off };
+        }
+    }
+
+    /// For replay, between two steps. Returns whether it must wait.
+    pub fn take_effect(&mut self) -> bool {
+        if *self == Self::Requested {
+            *self = Self::Paused;
+        }
+        *self == Self::Paused
+    }
 }
 
 /// What a session may wait for.
@@ -123,8 +154,11 @@ pub trait Cluster: Send + Sync {
     fn ask_for_promotion(&self);
     /// Passes a cancel request to all instances.
     fn forward_cancel(&self, pid: i32, secret: i32);
-    /// The goal is reached when snapshots here see every commit that was acknowledged before the call.
-    fn ask_writer(&self) -> Goal;
+    /// The goal is reached when snapshots here see every commit that was acknowledged before the call. A standby has
+    /// no way to ask.
+    fn ask_writer(&self) -> Option<Goal>;
+    /// Pauses or resumes replay.
+    fn pause_replay(&self, is_wanted: bool);
     /// Blocks. Returns whether the goal is reached.
     fn wait(&self, goal: Goal, patience: Duration) -> bool;
 }
@@ -208,7 +242,10 @@ impl Session {
         let is_wanted = |_: &_| &*self.settings.text(Parameter::ReadConsistency) == "session";
         let Some(cluster) = self.instance.cluster().filter(is_wanted) else { return Ok(()) };
         let limit = Duration::from_secs(self.settings.int(Parameter::FailoverWait) as u64);
-        if self.wait_for_goal(cluster.ask_writer(), limit)? {
+        let goal = cluster
+            .ask_writer()
+            .ok_or_else(|| PgError::unsupported("redoubt.read_consistency = session on a standby"))?;
+        if self.wait_for_goal(goal, limit)? {
             return Ok(());
         }
         Err(PgError::new(

@@ -49,6 +49,7 @@ pub struct Instance {
     sessions: Mutex<FxHashMap<i32, Registered>>,
     /// Some session has left the register.
     session_left: Condvar,
+    on_session_left: OnceLock<Box<dyn Fn() + Send + Sync>>,
     next_process_id: AtomicI32,
     stopping: AtomicBool,
     started_us: i64,
@@ -112,6 +113,7 @@ impl Drop for Registration {
         self.instance.totals.lock().collect(&self.activity, &self.lifeline);
         self.instance.sessions.lock().remove(&self.process_id);
         self.instance.session_left.notify_all();
+        self.instance.on_session_left.get().into_iter().for_each(|tell| tell());
     }
 }
 
@@ -132,6 +134,7 @@ impl Instance {
             settings: RwLock::new(Arc::new(settings)),
             sessions: Mutex::default(),
             session_left: Condvar::new(),
+            on_session_left: OnceLock::new(),
             next_process_id: AtomicI32::new(1),
             stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),

@@ -3,13 +3,17 @@
 use redoubt_buffer::kinds;
 use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 
-/// When a transaction committed, in microseconds since 2000-01-01, if this record for this page says that one did.
-pub fn commit_time_us(page: &Page, record: &RecordRef<'_>) -> Option<i64> {
+/// When a transaction committed, in microseconds since 2000-01-01, if this record is for a status page and says that one did.
+pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
     match record.ops().next()? {
-        Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes }
-            if page.kind() == kinds::TRANSACTION_STATUS =>
-        {
+        Op::PatchBytes { target: PatchTarget::Special, offset: 0, bytes } => {
             bytes.try_into().ok().map(i64::from_le_bytes)
+        }
+        // A clone's first commit on an inherited page.
+        Op::FullImage { bytes } => {
+            let page =
+                Page::from_slice(bytes).ok().filter(|page| page.kind() == kinds::TRANSACTION_STATUS)?;
+            page.special().first_chunk().copied().map(i64::from_le_bytes)
         }
         _ => None,
     }

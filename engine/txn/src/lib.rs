@@ -22,6 +22,7 @@ mod backend;
 mod combo;
 mod commit_record;
 mod exported;
+mod gate;
 mod interrupts;
 mod journal;
 mod locks;

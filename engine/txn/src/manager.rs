@@ -10,6 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId, Backends};
 use crate::exported::Exported;
+use crate::gate::Gate;
 use crate::journal::{Commit, Journal};
 use crate::locks::LockManager;
 use crate::rowlocks::RowLocks;
@@ -36,6 +37,7 @@ pub(crate) struct Inner {
     pub(crate) space: Arc<Space>,
     pub(crate) status: StatusLog,
     pub(crate) table: CommitTable,
+    pub(crate) gate: Gate,
     pub(crate) backends: Arc<Backends>,
     pub(crate) locks: LockManager,
     pub(crate) row_locks: RowLocks,
@@ -71,6 +73,7 @@ impl TxnManager {
                 space,
                 status,
                 table: CommitTable::new(next),
+                gate: Gate::default(),
                 locks: LockManager::new(backends.clone()),
                 backends,
                 row_locks: RowLocks::default(),
@@ -148,7 +151,7 @@ impl TxnManager {
         let shared = {
             // Registered under the same lock that a horizon looks under: it either finds this snapshot or was
             // computed from values that are not above ours.
-            let mut kept = backend.snapshots.lock();
+            let mut kept = inner.gate.pass(backend);
             // In this order: what was settled before VDL was read committed at or below it, and what was not
             // given out when VDL was read commits above it.
             let xmin = Xid::new(inner.settled.load(Ordering::Acquire));

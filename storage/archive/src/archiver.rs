@@ -14,10 +14,10 @@ use redoubt_page::{Lsn, Page};
 
 use crate::Files;
 use crate::error::{ArchiveError, Result};
+use crate::location::Location;
 use crate::moment::{Moment, Time};
 use crate::name::Name;
 use crate::retention::Limits;
-use crate::store::Location;
 use shift::Shift;
 
 /// How often the thread looks for work, and tries a store that has failed.
@@ -42,7 +42,7 @@ pub trait Host: Send + 'static {
 }
 
 /// What can be waited for. The answer is a position that can be restored, not below the durable end at the time of asking.
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub enum Request {
     /// No more than that.
     Flush,
@@ -84,7 +84,10 @@ enum Call {
     Look,
     Ask(Asked),
     /// The sender is dropped when it is done.
-    Stop(Sender<()>),
+    Stop {
+        done: Sender<()>,
+        is_final: bool,
+    },
 }
 
 /// The way to the thread. Clones share it.
@@ -136,10 +139,10 @@ impl Archiver {
         self.ask(request).recv().map_err(|_| ArchiveError::Refused("the archiver has stopped".into()))?
     }
 
-    /// Archives what has been appended, and ends the thread.
-    pub fn stop(&self) {
+    /// Archives what has been appended, and ends the thread. `is_final` tells standbys that no other writer takes over.
+    pub fn stop(&self, is_final: bool) {
         let (done, wait) = mpsc::channel();
-        drop(self.calls.send(Call::Stop(done)));
+        drop(self.calls.send(Call::Stop { done, is_final }));
         if wait.recv_timeout(STOP_LIMIT) == Err(RecvTimeoutError::Timeout) {
             tracing::warn!("the last records were not archived in time; the next start archives them");
         }
@@ -165,7 +168,7 @@ impl Worker {
                 match call {
                     Call::Look => {}
                     Call::Ask(one) => asked.push(one),
-                    Call::Stop(done) => stop = Some(done),
+                    Call::Stop { done, is_final } => stop = Some((done, is_final)),
                 }
             }
             if self.volume.ended().is_some() {
@@ -173,8 +176,10 @@ impl Worker {
             }
             // After a failure nobody knows what the store holds, so the next shift begins with a listing.
             let turn = shift.take().map_or_else(|| Shift::begin(self), Ok).and_then(|mut current| {
-                pause =
-                    if stop.is_some() { current.finish().map(|()| LOOK) } else { current.turn(&mut asked) }?;
+                pause = match &stop {
+                    Some((_, is_final)) => current.finish(*is_final).map(|()| LOOK),
+                    None => current.turn(&mut asked),
+                }?;
                 shift = Some(current);
                 Ok(())
             });

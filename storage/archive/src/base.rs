@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use redoubt_client::Follower;
-use redoubt_page::{PAGE_BYTES, PageId};
+use redoubt_page::{PAGE_BYTES, Page, PageId};
 use serde::{Deserialize, Serialize};
 
-use crate::error::Result;
+use crate::error::{Result, damaged};
 use crate::name::Name;
 
 /// Object `n` has those of the pages from `n` times this on that were ever written.
@@ -46,4 +46,17 @@ impl Copying {
         self.name.part += 1;
         Ok((name, content))
     }
+}
+
+/// The pages in an object of images, checked and still sealed.
+pub(crate) fn images_in(name: &Name, content: &[u8]) -> Result<Vec<Page>> {
+    let check = |image| {
+        let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
+        page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
+        if page.page_id().get() / PART_PAGES != name.part {
+            return Err(damaged(name, format!("page {} does not belong there", page.page_id())));
+        }
+        Ok(page)
+    };
+    content.chunks(PAGE_BYTES).map(check).collect()
 }

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
 use crate::error::Result;
+use crate::location::Location;
 use crate::name::Name;
-use crate::store::{Location, Store, VOLUME_PREFIX};
+use crate::store::{Store, VOLUME_PREFIX};
 
 const KEY: &str = "archive";
 

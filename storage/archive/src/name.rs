@@ -3,6 +3,7 @@
 use std::fmt;
 
 use redoubt_page::{Lsn, VolumeEpoch};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::moment::{Moment, Time};
 
@@ -22,15 +23,27 @@ pub enum Kind {
     Gap,
     /// The configuration files as they were at `upto`.
     Files,
+    /// In an origin: records up to `upto` for the pages of one `part`.
+    Changes,
+    /// In an origin: which objects make up each part as of `upto`.
+    Index,
 }
 
-pub(crate) const FOLDERS: [(Kind, &str); 6] = [
+impl Kind {
+    pub(crate) fn folder(self) -> &'static str {
+        FOLDERS[self as usize].1
+    }
+}
+
+const FOLDERS: [(Kind, &str); 8] = [
     (Kind::Base, "bases"),
     (Kind::Images, "images"),
     (Kind::Point, "points"),
     (Kind::Log, "log"),
     (Kind::Gap, "gaps"),
     (Kind::Files, "files"),
+    (Kind::Changes, "changes"),
+    (Kind::Index, "index"),
 ];
 
 /// An object's name. Within a kind, names are in the order of the log.
@@ -46,7 +59,7 @@ pub struct Name {
     pub epoch: VolumeEpoch,
     /// Counts that writer's attempts, so that no name is used twice.
     pub serial: u64,
-    /// See [`Kind::Base`].
+    /// See [`Kind::Base`] and [`Name::is_final`].
     pub part: u64,
     /// When.
     pub time: Time,
@@ -56,6 +69,11 @@ impl Name {
     /// Where and when it ends.
     pub fn end(&self) -> Moment {
         Moment { lsn: self.upto, time: self.time }
+    }
+
+    /// Whether this object of the log is the last one of a cluster that was stopped.
+    pub fn is_final(&self) -> bool {
+        self.kind == Kind::Log && self.part == 1
     }
 
     /// One part of the pages of this base backup.
@@ -84,7 +102,20 @@ impl Name {
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, after, upto, epoch, serial, part, time } = *self;
-        let (folder, after, upto) = (FOLDERS[kind as usize].1, after.get(), upto.get());
+        let (folder, after, upto) = (kind.folder(), after.get(), upto.get());
         write!(f, "{folder}/{after:016X}-{upto:016X}-{epoch}-{serial}-{part}-{}", time.0)
+    }
+}
+
+impl Serialize for Name {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Name {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?)
+            .ok_or_else(|| de::Error::custom("not an object's name"))
     }
 }

@@ -2,10 +2,9 @@
 
 use std::collections::hash_map::Entry;
 use std::fmt::Display;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use redoubt_crypto::ScratchFile;
 use redoubt_page::{PAGE_BYTES, Page, PageId};
 use rustc_hash::FxHashMap;
 
@@ -16,7 +15,7 @@ const PAGES_IN_MEMORY: usize = 32_768;
 
 /// See the module.
 pub(crate) struct Pages {
-    file: File,
+    file: ScratchFile,
     /// The file has no page from this one on.
     end: u64,
     changed: FxHashMap<PageId, Page>,
@@ -45,7 +44,7 @@ impl Pages {
 
     pub(crate) fn new(directory: &Path) -> Result<Self> {
         Ok(Self {
-            file: tempfile::tempfile_in(directory).map_err(failed)?,
+            file: ScratchFile::new(tempfile::tempfile_in(directory).map_err(failed)?, PAGE_BYTES),
             end: 0,
             changed: FxHashMap::default(),
         })
@@ -54,7 +53,7 @@ impl Pages {
     pub(crate) fn write(&mut self, sealed: &Page) -> Result<()> {
         let number = sealed.page_id().get();
         self.end = self.end.max(number + 1);
-        self.file.write_all_at(sealed.bytes(), number * PAGE_BYTES as u64).map_err(failed)
+        self.file.write(number, sealed.bytes()).map_err(failed)
     }
 
     fn write_changed(&mut self) -> Result<()> {
@@ -67,10 +66,10 @@ impl Pages {
     }
 }
 
-fn read(file: &File, end: u64, id: PageId) -> Result<Page> {
+fn read(file: &ScratchFile, end: u64, id: PageId) -> Result<Page> {
     let mut bytes = Box::new([0; PAGE_BYTES]);
     if id.get() < end {
-        file.read_exact_at(&mut *bytes, id.get() * PAGE_BYTES as u64).map_err(failed)?;
+        file.read(id.get(), &mut *bytes).map_err(failed)?;
     }
     if *bytes == [0; PAGE_BYTES] {
         return Ok(Page::absent(id));

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, RecordRef, apply, records};
+use redoubt_page::{Lsn, Page, PageId, RecordRef, apply, records};
 
-use crate::base::{Manifest, PART_PAGES};
+use crate::base::{Manifest, PART_PAGES, images_in};
 use crate::error::{Result, damaged};
 use crate::moment::Time;
 use crate::name::Name;
 use crate::pages::Pages;
+use crate::parallel::ahead;
 use crate::restore::{Archive, CommitTime, Plan, Progress};
 
 /// A volume as it was.
@@ -57,22 +58,22 @@ impl<'a> Restored<'a> {
         progress: Progress<'_>,
     ) -> Result<()> {
         let (catalog, base) = (&self.archive.catalog, self.base);
-        let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
-        let log = || catalog.log_from(base.after).filter(is_needed);
+        let (store, log) = (&self.archive.store, self.archive.log_of(plan, &base));
         let (parts, images_bytes) =
             if plan.is_sparse { (0, 0) } else { (base.part, catalog.base_bytes(&base)) };
         let (mut done_bytes, total_bytes) =
-            (0, images_bytes + log().map(|log| catalog.bytes_of(log)).sum::<u64>());
+            (0, images_bytes + log.iter().map(|log| catalog.bytes_of(log)).sum::<u64>());
         let mut count = |name: &Name| {
             done_bytes += catalog.bytes_of(name);
             progress(done_bytes, total_bytes);
         };
-        for part in 0..parts {
-            self.read_part(part)?;
-            count(&base.images(part));
+        let images: Vec<_> = (0..parts).map(|part| base.images(part)).collect();
+        for (name, content) in images.iter().zip(ahead(&images, |name| store.get(name))) {
+            self.take_part(name, &content?)?;
+            count(name);
         }
-        for name in log() {
-            if self.apply_log(name, plan, commit_time)?.is_break() {
+        for (name, content) in log.iter().zip(ahead(&log, |name| store.get(name))) {
+            if self.apply_log(name, &content?, plan, commit_time)?.is_break() {
                 break;
             }
             count(name);
@@ -85,28 +86,32 @@ impl<'a> Restored<'a> {
             return Ok(());
         }
         let name = &self.base.images(part);
-        for image in self.archive.store.get(name)?.chunks(PAGE_BYTES) {
-            let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;
-            page.verify(page.page_id()).map_err(|error| damaged(name, error))?;
-            if page.page_id().get() / PART_PAGES != part {
-                return Err(damaged(name, format!("page {} does not belong there", page.page_id())));
-            }
-            self.pages.write(&page)?;
-        }
-        self.read_parts.insert(part);
+        self.take_part(name, &self.archive.store.get(name)?)
+    }
+
+    fn take_part(&mut self, name: &Name, content: &[u8]) -> Result<()> {
+        images_in(name, content)?.iter().try_for_each(|page| self.pages.write(page))?;
+        self.read_parts.insert(name.part);
         Ok(())
     }
 
     /// Applies whole mini-transactions, and breaks at the target.
-    fn apply_log(&mut self, name: &Name, plan: &Plan, commit_time: CommitTime) -> Result<ControlFlow<()>> {
-        let (content, consistent) = (self.archive.store.get(name)?, self.base.upto);
+    fn apply_log(
+        &mut self,
+        name: &Name,
+        content: &[u8],
+        plan: &Plan,
+        commit_time: CommitTime,
+    ) -> Result<ControlFlow<()>> {
         for mtr in
-            records_above(name, &content, self.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
+            records_above(name, content, self.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
         {
             let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
             // Up to the base backup's end a page may be ahead of its record, and tells nothing about it.
-            for record in mtr.iter().filter(|_| cpl > consistent) {
-                committed = committed.or(commit_time(self.page(record.page_id())?, record));
+            for record in mtr {
+                if let Some((kind, time)) = commit_time(record).filter(|_| cpl > self.base.upto) {
+                    committed = committed.or((self.page(record.page_id())?.kind() == kind).then_some(time));
+                }
             }
             if cpl > plan.upto || committed.zip(plan.until).is_some_and(|(time, until)| time > until) {
                 return Ok(ControlFlow::Break(()));
@@ -114,7 +119,7 @@ impl<'a> Restored<'a> {
             for record in mtr {
                 apply(self.page(record.page_id())?, record).map_err(|error| damaged(name, error))?;
             }
-            (self.lsn, self.last_commit) = (cpl, committed.or(self.last_commit));
+            (self.lsn, self.last_commit) = (cpl, committed.max(self.last_commit));
         }
         Ok(ControlFlow::Continue(()))
     }

@@ -3,21 +3,22 @@
 use std::fmt;
 use std::path::Path;
 
-use redoubt_page::{Lsn, Page, RecordRef};
+use redoubt_page::{Lsn, PageKind, RecordRef};
 
 use crate::Files;
 use crate::catalog::Catalog;
 use crate::error::{ArchiveError, Result, damaged};
+use crate::location::Location;
 use crate::moment::{Position, Time};
 use crate::name::{Kind, Name};
 use crate::replay::Restored;
-use crate::store::{Location, Store};
+use crate::store::Store;
 
 /// Is told how much of how much is done.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// When a transaction committed, if this record for this page says that one did. Only the engine can tell.
-pub type CommitTime = fn(&Page, &RecordRef<'_>) -> Option<Time>;
+/// When a transaction committed, if this record says so of a page of that kind. Only the engine can tell.
+pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
 #[derive(Clone, Debug)]
@@ -77,7 +78,7 @@ impl Archive {
     /// # Errors
     /// When the store fails, or has several.
     pub fn open(location: &Location) -> Result<Self> {
-        let store = Store::open(location.only_volume()?)?;
+        let store = Store::open(location.clone())?.only_volume()?;
         let mut catalog = store.list()?;
         // A listing may miss an object that is written meanwhile, and show a later one.
         if !catalog.holes().is_empty() {
@@ -168,6 +169,12 @@ impl Archive {
                 restored => return restored,
             }
         }
+    }
+
+    /// The objects with the records from a base backup to a plan's target.
+    pub(crate) fn log_of(&self, plan: &Plan, base: &Name) -> Vec<Name> {
+        let is_needed = |log: &&Name| log.after.max(base.after) < log.upto.min(plan.upto);
+        self.catalog.log_from(base.after).filter(is_needed).copied().collect()
     }
 
     /// A position that every commit is below which was acknowledged before this time.

@@ -45,6 +45,7 @@ impl Limits {
             Kind::Point => name.upto < next.upto,
             Kind::Log | Kind::Gap => name.upto < next.after,
             Kind::Files => files.is_some_and(|files| *name < files),
+            Kind::Changes | Kind::Index => false,
         };
         catalog.names().filter(goes).copied().collect()
     }

@@ -1,29 +1,36 @@
 //! Objects in a store: packed, checksummed, written once, and durable before they have their name.
 //!
 //! ```text
-//!  0  "RdArch", u16 version
+//!  0  "RdArch", u16 version: 1, or 2 if encrypted
 //!  8  u32 CRC-32C of the object's name and of all that follows
-//! 12  the content, as one zstd frame
+//! 12  the content, as one zstd frame; in version 2, encrypted under the master key and bound to the name
 //! ```
 
-use std::fmt::{self, Display};
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
-use redoubt_io::block_on;
+use redoubt_crypto::MasterKeys;
+use redoubt_page::Lsn;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Runtime;
 
 use crate::catalog::Catalog;
-use crate::error::{ArchiveError, Result, damaged};
-use crate::name::{FOLDERS, Name};
+use crate::error::{Result, damaged};
+use crate::location::{Location, Place};
+use crate::name::{Kind, Name};
+use crate::parallel::ahead;
+use crate::s3;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
+const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
 /// Left free on the file system, which may be the volume's as well; of a small one, a sixteenth.
 const RESERVE_BYTES: u64 = 256 << 20;
@@ -32,83 +39,46 @@ const INCOMING: &str = "incoming";
 /// What the name of each volume's folder begins with.
 pub(crate) const VOLUME_PREFIX: &str = "volume-";
 
-/// Where archives are: a folder for each volume.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Location(PathBuf);
-
-impl Location {
-    /// A directory, absolute or within `home`, or a `file://` URL.
-    ///
-    /// # Errors
-    /// For any other URL.
-    pub fn parse(text: &str, home: &Path) -> std::result::Result<Self, String> {
-        match text.split_once("://") {
-            None if text.is_empty() => Err("the archive's location is empty".into()),
-            None => Ok(Self(home.join(text))),
-            Some(("file", path)) if path.starts_with('/') => Ok(Self(path.into())),
-            Some(("file", _)) => Err(format!("\"{text}\" has no absolute path")),
-            Some((scheme, _)) => {
-                Err(format!("an archive at {scheme}:// is not supported yet; use a directory"))
-            }
-        }
-    }
-
-    pub(crate) fn join(&self, folder: &str) -> Self {
-        Self(self.0.join(folder))
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// The names of what is here, in order.
-    pub(crate) fn folders(&self) -> io::Result<Vec<String>> {
-        let names = fs::read_dir(&self.0)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        let mut names = names.collect::<io::Result<Vec<_>>>()?;
-        names.sort();
-        Ok(names)
-    }
-
-    /// The one volume's archive that is here, or in a folder here.
-    pub(crate) fn only_volume(&self) -> Result<Self> {
-        let mut folders = self.folders().map_err(|error| self.failed(error))?;
-        folders.retain(|name| name.starts_with(VOLUME_PREFIX));
-        match folders.as_slice() {
-            [] => Ok(self.clone()),
-            [folder] => Ok(self.join(folder)),
-            _ => Err(self
-                .failed(format!("it holds several volumes; add one of {} to the path", folders.join(", ")))),
-        }
-    }
-
-    pub(crate) fn failed(&self, reason: impl Display) -> ArchiveError {
-        ArchiveError::Store { place: self.to_string(), reason: reason.to_string() }
-    }
-}
-
-impl Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.display().fmt(f)
-    }
-}
-
 /// One volume's objects. Every call blocks.
 pub(crate) struct Store {
-    objects: LocalFileSystem,
+    objects: Arc<dyn ObjectStore>,
+    prefix: ObjectPath,
+    /// Only a bucket needs one.
+    runtime: Option<&'static Runtime>,
     pub(crate) location: Location,
 }
 
 impl Store {
     pub(crate) fn open(location: Location) -> Result<Self> {
-        let objects =
-            LocalFileSystem::new_with_prefix(&location.0).map_err(|error| location.failed(error))?;
-        Ok(Self { objects, location })
+        let connect = || -> io::Result<(Arc<dyn ObjectStore>, _, _)> {
+            Ok(match &location.0 {
+                Place::Directory(path) => {
+                    (Arc::new(LocalFileSystem::new_with_prefix(path)?), ObjectPath::default(), None)
+                }
+                Place::S3(bucket, prefix) => (bucket.client()?, prefix.clone(), Some(s3::runtime()?)),
+            })
+        };
+        let (objects, prefix, runtime) = connect().map_err(|error| location.failed(error))?;
+        Ok(Self { objects, prefix, runtime, location })
+    }
+
+    /// The one volume's archive that is here, or in a folder here.
+    pub(crate) fn only_volume(self) -> Result<Self> {
+        let mut folders = self.folders("")?;
+        folders.retain(|name| name.starts_with(VOLUME_PREFIX));
+        match folders.as_slice() {
+            [] => Ok(self),
+            [folder] => Self::open(self.location.join(folder)),
+            _ => Err(self
+                .location
+                .failed(format!("it holds several volumes; add one of {} to the path", folders.join(", ")))),
+        }
     }
 
     /// Opens a volume's folder, which is made if it is missing. So is the folder of all volumes, but nothing above it: that
     /// would put the archive below a mount point whose disk is away.
     pub(crate) fn create(location: Location) -> Result<Self> {
-        for directory in location.0.parent().into_iter().chain([&*location.0]) {
+        for directory in location.parent().directory().into_iter().chain(location.directory()) {
             make_directory(directory).map_err(|error| location.failed(error))?;
         }
         Self::open(location)
@@ -116,72 +86,100 @@ impl Store {
 
     /// Removes what earlier writers were writing when they ended.
     pub(crate) fn clear_incoming(&self) -> Result<()> {
-        match fs::remove_dir_all(self.location.0.join(INCOMING)) {
+        let Some(root) = self.location.directory() else { return Ok(()) };
+        match fs::remove_dir_all(root.join(INCOMING)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.location.failed(error)),
             _ => Ok(()),
         }
     }
 
-    pub(crate) fn list(&self) -> Result<Catalog> {
-        let ours = |object: ObjectMeta| {
-            std::future::ready(Ok(Name::parse(object.location.as_ref()).map(|name| (name, object.size))))
-        };
-        let objects = stream::iter(FOLDERS).flat_map(|(_, folder)| self.objects.list(Some(&folder.into())));
-        block_on(objects.try_filter_map(ours).try_collect()).map_err(|error| self.location.failed(error))
+    /// The folders within one, in order. Some stores show those too that have become empty.
+    pub(crate) fn folders(&self, within: &str) -> Result<Vec<String>> {
+        let listed = self.ask(self.objects.list_with_delimiter(Some(&self.path(within))))?.common_prefixes;
+        let mut names: Vec<_> = listed.iter().filter_map(ObjectPath::filename).map(String::from).collect();
+        names.sort();
+        Ok(names)
     }
 
-    /// Gives objects a second name, in another store on the same file system.
-    pub(crate) fn link(&self, names: &[Name], to: &Store) -> Result<()> {
-        let link = |names: &[Name]| {
-            let folder = to.location.0.join(FOLDERS[names[0].kind as usize].1);
-            make_directory(&folder)?;
-            for path in names.iter().map(Name::to_string) {
-                fs::hard_link(self.location.0.join(&path), to.location.0.join(&path))?;
+    pub(crate) fn has_objects_in(&self, folder: &str) -> Result<bool> {
+        Ok(self.ask(self.objects.list(Some(&self.path(folder))).try_next())?.is_some())
+    }
+
+    /// All that an archive has.
+    pub(crate) fn list(&self) -> Result<Catalog> {
+        self.list_kinds(&[Kind::Base, Kind::Images, Kind::Point, Kind::Log, Kind::Gap, Kind::Files])
+    }
+
+    pub(crate) fn list_kinds(&self, kinds: &[Kind]) -> Result<Catalog> {
+        self.catalog_of(
+            stream::iter(kinds).flat_map(|kind| self.objects.list(Some(&self.path(kind.folder())))),
+        )
+    }
+
+    /// The objects of one kind that begin at `after` or later.
+    pub(crate) fn list_from(&self, kind: Kind, after: Lsn) -> Result<Catalog> {
+        let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
+        self.catalog_of(self.objects.list_with_offset(Some(&self.path(kind.folder())), &offset))
+    }
+
+    /// Gives another store these objects: as links on one file system, as the store's own copies in one bucket, or else
+    /// by way of this process.
+    pub(crate) fn share(&self, names: &[Name], to: &Store) -> Result<()> {
+        if let Some((from, to)) = self.location.directory().zip(to.location.directory()) {
+            use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
+            match names.chunk_by(|a, b| a.kind == b.kind).try_for_each(|names| link(names, from, to)) {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        CrossesDevices | PermissionDenied | TooManyLinks | Unsupported
+                    ) => {}
+                linked => return linked.map_err(|error| self.location.failed(error)),
             }
-            File::open(folder)?.sync_all()
+        }
+        let copy = |name: &Name| match name.to_string() {
+            path if Arc::ptr_eq(&self.objects, &to.objects) => {
+                self.ask(self.objects.copy(&self.path(&path), &to.path(&path)))
+            }
+            _ => {
+                let object = self.read(name)?;
+                checked(name, &object)?;
+                to.write(name, object)
+            }
         };
-        names
-            .chunk_by(|a, b| a.kind == b.kind)
-            .try_for_each(link)
-            .map_err(|error| self.location.failed(error))
+        ahead(names, copy).collect()
     }
 
     /// Returns how many bytes the object has.
     pub(crate) fn put(&self, name: &Name, content: &[u8]) -> Result<u64> {
-        let (root, path) = (&self.location.0, name.to_string());
-        let write = || -> io::Result<u64> {
-            let packed = zstd::bulk::compress(content, 1)?;
-            let object = [MAGIC, &checksum(&path, &packed)[..], &packed].concat();
-            let (object_bytes, place) = (object.len() as u64, root.join(&path));
-            let folder = place.parent().unwrap_or(root);
-            // The store would make a root that has gone, and nobody would notice that all else is missing.
-            make_directory(folder)?;
-            check_room(root)?;
-            // The store flushes nothing by itself.
-            let staged = ObjectPath::from(format!("{INCOMING}/{}", path.replace('/', "-")));
-            block_on(self.objects.put(&staged, object.into()))?;
-            File::open(root.join(staged.as_ref()))?.sync_all()?;
-            block_on(self.objects.rename(&staged, &path.as_str().into()))?;
-            File::open(folder)?.sync_all()?;
-            Ok(object_bytes)
+        let packed = zstd::bulk::compress(content, 1).map_err(|error| self.location.failed(error))?;
+        let path = name.to_string();
+        let (magic, stored) = match redoubt_crypto::is_on() {
+            true => (ENCRYPTED_MAGIC, self.keys()?.encrypt(path.as_bytes(), &packed)),
+            false => (MAGIC, packed),
         };
-        write().map_err(|error| self.location.failed(error))
+        let object = [magic, &checksum(&path, &stored)[..], &stored].concat();
+        let object_bytes = object.len() as u64;
+        self.write(name, object).map(|()| object_bytes)
+    }
+
+    pub(crate) fn put_json(&self, name: &Name, content: &impl Serialize) -> Result<u64> {
+        self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
     }
 
     pub(crate) fn get(&self, name: &Name) -> Result<Vec<u8>> {
-        let path = name.to_string();
-        let object = match block_on(async { self.objects.get(&path.as_str().into()).await?.bytes().await }) {
-            Ok(object) => object,
-            Err(object_store::Error::NotFound { .. }) => return Err(damaged(name, "it is missing")),
-            Err(error) => return Err(self.location.failed(format!("{name}: {error}"))),
+        let object = self.read(name)?;
+        let stored = checked(name, &object)?;
+        let decrypt = || {
+            self.keys()?
+                .decrypt(name.to_string().as_bytes(), stored)
+                .map_err(|error| self.location.failed(format!("{name}: {error}")))
         };
-        let framed = object.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk);
-        let (sum, packed) = framed.ok_or_else(|| damaged(name, "its header is of no known format"))?;
-        if *sum != checksum(&path, packed) {
-            return Err(damaged(name, "its checksum is wrong"));
-        }
+        let decrypted = object.starts_with(ENCRYPTED_MAGIC).then(decrypt).transpose()?;
+        let packed = decrypted.as_deref().unwrap_or(stored);
         let content_bytes = zstd::zstd_safe::get_frame_content_size(packed).ok().flatten().unwrap_or(0);
-        zstd::bulk::decompress(packed, content_bytes.min(MAX_CONTENT_BYTES) as usize)
+        // An index grows with its volume.
+        let most_bytes = if name.kind == Kind::Index { 32 * MAX_CONTENT_BYTES } else { MAX_CONTENT_BYTES };
+        zstd::bulk::decompress(packed, content_bytes.min(most_bytes) as usize)
             .map_err(|error| damaged(name, error))
     }
 
@@ -189,12 +187,123 @@ impl Store {
         serde_json::from_slice(&self.get(name)?).map_err(|error| damaged(name, error))
     }
 
-    pub(crate) fn delete(&self, name: &Name) -> Result<()> {
-        match block_on(self.objects.delete(&name.to_string().into())) {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.location.failed(error)),
+    /// Deletes one kind after the other, in the order given.
+    pub(crate) fn delete(&self, names: &[Name]) -> Result<()> {
+        for names in names.chunk_by(|a, b| a.kind == b.kind) {
+            let paths: Vec<_> = names.iter().map(|name| Ok(self.path(&name.to_string()))).collect();
+            let deleted =
+                self.objects.delete_stream(stream::iter(paths).boxed()).map(|deleted| match deleted {
+                    Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+                    Err(error) => Err(error),
+                });
+            self.ask(deleted.try_collect::<()>())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes an archive, its manifests first.
+    pub(crate) fn destroy(&self) -> Result<()> {
+        self.delete(&self.list()?.names().copied().collect::<Vec<_>>())?;
+        self.location
+            .directory()
+            .map_or(Ok(()), fs::remove_dir_all)
+            .map_err(|error| self.location.failed(error))
+    }
+
+    pub(crate) fn is_encrypted(&self, name: &Name) -> Result<bool> {
+        Ok(self.read(name)?.starts_with(ENCRYPTED_MAGIC))
+    }
+
+    fn keys(&self) -> Result<Arc<MasterKeys>> {
+        MasterKeys::get().map_err(|error| self.location.failed(error))
+    }
+
+    fn write(&self, name: &Name, object: Vec<u8>) -> Result<()> {
+        let path = self.path(&name.to_string());
+        let Some(root) = self.location.directory() else {
+            return self.ask(self.objects.put(&path, object.into())).map(drop);
+        };
+        let write = || -> io::Result<()> {
+            let folder = root.join(name.kind.folder());
+            // The store would make a root that has gone, and nobody would notice that all else is missing.
+            make_directory(&folder)?;
+            check_room(root)?;
+            // The store flushes nothing by itself.
+            let staged = ObjectPath::from(format!("{INCOMING}/{}", path.as_ref().replace('/', "-")));
+            self.wait(self.objects.put(&staged, object.into()))?;
+            File::open(root.join(staged.as_ref()))?.sync_all()?;
+            self.wait(self.objects.rename(&staged, &path))?;
+            File::open(folder)?.sync_all()
+        };
+        write().map_err(|error| self.location.failed(error))
+    }
+
+    fn read(&self, name: &Name) -> Result<Vec<u8>> {
+        let path = name.to_string();
+        let read = match self.location.directory() {
+            // A clone's sessions come here, on whose threads the store would hand the work to the server's runtime.
+            Some(root) => fs::read(root.join(path)),
+            None => self.wait(async { Ok(self.objects.get(&self.path(&path)).await?.bytes().await?.into()) }),
+        };
+        read.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => damaged(name, "it is missing"),
+            _ => self.location.failed(format!("{name}: {error}")),
+        })
+    }
+
+    fn catalog_of(
+        &self,
+        objects: impl stream::Stream<Item = object_store::Result<ObjectMeta>>,
+    ) -> Result<Catalog> {
+        let ours = |object: ObjectMeta| {
+            let path = object.location.as_ref().strip_prefix(self.prefix.as_ref())?;
+            Some((Name::parse(path.trim_start_matches('/'))?, object.size))
+        };
+        self.ask(objects.try_filter_map(|object| std::future::ready(Ok(ours(object)))).try_collect())
+    }
+
+    fn path(&self, within: &str) -> ObjectPath {
+        self.prefix.parts().chain(ObjectPath::from(within).parts()).collect()
+    }
+
+    fn ask<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T> {
+        self.wait(request).map_err(|error| self.location.failed(error))
+    }
+
+    fn wait<T>(&self, request: impl Future<Output = T>) -> T {
+        match self.runtime {
+            Some(runtime) => runtime.block_on(request),
+            None => redoubt_io::block_on(request),
         }
     }
+}
+
+/// What follows the header, if the object is as it was written.
+fn checked<'a>(name: &Name, object: &'a [u8]) -> Result<&'a [u8]> {
+    let framed = object
+        .strip_prefix(MAGIC)
+        .or(object.strip_prefix(ENCRYPTED_MAGIC))
+        .and_then(<[u8]>::split_first_chunk);
+    let (sum, packed) = framed.ok_or_else(|| damaged(name, "its header is of no known format"))?;
+    if *sum != checksum(&name.to_string(), packed) {
+        return Err(damaged(name, "its checksum is wrong"));
+    }
+    Ok(packed)
+}
+
+/// The objects are of one kind.
+fn link(names: &[Name], from: &Path, to: &Path) -> io::Result<()> {
+    let folder = to.join(names[0].kind.folder());
+    make_directory(&folder)?;
+    for path in names.iter().map(Name::to_string) {
+        match fs::hard_link(from.join(&path), to.join(&path)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                return Err(io::Error::new(error.kind(), format!("{path}: {error}")));
+            }
+            _ => {}
+        }
+    }
+    File::open(folder)?.sync_all()
 }
 
 fn check_room(directory: &Path) -> io::Result<()> {

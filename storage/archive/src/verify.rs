@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::error::{ArchiveError, Result};
 use crate::moment::Position;
 use crate::name::Kind;
+use crate::parallel::ahead;
 use crate::restore::{Archive, Plan, Progress, Target};
 
 impl Archive {
@@ -23,8 +24,9 @@ impl Archive {
         // Each error with the object in whose name it was found.
         let mut found = Vec::new();
         let (mut done_bytes, total_bytes) = (0, 2 * catalog.bytes());
-        for name in catalog.names() {
-            found.extend(self.store.get(name).err().map(|error| (*name, error)));
+        let names: Vec<_> = catalog.names().copied().collect();
+        for (name, read) in names.iter().zip(ahead(&names, |name| self.store.get(name).map(drop))) {
+            found.extend(read.err().map(|error| (*name, error)));
             done_bytes += catalog.bytes_of(name);
             progress(done_bytes, total_bytes);
         }
@@ -34,7 +36,7 @@ impl Archive {
                 Plan { bases: vec![*base], upto, until: None, files_until: None, is_sparse: false },
                 done_bytes,
             );
-            let restored = self.restore(&plan, |_, _| None, scratch, &mut |bytes, _| {
+            let restored = self.restore(&plan, |_| None, scratch, &mut |bytes, _| {
                 done_bytes = total_bytes.min(before_bytes + bytes);
                 progress(done_bytes, total_bytes);
             });

@@ -10,6 +10,8 @@ use crate::archiver::{Archiver, Request};
 use crate::base::PART_PAGES;
 use crate::error::{ArchiveError, Result};
 use crate::moment::Position;
+use crate::origin::Origin;
+use crate::parallel::ahead;
 use crate::replay::{Restored, records_above};
 use crate::restore::Progress;
 
@@ -66,9 +68,10 @@ impl Restored<'_> {
     /// The pages with records above this moment.
     fn changed_up_to(&self, end: Lsn) -> Result<BTreeSet<PageId>> {
         let (mut changed, mut last) = (BTreeSet::new(), self.lsn);
-        for name in self.archive.catalog.log_from(self.lsn) {
-            let content = self.archive.store.get(name)?;
-            changed.extend(records_above(name, &content, last)?.iter().map(|record| record.page_id()));
+        let (store, log): (_, Vec<_>) =
+            (&self.archive.store, self.archive.catalog.log_from(self.lsn).collect());
+        for (name, content) in log.iter().zip(ahead(&log, |name| store.get(name))) {
+            changed.extend(records_above(name, &content?, last)?.iter().map(|record| record.page_id()));
             last = name.upto;
         }
         if last != end {
@@ -79,6 +82,20 @@ impl Restored<'_> {
             return Err(ArchiveError::Refused(reason));
         }
         Ok(changed)
+    }
+}
+
+impl Origin {
+    /// Makes an empty volume, whose LSNs begin above this origin's, its clone. It gets a copy of page 0, so that nobody takes it
+    /// for empty, and protection groups for `page_count` pages.
+    ///
+    /// # Errors
+    /// When the volume fails, or the page cannot be read.
+    pub fn bequeath(&self, volume: &Volume, page_count: u64) -> Result<()> {
+        volume.set_origin_lsn(Some(self.lsn()))?;
+        volume.reserve_pages(PageId::new(page_count.saturating_sub(1)))?;
+        let first = image_record(&self.page(PageId::new(0))?, Lsn::ZERO);
+        Ok(volume.wait_durable_blocking(append(volume, first.into_iter().collect())?)?)
     }
 }
 

@@ -11,6 +11,7 @@ mod disk_full;
 mod error;
 mod following;
 mod growth;
+mod inheriting;
 mod membership;
 mod metadata;
 mod opening;
@@ -24,6 +25,7 @@ mod waiters;
 
 pub use error::{MetadataError, OpenError, VolumeError};
 pub use following::{Follower, STRETCH_BYTES, Stretch};
+pub use inheriting::{Inherited, OpenOrigin};
 pub use membership::{ChangeStatus, ChangeStep};
 pub use metadata::{MemoryMetadata, MetadataStore, Revised};
 pub use opening::{Receiver, VolumeShape, WriterOptions};

@@ -25,7 +25,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(5);
 
 /// See the module.
 pub struct ReadOnlyVolume {
-    metadata: Arc<dyn MetadataStore>,
+    pub(crate) metadata: Arc<dyn MetadataStore>,
     transport: Arc<dyn Transport>,
     unreachable: Arc<Mutex<HashSet<NodeId>>>,
     reads: Reads,

@@ -11,6 +11,7 @@ use redoubt_protocol::{Address, Epochs, Message, NodeId, ReadPage, Refusal, Requ
 
 use crate::core::{Core, READ_REQUEST};
 use crate::error::VolumeError;
+use crate::inheriting::Inheritance;
 use crate::transport::Transport;
 
 /// A second segment is asked when the first takes this many times as long as usual,
@@ -33,6 +34,7 @@ pub(crate) struct Reads {
     pub(crate) hedged: AtomicU64,
     /// Answers that were damaged, in transit or at the segment.
     pub(crate) damaged: AtomicU64,
+    pub(crate) inheritance: Inheritance,
 }
 
 impl Default for Reads {
@@ -43,6 +45,7 @@ impl Default for Reads {
             usual_ns: AtomicU64::new(500_000),
             hedged: AtomicU64::default(),
             damaged: AtomicU64::default(),
+            inheritance: Inheritance::default(),
         }
     }
 }
@@ -152,7 +155,7 @@ pub(crate) trait Source {
         self.ask_next(&mut asking);
         let page = self.finish_read(asking, begun + self.reads().hedge_after())?;
         self.reads().note_time(begun.elapsed());
-        Ok(page)
+        self.reads().inheritance.complete(page)
     }
 
     /// Several pages as of `at`, in order. All are asked for before the first is waited for, so that nobody wakes
@@ -166,8 +169,11 @@ pub(crate) trait Source {
         let hedge_at =
             Instant::now() + self.reads().hedge_after() + self.reads().usual() * pages.len() as u32;
         // The last one first: by the time it has come the others are there, and nobody is woken for them.
-        let mut read: Vec<_> =
-            begun.into_iter().rev().map(|asking| self.finish_read(asking?, hedge_at)).collect();
+        let mut read: Vec<_> = begun
+            .into_iter()
+            .rev()
+            .map(|asking| self.reads().inheritance.complete(self.finish_read(asking?, hedge_at)?))
+            .collect();
         read.reverse();
         read
     }

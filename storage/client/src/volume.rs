@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use redoubt_page::{Lsn, OpsBuf, Page, PageId, PgId, VolumeEpoch};
+use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{Address, Budget, NewRecord, NodeId, SegmentView};
 
 use crate::core::Core;
@@ -37,6 +37,14 @@ pub struct Reservation {
     budget: Option<Budget>,
 }
 
+impl Reservation {
+    /// Whether a page with this LSN is a clone's origin's. Its record must be a full image, for which there is room.
+    #[inline]
+    pub fn is_inherited(&self, page_lsn: Lsn) -> bool {
+        page_lsn <= self.core.reads.inheritance.lsn() && page_lsn > Lsn::ZERO
+    }
+}
+
 impl Drop for Reservation {
     fn drop(&mut self) {
         if let Some(budget) = self.budget.take() {
@@ -55,7 +63,7 @@ impl std::fmt::Debug for Reservation {
 /// A volume that this process writes. Clones share it.
 #[derive(Clone)]
 pub struct Volume {
-    core: Arc<Core>,
+    pub(crate) core: Arc<Core>,
 }
 
 impl std::fmt::Debug for Volume {
@@ -113,7 +121,7 @@ impl Volume {
             if let Some(error) = self.core.waiters.ended() {
                 return Err(error);
             }
-            if let Some(budget) = writing.reserve(records, bytes) {
+            if let Some(budget) = writing.reserve(records, self.room_bytes(records, bytes)) {
                 return Ok(Some(Reservation { core: Arc::clone(&self.core), budget: Some(budget) }));
             }
             if writing.disk_full.is_overdue() {
@@ -140,8 +148,13 @@ impl Volume {
         if let Some(error) = self.core.waiters.ended() {
             return Err(error);
         }
-        let budget = self.core.writing.lock().reserve(records, bytes);
+        let budget = self.core.writing.lock().reserve(records, self.room_bytes(records, bytes));
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
+    }
+
+    /// On a clone any record may become a full image.
+    fn room_bytes(&self, records: u32, bytes: u32) -> u32 {
+        bytes + self.origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }
 
     /// Appends one mini-transaction: contiguous numbers, the last one a consistency point. Calls `stamp` with
@@ -160,6 +173,13 @@ impl Volume {
     ) -> AppendedMtr {
         assert!(Arc::ptr_eq(&self.core, &reservation.core), "a reservation is used where it was made");
         let budget = reservation.budget.take().expect("a reservation is used once");
+        for record in records.iter_mut().filter(|record| reservation.is_inherited(record.prev_page_lsn)) {
+            assert!(
+                matches!(record.ops.iter().next(), Some(Op::FullImage { .. })),
+                "the nodes lack this page"
+            );
+            record.prev_page_lsn = Lsn::ZERO;
+        }
         let mut writing = self.core.writing.lock();
         let segment_pages = self.core.segment_pages;
         for record in records.iter() {

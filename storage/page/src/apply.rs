@@ -101,7 +101,10 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<Applied, ApplyEr
     if page_lsn >= header.lsn {
         return Ok(Applied::AlreadyIn);
     }
-    if page_lsn != header.prev_page_lsn {
+    // A clone's first record for a page follows nothing on its nodes, and the inherited version everywhere else.
+    let stands_alone =
+        || header.prev_page_lsn == Lsn::ZERO && matches!(record.ops().next(), Some(Op::FullImage { .. }));
+    if page_lsn != header.prev_page_lsn && !stands_alone() {
         return Err(ApplyError::ChainBroken {
             page: header.page_id,
             page_lsn,

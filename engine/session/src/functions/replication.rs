@@ -1,7 +1,7 @@
 //! Positions in the log, roles and streams: PostgreSQL's functions of a hot standby, and Aurora's.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use crate::cluster::{ClusterStatus, Goal, Member, Role, now_us};
+use crate::cluster::{ClusterStatus, Goal, Member, Pause, Role, now_us};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types::{FLOAT4, INT4, INT8, INTERVAL, PG_LSN, TEXT, TIMESTAMPTZ, XID};
@@ -15,9 +15,10 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_current_wal_flush_lsn": durable_position;
     "pg_current_wal_insert_lsn": durable_position;
     "pg_is_in_recovery": |env, _, _| Ok(Datum::Bool(status(env).own.role == Role::Reader));
-    "pg_is_wal_replay_paused": |env, _, _| on_reader(env).map(|()| Datum::Bool(false));
-    "pg_wal_replay_pause": |env, _, _| on_reader(env).and(Err(PgError::unsupported("pausing a reader")));
-    "pg_wal_replay_resume": |env, _, _| on_reader(env).map(|()| Datum::Void);
+    "pg_is_wal_replay_paused": |env, _, _| on_reader(env).map(|()| Datum::Bool(status(env).pause != Pause::Off));
+    "pg_get_wal_replay_pause_state": pause_state;
+    "pg_wal_replay_pause": |env, _, _| pause(env, true);
+    "pg_wal_replay_resume": |env, _, _| pause(env, false);
     "pg_last_wal_receive_lsn": |env, _, _| Ok(position(env, |status| status.receiver.map(|at| at.received_lsn)));
     "pg_last_wal_replay_lsn": |env, _, _| Ok(position(env, |_| None));
     "pg_last_xact_replay_timestamp": |env, _, _| Ok(status(env).last_commit_us.map_or(Datum::Null, Datum::TimestampTz));
@@ -59,6 +60,21 @@ fn on_reader(env: &Env<'_>) -> PgResult<()> {
     }
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
         .hint("Recovery control functions can only be executed during recovery."))
+}
+
+fn pause(env: &Env<'_>, is_wanted: bool) -> PgResult<Datum> {
+    on_reader(env)?;
+    Session::of(env.tx).instance.cluster().expect("a reader is in a cluster").pause_replay(is_wanted);
+    Ok(Datum::Void)
+}
+
+fn pause_state(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    on_reader(env)?;
+    Ok(Datum::text(match status(env).pause {
+        Pause::Off => "not paused",
+        Pause::Requested => "pause requested",
+        Pause::Paused => "paused",
+    }))
 }
 
 fn durable_position(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {

@@ -71,6 +71,11 @@ impl Instance {
         }
     }
 
+    /// Has `tell` called whenever a session has ended. Only the first call counts.
+    pub fn on_session_left(&self, tell: impl Fn() + Send + Sync + 'static) {
+        self.on_session_left.get_or_init(|| Box::new(tell));
+    }
+
     /// Makes all sessions that wait for their clients look around.
     pub fn wake_all(&self) {
         for session in self.sessions.lock().values() {

@@ -47,7 +47,7 @@ parameters! {
     ArchiveCommand "archive_command" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archiving", NO_REPLICATION;
     ArchiveLibrary "archive_library" Kind::Text, "", Sighup, [Inert], "Write-Ahead Log / Archiving", NO_REPLICATION;
     ArchiveMode "archive_mode" Kind::Only(&Kind::Enum(&["always", "on", "off"]), &["on", "off"]), "off", Postmaster, [], "Write-Ahead Log / Archiving", "Whether the writer keeps an archive, from which any recent moment can be restored.";
-    ArchiveTimeout "archive_timeout" Kind::Int(0, 1_073_741_823, Unit::S), "0", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived; 0 is one second.";
+    ArchiveTimeout "archive_timeout" Kind::Int(0, 1_073_741_823, Unit::S), "0", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived; 0 is redoubt.archive_interval_ms.";
     ArrayNulls "array_nulls" Kind::Bool, "on", User, [], "Version and Platform Compatibility / Previous PostgreSQL Versions", "Reads an unquoted NULL in array text as a null element.";
     AuthenticationTimeout "authentication_timeout" Kind::Int(1, 600, Unit::S), "60", Sighup, [], "Connections and Authentication / Authentication", "Longest time a client may take to authenticate.";
     Autovacuum "autovacuum" Kind::Bool, "on", Sighup, [], "Autovacuum", "Whether tables that changed much are vacuumed and analyzed automatically.";
@@ -253,7 +253,7 @@ parameters! {
     MaxReplicationSlots "max_replication_slots" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [Inert], "Replication / Sending Servers", NO_REPLICATION;
     MaxSlotWalKeepSize "max_slot_wal_keep_size" Kind::Int(-1, MAX_INT, Unit::MB), "-1", Sighup, [Inert], "Replication / Sending Servers", NO_REPLICATION;
     MaxStackDepth "max_stack_depth" Kind::Int(100, MAX_INT, Unit::KB), "2048", Superuser, [], "Resource Usage / Memory", "How deeply functions may call each other; a call counts as 3 kB.";
-    MaxStandbyArchiveDelay "max_standby_archive_delay" Kind::Int(-1, MAX_INT, Unit::Ms), "30000", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
+    MaxStandbyArchiveDelay "max_standby_archive_delay" Kind::Int(-1, MAX_INT, Unit::Ms), "30000", Sighup, [], "Replication / Standby Servers", "How long a standby waits for transactions before it ends their sessions; -1 is for ever.";
     MaxStandbyStreamingDelay "max_standby_streaming_delay" Kind::Int(-1, MAX_INT, Unit::Ms), "30000", Sighup, [], "Replication / Standby Servers", "How long a reader waits for locks of its sessions before it ends them; -1 is for ever.";
     MaxSyncWorkersPerSubscription "max_sync_workers_per_subscription" Kind::Int(0, 262_143, Unit::None), "2", Sighup, [Inert], "Replication / Subscribers", NO_REPLICATION;
     MaxWalSenders "max_wal_senders" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [Inert], "Replication / Sending Servers", NO_REPLICATION;
@@ -302,7 +302,8 @@ parameters! {
     RecoveryTargetXid "recovery_target_xid" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [], "Write-Ahead Log / Recovery Target", "Where recovery stops; it always goes to the end.";
     RecursiveWorktableFactor "recursive_worktable_factor" Kind::Real(0.001, 1000000.0, Unit::None), "10", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_PLAN;
     ArchiveBuffers "redoubt.archive_buffers" Kind::Int(8192, MAX_INT, Unit::KB), "65536", Postmaster, [], "Write-Ahead Log / Archiving", "Memory for records that wait to be archived; older ones are fetched from storage nodes.";
-    ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory.";
+    ArchiveInterval "redoubt.archive_interval_ms" Kind::Int(10, MAX_INT, Unit::Ms), "1000", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived, unless archive_timeout is set.";
+    ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
     ConsoleAddress "redoubt.console_address" Kind::Text, "", Postmaster, [], "Redoubt", "Address and port of the web console; none if empty.";

@@ -143,6 +143,10 @@ impl HeldLocks {
             .filter(|tag| matches!(tag, LockTag::Relation { .. } | LockTag::Object { .. }))
     }
 
+    pub(crate) fn has_relation(&self) -> bool {
+        self.by_tag.keys().any(|tag| matches!(tag, LockTag::Relation { .. }))
+    }
+
     /// Whether a mode that conflicts with `mode` is held on `tag`.
     pub(super) fn is_in_the_way(&self, tag: LockTag, mode: LockMode) -> bool {
         self.by_tag.get(&tag).is_some_and(|held| held.modes().iter().any(|own| own.conflicts_with(mode)))

@@ -91,9 +91,10 @@ impl<'a> Shift<'a> {
     }
 
     /// The last turn. Commits that were answered without waiting belong to it.
-    pub(super) fn finish(&mut self) -> Result<()> {
+    pub(super) fn finish(&mut self, is_final: bool) -> Result<()> {
         self.worker.follower.wait_for_appended()?;
-        self.flush()
+        self.flush()?;
+        if is_final { self.put(Name { part: 1, ..self.name(Kind::Log) }, &[]) } else { Ok(()) }
     }
 
     /// Nobody is answered before there is something to restore from.
@@ -263,10 +264,11 @@ impl<'a> Shift<'a> {
     }
 
     fn put_json(&mut self, name: Name, content: &impl Serialize) -> Result<()> {
-        self.put(name, &serde_json::to_vec(content).expect("texts and numbers are JSON"))
+        self.catalog.extend([(name, self.store.put_json(&name, content)?)]);
+        Ok(())
     }
 
     fn delete(&mut self, names: &[Name]) -> Result<()> {
-        names.iter().try_for_each(|name| self.store.delete(name).map(|()| self.catalog.remove(name)))
+        self.store.delete(names).map(|()| names.iter().for_each(|name| self.catalog.remove(name)))
     }
 }

@@ -1,0 +1,121 @@
+//! Clones: what they share, what they do not, and that they need nobody.
+
+use crate::{Home, ask_cloned, ask_restored, clone, folder, redoubt, start, verify};
+use redoubt_conformance::{Server, unused_port};
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+const TABLE: &str =
+    "CREATE TABLE t (n int PRIMARY KEY, p point, filler text); CREATE INDEX ON t USING gist (p)";
+const ROWS: &str =
+    "SELECT count(*) FROM t; SET enable_seqscan = off; SELECT count(*) FROM t WHERE p <@ box '0,0,99999,9'";
+
+fn insert(range: &str) -> String {
+    format!("INSERT INTO t SELECT n, point(n, n % 7), repeat('x', 1800) FROM generate_series({range}) n")
+}
+
+fn images(within: &Path) -> Vec<PathBuf> {
+    let objects = fs::read_dir(within.join("images")).expect("a folder");
+    let mut paths: Vec<_> = objects.map(|entry| entry.expect("an object").path()).collect();
+    paths.sort();
+    paths
+}
+
+#[test]
+fn parent_and_clone_go_their_own_ways() {
+    let home = Home::new("parent");
+    let parent = start(&home.0, &["--segment-pages=1024"]);
+    parent.psql(&format!("{TABLE}; {}", insert("1, 1000")));
+    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    parent.psql(&insert("1001, 1500"));
+    let child = clone(&home.0, &[]);
+    parent.psql("DELETE FROM t WHERE n > 100");
+    parent.psql("VACUUM t");
+
+    let server = start(&child.0, &["shared_buffers=1MB", "redoubt.file_cache_size=0", "autovacuum=off"]);
+    assert_eq!(server.psql(ROWS), "1500\n1500");
+    server.psql("SELECT pg_switch_wal()");
+    let before_its_first_commit = server.psql("SELECT now()");
+    for sql in ["DELETE FROM t WHERE n BETWEEN 51 AND 550", "VACUUM t", &insert("2001, 2700")] {
+        server.psql(sql);
+    }
+    let server = start(&server.kill(), &[]);
+    assert_eq!((&*server.psql(ROWS), &*parent.psql(ROWS)), ("1700\n1700", "100\n100"));
+    assert_eq!(ask_cloned(&child.0, &["--processes"], ROWS), "1700\n1700");
+    assert_eq!(ask_restored(&child.0, &["--time", &before_its_first_commit], ROWS), "1500\n1500");
+
+    redoubt(&["ctl", "detach"], &child.0).expect("detached");
+    assert!(!child.0.join("origin").exists());
+    assert_eq!(start(&server.kill(), &[]).psql(ROWS), "1700\n1700");
+    verify(&child.0).expect("its own archive is sound");
+}
+
+#[test]
+fn parent_clone_and_snapshot_are_deleted_in_every_order() {
+    let seed = Home::new("seed");
+    let server = start(&seed.0, &[]);
+    server.psql("CREATE TABLE t AS SELECT 7 n; SELECT pg_switch_wal()");
+    for order in ["pcs", "psc", "cps", "csp", "spc", "scp"] {
+        let parent = clone(&seed.0, &[]);
+        let location = format!("redoubt.archive_location={}", parent.0.with_file_name("archive").display());
+        let server = start(&parent.0, &[&location]);
+        redoubt(&["ctl", "snapshot", "create", "s"], &parent.0).expect("a snapshot");
+        let (archive, child) = (folder(&parent.0), clone(&parent.0, &["--snapshot", "s"]));
+        assert_eq!(server.stop(), Some(0));
+        let shared: Vec<_> =
+            images(&archive).iter().map(|path| File::open(path).expect("an object")).collect();
+        for (at, gone) in order.char_indices() {
+            match gone {
+                // With all of its archive.
+                'p' => ["bases", "images", "log", "files"]
+                    .map(|kind| archive.join(kind))
+                    .iter()
+                    .chain([&parent.0])
+                    .for_each(|folder| fs::remove_dir_all(folder).expect("removed")),
+                'c' => fs::remove_dir_all(&child.0).expect("removed"),
+                _ => drop(redoubt(&["ctl", "snapshot", "drop", "s"], &archive).expect("dropped")),
+            }
+            let left = &order[at + 1..];
+            // One copy serves all that are left, and the disk has it back with the last.
+            assert!(
+                shared.iter().all(|file| file.metadata().expect("open").nlink() == left.len() as u64),
+                "{order}"
+            );
+            let answer = match left {
+                "p" => ask_cloned(&parent.0, &[], "TABLE t"),
+                "c" => Server::start(&child.0).psql("TABLE t"),
+                "s" => ask_cloned(&archive, &["--snapshot", "s"], "TABLE t"),
+                _ => continue,
+            };
+            assert_eq!(answer, "7", "{order}");
+        }
+    }
+}
+
+#[test]
+fn a_damaged_origin_gives_no_wrong_answer() {
+    let home = Home::new("origin");
+    let parent = start(&home.0, &["autovacuum=off"]);
+    parent.psql(
+        "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
+    );
+    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    let child = clone(&home.0, &[]);
+    let (origin, away) = (child.0.join("origin"), child.0.join("away"));
+    fs::rename(&origin, &away).expect("moved");
+    assert!(Server::start_that_fails(&child.0, unused_port(), &[]).stderr.contains("without its origin"));
+    fs::rename(&away, &origin).expect("moved");
+    let part =
+        |path: &PathBuf| path.to_string_lossy().rsplit('-').nth(1).and_then(|part| part.parse::<u32>().ok());
+    let mut objects = images(&origin);
+    objects.sort_by_key(part);
+    let object = &objects[objects.len() - 2];
+    fs::rename(object, &away).expect("moved");
+    let (server, rows) = (Server::start(&child.0), "SELECT count(*) FROM t");
+    assert!(server.try_psql(rows).expect_err("no pages").contains("is damaged"));
+    assert!(Server::log(&child.0).contains(&*object.file_name().expect("a name").to_string_lossy()));
+    assert!(redoubt(&["ctl", "detach"], &child.0).expect_err("no pages").contains("is damaged"));
+    fs::rename(&away, object).expect("moved");
+    assert_eq!(server.psql(rows), "6000");
+}

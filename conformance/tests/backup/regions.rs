@@ -1,0 +1,135 @@
+//! Standbys: they follow an archive, answer queries, and are promoted.
+
+use crate::moments::load;
+use crate::{Home, redoubt, restore, start, wait_until};
+use redoubt_conformance::members::status;
+use redoubt_conformance::{OpenSession, Server};
+use std::fs;
+use std::path::Path;
+
+pub(crate) const OFTEN: &str = "redoubt.archive_interval_ms=50";
+
+pub(crate) fn standby_of(archive: &Path, words: &[&str]) -> (Home, Server) {
+    let home = Home::new("standby");
+    let options: Vec<_> =
+        words.iter().copied().filter(|word| word.starts_with('-')).chain(["--standby"]).collect();
+    restore(archive, &options, &home.0).expect("a standby");
+    let server = start(&home.0, words);
+    (home, server)
+}
+
+/// Returns the position.
+pub(crate) fn catch_up(primary: &Server, standby: &Server) -> String {
+    let lsn = primary.psql("SELECT pg_switch_wal()");
+    let is_there = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
+    wait_until("it catches up", || standby.try_psql(&is_there).as_deref() == Ok("t"));
+    lsn
+}
+
+#[test]
+fn a_planned_promotion_loses_nothing() {
+    let home = Home::new("primary");
+    let primary = start(&home.0, &[OFTEN, "--segment-pages=1024"]);
+    primary.psql("SELECT pg_switch_wal()");
+    let settings = ["--processes", "shared_buffers=1MB"];
+    let (there, mut standby) = standby_of(&home.0, &settings);
+    primary.psql(
+        "CREATE TABLE t (id int PRIMARY KEY, n int, filler text); CREATE TABLE moves (p point); CREATE INDEX ON moves USING gist (p);
+         INSERT INTO t SELECT id, 0, repeat('x', 1500) FROM generate_series(1, 1000) id",
+    );
+    let script = home.0.with_extension("sql");
+    let transfer = "\\set a random(1, 500)\nBEGIN;\nUPDATE t SET n = n - 1 WHERE id = :a;
+                    UPDATE t SET n = n + 1 WHERE id = :a + 500;\nINSERT INTO moves VALUES (point(:a, 1));\nCOMMIT;";
+    fs::write(&script, transfer).expect("written");
+    let mut clients = load(&primary, &["-n", "-c2", "-R200", "-T600", "-f", script.to_str().expect("UTF-8")])
+        .spawn()
+        .expect("pgbench runs");
+    let agrees = "SET enable_seqscan = off; SELECT count(*), sum(n),
+                  sum(abs(n)) = 2 * (SELECT count(*) FROM moves WHERE p <@ box '0,0,999,9') FROM t WHERE id > 0";
+    // Each clean stop saves the origin, and so many make it join its changes.
+    for round in 0..12 {
+        primary
+            .psql(&format!("DROP TABLE IF EXISTS passing; CREATE TABLE passing AS SELECT {round} n{round}"));
+        primary.psql("VACUUM t");
+        catch_up(&primary, &standby);
+        assert_eq!(
+            standby.psql(&format!("{agrees}; SELECT n{round} FROM passing")),
+            format!("1000|0|t\n{round}")
+        );
+        if round % 6 == 0 {
+            standby.kill();
+        } else {
+            assert_eq!(standby.stop(), Some(0));
+        }
+        standby = start(&there.0, &settings);
+        assert_eq!(standby.psql(&format!("{agrees}; TABLE passing")), format!("1000|0|t\n{round}"));
+    }
+    clients.kill().and_then(|()| clients.wait()).expect("pgbench ends");
+    assert!(standby.try_psql("DELETE FROM t").expect_err("a standby").contains("read-only"));
+    assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("it runs").contains("not been stopped"));
+    standby.psql("SELECT pg_wal_replay_pause()");
+    primary.psql("CREATE TABLE last AS SELECT 'word'");
+    assert_eq!(primary.stop(), Some(0));
+    assert!(redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
+    standby.psql("INSERT INTO last VALUES ('more')");
+    wait_until("it is detached", || !there.0.join("origin").exists());
+    assert_eq!(standby.stop(), Some(0));
+    let promoted = start(&there.0, &settings);
+    assert_eq!(promoted.psql(&format!("{agrees}; TABLE last")), "1000|0|t\nword\nmore");
+    assert_eq!(promoted.stop(), Some(0));
+}
+
+#[test]
+fn replay_waits_for_transactions_and_then_ends_them() {
+    let home = Home::new("conflict");
+    let primary = start(&home.0, &[OFTEN]);
+    primary.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
+    let (there, standby) = standby_of(&home.0, &[]);
+    let set_delay = |delay: &str| {
+        standby.psql(&format!("ALTER SYSTEM SET max_standby_archive_delay = {delay}"));
+        standby.psql("SELECT pg_reload_conf()");
+    };
+    set_delay("-1");
+    let mut old = OpenSession::start(&standby);
+    old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT;");
+    primary.psql("UPDATE t SET n = 2");
+    primary.psql("VACUUM t");
+    let lsn = primary.psql("SELECT pg_switch_wal()");
+    wait_until("it arrives", || standby.psql(&format!("SELECT pg_last_wal_receive_lsn() >= '{lsn}'")) == "t");
+    assert!(standby.try_psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 300")).is_err());
+    assert_eq!((&*old.run("TABLE t;"), &*old.printed.concat()), ("00000", "1"));
+    assert!(status(&there.0)["standby"]["lag_ms"].as_u64() >= Some(300));
+    old.run("COMMIT;");
+    assert_eq!(standby.psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 60000; TABLE t")), "2");
+    set_delay("500");
+    old.run("BEGIN; TABLE t;");
+    primary.psql("DROP TABLE t");
+    catch_up(&primary, &standby);
+    assert_ne!(old.run("SELECT;"), "00000");
+}
+
+#[test]
+fn a_standby_follows_crashes_and_backtracks() {
+    let home = Home::new("followed");
+    let primary = start(&home.0, &["archive_timeout=1h"]);
+    primary.psql("CREATE TABLE t (n int, filler text); SELECT pg_switch_wal()");
+    let (_there, standby) = standby_of(&home.0, &[]);
+    let rows = "SELECT count(*) FROM t";
+    // So much for one part that its changes become images.
+    for _ in 0..3 {
+        primary.psql("DELETE FROM t");
+        primary.psql("VACUUM t");
+        primary.psql("INSERT INTO t SELECT n, repeat('x', 1800) FROM generate_series(1, 1800) n");
+    }
+    let primary = start(&primary.kill(), &[]);
+    primary.psql("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n > 5");
+    catch_up(&primary, &standby);
+    assert_eq!(standby.psql(rows), "5");
+    redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
+    catch_up(&primary, &standby);
+    assert_eq!(standby.psql(rows), "1800");
+    primary.kill();
+    let _may_be_cut_off = standby.try_psql("SELECT pg_promote(false)");
+    wait_until("it is promoted", || standby.try_psql("SELECT pg_is_in_recovery()").as_deref() == Ok("f"));
+    assert_eq!(standby.psql(&format!("DELETE FROM t WHERE n = 1; {rows}")), "1799");
+}

@@ -1,0 +1,133 @@
+//! The archive in a bucket of a real S3 server. Every location here has a loopback endpoint, and every process has keys.
+
+mod store;
+
+pub(crate) use store::give_keys;
+
+use crate::regions::{OFTEN, catch_up, standby_of};
+use crate::{
+    Home, ask_cloned, ask_restored, count, folder, list, redoubt, refusal, start, verify, wait_until,
+};
+use redoubt_conformance::members::status;
+use redoubt_conformance::{Server, redoubt_binary};
+use serde_json::Value;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use store::{Link, Store};
+
+const ROWS: &str = "SELECT count(*) FROM t";
+
+fn archived_at(url: &Path) -> String {
+    format!("redoubt.archive_location={}", url.display())
+}
+
+/// The store takes seconds to start, so one serves them all.
+#[test]
+fn with_seaweedfs() {
+    let Some(store) = &Store::start() else { return };
+    std::thread::scope(|scope| {
+        for test in [every_use, a_failing_store_stops_no_write_and_loses_none, a_region_is_lost] {
+            scope.spawn(move || test(store));
+        }
+    });
+}
+
+fn every_use(store: &Store) {
+    let (home, (url, _link)) = (Home::new("bucket"), store.location("every/use"));
+    let server = start(&home.0, &[&archived_at(&url)]);
+    server.psql("CREATE TABLE t AS SELECT generate_series(1, 100) n; SELECT pg_switch_wal()");
+    let snapshot = |verb| redoubt(&["ctl", "snapshot", verb, "s"], &home.0);
+    snapshot("create").expect("a snapshot");
+    assert!(snapshot("create").expect_err("twice").contains("already exists"));
+    snapshot("drop").expect("dropped");
+    assert_eq!(count(&url, "snapshots"), 0);
+    snapshot("create").expect("the name is free again");
+    server.psql("DELETE FROM t WHERE n > 50");
+    server.psql("SELECT pg_create_restore_point('p'); DELETE FROM t");
+    assert_eq!(ask_cloned(&url, &["--name", "p"], ROWS), "50");
+    redoubt(&["backtrack", "--name", "p"], &home.0).expect("backtracked");
+    assert_eq!(server.stop(), Some(0));
+
+    let server = start(&home.0, &[&archived_at(&url), "redoubt.archive_retention=1s", "autovacuum=off"]);
+    wait_until("the past expires", || count(&url, "restore_points") == 0);
+    assert_eq!(server.stop(), Some(0));
+    fs::remove_dir_all(&home.0).expect("the volume is lost");
+    verify(&url).expect("a sound archive");
+    assert_eq!(ask_cloned(&url, &[], ROWS), "50");
+    assert_eq!(ask_restored(&url, &["--snapshot", "s"], ROWS), "100");
+
+    let mut command = Command::new(redoubt_binary());
+    give_keys(&mut command)
+        .env("AWS_SECRET_ACCESS_KEY", "mistyped")
+        .args(["ctl", "backup", "list", "-D"])
+        .arg(&url);
+    let said = String::from_utf8(command.output().expect("the binary starts").stderr).expect("UTF-8");
+    assert!(said.contains("403") && !said.contains("mistyped"), "{said}");
+    assert!(
+        refusal(format!("{}&regoin=x", url.display()).as_ref(), &[]).contains("invalid option \"regoin\"")
+    );
+}
+
+fn a_failing_store_stops_no_write_and_loses_none(store: &Store) {
+    let (home, (url, link)) = (Home::new("failing"), store.location("failing"));
+    let server = start(&home.0, &[&archived_at(&url), "autovacuum=off", "archive_timeout=1h"]);
+    server.psql("CREATE TABLE t (); SELECT pg_switch_wal()");
+    let refusals = ["503 Slow Down", "403 Quota Exceeded"].map(Link::Refusing);
+    for fault in [Link::Away, Link::Tearing, Link::Unanswered].into_iter().chain(refusals) {
+        link(fault);
+        server.psql("INSERT INTO t DEFAULT VALUES");
+        assert!(
+            server.try_psql("SELECT pg_switch_wal()").expect_err("no store").contains("s3://backups/failing")
+        );
+        assert!(status(&home.0)["writer"]["archiver"]["error"].is_string(), "{fault:?}");
+        link(Link::Sound);
+        wait_until("it works again", || server.try_psql("SELECT pg_switch_wal()").is_ok());
+    }
+    assert!(Server::log(&home.0).contains("503"));
+    server.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
+    let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");
+    server.kill();
+    verify(&url).expect("a sound archive");
+    assert_eq!((count(&url, "windows"), &*ask_restored(&url, &[], ROWS)), (1, "6"), "{:#}", list(&url));
+
+    let volume = folder(&url).display().to_string();
+    let key = format!("{}/{name}", &volume["s3://backups/".len()..volume.find('?').expect("options")]);
+    let sound = store.read(&key).expect("an object");
+    assert!(store.overwrite(&key, &sound[..sound.len() - 1]));
+    for error in [verify(&url).expect_err("torn"), refusal(&url, &[])] {
+        assert!(error.contains(&format!("\"{name}\" is damaged")), "{error}");
+    }
+}
+
+fn a_region_is_lost(store: &Store) {
+    let (home, (near, _link), (far, link)) =
+        (Home::new("lost"), store.location("lost"), store.location("lost"));
+    let primary = start(&home.0, &[&archived_at(&near), OFTEN, "autovacuum=off"]);
+    primary.psql("CREATE TABLE t (at timestamptz); SELECT pg_switch_wal()");
+    link(Link::Far);
+    let (there, standby) = standby_of(&far, &[]);
+    let insert = || primary.psql("INSERT INTO t VALUES (now()) RETURNING at");
+    let cut_off = || {
+        link(Link::Away);
+        wait_until("it notices", || status(&there.0)["standby"]["error"].is_string());
+    };
+    cut_off();
+    let kept = insert();
+    link(Link::Far);
+    let lsn = catch_up(&primary, &standby);
+    wait_until("it is well", || status(&there.0)["standby"]["error"].is_null());
+    cut_off();
+    let lost = insert();
+    primary.kill();
+    let standby = start(&standby.kill(), &[]);
+    assert_eq!(standby.psql(ROWS), "1");
+    assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("in doubt").contains("--allow-data-loss"));
+    link(Link::Silent);
+    let said = redoubt(&["ctl", "promote", "--allow-data-loss", "--json"], &there.0).expect("promoted");
+    let said: Value = serde_json::from_str(&said).expect("JSON");
+    assert!(said["complete"] == false && said["lsn"] == lsn, "{said}");
+    let last = said["last_commit"].as_str().expect("a time");
+    let check = format!("DELETE FROM t RETURNING at, '{last}'::timestamptz BETWEEN at AND '{lost}'");
+    assert_eq!(standby.psql(&check), format!("{kept}|t"));
+}

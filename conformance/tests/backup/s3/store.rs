@@ -1,0 +1,174 @@
+//! SeaweedFS on the loopback interface, behind a link that can fail.
+
+use crate::{Home, wait_until};
+use redoubt_conformance::say_skipped;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+const KEY_ID: &str = "redoubt-test";
+const SECRET: &str = "not-a-secret";
+
+/// The test's own keys, in the place of whatever its user has.
+pub(crate) fn give_keys(command: &mut Command) -> &mut Command {
+    command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
+    command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
+}
+
+/// What becomes of requests.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Link {
+    Sound,
+    /// Each takes 50 ms longer.
+    Far,
+    Away,
+    /// They are never answered.
+    Silent,
+    /// Uploads get this status.
+    Refusing(&'static str),
+    /// Uploads lose their last bytes.
+    Tearing,
+    /// Uploads arrive, and their answers do not.
+    Unanswered,
+}
+
+pub(super) struct Store {
+    server: Child,
+    s3_port: u16,
+    filer_port: u16,
+    _home: Home,
+}
+
+impl Store {
+    pub(super) fn start() -> Option<Self> {
+        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fetch-seaweedfs");
+        let fetched = Command::new(tool).output().expect("bash runs");
+        if !fetched.status.success() {
+            say_skipped(
+                "the archive on S3",
+                String::from_utf8_lossy(&fetched.stderr).lines().last().unwrap_or(""),
+            );
+            return None;
+        }
+        let (home, mut command) =
+            (Home::new("s3"), Command::new(String::from_utf8_lossy(&fetched.stdout).trim()));
+        fs::create_dir(&home.0).expect("made");
+        give_keys(&mut command)
+            .current_dir(&home.0)
+            .stderr(File::create(home.0.join("log")).expect("a file"));
+        command.args([
+            "-logtostderr",
+            "server",
+            "-dir=.",
+            "-ip=127.0.0.1",
+            "-ip.bind=127.0.0.1",
+            "-master.telemetry=false",
+        ]);
+        command.args([
+            "-master.peers=none",
+            "-master.volumeSizeLimitMB=64",
+            "-volume.max=64",
+            "-volume.minFreeSpace=0",
+        ]);
+        command.args([
+            "-s3",
+            "-s3.port.iceberg=0",
+            "-s3.localSocket=s3.sock",
+            "-filer.localSocket=filer.sock",
+        ]);
+        // Below those that the kernel gives to clients, for it binds some of them only after seconds.
+        let mut free = (30_000 + std::process::id() as u16 % 250 * 8..)
+            .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+        let [_, _, filer_port, s3_port] = ["master", "volume", "filer", "s3"].map(|part| {
+            let [port, grpc] = [free.next(), free.next()].map(|port| port.expect("a free port"));
+            command.args([format!("-{part}.port={port}"), format!("-{part}.port.grpc={grpc}")]);
+            port
+        });
+        let store = Self { server: command.spawn().expect("it starts"), s3_port, filer_port, _home: home };
+        wait_until("the store is up", || {
+            thread::park_timeout(Duration::from_millis(100));
+            TcpStream::connect(("127.0.0.1", s3_port)).is_ok() && store.overwrite("other", b"not ours")
+        });
+        Some(store)
+    }
+
+    /// The URL of a prefix, by way of a link of its own.
+    pub(super) fn location(&self, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
+        let (listener, link) =
+            (TcpListener::bind("127.0.0.1:0").expect("a port"), Arc::new(Mutex::new(Link::Sound)));
+        let url =
+            format!("s3://backups/{prefix}?endpoint=http://{}", listener.local_addr().expect("an address"));
+        let (shared, port) = (link.clone(), self.s3_port);
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let link = shared.clone();
+                thread::spawn(move || carry(&client, port, &link));
+            }
+        });
+        (url.into(), move |now| *link.lock().expect("no panic") = now)
+    }
+
+    /// Behind S3's back.
+    pub(super) fn overwrite(&self, key: &str, content: &[u8]) -> bool {
+        self.ask_filer("PUT", key, content).is_ok()
+    }
+
+    pub(super) fn read(&self, key: &str) -> Option<Vec<u8>> {
+        self.ask_filer("GET", key, b"").ok()
+    }
+
+    fn ask_filer(&self, method: &str, key: &str, body: &[u8]) -> io::Result<Vec<u8>> {
+        let (mut filer, mut answer) = (TcpStream::connect(("127.0.0.1", self.filer_port))?, Vec::new());
+        write!(filer, "{method} /buckets/backups/{key} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len())?;
+        filer.write_all(body)?;
+        let head = read_head(&filer)?;
+        filer.read_to_end(&mut answer)?;
+        if head.starts_with("HTTP/1.0 2") { Ok(answer) } else { Err(io::Error::other(head)) }
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        let _gone = self.server.kill().and_then(|()| self.server.wait());
+    }
+}
+
+fn read_head(mut stream: &TcpStream) -> io::Result<String> {
+    let (mut head, mut byte) = (String::new(), [0]);
+    while !head.ends_with("\r\n\r\n") {
+        stream.read_exact(&mut byte)?;
+        head.push(byte[0].into());
+    }
+    Ok(head)
+}
+
+/// One request and its answer.
+fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u64> {
+    let head = read_head(client)?;
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let mut body = vec![0; length.unwrap_or(0)];
+    client.read_exact(&mut body)?;
+    let (link, is_upload) = (*link.lock().expect("no panic"), head.starts_with("PUT"));
+    match link {
+        Link::Far => thread::park_timeout(Duration::from_millis(50)),
+        Link::Away => return Ok(0),
+        Link::Silent => return io::copy(&mut client, &mut io::sink()),
+        Link::Refusing(status) if is_upload => {
+            return write!(client, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n").map(|()| 0);
+        }
+        Link::Tearing if is_upload => body.truncate(body.len() / 2),
+        _ => {}
+    }
+    let mut server = TcpStream::connect(("127.0.0.1", port))?;
+    server.write_all(&[head.replacen("\r\n", "\r\nConnection: close\r\n", 1).as_bytes(), &body].concat())?;
+    match link {
+        Link::Tearing if is_upload => server.shutdown(Shutdown::Both).map(|()| 0),
+        Link::Unanswered if is_upload => io::copy(&mut server, &mut io::sink()),
+        _ => io::copy(&mut server, &mut client),
+    }
+}

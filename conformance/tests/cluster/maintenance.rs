@@ -1,0 +1,97 @@
+//! What an operator does to a running cluster: a new binary, a paused reader, a clone, a backtrack.
+
+use crate::{Cluster, WHO, wait};
+use redoubt_conformance::{members, redoubt_binary, scratch_dir};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// As a package manager does. By another process: a file that any child of this one has open for writing cannot be run.
+fn install(from: &Path, to: &Path) {
+    assert!(
+        Command::new("cp").arg("--remove-destination").args([from, to]).status().expect("cp runs").success()
+    );
+}
+
+#[test]
+fn the_binary_is_replaced_under_load() {
+    let home = scratch_dir("upgrade");
+    let (binary, other) = (home.join("redoubt"), home.join("other"));
+    install(&redoubt_binary(), &binary);
+    let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
+    let mut writer =
+        cluster.writer().after("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
+    let mut reader = cluster.reader().after("PREPARE rows AS SELECT count(*) FROM t");
+
+    fs::write(&other, "#!/bin/sh\necho directory 99\n").expect("written");
+    fs::set_permissions(&other, fs::Permissions::from_mode(0o755)).expect("changed");
+    install(&other, &binary);
+    assert!(cluster.run("ctl upgrade").contains("the new binary has directory 99"));
+
+    install(&redoubt_binary(), &binary);
+    let is_done = AtomicBool::new(false);
+    let said = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for rows in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                writer.run("EXECUTE put");
+                reader.check("EXECUTE rows", &rows.to_string());
+            }
+        });
+        let said = cluster.run("ctl upgrade");
+        is_done.store(true, Ordering::Relaxed);
+        said
+    });
+    assert!(said.contains("all members run redoubt"), "{said}");
+    writer.check(WHO, "instance-2|f");
+    let inode = |path: &Path| fs::metadata(path).expect("a file").ino();
+    for member in (1..=6).map(|n| format!("node-{n}")).chain((1..=2).map(|n| format!("instance-{n}"))) {
+        let running = format!("/proc/{}/exe", members::pid(&cluster.server.dir, &member));
+        assert_eq!(inode(running.as_ref()), inode(&binary), "{member}");
+    }
+    cluster.kill("node-3");
+    assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
+    fs::remove_file(binary).expect("removed");
+}
+
+#[test]
+fn replay_is_paused_and_resumed() {
+    let cluster = Cluster::start(1, &[]);
+    let mut writer = cluster.writer().after("CREATE TABLE t AS SELECT 1 n");
+    writer.check("SELECT pg_wal_replay_pause()", "55000 recovery is not in progress");
+    cluster.reader().run("SELECT");
+    let state = "SELECT pg_is_wal_replay_paused(), pg_get_wal_replay_pause_state()";
+    let mut reader = cluster.instance(2).after("SELECT pg_wal_replay_pause()");
+    wait("it pauses", || reader.run(state) == "t|paused");
+    writer.run("UPDATE t SET n = 2");
+    writer.run("VACUUM t");
+    let wait_for = format!("WAIT FOR LSN '{}'", writer.run("SELECT pg_current_wal_lsn()"));
+    assert!(reader.attempt(&format!("{wait_for} TIMEOUT 300")).is_err());
+    reader.check("TABLE t", "1");
+    reader.run(&format!("SELECT pg_wal_replay_resume(); {wait_for}"));
+    reader.check(&format!("{state}, n FROM t"), "f|not paused|2");
+    reader.run("SELECT pg_wal_replay_pause()");
+    writer.run("UPDATE t SET n = 3");
+    cluster.kill("writer");
+    cluster.writer().check(&format!("{WHO}, n FROM t"), "instance-2|f|3");
+}
+
+#[test]
+fn a_clone_has_readers_and_is_backtracked_with_them() {
+    let (parent, dir) = (Cluster::start(1, &["archive_mode=on"]), scratch_dir("clone").join("data"));
+    parent.writer().run("CREATE TABLE t AS SELECT generate_series(1, 2000) n; SELECT pg_switch_wal()");
+    assert!(parent.run(&format!("ctl clone --processes {}", dir.display())).contains("cloned at"));
+    drop(parent);
+    let clone = Cluster::start_at(&redoubt_binary(), dir, 1, |_| vec!["-carchive_mode=on".into()]);
+    let (mut reader, rows) = (clone.reader(), "SELECT count(*) FROM t");
+    reader.check(rows, "2000");
+    clone.writer().run("SELECT pg_create_restore_point('p'); DELETE FROM t WHERE n > 1500");
+    reader.check(rows, "1500");
+    assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
+    clone.writer().check(&format!("DELETE FROM t WHERE n > 1000; {rows}"), "1000");
+    assert!(clone.run("backtrack --name p").contains("pages backtracked"));
+    clone.wait_until_whole();
+    assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
+    clone.reader().check(&format!("{WHO}, count(*) FROM t"), "instance-2|t|2000");
+}

@@ -1,0 +1,48 @@
+//! On a clone: storage has no earlier version of an inherited page, so its first record holds all of it.
+
+use redoubt_error::PgResult;
+use redoubt_page::{Lsn, Op, PAGE_BYTES, PageId};
+
+use super::Mtr;
+use crate::pool::{Access, BufferPool};
+use crate::volume::Budget;
+
+impl Budget {
+    #[inline]
+    fn is_inherited(&self, page_lsn: Lsn) -> bool {
+        self.reservation.as_ref().is_some_and(|reservation| reservation.is_inherited(page_lsn))
+    }
+}
+
+impl Mtr<'_> {
+    #[inline]
+    pub(super) fn take_over_inherited(&mut self, budget: &Budget) {
+        for (change, latch) in self.pages.iter().filter_map(|page| page.change.zip(page.latch.as_ref())) {
+            let change = &mut self.changes[change];
+            if budget.is_inherited(change.prev_page_lsn) {
+                change.ops.clear();
+                change.ops.push(&Op::FullImage { bytes: latch.guard.bytes() });
+            }
+        }
+    }
+}
+
+impl BufferPool {
+    /// Writes those of these pages to the volume that are still inherited. Returns the highest LSN that any of them has then.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn take_over(&self, ids: &[PageId]) -> PgResult<Lsn> {
+        self.fetch_ahead(ids, Access::Once);
+        ids.iter().try_fold(Lsn::ZERO, |highest, id| {
+            let pin = self.pin_for(*id, Access::Once)?;
+            let mut mtr = self.begin_mtr(1, PAGE_BYTES + 16)?;
+            let latched = mtr.latch(&pin);
+            let page = mtr.page(latched).clone();
+            if mtr.budget.as_ref().is_some_and(|budget| budget.is_inherited(page.lsn())) {
+                mtr.change(latched, &Op::FullImage { bytes: page.bytes() });
+            }
+            Ok(highest.max(page.lsn()).max(mtr.commit()))
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! Where objects are: in a directory, or under a prefix of a bucket.
+
+use std::fmt::{self, Display};
+use std::path::{Path, PathBuf};
+
+use object_store::path::Path as ObjectPath;
+
+use crate::error::ArchiveError;
+use crate::s3::Bucket;
+
+/// Where archives are, with a folder for each volume; or one of those folders.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location(pub(crate) Place);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    Directory(PathBuf),
+    S3(Bucket, ObjectPath),
+}
+
+impl Location {
+    /// A directory, absolute or within `home`, or a `file://` or `s3://` URL. It reads what `Display` writes.
+    ///
+    /// # Errors
+    /// For any other URL.
+    pub fn parse(text: &str, home: &Path) -> Result<Self, String> {
+        match text.split_once("://") {
+            None if text.is_empty() => Err("the archive's location is empty".into()),
+            None => Ok(home.join(text).into()),
+            Some(("file", path)) if path.starts_with('/') => Ok(PathBuf::from(path).into()),
+            Some(("file", _)) => Err(format!("\"{text}\" has no absolute path")),
+            Some(("s3", rest)) => {
+                let (path, options) = rest.split_once('?').unwrap_or((rest, ""));
+                let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+                let prefix = ObjectPath::parse(prefix).map_err(|error| error.to_string())?;
+                Ok(Self(Place::S3(Bucket::parse(bucket, options)?, prefix)))
+            }
+            Some((scheme, _)) => {
+                Err(format!("an archive at {scheme}:// is not supported; use a directory or s3://"))
+            }
+        }
+    }
+
+    /// A folder here.
+    pub fn join(&self, folder: &str) -> Self {
+        match &self.0 {
+            Place::Directory(path) => path.join(folder).into(),
+            Place::S3(bucket, prefix) => {
+                Self(Place::S3(bucket.clone(), prefix.parts().chain([folder.into()]).collect()))
+            }
+        }
+    }
+
+    /// What this is a folder of.
+    pub fn parent(&self) -> Self {
+        match &self.0 {
+            Place::Directory(path) => path.parent().unwrap_or(path).to_owned().into(),
+            Place::S3(bucket, prefix) => Self(Place::S3(bucket.clone(), prefix.parent().unwrap_or_default())),
+        }
+    }
+
+    /// The same place from any working directory.
+    pub fn absolute(&self) -> Self {
+        self.directory().and_then(|path| path.canonicalize().ok()).map_or_else(|| self.clone(), Self::from)
+    }
+
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        match &self.0 {
+            Place::Directory(path) => Some(path),
+            Place::S3(..) => None,
+        }
+    }
+
+    pub(crate) fn failed(&self, reason: impl Display) -> ArchiveError {
+        ArchiveError::Store { place: self.to_string(), reason: reason.to_string().replace('\n', " ") }
+    }
+}
+
+impl From<PathBuf> for Location {
+    fn from(directory: PathBuf) -> Self {
+        Self(Place::Directory(directory))
+    }
+}
+
+impl Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Place::Directory(path) => path.display().fmt(f),
+            Place::S3(bucket, prefix) => write!(f, "s3://{}/{prefix}?{}", bucket.name, bucket.options),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! A standby's copy of another volume's log. It lies beside the origin, which can be moved on to its end without the archive.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use redoubt_page::{Lsn, RecordRef};
+
+use crate::error::{ArchiveError, Result};
+use crate::location::Location;
+use crate::moment::Position;
+use crate::name::{Kind, Name};
+use crate::origin::Origin;
+use crate::parallel::ahead;
+use crate::replay::records_above;
+use crate::store::Store;
+
+/// See the module. One thread may receive while another replays.
+pub struct Mirror {
+    origin: Arc<Origin>,
+    source: Location,
+    /// Held by who receives.
+    turn: Mutex<()>,
+    /// The newest object.
+    last: Mutex<Name>,
+    /// Those that the origin has not been given.
+    waiting: Mutex<VecDeque<Name>>,
+}
+
+impl Mirror {
+    /// Goes on from what the origin's directory holds. `source` is the other volume's folder, and is not asked yet.
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn open(origin: Arc<Origin>, source: Location) -> Result<Self> {
+        let (lsn, here) = (origin.lsn(), origin.store.list_from(Kind::Log, Lsn::ZERO)?);
+        origin.store.clear_incoming()?;
+        // What has rotted here is fetched again.
+        let sound = here.log_from(lsn).take_while(|name| origin.store.get(name).is_ok());
+        let waiting: VecDeque<_> = sound.copied().collect();
+        let last = waiting.back().copied().unwrap_or(Name { upto: lsn, ..Name::default() });
+        Ok(Self {
+            origin,
+            source,
+            turn: Mutex::default(),
+            last: Mutex::new(last),
+            waiting: Mutex::new(waiting),
+        })
+    }
+
+    /// The newest object that is durable here.
+    pub fn last(&self) -> Name {
+        *self.last.lock()
+    }
+
+    /// Copies what is new in the archive, and calls `received` after each object.
+    ///
+    /// # Errors
+    /// When a store fails, an object is damaged, or the archive goes on only after a gap.
+    pub fn receive(&self, received: impl Fn()) -> Result<()> {
+        let (_turn, source, last) = (self.turn.lock(), Store::open(self.source.clone())?, self.last());
+        let mut log = source.list_from(Kind::Log, last.after)?;
+        let end = log.end();
+        if log.log_from(last.upto).last().is_none_or(|name| name.upto < end) {
+            // A new writer's first object may begin before its predecessor's last, and a listing may miss a new one.
+            log = source.list_from(Kind::Log, Lsn::ZERO)?;
+        }
+        let is_new =
+            |name: &&Name| (name.upto, name.epoch, name.serial) > (last.upto, last.epoch, last.serial);
+        let new: Vec<_> = log.log_from(last.upto).filter(is_new).copied().collect();
+        for name in ahead(&new, |name| self.origin.store.put(name, &source.get(name)?).map(|_| *name)) {
+            let name = name?;
+            self.waiting.lock().push_back(name);
+            *self.last.lock() = name;
+            received();
+        }
+        match self.last().upto {
+            upto if upto < end => Err(ArchiveError::Refused(format!(
+                "the archive lacks the log after LSN {}; make this standby anew",
+                Position(upto)
+            ))),
+            upto if upto > log.end() => Err(self.source.failed("its log is missing")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The next object, and its records above the origin's position.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    ///
+    /// # Panics
+    /// When the origin is not behind [`Mirror::last`].
+    pub fn next(&self) -> Result<(Name, Vec<u8>)> {
+        let (lsn, mut waiting) = (self.origin.lsn(), self.waiting.lock());
+        while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}
+        let name = *waiting.front().expect("the origin is behind");
+        drop(waiting);
+        let content = self.origin.store.get(&name)?;
+        let records: Vec<_> = records_above(&name, &content, lsn)?.iter().map(RecordRef::bytes).collect();
+        Ok((name, records.concat()))
+    }
+}

@@ -1,0 +1,237 @@
+//! One moment of another volume, in a directory, in a form from which any page can be read without a restore: the objects of a
+//! base backup, and the records since then, sorted into the same parts. A clone's stays as it is; a standby's moves on.
+
+mod saving;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use parking_lot::Mutex;
+use redoubt_client::{Inherited, VolumeError};
+use redoubt_page::{Lsn, Page, PageId, apply, records};
+use serde::{Deserialize, Serialize};
+
+use crate::base::{Manifest, PART_PAGES, images_in};
+use crate::error::{Result, damaged};
+use crate::moment::Time;
+use crate::name::{Kind, Name};
+use crate::pages::Pages;
+use crate::parallel::ahead;
+use crate::replay::records_above;
+use crate::restore::{Archive, CommitTime, Plan, Progress};
+use crate::store::Store;
+
+/// Records are saved by parts when so many have gathered.
+const UNSAVED_BYTES: usize = 64 << 20;
+/// What looks like a commit so long before its object was written is not worth unpacking a part to find out.
+const IMPLAUSIBLE_S: u64 = 365 * 86_400;
+
+/// See the module. Any thread may read pages; one at a time moves it on or saves it.
+pub struct Origin {
+    pub(crate) store: Store,
+    state: Mutex<State>,
+}
+
+/// The content of an object of [`Kind::Index`].
+#[derive(Clone, Serialize, Deserialize)]
+struct Index {
+    manifest: Manifest,
+    last_commit_us: Option<i64>,
+    /// The objects of each part: its images, if it has any, then its changes in their order.
+    parts: BTreeMap<u64, Vec<Name>>,
+}
+
+struct State {
+    index: Index,
+    lsn: Lsn,
+    /// Each part's records that are in none of its objects yet.
+    unsaved: BTreeMap<u64, Vec<u8>>,
+    /// The parts that were asked for. They are in `pages`, as of `lsn`.
+    unpacked: BTreeSet<u64>,
+    pages: Pages,
+}
+
+impl Origin {
+    /// Makes one in a new directory. It needs the archive no longer.
+    ///
+    /// # Errors
+    /// When a store fails, or the log is damaged. Images are checked when they are read.
+    pub fn create(
+        archive: &Archive,
+        plan: &Plan,
+        commit_time: CommitTime,
+        directory: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
+        let (store, base) = (Store::create(directory.to_owned().into())?, plan.bases[plan.bases.len() - 1]);
+        let images: Vec<_> = (0..base.part).map(|part| base.images(part)).collect();
+        if redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)? {
+            ahead(&images, |name| store.put(name, &archive.store.get(name)?).map(drop))
+                .collect::<Result<()>>()?;
+        } else {
+            archive.store.share(&images, &store)?;
+        }
+        let parts = images.iter().map(|name| (name.part, vec![*name])).collect();
+        let index = Index { manifest: archive.store.get_json(&base)?, last_commit_us: None, parts };
+        let (origin, log) = (Self::at(store, index, base.after, directory)?, archive.log_of(plan, &base));
+        for (done, content) in ahead(&log, |name| archive.store.get(name)).enumerate() {
+            if origin.take(&log[done], &content?, commit_time, base.upto, plan.upto, plan.until)?.is_break() {
+                break;
+            }
+            if origin.is_save_due() {
+                origin.save()?;
+            }
+            progress(done as u64, log.len() as u64);
+        }
+        origin.save()?;
+        Ok(origin)
+    }
+
+    /// Opens one as it was last saved.
+    ///
+    /// # Errors
+    /// When there is none, or its index is damaged.
+    pub fn open(directory: &Path) -> Result<Self> {
+        let store = Store::open(directory.to_owned().into())?;
+        let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
+        let name = newest.ok_or_else(|| store.location.failed("its index is missing"))?;
+        let index = store.get_json(&name)?;
+        Self::at(store, index, name.upto, directory)
+    }
+
+    /// The consistency point that its pages are of.
+    pub fn lsn(&self) -> Lsn {
+        self.state.lock().lsn
+    }
+
+    /// The other volume's shape.
+    pub fn manifest(&self) -> Manifest {
+        self.state.lock().index.manifest.clone()
+    }
+
+    /// When the last transaction committed, if one did after the base backup.
+    pub fn last_commit(&self) -> Option<Time> {
+        self.state.lock().index.last_commit_us.map(Time)
+    }
+
+    /// One of its pages.
+    ///
+    /// # Errors
+    /// When an object of its part is damaged, or the temporary file fails.
+    pub fn page(&self, id: PageId) -> Result<Page> {
+        let mut state = self.state.lock();
+        self.unpack(&mut state, id.get() / PART_PAGES)?;
+        state.pages.copy(id)
+    }
+
+    /// Moves on by the next records, which are from the object `name`.
+    ///
+    /// # Errors
+    /// When they do not fit their pages. It must be opened again then.
+    pub fn advance(&self, name: &Name, content: &[u8], commit_time: CommitTime) -> Result<()> {
+        self.take(name, content, commit_time, Lsn::ZERO, Lsn::MAX, None).map(drop)
+    }
+
+    /// Whether it holds as many records in memory as it should.
+    pub fn is_save_due(&self) -> bool {
+        self.state.lock().unsaved.values().map(Vec::len).sum::<usize>() >= UNSAVED_BYTES
+    }
+
+    fn at(store: Store, index: Index, lsn: Lsn, scratch: &Path) -> Result<Self> {
+        let (unsaved, unpacked, pages) = (BTreeMap::new(), BTreeSet::new(), Pages::new(scratch)?);
+        Ok(Self { store, state: Mutex::new(State { index, lsn, unsaved, unpacked, pages }) })
+    }
+
+    /// Takes whole mini-transactions, and breaks at the target. Up to `consistent` a page may be ahead of its record.
+    fn take(
+        &self,
+        name: &Name,
+        content: &[u8],
+        commit_time: CommitTime,
+        consistent: Lsn,
+        upto: Lsn,
+        until: Option<Time>,
+    ) -> Result<ControlFlow<()>> {
+        let (state, is_late) = (&mut *self.state.lock(), |time| until.is_some_and(|until| time > until));
+        for mtr in
+            records_above(name, content, state.lsn)?.split_inclusive(|record| record.header().flags.is_cpl())
+        {
+            let (cpl, mut committed) = (mtr[mtr.len() - 1].lsn(), None);
+            for record in mtr.iter().filter(|_| cpl > consistent) {
+                if let Some((kind, time)) = commit_time(record)
+                    && (is_late(time) || name.time.since(time).as_secs() < IMPLAUSIBLE_S)
+                {
+                    self.unpack(state, record.page_id().get() / PART_PAGES)?;
+                    committed =
+                        committed.or((state.pages.page(record.page_id())?.kind() == kind).then_some(time));
+                }
+            }
+            if cpl > upto || committed.is_some_and(is_late) {
+                return Ok(ControlFlow::Break(()));
+            }
+            for record in mtr {
+                let part = record.page_id().get() / PART_PAGES;
+                state.unsaved.entry(part).or_default().extend_from_slice(record.bytes());
+                if state.unpacked.contains(&part) {
+                    apply(state.pages.page(record.page_id())?, record)
+                        .map_err(|error| damaged(name, error))?;
+                }
+            }
+            state.lsn = cpl;
+            state.index.last_commit_us = committed.map(|time| time.0).max(state.index.last_commit_us);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn unpack(&self, state: &mut State, part: u64) -> Result<()> {
+        if !state.unpacked.contains(&part) {
+            let objects = state.index.parts.get(&part).map_or(&[][..], Vec::as_slice);
+            let unsaved = state.unsaved.get(&part).map_or(&[][..], Vec::as_slice);
+            self.assemble(part, objects, unsaved)?.iter().try_for_each(|page| state.pages.write(page))?;
+            state.unpacked.insert(part);
+        }
+        Ok(())
+    }
+
+    /// The sealed pages of a part, without those that were never written.
+    fn assemble(&self, part: u64, objects: &[Name], unsaved: &[u8]) -> Result<Vec<Page>> {
+        let mut pages = BTreeMap::new();
+        let change = |pages: &mut BTreeMap<PageId, Page>, name: &Name, content: &[u8]| -> Result<()> {
+            for record in records(content) {
+                let record = record.map_err(|error| damaged(name, error))?;
+                let page = pages.entry(record.page_id()).or_insert_with_key(|id| Page::absent(*id));
+                apply(page, &record).map_err(|error| damaged(name, error))?;
+            }
+            Ok(())
+        };
+        for name in objects {
+            let content = self.store.get(name)?;
+            match name.kind {
+                Kind::Images => {
+                    pages.extend(images_in(name, &content)?.into_iter().map(|page| (page.page_id(), page)))
+                }
+                _ => change(&mut pages, name, &content)?,
+            }
+        }
+        change(&mut pages, &Name { kind: Kind::Changes, part, ..Name::default() }, unsaved)?;
+        pages.iter_mut().for_each(|(id, page)| page.seal(*id));
+        Ok(pages.into_values().collect())
+    }
+}
+
+impl Inherited for Origin {
+    fn lsn(&self) -> Lsn {
+        self.lsn()
+    }
+
+    fn page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
+        self.page(page).map_err(|error| {
+            tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");
+            match error {
+                crate::ArchiveError::Damaged { .. } => VolumeError::Corrupt { page, at: self.lsn() },
+                _ => VolumeError::Unavailable(error.to_string()),
+            }
+        })
+    }
+}
