@@ -105,6 +105,11 @@ pub(crate) fn binary() -> Result<PathBuf, String> {
     BINARY.get_or_init(find).clone()
 }
 
+/// Whether a `redoubt start` runs in a directory, and is not stopping.
+pub(crate) fn is_there(directory: &Path) -> bool {
+    Call::to(directory, SOCKET).is_ok()
+}
+
 /// Asks the `redoubt start` that runs in a directory.
 pub(crate) fn ask<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A, String> {
     let call = Call::to(directory, SOCKET);

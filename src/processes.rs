@@ -195,6 +195,8 @@ impl Members {
             });
         }
         tracing::info!("stopping the cluster");
+        // The writer learns from this that no other follows it.
+        drop(owner);
         self.stop();
         Ok(())
     }

@@ -98,7 +98,9 @@ fn ask(dir: &Path, request: &Request) -> Result<Value, String> {
 /// Follows and serves until it is told to stop, or is promoted.
 pub(crate) fn run(start: &Start) -> Result<(), Box<dyn Error>> {
     let (dir, mode) = (&start.directory, if start.processes { Mode::Processes } else { Mode::Embedded });
-    let front = Front::bind(start, &directory::examine(dir, mode)?, "", 0)?;
+    // One without a name would refuse the settings that are for the router that it will have.
+    let name = if start.processes { "instance-1" } else { "" };
+    let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0)?;
     let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
     let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
     let source =

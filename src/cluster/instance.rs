@@ -247,7 +247,7 @@ impl Run {
                 // Its records and its archive are the next writer's affair.
                 Some(End::Failed(_)) => drop(writing),
                 _ => {
-                    archiving::stop(end.is_none());
+                    archiving::stop(end.is_none() && !owner::is_there(&self.start.directory));
                     writing.stop()?;
                 }
             }

@@ -1,7 +1,7 @@
 //! What an operator does to a running cluster: a new binary, a paused reader, a clone, a backtrack.
 
 use crate::{Cluster, WHO, wait};
-use redoubt_conformance::{members, redoubt_binary, scratch_dir};
+use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
@@ -94,4 +94,25 @@ fn a_clone_has_readers_and_is_backtracked_with_them() {
     clone.wait_until_whole();
     assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
     clone.reader().check(&format!("{WHO}, count(*) FROM t"), "instance-2|t|2000");
+}
+
+#[test]
+fn a_paused_primary_has_not_stopped() {
+    let primary = Cluster::start(
+        0,
+        &["archive_mode=on", "redoubt.archive_location=../archive", "redoubt.pause_after_s=1"],
+    );
+    let dir = primary.server.dir.with_file_name("standby");
+    let run = |words: &[&str]| {
+        Command::new(redoubt_binary()).args(words).arg("-D").arg(&dir).output().expect("it starts")
+    };
+    primary.writer().run("SELECT pg_switch_wal()");
+    run(&["restore", "--standby", "--from", primary.server.dir.to_str().expect("UTF-8")]);
+    let standby = Server::start(&dir);
+    wait("it pauses", || primary.with_role("writer").is_empty());
+    assert!(String::from_utf8_lossy(&run(&["ctl", "promote"]).stderr).contains("not been stopped"));
+    let _keeps_it_awake = primary.writer().after("CREATE TABLE t AS SELECT 1");
+    drop(primary);
+    assert!(run(&["ctl", "promote"]).status.success());
+    assert_eq!(standby.psql("TABLE t"), "1");
 }
