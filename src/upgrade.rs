@@ -50,7 +50,7 @@ pub(crate) fn run(dir: &Path) -> Result<String, String> {
     instances.sort_by_key(|member| member.role == Role::Writer);
     for old in instances {
         match old.role {
-            Role::Writer => drop(cluster::failover(dir, None)?),
+            Role::Writer => cluster::failover(dir, None).map(|_| ())?,
             _ => cluster::restart_reader(dir, old.id)?,
         }
         let is_back = |new: &Member| new.id == old.id && new.run != old.run && new.role != Role::Starting;

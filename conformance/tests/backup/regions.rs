@@ -1,7 +1,7 @@
 //! Standbys: they follow an archive, answer queries, and are promoted.
 
 use crate::moments::load;
-use crate::{Home, redoubt, restore, start, wait_until};
+use crate::{Home, folder, redoubt, restore, start, wait_until};
 use redoubt_conformance::members::status;
 use redoubt_conformance::{OpenSession, Server};
 use std::fs;
@@ -132,4 +132,29 @@ fn a_standby_follows_crashes_and_backtracks() {
     let _may_be_cut_off = standby.try_psql("SELECT pg_promote(false)");
     wait_until("it is promoted", || standby.try_psql("SELECT pg_is_in_recovery()").as_deref() == Ok("f"));
     assert_eq!(standby.psql(&format!("DELETE FROM t WHERE n = 1; {rows}")), "1799");
+}
+
+#[test]
+fn a_standby_never_skips_log() {
+    let home = Home::new("hole");
+    let primary = start(&home.0, &["archive_timeout=1h", "autovacuum=off"]);
+    primary.psql("CREATE TABLE t (); COMMIT; SELECT pg_switch_wal()");
+    let (there, standby) = standby_of(&home.0, &[]);
+    assert_eq!(standby.stop(), Some(0));
+    let insert = || primary.psql("INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_switch_wal()");
+    insert();
+    let object = folder(&home.0).join(primary.psql("SELECT last_archived_wal FROM pg_stat_archiver"));
+    insert();
+    assert_eq!(primary.stop(), Some(0));
+    let sound = fs::read(&object).expect("an object");
+    fs::remove_file(&object).expect("removed");
+    let (standby, promote) = (start(&there.0, &[]), || redoubt(&["ctl", "promote"], &there.0));
+    assert!(promote().expect_err("a hole").contains("lacks the log"));
+    fs::write(&object, &sound[..20]).expect("written");
+    assert!(promote().expect_err("torn").contains("is damaged"));
+    assert_eq!(standby.psql("SELECT count(*) FROM t"), "0");
+    standby.psql("SELECT pg_wal_replay_pause()");
+    fs::write(&object, sound).expect("written");
+    promote().expect("promoted");
+    assert_eq!(standby.psql("SELECT count(*) FROM t"), "2");
 }
