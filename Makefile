@@ -12,7 +12,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover moments bench-archive package test-install test-console advisories
+.PHONY: help run test check build conformance sqlsmith differential clients growth sim bench opening soak faults failover moments bench-archive bench-serverless package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -25,6 +25,7 @@ help:
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
+	@echo "make bench-serverless  the first answer after a pause; throughput and memory around a step of load"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
@@ -133,6 +134,10 @@ moments: build
 bench-archive: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) tools/bench-archive $(ARCHIVE)
+
+bench-serverless: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) tools/bench-serverless
 
 opening: build
 	@tools/install-client

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// What is archived beside the volume. Keys are not.
-pub(crate) const FILES: [&str; 3] = ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf"];
+pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
 /// The engine counts time from 2000-01-01.
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
 /// Says where a data directory was last archived, whichever way the server was told.

@@ -74,3 +74,8 @@ SELECT wal_bytes > :before AS logged, temp_files > 0 AS spilled FROM pg_stat_wal
 SELECT count(*) FROM (TABLE p2 OFFSET 0) warm;
 EXPLAIN (ANALYZE, BUFFERS, WAL, COSTS OFF, TIMING OFF, SUMMARY OFF) TABLE p2;
 EXPLAIN (ANALYZE, BUFFERS, WAL, COSTS OFF, TIMING OFF, SUMMARY OFF, FORMAT YAML) TABLE p2;
+SET track_functions = pl;
+CREATE FUNCTION nap(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.01), nap(n - 1) WHERE n > 0; RETURN n; END';
+SELECT plan('SELECT nap(3)') IS NULL;
+:flush
+SELECT funcname, calls, total_time >= 30 AS timed, total_time - self_time >= 29 AS in_others FROM pg_stat_user_functions ORDER BY 1;

@@ -104,7 +104,7 @@ pub use concurrent_index::{create_index_concurrently, drop_index_concurrently, r
 pub use create_function::create_function;
 pub use create_index::create_index;
 pub use create_table::create_table;
-pub use create_table_as::create_table_as;
+pub use create_table_as::{Explained, create_table_as, relation_is_there};
 pub use database::{OtherSessions, database_lock};
 pub use database::{alter_database, alter_database_owner, create_database, drop_database, rename_database};
 pub use database_settings::{alter_database_set, alter_role_set};

@@ -52,6 +52,8 @@ pub struct Plan {
     pub ctes: Vec<Option<CtePlan>>,
     /// Every range-table entry of every level.
     pub ranges: Vec<PlanRange>,
+    /// Where their columns lie, by entry and attribute number; for EXPLAIN.
+    pub column_slots: std::collections::HashMap<(usize, i16), Slot>,
     /// The visible columns of the result; empty for DML without RETURNING.
     pub columns: Vec<OutputColumn>,
     /// Visible columns lie in consecutive slots from here.

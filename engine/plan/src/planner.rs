@@ -147,7 +147,7 @@ impl<'a> Builder<'a> {
             .enumerate()
             .map(|(index, &at)| (planned.level.targets[at].expr.clone(), first_column.plus(index)))
             .collect();
-        self.project(root, &outputs)?;
+        self.project_row(root, outputs)?;
         Ok(TopPlan { root, columns, first_column })
     }
 
@@ -165,6 +165,7 @@ impl<'a> Builder<'a> {
             subplans: self.subplans,
             ctes,
             ranges: self.ranges,
+            column_slots: self.columns,
             columns: top.columns,
             first_column: top.first_column,
             array_caches: self.array_caches,

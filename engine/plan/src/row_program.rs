@@ -65,6 +65,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         return Err(PgError::internal("an expression over a row has a subquery"));
     }
     let plan = Plan {
+        column_slots: Default::default(),
         command: CommandType::Select,
         nodes: builder.nodes,
         root: NodeId(0),

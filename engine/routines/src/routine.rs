@@ -50,7 +50,7 @@ pub(crate) fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() ->
              platform's stack depth limit is adequate.",
         )));
     }
-    let run = || stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run);
+    let run = || tx.count_call(row, || stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run));
     depth.set(depth.get() + 1);
     let result = match (row.prosecdef, &row.proconfig) {
         (false, None) => run(),

@@ -2,6 +2,7 @@
 
 use crate::session::Session;
 use redoubt_buffer::Usage;
+use redoubt_commands::ddl;
 use redoubt_commands::options::option_boolean;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
@@ -34,12 +35,27 @@ impl Session {
         let options = options(&statement.options)?;
         self.tx().ensure_transaction()?;
         let (started, used) = (Instant::now(), Usage::so_far());
-        let (planned, params) = self.explained_plan(&statement.statement.kind, bound, options.analyze)?;
+        let mut creates = None;
+        if let StatementKind::Utility(utility) = &statement.statement.kind
+            && let UtilityStatement::CreateTableAs(create) = &**utility
+        {
+            if options.analyze {
+                self.check_utility_read_only(utility)?;
+            }
+            if ddl::relation_is_there(self.tx(), create)? {
+                return Ok(());
+            }
+            creates = Some(create);
+        }
+        let (mut planned, params) = self.explained_plan(&statement.statement.kind, bound)?;
         let planning_ms = milliseconds(started);
         let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
-        let measured = match options.analyze {
-            true => Some(self.measure(&planned, &params, options.shown.timing, client)?),
-            false => None,
+        let measured = match creates {
+            _ if !options.analyze => None,
+            Some(create) => {
+                Some(self.measure_creation(create, bound, (&mut planned, params), options.shown.timing)?)
+            }
+            None => Some(self.measure(&planned, &params, options.shown.timing, client)?),
         };
         let settings = if options.settings { self.tx().changed_planner_settings() } else { Vec::new() };
         let scope = StatementScope::current(self.tx())?;
@@ -60,12 +76,7 @@ impl Session {
     }
 
     /// The plan of what is explained, and the values of its parameters.
-    fn explained_plan(
-        &self,
-        statement: &StatementKind,
-        bound: Bound<'_>,
-        analyze: bool,
-    ) -> PgResult<(Planned, Vec<Datum>)> {
+    fn explained_plan(&self, statement: &StatementKind, bound: Bound<'_>) -> PgResult<(Planned, Vec<Datum>)> {
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
@@ -85,11 +96,14 @@ impl Session {
                         bound.values.to_vec(),
                     ));
                 }
-                // What is shown is the query; nothing is made.
                 UtilityStatement::CreateTableAs(CreateTableAs {
                     source: CreateTableAsSource::Query(query),
                     ..
-                }) if !analyze => DmlStatement::Select(query.clone()),
+                }) => DmlStatement::Select(query.clone()),
+                UtilityStatement::CreateTableAs(CreateTableAs {
+                    source: CreateTableAsSource::Execute(execute),
+                    ..
+                }) => return self.bind_query(execute),
                 other => return Err(PgError::unsupported(format!("EXPLAIN {}", other.tag()))),
             },
             planned => planned
@@ -102,6 +116,25 @@ impl Session {
             return Ok((planned, Vec::new()));
         }
         Ok((self.plan_with_values(&dml, bound)?, bound.values.to_vec()))
+    }
+
+    /// Makes the relation. `planned` becomes the plan that has filled it.
+    fn measure_creation(
+        &self,
+        create: &CreateTableAs,
+        bound: Bound<'_>,
+        (planned, params): (&mut Planned, Vec<Datum>),
+        timing: bool,
+    ) -> PgResult<Measurements> {
+        let (started, mut explained) = (Instant::now(), ddl::Explained { timing, execution: None });
+        ddl::create_table_as(self.tx(), create, bound, Some(&mut explained), |_| {
+            Ok((planned.clone(), params.clone()))
+        })?;
+        self.tx().txn().advance_command()?;
+        let mut execution =
+            explained.execution.unwrap_or_else(|| Execution::measured(planned.plan.clone(), &params, timing));
+        planned.plan = execution.plan().clone();
+        Ok(Measurements { execution_ms: milliseconds(started), ..execution.measurements() })
     }
 
     /// Runs the plan and throws its rows away.

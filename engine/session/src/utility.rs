@@ -111,7 +111,8 @@ impl Session {
                 return Ok(tag);
             }
             UtilityStatement::CreateTableAs(create) => {
-                let tag = ddl::create_table_as(self.tx(), create, bound, |execute| self.bind_query(execute))?;
+                let tag =
+                    ddl::create_table_as(self.tx(), create, bound, None, |execute| self.bind_query(execute))?;
                 self.tx().txn().advance_command()?;
                 return Ok(tag);
             }

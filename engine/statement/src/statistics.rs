@@ -1,5 +1,6 @@
 //! What is known of tables beyond the catalogs: samples of their rows, and how much they have changed.
 
+pub mod calls;
 mod catalog_samples;
 pub mod column_statistics;
 pub mod counters;

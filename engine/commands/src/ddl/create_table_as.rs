@@ -21,12 +21,21 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
+/// What EXPLAIN ANALYZE wants to know of the query that fills a new relation.
+pub struct Explained {
+    /// Whether nodes are timed.
+    pub timing: bool,
+    /// The query, once it has run.
+    pub execution: Option<Execution>,
+}
+
 /// Makes the table and gives the command tag: `SELECT n` if rows were asked for. `bind` gives the plan and the
 /// values of a prepared query.
 pub fn create_table_as(
     tx: Transaction<'_>,
     create: &CreateTableAs,
     bound: Bound<'_>,
+    explained: Option<&mut Explained>,
     bind: impl FnOnce(&Execute) -> PgResult<(Planned, Vec<Datum>)>,
 ) -> PgResult<String> {
     const TAG: &str = "CREATE TABLE AS";
@@ -34,9 +43,9 @@ pub fn create_table_as(
     let into = &create.into;
     super::check_access_method(into.access_method.as_ref())?;
     if create.materialized_view {
-        return create_materialized_view(tx, create);
+        return create_materialized_view(tx, create, explained);
     }
-    if create.if_not_exists && relation_is_there(tx, into)? {
+    if relation_is_there(tx, create)? {
         return Ok(TAG.into());
     }
     let (planned, values) = match &create.source {
@@ -49,15 +58,22 @@ pub fn create_table_as(
     if !create.with_data {
         return Ok(TAG.into());
     }
-    Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values)?))
+    Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values, explained)?))
 }
 
-/// Whether IF NOT EXISTS leaves nothing to do; the client is told.
-pub(super) fn relation_is_there(tx: Transaction<'_>, into: &IntoClause) -> PgResult<bool> {
+/// Whether IF NOT EXISTS leaves nothing to do; the client is told. Without it, the name must be free.
+pub fn relation_is_there(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<bool> {
+    let into = &create.into;
     let scope = StatementScope::current(tx)?;
     let place = place_for(&scope, &into.name, into.persistence)?;
     if scope.catalog().relation_oid(place.namespace, &place.name)?.is_none() {
         return Ok(false);
+    }
+    if !create.if_not_exists {
+        return Err(PgError::new(
+            code::DUPLICATE_TABLE,
+            format!("relation \"{}\" already exists", place.name),
+        ));
     }
     tx.note(code::DUPLICATE_TABLE, format!("relation \"{}\" already exists, skipping", place.name));
     Ok(true)
@@ -89,6 +105,7 @@ pub(super) fn fill_from(
     table: Oid,
     planned: &Planned,
     params: &[Datum],
+    explained: Option<&mut Explained>,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
@@ -99,7 +116,12 @@ pub(super) fn fill_from(
     let desc = scope.relation(table)?.desc.clone();
     let target = scope.open(table)?;
     let options = InsertOptions { fillfactor: target.fillfactor };
-    let mut execution = Execution::new(planned.plan.clone(), params);
+    let execution = match explained {
+        Some(Explained { timing, execution }) => {
+            execution.insert(Execution::measured(planned.plan.clone(), params, *timing))
+        }
+        None => &mut Execution::new(planned.plan.clone(), params),
+    };
     let mut tuple = Vec::new();
     let mut rows = 0;
     redoubt_buffer::blocking(|| {

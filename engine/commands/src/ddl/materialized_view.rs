@@ -2,7 +2,7 @@
 //! (PostgreSQL's src/backend/commands/matview.c).
 
 use super::alter_table::current;
-use super::create_table_as::{fill_from, new_columns, relation_is_there};
+use super::create_table_as::{Explained, fill_from, new_columns, relation_is_there};
 use super::index_build::fill_gaps_of_index;
 use super::lookup::{check_owner, lock_existing};
 use super::place_for;
@@ -30,10 +30,14 @@ use redoubt_txn::{Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
 /// CREATE MATERIALIZED VIEW; gives the command tag.
-pub(super) fn create_materialized_view(tx: Transaction<'_>, create: &CreateTableAs) -> PgResult<String> {
+pub(super) fn create_materialized_view(
+    tx: Transaction<'_>,
+    create: &CreateTableAs,
+    explained: Option<&mut Explained>,
+) -> PgResult<String> {
     const TAG: &str = "CREATE MATERIALIZED VIEW";
     let into = &create.into;
-    if create.if_not_exists && relation_is_there(tx, into)? {
+    if relation_is_there(tx, create)? {
         return Ok(TAG.into());
     }
     let CreateTableAsSource::Query(raw) = &create.source else {
@@ -72,7 +76,7 @@ pub(super) fn create_materialized_view(tx: Transaction<'_>, create: &CreateTable
         set_populated(tx, view, false)?;
         return Ok(TAG.into());
     }
-    Ok(format!("SELECT {}", refill(tx, view)?))
+    Ok(format!("SELECT {}", refill(tx, view, explained)?))
 }
 
 /// REFRESH MATERIALIZED VIEW.
@@ -101,17 +105,17 @@ pub fn refresh_materialized_view(
     if !with_data {
         return empty(tx, view.oid);
     }
-    refill(tx, view.oid).map(|_| ())
+    refill(tx, view.oid, None).map(|_| ())
 }
 
 /// Runs the query as the view's owner and puts its rows in the place of those that are there.
-fn refill(tx: Transaction<'_>, view: Oid) -> PgResult<u64> {
+fn refill(tx: Transaction<'_>, view: Oid, explained: Option<&mut Explained>) -> PgResult<u64> {
     tx.as_owner_of(view, || {
         let relation = current(tx, view)?;
         let planned = plan_of_view(tx, &relation)?;
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).replace_storage(view)?;
-        let rows = fill_from(tx, view, &planned, &[])?;
+        let rows = fill_from(tx, view, &planned, &[], explained)?;
         rebuild_indexes(tx, view)?;
         Ok(rows)
     })
@@ -157,7 +161,7 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
         heap.delete(txn, tid, LockWait::Block)?;
         deleted += 1;
     }
-    fill_from(tx, view.oid, &planned, &[])?;
+    fill_from(tx, view.oid, &planned, &[], None)?;
     txn.advance_command()?;
     tx.count_changes(view.oid, Changes::deleted(deleted));
     current(tx, view.oid)?.indexes.iter().try_for_each(|index| fill_gaps_of_index(tx, view.oid, *index))

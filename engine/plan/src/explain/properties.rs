@@ -1,6 +1,7 @@
 //! A plan as a tree of named properties.
 
 mod details;
+mod output;
 
 use super::expr::{Prefix, Printer};
 use super::names::{Names, table_name};
@@ -146,7 +147,7 @@ impl<'a> Explainer<'a> {
             estimate: self.options.costs.then_some(node.estimate),
             stats,
             timing: self.options.timing,
-            properties: self.details(node, stats)?,
+            properties: self.output(node)?.into_iter().chain(self.details(node, stats)?).collect(),
             children: Vec::new(),
         };
         view.properties

@@ -121,6 +121,16 @@ impl Builder<'_> {
         Ok(())
     }
 
+    /// As [`Builder::project`], for the row that a query level delivers: EXPLAIN shows it.
+    pub(crate) fn project_row(&mut self, node: NodeId, outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
+        let mark = self.trail_mark();
+        self.project(node, &outputs)?;
+        let mut exprs: Vec<Expr> = outputs.into_iter().map(|(expr, _)| expr).collect();
+        self.name_subplans(&mut exprs, mark);
+        self.nodes[node.index()].output = exprs;
+        Ok(())
+    }
+
     fn create_compute(&mut self, level: &Level, sub: &Path, range: usize) -> PgResult<NodeId> {
         let child = self.create(level, sub)?;
         let crate::range::RangeKind::Computed(exprs) = self.ranges[range].kind.clone() else {

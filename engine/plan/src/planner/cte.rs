@@ -73,6 +73,10 @@ impl Builder<'_> {
             match &entry.expr {
                 Expr::Var(var) if planned.level.locals.contains(var.rt) => {
                     slots.push(self.column(var.rt, var.attno));
+                    // It is in place already, and is only shown.
+                    outputs.extend(
+                        self.columns.get(&(var.rt, var.attno)).map(|slot| (entry.expr.clone(), *slot)),
+                    );
                 }
                 other => {
                     let slot = self.new_slot();
@@ -81,7 +85,7 @@ impl Builder<'_> {
                 }
             }
         }
-        self.project(root, &outputs)?;
+        self.project_row(root, outputs)?;
         Ok(slots)
     }
 }

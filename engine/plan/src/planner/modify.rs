@@ -218,7 +218,7 @@ impl Builder<'_> {
                 .filter(|entry| entry.target_attno > 0)
                 .map(|entry| (entry.expr.clone(), target.new_row.plus(entry.target_attno as usize - 1)))
                 .collect();
-            return self.project(child, &outputs);
+            return self.project_row(child, outputs);
         }
         let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');
         node.ctid = Some(if view_row.is_some() { self.new_slot() } else { self.column(target.range, -1) });
@@ -237,9 +237,9 @@ impl Builder<'_> {
         if let Some(row) = view_row {
             // A view's row has no place, and is never looked at again: it comes whole instead.
             outputs.extend(node.ctid.map(|slot| (row.expr.clone(), slot)));
-            return self.project(child, &outputs);
+            return self.project_row(child, outputs);
         }
-        self.project(child, &outputs)?;
+        self.project_row(child, outputs)?;
         node.marks = self.source_marks(level, target.range);
         Ok(())
     }

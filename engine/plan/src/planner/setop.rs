@@ -336,7 +336,7 @@ impl Builder<'_> {
             .enumerate()
             .map(|(index, entry)| (entry.expr.clone(), self.column(result, index as i16 + 1)))
             .collect();
-        self.project(child, &outputs)
+        self.project_row(child, outputs)
     }
 }
 

@@ -10,6 +10,7 @@ use redoubt_exec::Changes;
 use redoubt_functions::numeric::Numeric;
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::statistics::calls::Calls;
 use redoubt_statement::statistics::counters::Counted;
 
 macro_rules! answers {
@@ -67,6 +68,10 @@ pub(super) const COUNTERS: Family = session_functions! {
     "pg_stat_get_buf_alloc": |env, _, _| Ok(number(Session::of(env.tx).instance.totals().buffers.used[Count::BlocksRead]));
     "pg_stat_get_bgwriter_stat_reset_time": buffers_reset_time;
     "pg_stat_get_wal": wal;
+    "pg_stat_get_function_calls": |env, _, args| called(env, args, |calls| number(calls.count));
+    "pg_stat_get_function_total_time": |env, _, args| called(env, args, |calls| milliseconds(calls.total.as_micros() as u64));
+    "pg_stat_get_function_self_time": |env, _, args| called(env, args, |calls| milliseconds(calls.own.as_micros() as u64));
+    "pg_stat_reset_single_function_counters": |env, _, args| Ok(reset_calls(env, Some(args[0].as_oid()?)));
     "pg_stat_reset": reset_database;
     "pg_stat_reset_shared": reset_shared;
     "pg_stat_reset_single_table_counters": |env, _, args| reset_relation(env, args[0].as_oid()?).map(|()| Datum::Void);
@@ -86,13 +91,12 @@ pub(super) const BUILTINS: Family = answers! {
         "pg_stat_get_db_blk_read_time", "pg_stat_get_db_blk_write_time", "pg_stat_get_checkpoint_write_time",
         "pg_stat_get_checkpoint_sync_time";
     null:
-        "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure", "pg_stat_get_function_calls",
-        "pg_stat_get_function_total_time", "pg_stat_get_function_self_time", "pg_stat_get_xact_function_calls",
+        "pg_stat_get_db_checksum_failures", "pg_stat_get_db_checksum_last_failure", "pg_stat_get_xact_function_calls",
         "pg_stat_get_xact_function_total_time", "pg_stat_get_xact_function_self_time",
         "pg_stat_get_snapshot_timestamp", "pg_stat_get_xact_numscans", "pg_stat_get_xact_tuples_returned",
         "pg_stat_get_xact_tuples_fetched", "pg_stat_get_xact_blocks_fetched", "pg_stat_get_xact_blocks_hit";
     nothing:
-        "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset_single_function_counters", "pg_stat_reset_slru";
+        "pg_stat_clear_snapshot", "pg_stat_force_next_flush", "pg_stat_reset_slru";
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
@@ -123,6 +127,27 @@ fn time(at_us: Option<i64>) -> Datum {
 fn counted(env: &Env<'_>, args: &[Datum]) -> PgResult<Counted> {
     let table = env.catalog.relation_by_oid(args[0].as_oid()?)?;
     Ok(table.map(|table| env.facts.shared.counters.of((table.database, table.oid))).unwrap_or_default())
+}
+
+fn called(env: &Env<'_>, args: &[Datum], field: impl FnOnce(&Calls) -> Datum) -> PgResult<Datum> {
+    let Some(function) = env.catalog.proc_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
+    Ok(env
+        .facts
+        .shared
+        .counters
+        .calls
+        .lock()
+        .get(&(env.facts.database, function.oid))
+        .map_or(Datum::Null, field))
+}
+
+fn reset_calls(env: &Env<'_>, only: Option<Oid>) -> Datum {
+    for ((database, function), calls) in env.facts.shared.counters.calls.lock().iter_mut() {
+        if *database == env.facts.database && only.is_none_or(|only| only == *function) {
+            *calls = Calls::default();
+        }
+    }
+    Datum::Void
 }
 
 fn pending(env: &Env<'_>, args: &[Datum]) -> PgResult<Changes> {
@@ -182,7 +207,7 @@ fn reset_database(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum
         reset_relation(env, class.oid)?;
     }
     Session::of(env.tx).instance.totals().databases.entry(env.facts.database).or_default().reset();
-    Ok(Datum::Void)
+    Ok(reset_calls(env, None))
 }
 
 fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -190,9 +215,7 @@ fn reset_shared(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datu
     match args[0].as_str()? {
         "wal" => instance.totals().wal.reset(),
         "bgwriter" => instance.totals().buffers.reset(),
-        "archiver" if instance.archiving.get().is_some() => {
-            return Err(PgError::unsupported("resetting the archiver's statistics"));
-        }
+        // The archiver's numbers are also those of `/metrics`, and stay.
         "archiver" | "recovery_prefetch" => {}
         other => {
             return Err(PgError::new(
@@ -216,7 +239,7 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Null)
 }
 
-/// Counters are always current, and there are none of functions or SLRU caches.
+/// Counters are always current, and there are none of SLRU caches.
 fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }

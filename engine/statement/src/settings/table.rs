@@ -398,7 +398,7 @@ parameters! {
     TrackActivityQuerySize "track_activity_query_size" Kind::Int(100, 1_048_576, Unit::B), "1024", Postmaster, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
     TrackCommitTimestamp "track_commit_timestamp" Kind::Only(&Kind::Bool, &["off"]), "off", Postmaster, [], "Replication / Sending Servers", "Keeps the time of each commit.";
     TrackCounts "track_counts" Kind::Only(&Kind::Bool, &["on"]), "on", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Counts changed rows for autovacuum.";
-    TrackFunctions "track_functions" Kind::Enum(&["none", "pl", "all"]), "none", Superuser, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
+    TrackFunctions "track_functions" Kind::Enum(&["none", "pl", "all"]), "none", Superuser, [], "Statistics / Cumulative Query and Index Statistics", "Which functions pg_stat_user_functions counts.";
     TrackIoTiming "track_io_timing" Kind::Bool, "off", Superuser, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
     TrackWalIoTiming "track_wal_io_timing" Kind::Bool, "off", Superuser, [Inert], "Statistics / Cumulative Query and Index Statistics", NO_STATISTICS;
     TransactionDeferrable "transaction_deferrable" Kind::Bool, "off", User, [NoResetAll NotInSample], "Client Connection Defaults / Statement Behavior", "Whether the current transaction is deferrable.";

@@ -49,6 +49,8 @@ const SHARDS: usize = 16;
 /// The counters of all tables.
 #[derive(Default)]
 pub struct TableCounters {
+    /// Those of functions, by database and function.
+    pub calls: Mutex<FxHashMap<(Oid, Oid), super::calls::Calls>>,
     shards: [Mutex<FxHashMap<TableKey, Counted>>; SHARDS],
     pub(super) catalog_samples: crate::statistics::catalog_samples::CatalogSamples,
 }

@@ -12,6 +12,8 @@ use rustc_hash::FxHashMap;
 pub struct Ledger {
     /// The session is autovacuum's.
     pub is_automatic: bool,
+    /// The tracked functions that run now, each with the time of those that it has called.
+    pub(super) calls: Vec<(Oid, std::time::Duration)>,
     /// By table, for the transaction and then for each open subtransaction.
     levels: Vec<FxHashMap<Oid, Entry>>,
 }

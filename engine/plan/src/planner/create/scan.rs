@@ -159,6 +159,10 @@ impl Builder<'_> {
                         (None, _) => {
                             let slot = self.column(var.rt, var.attno);
                             self.columns.insert((range, attno), slot);
+                            outputs.extend(
+                                (self.columns.get(&(var.rt, var.attno)) == Some(&slot))
+                                    .then(|| (entry.expr.clone(), slot)),
+                            );
                         }
                         (Some(&outer), _) => outputs.push((entry.expr.clone(), outer)),
                     }
@@ -169,7 +173,7 @@ impl Builder<'_> {
                 }
             }
         }
-        self.project(child, &outputs)
+        self.project_row(child, outputs)
     }
 
     fn values_scan(&mut self, level: &Level, range: usize) -> PgResult<NodeId> {

@@ -1,0 +1,53 @@
+//! Calls of users' functions, under `track_functions`.
+
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_catalog::rows::PgProc;
+use redoubt_error::PgResult;
+use redoubt_functions::Oid;
+use std::time::{Duration, Instant};
+
+const SQL_LANGUAGE: Oid = 14;
+
+/// What is known of one function.
+#[derive(Clone, Copy, Default)]
+pub struct Calls {
+    /// Those that have returned.
+    pub count: u64,
+    /// Their time; that of a recursion counts once.
+    pub total: Duration,
+    /// The part of it outside other tracked functions.
+    pub own: Duration,
+}
+
+impl Transaction<'_> {
+    /// Runs a function's body.
+    ///
+    /// # Errors
+    /// The body's.
+    pub fn count_call<T>(self, function: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+        let is_tracked = match &*self.settings.text(Parameter::TrackFunctions) {
+            "none" => false,
+            "pl" => function.prolang != SQL_LANGUAGE,
+            _ => true,
+        };
+        if !is_tracked {
+            return run();
+        }
+        self.state.ledger.borrow_mut().calls.push((function.oid, Duration::ZERO));
+        let begun = Instant::now();
+        let result = run();
+        let (took, callers) = (begun.elapsed(), &mut self.state.ledger.borrow_mut().calls);
+        let (_, in_others) = callers.pop().expect("it was pushed above");
+        let value = result?;
+        callers.last_mut().into_iter().for_each(|(_, in_others)| *in_others += took);
+        let mut all = self.facts.shared.counters.calls.lock();
+        let calls = all.entry((self.facts.database, function.oid)).or_default();
+        calls.count += 1;
+        calls.own += took.saturating_sub(in_others);
+        if callers.iter().all(|(caller, _)| *caller != function.oid) {
+            calls.total += took;
+        }
+        Ok(value)
+    }
+}
