@@ -8,6 +8,8 @@ use redoubt_page::Lsn;
 use redoubt_session::{Client, CopyData, Format, Instance, OutputColumn, Session};
 use std::sync::Arc;
 
+const MAX_NAME_BYTES: usize = 63;
+
 /// Takes a statement's rows. An error fails the statement.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
 
@@ -46,6 +48,10 @@ impl Host {
         // The rules must see the database that the session will be in.
         let database = if database.is_empty() { user } else { database };
         let start = || {
+            // The rules and the catalogs must not read one name in two ways.
+            if [user, database].iter().any(|name| name.len() > MAX_NAME_BYTES || name.contains('\0')) {
+                return Err(crate::proof::invalid("invalid name of a role or a database".into()));
+            }
             let rules = self.door.rules();
             let method = rules.admit(visitor, user, database)?;
             rules.check_proof(&self.instance, method, user, proof)?;

@@ -57,6 +57,7 @@ fn other_sites_and_wrong_logins_are_refused() {
     }
     assert_has(&console.log_in("ann", "right", "").unwrap_err(), "pg_hba.conf rejects");
     assert_has(&console.log_in("ann", &"x".repeat(9000), "postgres").unwrap_err(), "413");
+    assert_has(&console.log_in("ann", "right", "template1\0").unwrap_err(), "invalid name");
     let by_token = console.log_in("ann", &ctl(&console.server, "token ann"), "template1").unwrap();
     console.ask(&by_token, json!({ "ask": "log_out" })).unwrap();
     assert_has(&about(&by_token).unwrap_err(), "401");

@@ -92,11 +92,8 @@ impl ModifyTableState {
                 if !updated.hot {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
                 }
-                row_changed(
-                    x,
-                    node,
-                    Change::Updated { tid: updated.tid, old_xmin: target.old.tuple().xmin() },
-                )?;
+                let old_xmin = target.old.tuple().xmin();
+                row_changed(x, node, Change::Updated { tid: updated.tid, old_xmin })?;
                 deliver_system(x, node, updated.tid, &target.tuple)?;
                 return Ok(true);
             }
