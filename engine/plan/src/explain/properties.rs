@@ -251,16 +251,7 @@ impl<'a> Explainer<'a> {
             NodeKind::Window(_) => plain("WindowAgg"),
             NodeKind::Append { .. } => plain("Append"),
             NodeKind::MergeAppend(_) => plain("Merge Append"),
-            NodeKind::SetOp(operation) => {
-                let name = if operation.hashed { "HashSetOp" } else { "SetOp" };
-                let mut command =
-                    if operation.op == SetOp::Intersect { "Intersect" } else { "Except" }.to_owned();
-                if operation.all {
-                    command.push_str(" All");
-                }
-                let words = vec![("Command", Property::Text(command.clone()))];
-                ("SetOp", format!("{name} {command}"), words)
-            }
+            NodeKind::SetOp(operation) => set_operation_title(operation),
             NodeKind::RecursiveUnion(_) => plain("Recursive Union"),
             NodeKind::Offload { executor, .. } => {
                 let words = vec![("Custom Plan Provider", Property::Text((*executor).to_owned()))];
@@ -451,4 +442,16 @@ fn each_program(kind: &NodeKind, f: &mut dyn FnMut(&Program)) {
         }
         _ => {}
     }
+}
+
+fn set_operation_title(
+    operation: &crate::node::SetOperationNode,
+) -> (&'static str, String, Vec<(&'static str, Property)>) {
+    let name = if operation.hashed { "HashSetOp" } else { "SetOp" };
+    let mut command = if operation.op == SetOp::Intersect { "Intersect" } else { "Except" }.to_owned();
+    if operation.all {
+        command.push_str(" All");
+    }
+    let words = vec![("Command", Property::Text(command.clone()))];
+    ("SetOp", format!("{name} {command}"), words)
 }
