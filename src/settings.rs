@@ -13,7 +13,7 @@ use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, IdentMaps, Rules, Tls};
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use sysinfo::System;
+use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// Settings in order of weight (defaults, the configuration file, the command line), and who may connect.
 pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules), String> {
@@ -49,7 +49,11 @@ pub(crate) fn print(start: &Start, name: &str) -> Result<(), String> {
 /// The files are there unless the directory is still to be made.
 fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules), String> {
     let mut settings = Settings::default();
-    set(&mut settings, "shared_buffers", &default_shared_buffers(start.readers + 1), Source::Default, "")?;
+    let share_kib = available_memory_bytes() / 1024 / u64::from(start.readers + 1);
+    set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
+    // The rest is for what is allocated between two measurements, and for nodes that are processes of their own.
+    let limit_kib = (share_kib * if start.processes { 65 } else { 80 } / 100).min(i32::MAX as u64);
+    set(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), Source::Default, "")?;
     if made {
         load_file(&mut settings, &start.directory)?;
     }
@@ -83,16 +87,22 @@ fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules), String> {
 /// A quarter of the memory that this process may have, and no less than PostgreSQL's default. PostgreSQL can do with less:
 /// what is not in its buffers is in the kernel's cache, one system call away. Here it is on storage nodes.
 /// The instances of one machine divide it among them.
-fn default_shared_buffers(instances: u16) -> String {
-    const MIB: u64 = 1 << 20;
+fn default_shared_buffers(share_kib: u64) -> String {
     const LEAST_MIB: u64 = 128;
-    // Where the system does not tell, the least will do.
-    let memory_bytes = System::new().map_or(0, |mut system| {
-        system.refresh_memory();
-        let limit_bytes = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
-        system.total_memory().min(limit_bytes)
-    });
-    format!("{}MB", (memory_bytes / 4 / u64::from(instances) / MIB).max(LEAST_MIB))
+    format!("{}MB", (share_kib / 4 / 1024).max(LEAST_MIB))
+}
+
+/// The machine's memory, or less if a container's or this process's own cgroup says so; 0 where the system does not tell.
+fn available_memory_bytes() -> u64 {
+    let (Ok(mut system), Ok(pid)) = (System::new(), sysinfo::get_current_pid()) else { return 0 };
+    system.refresh_memory();
+    system.refresh_processes_specifics(
+        ProcessesToUpdate::Some(&[pid]),
+        false,
+        ProcessRefreshKind::nothing().without_tasks(),
+    );
+    let cgroups = [system.cgroup_limits(), system.process(pid).and_then(sysinfo::Process::cgroup_limits)];
+    cgroups.iter().flatten().map(|limits| limits.total_memory).fold(system.total_memory(), u64::min)
 }
 
 /// Who may connect, and the certificate they may see.

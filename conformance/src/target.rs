@@ -89,7 +89,7 @@ impl Target {
         let mut command = match &self.kind {
             Kind::Redoubt(binary) => {
                 let mut command = Command::new("prlimit");
-                command.arg(MEMORY_LIMIT).arg(binary).arg("start");
+                command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
                 command
             }
             Kind::Postgres(_) => {

@@ -1,6 +1,6 @@
 //! Values that would outgrow their limit, or the server's memory, end their statement and nothing else.
 
-use redoubt_conformance::{Server, scratch_dir};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::process::Command;
 
 /// Statements that ask for many gigabytes, and what they are told.
@@ -37,6 +37,48 @@ fn a_value_too_large_ends_only_its_statement() {
         assert!(error.contains(message) || error.contains("invalid memory alloc"), "{statement}: {error}");
     }
     assert!(server.is_ready(), "{}", server.log_tail());
+}
+
+/// Each of these would take about 1 GB, and is within every other limit.
+const GREEDY: &[&str] = &[
+    "SELECT length(repeat('x', 500000000))",
+    "SELECT cardinality(array_fill(1, array[40000000]))",
+    "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..10000 LOOP s[i] := repeat('x', 100000) || i; END LOOP; END $$",
+    "SET work_mem = '2GB'; SELECT FROM (SELECT FROM wide ORDER BY pad OFFSET 9999) s",
+    "SELECT cardinality(array_agg(pad)) FROM wide",
+    "DECLARE c CURSOR WITH HOLD FOR TABLE wide",
+];
+
+#[test]
+fn sessions_share_one_memory_budget() {
+    const LIMIT_KB: u64 = 400_000;
+    let settings = [
+        &format!("-credoubt.memory_limit={LIMIT_KB}"),
+        "-credoubt.statement_memory=4GB",
+        "-cshared_buffers=32MB",
+    ];
+    let server = &Server::start_with(&scratch_dir("budget").join("data"), unused_port(), &settings);
+    server.psql("CREATE TABLE one AS SELECT repeat('x', 100000) AS pad");
+    server.psql(
+        "CREATE VIEW wide AS SELECT (SELECT pad FROM one WHERE i > 0) FROM generate_series(1, 10000) i",
+    );
+    let refused = |statement| {
+        let error = server.try_psql(statement).expect_err(statement);
+        assert!(error.contains("redoubt.memory_limit"), "{statement}: {error}");
+        assert_eq!(server.psql("SELECT length(pad) FROM one"), "100000");
+    };
+    GREEDY.iter().copied().for_each(refused);
+    std::thread::scope(|scope| {
+        for statement in GREEDY.repeat(2) {
+            scope.spawn(move || refused(statement));
+        }
+    });
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
+    let peak_kb = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse::<u64>().ok());
+    // The peak includes the program's own pages.
+    assert!(peak_kb.expect("its peak") < 2 * LIMIT_KB, "{status}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod machines;
 mod maintenance;
 mod readers;
 mod serverless;
+mod two_phase;
 
 use redoubt_conformance::raw_client::{Message, RawClient, startup};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};

@@ -3,6 +3,8 @@
 mod configuration;
 mod neighbours;
 mod protocol;
+mod serializable;
+mod two_phase;
 
 use redoubt_conformance::raw_client::{Message, RawClient};
 use redoubt_conformance::{Server, scratch_dir, unused_port};

@@ -50,6 +50,25 @@ fn portals_are_cursors_and_cursors_portals() {
 }
 
 #[test]
+fn utility_statements_stop_at_the_row_limit() {
+    let server = start("utility-limit", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(
+        client,
+        "PREPARE p AS VALUES (1), (2), (3); DECLARE c CURSOR WITH HOLD FOR VALUES (4), (5), (6), (7)",
+    );
+    for (sql, expected) in [
+        ("EXECUTE p", "1 s 2 3"),
+        ("FETCH 3 c", "4 s 5 6"),
+        ("SHOW work_mem", "4MB s"),
+        ("EXPLAIN (COSTS OFF) SELECT WHERE false", "Result s   One-Time Filter: false"),
+    ] {
+        let messages = [bind("", sql.as_bytes(), 0, &[]), execute("", 1), execute("", 5), execute("", 0)];
+        assert_eq!(sync(client, &messages.concat()), expected);
+    }
+}
+
+#[test]
 fn utility_statements_take_parameters() {
     let server = start("utility-parameters", &[]);
     let client = &mut RawClient::session(server.port);

@@ -39,7 +39,9 @@ impl Engine {
         } else {
             Space::create(&pool, system_identifier)?
         };
-        Ok(Self::over(TxnManager::open(Arc::new(space))?))
+        let engine = Self::over(TxnManager::open(Arc::new(space))?);
+        engine.recover_prepared()?;
+        Ok(engine)
     }
 
     /// Opens a volume that another instance writes, at the position that `outcomes` describe.
@@ -78,8 +80,17 @@ impl Engine {
     pub fn promote(&self) -> PgResult<()> {
         let trees: Vec<_> = self.btrees.read().values().cloned().collect();
         trees.iter().try_for_each(|tree| tree.reload_root().map(drop))?;
+        self.recover_prepared()?;
         self.pool.end_replay();
         Ok(())
+    }
+
+    fn recover_prepared(&self) -> PgResult<()> {
+        // The catalogs are not open yet, so these handles have no names and are not kept.
+        let table = TableId { database: 0, relation: 0 };
+        self.txns.recover_prepared(|row| {
+            Heap::open(self.space.clone(), self.txns.clone(), row.node, table)?.successor(row)
+        })
     }
 
     fn over(txns: TxnManager) -> Arc<Self> {

@@ -2,7 +2,7 @@
 
 mod search;
 
-pub use search::GinSearch;
+pub use search::{GinSearch, gin_ranges};
 
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, GinClass};

@@ -25,6 +25,7 @@ pub use insert::InsertOptions;
 pub use liveness::Liveness;
 pub use lock::LockedRow;
 pub use modify::TmResult;
+pub use redoubt_txn::TableId;
 pub use scan::{Direction, HeapScan};
 pub use update::{UpdateOptions, Updated};
 pub use vacuum::{VacuumOptions, VacuumStats};
@@ -45,15 +46,6 @@ use visibility_map::VisibilityMap;
 
 /// The longest row version, header included; PostgreSQL's is 8160.
 pub const MAX_TUPLE_BYTES: usize = redoubt_page::MAX_ITEM_BYTES - page::SPECIAL_BYTES;
-
-/// What messages and `pg_locks` call a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TableId {
-    /// OID of the database.
-    pub database: u32,
-    /// OID of the table.
-    pub relation: u32,
-}
 
 /// Where connections insert: each prefers the page it used last, so that they do not crowd on one.
 const TARGETS: usize = 16;

@@ -39,7 +39,7 @@ pub use btree::{
     Unique,
 };
 pub use engine::Engine;
-pub use gin::{GinSearch, gin_entries, gin_keys};
+pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
 pub use gist::{Gist, GistColumns, GistCondition, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES, gist_key};
 pub use heap::{
     Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, MAX_TUPLE_BYTES, RowChain,

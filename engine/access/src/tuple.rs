@@ -74,6 +74,8 @@ pub(crate) mod mask {
     pub(crate) const EXTERNAL: u16 = 16;
     /// Its command is a combo command id: one transaction has made and ended it.
     pub(crate) const COMBO: u16 = 32;
+    /// Its maker had locked the version that it replaced. It only shows in the system column `xmax`.
+    pub(crate) const LOCKED_BY_MAKER: u16 = 64;
 }
 
 /// A row version in memory.
@@ -97,6 +99,11 @@ impl<'a> TupleRef<'a> {
     #[inline]
     pub fn xmin(self) -> Xid {
         Xid::new(u64_at(self.0, 0))
+    }
+
+    /// As [`TupleRef::xmax`], or its maker if that had the row locked: by this clients tell what ON CONFLICT has updated.
+    pub fn shown_xmax(self) -> Xid {
+        if !self.xmax().is_valid() && self.has(mask::LOCKED_BY_MAKER) { self.xmin() } else { self.xmax() }
     }
 
     /// Who deleted or replaced it, or [`Xid::INVALID`].

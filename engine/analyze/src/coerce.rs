@@ -305,11 +305,23 @@ impl Analyzer<'_> {
         let value = match value {
             Datum::Null => Datum::Null,
             Datum::Text(text) => {
-                io::input(base, input_typmod, &text, self.env).map_err(|error| error.at(position))?
+                self.literal_value(base, input_typmod, &text).map_err(|error| error.at(position))?
             }
             other => return Err(other.mismatch("unknown literal")),
         };
         self.wrap_domain(Expr::Const { value, ty }, target, context, explicit, position)
+    }
+
+    /// A qualified `regclass` is looked up as a table in FROM is: in a stored text it needs no USAGE of its schema.
+    fn literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
+        if type_oid == types::REGCLASS
+            && let Ok([schema, name]) = redoubt_catalog::regnames::split_name(text).as_deref()
+            && let Some(schema) = self.namespace_named(schema)?
+            && let Some(oid) = self.catalog.relation_oid(schema, name)?
+        {
+            return Ok(Datum::Oid(oid));
+        }
+        io::input(type_oid, typmod, text, self.env)
     }
 
     #[allow(clippy::too_many_arguments)] // It mirrors coerce, whose arguments it passes on.

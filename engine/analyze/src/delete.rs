@@ -1,6 +1,6 @@
 //! DELETE (PostgreSQL's transformDeleteStmt).
 
-use crate::analyzer::{Analyzer, Place};
+use crate::analyzer::Analyzer;
 use crate::query::{CommandType, FromExpr, Perms, Query};
 use crate::target::Targets;
 use redoubt_error::PgResult;
@@ -11,10 +11,10 @@ impl Analyzer<'_> {
         if let Some(with) = &raw.with {
             self.with_clause(with)?;
         }
-        let (_, target) = self.target_table(&raw.relation, Perms::DELETE)?;
+        let (relation, target) = self.target_table(&raw.relation, Perms::DELETE)?;
         let rt = target.rt;
         let items = self.range_beside_target(target, &raw.using)?;
-        let quals = self.condition(raw.where_clause.as_ref(), Place::Where, "WHERE")?;
+        let quals = self.target_condition(raw.where_clause.as_ref(), &relation, rt)?;
         let returning = self.returning(&raw.returning)?;
         let mut query = self.finish_level(CommandType::Delete, Targets::default());
         query.jointree = FromExpr { items, quals };

@@ -13,6 +13,7 @@ mod coerce;
 mod common_type;
 mod conflict;
 mod cte;
+mod current_of;
 mod default_expr;
 mod delete;
 mod deparse;

@@ -13,6 +13,17 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
+impl Query {
+    /// What it returns. MERGE returns nothing: it keeps its clauses' values in the place of RETURNING.
+    pub fn outputs(&self) -> &[TargetEntry] {
+        match self.command {
+            CommandType::Select => &self.target_list,
+            CommandType::Merge => &[],
+            _ => &self.returning,
+        }
+    }
+}
+
 impl Analyzer<'_> {
     pub(crate) fn merge(&mut self, raw: &ast::Merge) -> PgResult<Query> {
         if let Some(with) = &raw.with {

@@ -24,7 +24,7 @@ impl Analyzer<'_> {
         let (relation, target) = self.target_table(&raw.relation, Perms::UPDATE)?;
         let rt = target.rt;
         let items = self.range_beside_target(target, &raw.from)?;
-        let quals = self.condition(raw.where_clause.as_ref(), Place::Where, "WHERE")?;
+        let quals = self.target_condition(raw.where_clause.as_ref(), &relation, rt)?;
         let returning = self.returning(&raw.returning)?;
         let assignments = self.update_targets(&raw.set, &relation, rt)?;
         let mut query = self.finish_level(CommandType::Update, Targets::default());

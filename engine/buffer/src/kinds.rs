@@ -15,6 +15,8 @@ pub const EXTENT_MAP: PageKind = PageKind::new(4);
 pub const FREE_EXTENTS: PageKind = PageKind::new(5);
 /// Two bits per transaction.
 pub const TRANSACTION_STATUS: PageKind = PageKind::new(8);
+/// A piece of a prepared transaction's record.
+pub const PREPARED_TRANSACTION: PageKind = PageKind::new(9);
 /// Rows of a table.
 pub const HEAP: PageKind = PageKind::new(16);
 /// One bit per heap page: visible to everybody.

@@ -37,8 +37,9 @@ pub use memory::MemVolume;
 pub use mtr::{Latched, Mtr};
 pub use pool::{Access, BufferPool, PoolStats};
 pub use space::{
-    BlockNo, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork, Register, RelKey, RelNode, Relation,
-    Space, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
+    BlockNo, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork, PREPARED_TRANSACTIONS_NODE, Register,
+    RelKey, RelNode, Relation, Space, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack,
+    pages_in_use,
 };
 pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume};

@@ -87,6 +87,8 @@ impl RelKey {
 
 /// Transaction status pages; the first of the numbers below [`FIRST_ORDINARY_NODE`] that this crate knows.
 pub const TRANSACTION_STATUS_NODE: RelNode = RelNode(1);
+/// Records of prepared transactions.
+pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

@@ -76,7 +76,14 @@ impl<'a> PageStore<'a> {
     fn table_of(&self, object: ObjectAddress) -> PgResult<Option<Oid>> {
         let (view, key) = (self.view(), [Datum::Oid(object.object)]);
         Ok(match object.class {
-            class::RELATION => view.index_by_oid(object.object)?.map(|index| index.table),
+            class::RELATION => match view.index_by_oid(object.object)? {
+                Some(index) => Some(index.table),
+                None => {
+                    let partition =
+                        view.relation_by_oid(object.object)?.filter(|table| table.class.relispartition);
+                    partition.and_then(|table| table.parents.first().copied())
+                }
+            },
             class::CONSTRAINT => view.constraint_by_oid(object.object)?.map(|row| row.conrelid),
             class::REWRITE => {
                 view.probe::<PgRewrite>(index::REWRITE_OID, &key)?.pop().map(|row| row.ev_class)
@@ -239,6 +246,15 @@ impl WriteStore for PageStore<'_> {
     fn delete(&self, catalog: &'static SystemCatalog, id: RowId, old: &[Datum]) -> PgResult<()> {
         let tid = Tid::new(id.block, id.slot);
         check_result(self.heap(catalog)?.delete(self.txn, tid, LockWait::Block)?)?;
+        if catalog.oid == class::RELATION {
+            let row: crate::rows::PgClass = crate::rows::CatalogRow::from_datums(old)?;
+            if row.relpersistence == 't' {
+                self.txn.note_temporary_use();
+            }
+            // A table that is dropped loses all its rows.
+            let table = TableId { database: self.session.database(), relation: row.oid };
+            self.txn.note_write(table, redoubt_txn::Write::Table)?;
+        }
         self.changed(catalog, &[old])
     }
 

@@ -113,7 +113,7 @@ impl HeapScanExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
+        let blocks = source.as_ref().map_or(0, |source| source.heap.blocks_to_scan(&source.snapshot));
         HeapScanExec {
             source,
             blocks,
@@ -261,6 +261,7 @@ impl Batches {
         if rows == 0 {
             return Ok(None);
         }
+        redoubt_functions::memory::keep(bytes)?;
         let arrays = collectors.into_iter().map(Collector::finish).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)

@@ -16,6 +16,7 @@ mod cast;
 mod check_constraint;
 mod column_storage;
 mod comment;
+mod concurrent_detach;
 mod concurrent_index;
 mod create_function;
 mod create_index;
@@ -100,6 +101,7 @@ pub use alter_function::{alter_function, alter_function_owner, move_function, re
 pub use alter_table::alter_table;
 pub use cast::{create_cast, drop_cast};
 pub use comment::comment_on;
+pub use concurrent_detach::detach_concurrently;
 pub use concurrent_index::{create_index_concurrently, drop_index_concurrently, reindex_concurrently};
 pub use create_function::create_function;
 pub use create_index::create_index;

@@ -45,7 +45,7 @@ pub fn lock_named_tables(
 
 fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) -> PgResult<()> {
     loop {
-        let scope = StatementScope::current(tx)?;
+        let scope = StatementScope::latest(tx)?;
         let found = scope.relation_named(&name.name)?;
         if !matches!(found.kind, 'r' | 'p' | 'v') {
             let message = format!("cannot lock relation \"{}\"", found.name);
@@ -54,7 +54,7 @@ fn lock_named_table(tx: Transaction<'_>, name: &RelationName, wanted: Wanted) ->
         }
         lock_one(&scope, &found, tx.facts.user_oid(), wanted)?;
         // The name may have come to mean another table until the lock was granted.
-        let scope = StatementScope::current(tx)?;
+        let scope = StatementScope::latest(tx)?;
         if scope.relation_named(&name.name)?.oid != found.oid {
             continue;
         }
@@ -122,6 +122,9 @@ fn lock_one(scope: &StatementScope<'_>, relation: &Arc<Relation>, role: Oid, wan
 }
 
 fn lock_table(tx: Transaction<'_>, relation: &Relation, wanted: Wanted) -> PgResult<()> {
+    if relation.persistence == 't' {
+        tx.txn().note_temporary_use();
+    }
     let database = if relation.class.relisshared { 0 } else { tx.facts.database };
     let tag = LockTag::Relation { database, relation: relation.oid };
     if tx.txn().lock(tag, wanted.mode, wanted.wait)? == LockOutcome::NotAvailable {

@@ -10,10 +10,13 @@ use crate::referential::EventQueue;
 use crate::spill::Work;
 use crate::spill::tuple_store::TupleStore;
 use crate::subplan::SubPlanState;
+use crate::table::TableRow;
 use crate::triggers::Touched;
+use redoubt_access::Tid;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::Measurements;
+use redoubt_plan::modify::RowLock;
 use redoubt_plan::{Plan, Slot};
 use std::sync::Arc;
 
@@ -51,6 +54,8 @@ pub(crate) struct Exec<'a> {
     pub processed: u64,
     /// While a row is checked again: the rows that the FROM items deliver.
     pub candidates: Option<Candidates>,
+    /// An updated row is on its way to another partition.
+    pub is_moving: bool,
     /// Foreign keys to look after when the statement is done.
     pub events: EventQueue,
     /// Tables with triggers that the statement changes.
@@ -74,6 +79,7 @@ impl<'a> Exec<'a> {
             work_tables,
             processed,
             candidates: None,
+            is_moving: false,
             events,
             touched,
             meter,
@@ -240,6 +246,19 @@ impl Execution {
     pub fn row(&self) -> &[Datum] {
         let first = self.plan.first_column.index();
         &self.runtime.frame[first..first + self.plan.columns.len()]
+    }
+
+    /// Where the current row is, in a plan that is [`crate::Updatable::ByScan`].
+    pub fn scanned_row(&self) -> Option<TableRow> {
+        self.root.scanned_row()
+    }
+
+    /// What one of the plan's locks has locked for the current row.
+    pub fn locked_row(&self, lock: &RowLock) -> Option<TableRow> {
+        let frame = &self.runtime.frame;
+        let Datum::Tid(place) = &frame[lock.ctid.index()] else { return None };
+        let table = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| frame[tree.tableoid.index()].as_oid());
+        Some((table.ok()?, Tid::new(place.block, place.slot)))
     }
 
     /// Rows inserted, updated or deleted so far, for the command tag.

@@ -3,7 +3,7 @@
 use crate::exec::Exec;
 use crate::nodes;
 use crate::recheck::Candidate;
-use crate::table::deliver_row;
+use crate::table::{TableRow, deliver_row};
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
@@ -15,6 +15,11 @@ pub(crate) trait Node: Send {
 
     /// Starts over. `changed` are the slots that have other values than the last time.
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()>;
+
+    /// The table's row that it has delivered last, if it is a scan or hands one's rows straight up.
+    fn scanned_row(&self) -> Option<TableRow> {
+        None
+    }
 }
 
 /// A node with its filter and projection.
@@ -41,6 +46,11 @@ impl PlanState {
             delivered: false,
             node: build(plan, id),
         }
+    }
+
+    /// See [`Node::scanned_row`].
+    pub(crate) fn scanned_row(&self) -> Option<TableRow> {
+        self.node.scanned_row()
     }
 
     /// The node's number.
@@ -121,7 +131,7 @@ impl PlanState {
         match &x.plan.nodes[self.id.index()].kind {
             NodeKind::IndexScan(node) => x.run(&node.recheck.program),
             NodeKind::BitmapHeapScan(node) => x.run(&node.recheck.program),
-            NodeKind::TidScan(node) => {
+            NodeKind::TidScan(node) if node.exprs.iter().all(|expr| expr.current_of().is_none()) => {
                 let places = crate::nodes::tid_scan::places(x, node)?;
                 Ok(place.is_none_or(|place| places.contains(&place)))
             }

@@ -99,6 +99,7 @@ impl<'a> Exec<'a> {
             work_tables: std::iter::repeat_with(TupleStore::default).take(self.work_tables.len()).collect(),
             processed: 0,
             candidates: Some(candidates),
+            is_moving: false,
             events: std::mem::take(&mut self.events),
             touched: std::mem::take(&mut self.touched),
             meter: None,

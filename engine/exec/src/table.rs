@@ -8,13 +8,21 @@ use redoubt_functions::{Datum, Oid, RecordValue, TidValue, TupleDesc};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Slot};
+use std::cell::Cell;
 use std::sync::Arc;
+
+const XMAX: i16 = -4;
+
+/// A table and a place in it.
+pub(crate) type TableRow = (Oid, Tid);
 
 /// A table open for reading.
 pub(crate) struct TableReader {
     pub table: OpenTable,
     /// Its columns as the plan knows them.
     pub desc: TupleDesc,
+    /// The row delivered last.
+    pub last: Cell<Option<TableRow>>,
 }
 
 impl TableReader {
@@ -24,7 +32,7 @@ impl TableReader {
             return Err(PgError::internal("a table scan needs a table"));
         };
         let table = x.ctx.storage.relations.open(*relid)?;
-        Ok(TableReader { table, desc: desc.clone() })
+        Ok(TableReader { table, desc: desc.clone(), last: Cell::new(None) })
     }
 
     /// Writes the columns that are wanted of a row into their slots.
@@ -36,9 +44,14 @@ impl TableReader {
         tuple: TupleRef<'_>,
         frame: &mut [Datum],
     ) -> PgResult<()> {
+        self.last.set(Some((scan.relid, tid)));
         deform_into(tuple, &self.desc, &scan.columns, frame)?;
         for &(attno, slot) in &scan.system {
-            frame[slot.index()] = system_column(attno, scan.relid, tid, tuple);
+            let locker = (attno == XMAX && !tuple.xmax().is_valid()).then(|| self.table.heap.locker_of(tid));
+            frame[slot.index()] = match locker.flatten() {
+                Some(xid) => Datum::Oid(xid.low_bits()),
+                None => system_column(attno, scan.relid, tid, tuple),
+            };
         }
         if let Some(slot) = scan.whole_row {
             frame[slot.index()] = self.whole_row(tuple, scan)?;
@@ -92,7 +105,7 @@ pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: TupleRef<'_
         -2 => Datum::Oid(stamps.xmin.get() as u32),
         // What the row carries, be it the one, the other or a combo command id, as PostgreSQL shows it.
         -3 | -5 => Datum::Oid(stamps.command.number),
-        -4 => Datum::Oid(stamps.xmax.get() as u32),
+        XMAX => Datum::Oid(tuple.shown_xmax().low_bits()),
         -6 => Datum::Oid(relid),
         other => unreachable!("no system column {other}"),
     }

@@ -106,7 +106,10 @@ fn events_of(node: &ModifyTable) -> Vec<TriggerEvent> {
     let does = |operation, command| {
         node.operation == operation || node.merge.iter().any(|when| when.command == command)
     };
-    let updates = does(CommandType::Update, MergeCommand::Update) || update_on_conflict(node).is_some();
+    // One table of several does not have the clauses of its MERGE.
+    let updates = does(CommandType::Update, MergeCommand::Update)
+        || !node.assigned.is_empty()
+        || update_on_conflict(node).is_some();
     let events = [
         does(CommandType::Insert, MergeCommand::Insert).then_some(TriggerEvent::Insert),
         updates.then_some(TriggerEvent::Update),
@@ -130,15 +133,10 @@ pub(crate) fn row_as(row: &[Datum], from: &TupleDesc, to: &TupleDesc) -> Vec<Dat
 }
 
 impl<'a> Exec<'a> {
-    /// What is remembered of a table with triggers.
-    fn touched(&self, rules: &Arc<TableRules>) -> Option<&Touched> {
-        self.touched.iter().rev().find(|touched| Arc::ptr_eq(&touched.rules, rules))
-    }
-
     /// The columns that the statement assigns in a table with triggers.
     fn assigned_in(&self, node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
-        let done =
-            self.touched(&node.rules).and_then(|touched| touched.done.iter().find(|d| d.event == event));
+        let tables = self.touched.iter().rev().filter(|touched| Arc::ptr_eq(&touched.rules, &node.rules));
+        let done = tables.flat_map(|touched| &touched.done).find(|done| done.event == event);
         done.map_or_else(|| Arc::from([]), |done| done.assigned.clone())
     }
 

@@ -1,8 +1,8 @@
 //! Conversions between datums and the Rust types that scalar cores take and return, and the
 //! macro that turns plain typed functions into registry entries.
 
+use crate::limits::claim_copy;
 use crate::numeric::Numeric;
-use crate::text::check_allocation;
 use crate::{ArrayValue, Datum, Interval, Oid, RecordValue, TimeTz};
 use redoubt_error::{PgError, PgResult};
 use std::sync::Arc;
@@ -178,9 +178,9 @@ macro_rules! converted {
 converted! {
     Datum: value => value;
     &str: value => Datum::Text(value.into());
-    String: value => check_allocation(value.len()).map(|()| Datum::Text(value.into()))?;
+    String: value => claim_copy(value.len()).map(|()| Datum::Text(value.into()))?;
     Arc<str>: value => Datum::Text(value);
-    Vec<u8>: value => check_allocation(value.len()).map(|()| Datum::Bytea(value.into()))?;
+    Vec<u8>: value => claim_copy(value.len()).map(|()| Datum::Bytea(value.into()))?;
     &[u8]: value => Datum::Bytea(value.into());
     Arc<[u8]>: value => Datum::Bytea(value);
     Numeric: value => Datum::Numeric(Arc::new(value));

@@ -89,7 +89,7 @@ fn difference(a: &[u8], b: &[u8]) -> i32 {
 }
 
 fn concat(a: &[u8], b: &[u8]) -> PgResult<Vec<u8>> {
-    crate::text::check_allocation(a.len() + b.len() + 4)?;
+    crate::limits::claim_string(a.len() + b.len() + 4)?;
     Ok([a, b].concat())
 }
 

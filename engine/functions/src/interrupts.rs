@@ -25,6 +25,7 @@ pub fn heeding<T>(source: Arc<dyn Interruptible>, run: impl FnOnce() -> T) -> T 
     impl Drop for Restore {
         fn drop(&mut self) {
             CURRENT.set(self.0.take());
+            crate::memory::end_turn();
         }
     }
     let _restore = Restore(CURRENT.replace(Some(source)));

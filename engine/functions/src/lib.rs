@@ -34,6 +34,7 @@ mod jsonb;
 mod jsonpath;
 pub mod key;
 pub mod limits;
+pub mod memory;
 mod money;
 mod network;
 pub mod numeric;

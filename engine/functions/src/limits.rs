@@ -2,6 +2,7 @@
 
 use crate::Datum;
 use crate::composite::{MAX_ARRAY_SIZE, size_limit};
+use crate::memory::{claim, claim_growth};
 use crate::text::check_allocation;
 use redoubt_error::{PgError, PgResult, code};
 
@@ -23,6 +24,7 @@ pub fn reserve_elements(elements: &mut Vec<Datum>, more: usize) -> PgResult<()> 
     if count > MAX_ARRAY_SIZE {
         return Err(size_limit());
     }
+    claim_growth(elements, elements.capacity(), more)?;
     elements.try_reserve(more).map_err(|_| out_of_memory(count * size_of::<Datum>()))
 }
 
@@ -35,10 +37,24 @@ pub(crate) fn joined_elements(first: &[Datum], second: &[Datum]) -> PgResult<Vec
     Ok(elements)
 }
 
+/// Before a string of this length is made, and then copied into its value.
+pub(crate) fn claim_string(bytes: usize) -> PgResult<()> {
+    check_allocation(bytes)?;
+    claim(2 * bytes)
+}
+
+/// Before a finished string is copied into its value.
+#[inline]
+pub(crate) fn claim_copy(bytes: usize) -> PgResult<()> {
+    check_allocation(bytes)?;
+    claim(bytes)
+}
+
 /// Appends to a string that is to become a value.
 pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     let bytes = text.len() + more.len();
     check_allocation(bytes + HEADER_BYTES)?;
+    claim_growth(text.as_bytes(), text.capacity(), more.len())?;
     text.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
     text.push_str(more);
     Ok(())
@@ -48,6 +64,7 @@ pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
 pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
     let bytes = value.len() + more.len();
     check_allocation(bytes + HEADER_BYTES)?;
+    claim_growth(value, value.capacity(), more.len())?;
     value.try_reserve(more.len()).map_err(|_| out_of_memory(bytes))?;
     value.extend_from_slice(more);
     Ok(())

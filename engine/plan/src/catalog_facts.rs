@@ -26,6 +26,12 @@ use std::sync::Arc;
 
 /// What the planner asks that the catalogs do not know.
 pub trait FactsHost {
+    /// Whether the statement is to use a partition whose detach is pending.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    fn still_has_partition(&self, partition: Oid) -> PgResult<bool>;
+
     /// The session's cache of partition bounds.
     fn partition_cache(&self) -> std::cell::Ref<'_, PartitionCache>;
 
@@ -81,8 +87,10 @@ impl<'a> CatalogFacts<'a> {
         found.ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {relid}")))
     }
 
+    /// For stored expressions. Their names are qualified, and owe nothing to the session's path or privileges.
     fn analysis(&self) -> AnalyzeContext<'a> {
-        AnalyzeContext { catalog: self.view, env: self.env, path: self.path, params: Params::default() }
+        const PG_CATALOG: Oid = 11;
+        AnalyzeContext { catalog: self.view, env: self.env, path: &[PG_CATALOG], params: Params::default() }
     }
 
     /// The C symbol of a function or of its language's handler, and whether it is strict.

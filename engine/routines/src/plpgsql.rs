@@ -13,7 +13,6 @@ mod raise;
 mod returns;
 mod run;
 mod trigger;
-mod utility;
 
 pub(crate) use cast::Casts;
 pub(crate) use program::Function;

@@ -4,6 +4,8 @@
 //! after its transaction), or is run again from the start under its own snapshot, where PostgreSQL would
 //! run its plan backward: the rows and their order are the same then.
 
+pub(crate) mod current_of;
+
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
 use crate::session::Session;
 use redoubt_error::{PgError, PgResult, code};
@@ -53,6 +55,8 @@ pub(crate) struct Cursor {
     /// Rows that the execution has delivered.
     delivered: u64,
     rows: Vec<Vec<Datum>>,
+    /// Where each of them was read.
+    places: Vec<Option<(Oid, redoubt_access::Tid)>>,
     /// Rows before the first one kept.
     dropped: u64,
     /// The row that it stands on, from 1; 0 before the first, one more than there are after the last.
@@ -117,6 +121,7 @@ impl Session {
             level: self.tx().subtransactions(),
             delivered: 0,
             rows: Vec::new(),
+            places: Vec::new(),
             dropped: 0,
             at: 0,
             count: None,
@@ -249,6 +254,11 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Whether this transaction has declared a cursor WITH HOLD.
+    pub(crate) fn has_new_held_cursor(&self) -> bool {
+        self.cursors.borrow().values().any(|cursor| cursor.hold && cursor.snapshot.is_some())
     }
 
     /// Before a commit: cursors WITH HOLD read what they have not read yet, the others are closed.
@@ -416,10 +426,7 @@ impl Cursor {
             return Ok(0);
         }
         let mut rows = Vec::new();
-        self.pass(session, low, high, &mut |row, _| {
-            rows.push(row.to_vec());
-            Ok(())
-        })?;
+        self.pass(session, low, high, &mut |row, _| redoubt_functions::memory::keep_row(&mut rows, row))?;
         let scope = StatementScope::current(session.tx())?;
         let env = scope.env();
         rows.iter().rev().try_for_each(|row| sink(row, &env))?;
@@ -494,7 +501,8 @@ impl Cursor {
             }
             self.delivered += 1;
             if self.scroll == Scroll::Kept {
-                self.rows.push(execution.row().to_vec());
+                redoubt_functions::memory::keep_row(&mut self.rows, execution.row())?;
+                self.places.push(execution.scanned_row());
             }
         }
         Ok(true)

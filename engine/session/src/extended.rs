@@ -1,6 +1,7 @@
 //! The extended query protocol: prepared statements and portals.
 
 use crate::cursor::cannot_be_run;
+use crate::held_rows::HeldRows;
 use crate::portal::{changes_nothing, check_counts, check_types_known, pick, read_format, with_formats};
 use crate::session::Session;
 use redoubt_analyze::Params;
@@ -9,6 +10,7 @@ use redoubt_exec::Execution;
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
 use redoubt_statement::block::State;
+use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::executor::Origin;
 use redoubt_statement::plan_cache::CachedPlan;
@@ -60,6 +62,7 @@ pub(crate) struct Portal {
     /// Made by the first Execute, kept while rows are left.
     running: Option<(Execution, Snapshot)>,
     finished: bool,
+    held: Option<Box<HeldRows>>,
     /// Its statement's name and its parameters, if they may be logged.
     for_log: Option<(String, Option<String>)>,
 }
@@ -283,6 +286,7 @@ impl Session {
             params: Vec::with_capacity(values.len()),
             running: None,
             finished: false,
+            held: None,
             for_log: None,
             prepared: prepared.clone(),
         };
@@ -384,6 +388,7 @@ impl Session {
         let result = self.logged(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;
             match &mut portal {
+                Some(Portal { held: Some(held), .. }) => held.send(session, limit, client),
                 Some(portal) if portal.finished && !portal.prepared.returns_rows() => {
                     Err(cannot_be_run(name))
                 }
@@ -406,12 +411,18 @@ impl Session {
         let began = self.begin_counting();
         if let StatementKind::Utility(utility) = &statement.kind {
             let text = portal.prepared.text.clone();
+            let is_limited = limit != u64::MAX && self.columns_of(&portal.prepared)?.is_some();
+            let mut captured = Captured::default();
             self.portal_formats = Some(portal.formats.clone());
-            let tag = self.run_client_utility(utility, &text, portal.bound(), client);
+            let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
+            let tag = self.run_client_utility(utility, &text, portal.bound(), receiver);
             self.portal_formats = None;
             let tag = tag?;
             self.count_statement(began, &text, &tag);
             portal.finished = true;
+            if is_limited {
+                return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
+            }
             self.complete(&tag, client);
             return Ok(());
         }

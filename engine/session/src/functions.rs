@@ -118,6 +118,7 @@ static FAMILIES: &[Family] = &[
     crate::notify::BUILTINS,
     crate::sequence_functions::BUILTINS,
     crate::waiting::WAITING,
+    crate::cursor::current_of::BUILTINS,
     languages::HANDLERS,
 ];
 
@@ -137,6 +138,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     crate::configuration_files::SETS,
     crate::cursor::SETS,
     crate::history::SETS,
+    crate::two_phase::SETS,
     crate::notify::SETS,
     crate::prepared::SETS,
 ];

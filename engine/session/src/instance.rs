@@ -126,6 +126,7 @@ impl Instance {
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
         redoubt_statement::work::clean(&settings);
+        redoubt_functions::memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         Arc::new(Instance {
             statement_statistics: crate::statement_statistics::if_loaded(&settings),
             shared: Shared::new(engine, catalog),

@@ -16,6 +16,7 @@ mod explain;
 mod extended;
 mod function_call;
 mod functions;
+mod held_rows;
 mod history;
 mod instance;
 mod lend;
@@ -37,6 +38,7 @@ mod statement_statistics;
 mod subtransaction;
 mod temporary_cleanup;
 mod timekeeper;
+mod two_phase;
 mod utility;
 mod waiting;
 

@@ -76,6 +76,10 @@ enum Action {
 }
 
 impl Said {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.actions.is_empty()
+    }
+
     /// A savepoint is made.
     pub(crate) fn push(&mut self) {
         self.marks.push(self.actions.len());

@@ -56,6 +56,8 @@ impl Instance {
                 vec![("user".into(), user.to_string()), ("database".into(), database.to_string())];
             let start = SessionStart { parameters, ..SessionStart::default() };
             let mut session = Session::start(self, start)?;
+            // Only a prepared transaction can be in the way, and nobody can end it before the server has started.
+            session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
             session.tx().ensure_transaction()?;
             ddl::sweep_schemas(session.tx())?;
             session.commit_unanswered()?;

@@ -16,7 +16,8 @@ use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::transaction::not_from_inside;
+use redoubt_statement::transaction::{isolation_named, not_from_inside};
+use redoubt_txn::Isolation;
 
 impl Session {
     /// Runs a utility statement of the client's own and gives its command tag.
@@ -51,6 +52,11 @@ impl Session {
             UtilityStatement::Reindex { kind, options, name: Some(name) } if matches!(&options[..], [only] if &*only.name.name == "concurrently" && option_boolean(only)?) =>
             {
                 ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name)?;
+                return Ok(utility.tag());
+            }
+            UtilityStatement::AlterTable(alter)
+                if ddl::detach_concurrently(&mut self.steps(Some(client)), alter)? =>
+            {
                 return Ok(utility.tag());
             }
             UtilityStatement::Drop(drop) if drop.concurrently => {
@@ -335,19 +341,13 @@ impl Session {
             TransactionStatement::Savepoint(name) => (Control::Savepoint(name.as_str()), None),
             TransactionStatement::Release(name) => (Control::Release(name.as_str()), None),
             TransactionStatement::RollbackTo(name) => (Control::RollbackTo(name.as_str()), None),
-            TransactionStatement::PrepareTransaction(_) if self.block.status() == b'T' => {
-                self.block.reset();
-                self.abort();
-                let error = PgError::new(
-                    code::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    "prepared transactions are disabled",
-                );
-                return Err(error.hint("Set max_prepared_transactions to a nonzero value."));
+            TransactionStatement::PrepareTransaction(gid) if self.block.status() == b'T' => {
+                return self.prepare_transaction(gid, client);
             }
             TransactionStatement::PrepareTransaction(_) => (Control::Rollback { chain: false }, None),
-            TransactionStatement::CommitPrepared(name) => return self.end_prepared("COMMIT PREPARED", name),
+            TransactionStatement::CommitPrepared(name) => return self.finish_prepared(name, true, client),
             TransactionStatement::RollbackPrepared(name) => {
-                return self.end_prepared("ROLLBACK PREPARED", name);
+                return self.finish_prepared(name, false, client);
             }
         };
         let isolation = self.settings.text(Parameter::TransactionIsolation).to_string();
@@ -389,14 +389,6 @@ impl Session {
         Ok(outcome.tag.to_string())
     }
 
-    /// No transaction can be prepared, so none is found.
-    fn end_prepared(&self, statement: &str, name: &str) -> PgResult<String> {
-        self.block.check_not_failed()?;
-        self.tx().check_outside(statement)?;
-        let message = format!("prepared transaction with identifier \"{name}\" does not exist");
-        Err(PgError::new(code::UNDEFINED_OBJECT, message))
-    }
-
     /// Checkpoints are what this design does without: there is nothing to flush, but still not everybody may ask.
     fn checkpoint(&self) -> PgResult<()> {
         /// `pg_authid.oid` of `pg_checkpoint`.
@@ -431,13 +423,13 @@ impl Session {
             SetAction::Value { name, values }
                 if Parameter::by_name(name) == Some(Parameter::TransactionIsolation) =>
             {
-                Some(isolation_level(&options::setting_text(self.tx(), name, values)?))
+                Some(isolation_level(&options::setting_text(self.tx(), name, values)?)?)
             }
             _ => None,
         })
     }
 
-    /// Gives the transaction another isolation level: one that has done nothing yet can be replaced.
+    /// Gives the transaction another isolation level, if it has written nothing yet.
     fn choose_isolation(&mut self, level: IsolationLevel, beginning: bool) -> PgResult<()> {
         if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
             return Ok(());
@@ -447,10 +439,14 @@ impl Session {
         {
             return Err(too_late_for_isolation());
         }
-        let Some(txn) = self.txn.take() else { return self.tx().start_transaction(level.as_str()) };
-        txn.abort();
-        drop(txn);
-        self.start_like_last(level.as_str())
+        let Some(txn) = self.txn.get_mut() else { return self.tx().start_transaction(level.as_str()) };
+        let isolation = isolation_named(level.as_str());
+        if txn.has_read() && [txn.isolation(), isolation].contains(&Isolation::Serializable) {
+            return Err(too_late_for_isolation());
+        }
+        txn.set_isolation(isolation);
+        self.settings.set_fact(Parameter::TransactionIsolation, level.as_str());
+        Ok(())
     }
 
     /// BEGIN's and SET TRANSACTION's modes.
@@ -465,6 +461,11 @@ impl Session {
             self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
         }
         if let Some(deferrable) = modes.deferrable {
+            if self.txn.get().is_some_and(|txn| txn.isolation() == Isolation::Serializable && txn.has_read())
+            {
+                let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
+                return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
+            }
             self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
         }
         Ok(())
@@ -501,7 +502,7 @@ impl Session {
             }
             SetAction::TransactionSnapshot(name) => {
                 self.tx().ensure_transaction()?;
-                self.tx().txn().import_snapshot(name, self.facts.database)
+                self.tx().before_snapshot().import_snapshot(name, self.facts.database)
             }
         }
     }
@@ -518,7 +519,7 @@ impl Session {
     /// What SET and `set_config` do.
     pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
         if let (Some(Parameter::TransactionIsolation), Some(level)) = (Parameter::by_name(name), text) {
-            let isolation = Some(isolation_level(level));
+            let isolation = Some(isolation_level(level)?);
             return self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() });
         }
         match Parameter::by_name(name) {
@@ -567,13 +568,13 @@ pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
     )
 }
 
-fn isolation_level(text: &str) -> IsolationLevel {
-    match text.to_ascii_lowercase().as_str() {
-        "repeatable read" => IsolationLevel::RepeatableRead,
-        "read committed" => IsolationLevel::ReadCommitted,
-        "read uncommitted" => IsolationLevel::ReadUncommitted,
-        _ => IsolationLevel::Serializable,
-    }
+fn isolation_level(text: &str) -> PgResult<IsolationLevel> {
+    use IsolationLevel as L;
+    let levels = [L::Serializable, L::RepeatableRead, L::ReadCommitted, L::ReadUncommitted];
+    levels.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
+        let message = format!("invalid value for parameter \"transaction_isolation\": \"{text}\"");
+        PgError::new(code::INVALID_PARAMETER_VALUE, message)
+    })
 }
 
 fn too_late_for_isolation() -> PgError {

@@ -6,8 +6,11 @@ use redoubt_functions::{ArrayValue, CallContext, Datum, ScalarFn, types};
 use std::sync::Arc;
 
 /// By C symbol.
-pub(crate) const WAITING: &[(&str, ScalarFn)] =
-    &[("pg_blocking_pids", blocking_pids), ("pg_isolation_test_session_is_blocked", is_blocked)];
+pub(crate) const WAITING: &[(&str, ScalarFn)] = &[
+    ("pg_blocking_pids", blocking_pids),
+    ("pg_safe_snapshot_blocking_pids", safe_snapshot_blocking_pids),
+    ("pg_isolation_test_session_is_blocked", is_blocked),
+];
 
 /// Process ids of the sessions that keep a session from going on.
 fn blockers(context: &CallContext<'_>, pid: i32) -> PgResult<Vec<i32>> {
@@ -23,9 +26,19 @@ fn blocking_pids(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::INT4, pids))))
 }
 
+fn safe_snapshot_blocking_pids(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let pids = facts(context)?.shared.engine.txns().safe_snapshot_blockers(args[0].as_int4()?);
+    Ok(Datum::Array(Arc::new(ArrayValue::from_elems(
+        types::INT4,
+        pids.into_iter().map(Datum::Int4).collect(),
+    ))))
+}
+
 /// Whether a session waits for one of the interesting ones (for PostgreSQL's isolation tester).
 fn is_blocked(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let blockers = blockers(context, args[0].as_int4()?)?;
+    let pid = args[0].as_int4()?;
+    let mut blockers = blockers(context, pid)?;
+    blockers.extend(facts(context)?.shared.engine.txns().safe_snapshot_blockers(pid));
     let Datum::Array(interesting) = &args[1] else { return Ok(Datum::Bool(false)) };
     let blocked =
         interesting.elems.iter().any(|element| matches!(element, Datum::Int4(pid) if blockers.contains(pid)));

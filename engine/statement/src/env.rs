@@ -111,6 +111,12 @@ impl Env for StatementEnv<'_> {
     }
 
     fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>> {
+        if kind == RegKind::Class
+            && let [.., schema, _] = &redoubt_catalog::regnames::split_name(text)?[..]
+            && let Some(schema) = self.scope.schema_oid(schema)?
+        {
+            self.scope.check_schema_usage(schema)?;
+        }
         self.catalog.reg_lookup(kind, text, self.path)
     }
 

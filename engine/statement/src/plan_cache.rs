@@ -42,9 +42,10 @@ pub struct Circumstances {
 }
 
 impl Circumstances {
-    /// Those of now; `None` while others are changing the catalogs.
+    /// Those of now; `None` while others are changing the catalogs, or have since the snapshot: it may have partitions
+    /// that later ones lack.
     pub fn now(scope: &StatementScope<'_>) -> Option<Circumstances> {
-        let catalogs = scope.catalog().state()?;
+        let catalogs = scope.catalog().state().filter(|state| state.version <= scope.snapshot.lsn())?;
         Some(Circumstances { catalogs, path: scope.path.clone(), formats: scope.tx.settings.formats() })
     }
 
@@ -163,9 +164,11 @@ impl<'s> Transaction<'s> {
         params: &Params,
         origin: Origin,
     ) -> PgResult<(Planned, Option<CachedPlan>)> {
+        // What is changed CONCURRENTLY meanwhile is not kept out by the plan's locks.
+        let before = StatementScope::current(self)?.catalog().state();
         let planned = self.plan_for(statement, params, origin)?;
         let cached = self.to_keep(&StatementScope::current(self)?, &planned);
-        Ok((planned, cached))
+        Ok((planned, cached.filter(|cached| Some(cached.made_under.catalogs) == before)))
     }
 
     /// A plan that was just made, to be kept; `None` when the catalogs are being changed.

@@ -4,7 +4,7 @@ use crate::scope::StatementScope;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
-use redoubt_functions::{ScalarFn, SrfFn};
+use redoubt_functions::{Oid, ScalarFn, SrfFn};
 use redoubt_plan::{FactsHost, PartitionCache, SampledTable};
 use std::cell::Ref;
 use std::sync::Arc;
@@ -29,6 +29,10 @@ impl FactsHost for StatementScope<'_> {
 
     fn index_serves_snapshot(&self, index: &Index) -> PgResult<bool> {
         Ok(!index.row.indcheckxmin || self.sees_index(index.oid)?)
+    }
+
+    fn still_has_partition(&self, partition: Oid) -> PgResult<bool> {
+        Ok(!self.for_constraint && self.sees_attached(partition)?)
     }
 
     fn function(&self, source: &str) -> Option<ScalarFn> {

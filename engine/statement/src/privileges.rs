@@ -119,7 +119,9 @@ impl Transaction<'_> {
     /// # Errors
     /// `25006`.
     pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
-        if plan.read_only || !self.settings.bool(Parameter::TransactionReadOnly) {
+        if plan.read_only
+            || !(self.settings.bool(Parameter::TransactionReadOnly) || self.txn().is_bound_to_read_only())
+        {
             return Ok(());
         }
         let verb = match plan.command {

@@ -51,7 +51,11 @@ impl<'s> Transaction<'s> {
         origin: Origin,
     ) -> PgResult<Planned> {
         self.plan_locked(
-            || StatementScope::current(self),
+            || {
+                let mut scope = StatementScope::current(self)?;
+                scope.for_constraint = matches!(origin, Origin::Server);
+                Ok(scope)
+            },
             |scope| self.plan_under(scope, statement, params, origin),
         )
     }
@@ -261,8 +265,11 @@ impl<'s> Transaction<'s> {
 
     /// Locks one relation until the transaction ends; says whether the lock is new.
     pub fn lock_relation(self, scope: &StatementScope<'_>, relid: Oid, mode: LockMode) -> PgResult<bool> {
-        let shared =
-            scope.catalog().relation_by_oid(relid)?.is_some_and(|relation| relation.class.relisshared);
+        let relation = scope.catalog().relation_by_oid(relid)?;
+        if relation.as_ref().is_some_and(|relation| relation.persistence == 't') {
+            self.txn().note_temporary_use();
+        }
+        let shared = relation.is_some_and(|relation| relation.class.relisshared);
         let database = if shared { 0 } else { self.facts.database };
         match self.txn().lock(LockTag::Relation { database, relation: relid }, mode, LockWait::Block)? {
             LockOutcome::NotAvailable => Err(PgError::internal("a lock that is waited for was not granted")),

@@ -39,6 +39,8 @@ pub struct StatementScope<'a> {
     creation: Creation,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary_schema: Option<Oid>,
+    /// It plans a constraint's query, which leaves out a half-detached partition at any isolation level.
+    pub(crate) for_constraint: bool,
 }
 
 /// The first schema that `search_path` names.
@@ -94,6 +96,7 @@ impl<'a> StatementScope<'a> {
             path: Vec::new(),
             creation: Creation::Nowhere,
             temporary_schema: None,
+            for_constraint: false,
         };
         scope.set_path()?;
         Ok(scope)
@@ -106,12 +109,18 @@ impl<'a> StatementScope<'a> {
 
     /// As of now: what a new statement sees.
     pub fn current(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
-        let snapshot = tx.txn().statement_snapshot()?;
+        let snapshot = tx.before_snapshot().statement_snapshot()?;
         match tx.txn().isolation() {
             // The statement's snapshot is the latest there is.
             Isolation::ReadCommitted => StatementScope::with(tx, snapshot.clone(), snapshot),
-            Isolation::RepeatableRead => StatementScope::new(tx, snapshot),
+            Isolation::RepeatableRead | Isolation::Serializable => StatementScope::new(tx, snapshot),
         }
+    }
+
+    /// As of now at any isolation level, without taking the transaction's own snapshot: that is to come after LOCK TABLE.
+    pub fn latest(tx: Transaction<'a>) -> PgResult<StatementScope<'a>> {
+        let snapshot = tx.txn().latest_snapshot()?;
+        StatementScope::with(tx, snapshot.clone(), snapshot)
     }
 
     /// The rows of the catalogs, to read and to change.
@@ -196,6 +205,18 @@ impl<'a> StatementScope<'a> {
         let rows: Vec<redoubt_catalog::rows::PgIndex> =
             view.probe(redoubt_catalog::index_oids::INDEX_INDEXRELID, &key)?;
         Ok(!rows.is_empty())
+    }
+
+    /// Whether the snapshot that rows are read with is older than a partition's pending detach.
+    pub(crate) fn sees_attached(&self, partition: Oid) -> PgResult<bool> {
+        let (tx, shared) = (self.tx, &self.tx.facts.shared);
+        let store = PageStore::new(&shared.engine, &shared.catalog, tx.catalog, tx.txn(), &self.snapshot);
+        let key = [redoubt_functions::Datum::Oid(partition)];
+        let rows: Vec<redoubt_catalog::rows::PgInherits> = tx
+            .catalog
+            .view_of(&store, self.snapshot.lsn())
+            .probe(redoubt_catalog::index_oids::INHERITS_RELID, &key)?;
+        Ok(rows.iter().any(|row| !row.inhdetachpending))
     }
 
     /// Takes over the session's last search path, or works out a new one.

@@ -75,6 +75,7 @@ impl Transaction<'_> {
     /// `42501` when the role may have no temporary tables in the database.
     pub fn temporary_schema(self, scope: &StatementScope<'_>) -> PgResult<Oid> {
         self.check_may_make_temporary(scope)?;
+        self.txn().note_temporary_use();
         let name = match self.state.temporary.schema_name() {
             Some(name) => name,
             None => {

@@ -17,7 +17,7 @@ use redoubt_exec::WorkSpace;
 use redoubt_functions::Oid;
 use redoubt_functions::random::Prng;
 use redoubt_plan::Plan;
-use redoubt_txn::{Isolation, Txn};
+use redoubt_txn::{Isolation, Promotion, SerialOptions, Txn};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
@@ -111,11 +111,7 @@ impl<'s> Transaction<'s> {
 
     /// Starts a transaction of an isolation level.
     pub fn start_transaction(self, isolation: &str) -> PgResult<()> {
-        let level = match isolation {
-            "read committed" | "read uncommitted" => Isolation::ReadCommitted,
-            "repeatable read" => Isolation::RepeatableRead,
-            other => return Err(PgError::unsupported(format!("isolation level {}", other.to_uppercase()))),
-        };
+        let level = isolation_named(isolation);
         self.facts.transaction_timestamp_us.set(self.facts.statement_timestamp_us);
         self.settings.set_fact(Parameter::TransactionIsolation, isolation);
         self.reset_access_mode();
@@ -138,6 +134,25 @@ impl<'s> Transaction<'s> {
     /// The transaction layer's part. It must have begun.
     pub fn txn(self) -> &'s Txn {
         self.txn.get().expect("a statement runs inside a transaction")
+    }
+
+    /// The same where it may take its first snapshot: a serializable transaction is told its modes then.
+    pub fn before_snapshot(self) -> &'s Txn {
+        let (txn, settings) = (self.txn(), self.settings);
+        if txn.isolation() == Isolation::Serializable && !txn.has_read() {
+            let per_relation = match settings.int(Parameter::MaxPredLocksPerRelation) {
+                share @ ..0 => (settings.int(Parameter::MaxPredLocksPerTransaction) / -share - 1).max(0),
+                count => count,
+            };
+            let per_page = settings.int(Parameter::MaxPredLocksPerPage) as usize;
+            txn.set_serial_options(SerialOptions {
+                // What a subtransaction has set may be rolled back.
+                read_only: settings.bool(Parameter::TransactionReadOnly) && txn.nesting() == 1,
+                deferrable: settings.bool(Parameter::TransactionDeferrable),
+                promotion: Promotion { per_page, per_relation: per_relation as usize },
+            });
+        }
+        txn
     }
 
     /// How many subtransactions are open, inside each other.
@@ -184,6 +199,15 @@ impl<'s> Transaction<'s> {
     /// Sends the client a warning.
     pub fn warn(self, code: redoubt_error::SqlState, message: String) {
         self.notice(PgError::report(Severity::Warning, code, message));
+    }
+}
+
+/// The level that a value of `transaction_isolation` stands for.
+pub fn isolation_named(name: &str) -> Isolation {
+    match name {
+        "serializable" => Isolation::Serializable,
+        "repeatable read" => Isolation::RepeatableRead,
+        _ => Isolation::ReadCommitted,
     }
 }
 

@@ -99,6 +99,11 @@ impl Backend {
         self.pid
     }
 
+    /// False for the backends of prepared transactions and of replay.
+    pub fn has_session(&self) -> bool {
+        self.pid != 0
+    }
+
     /// Its interrupts; a clone of the `Arc` may go to whoever raises them.
     pub fn interrupts(&self) -> &Arc<Interrupts> {
         &self.interrupts

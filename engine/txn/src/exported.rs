@@ -58,7 +58,25 @@ impl Txn {
         if found.database != database {
             return refuse("cannot import a snapshot from a different database");
         }
-        self.adopt_snapshot(found.snapshot.copy_for(self.backend(), self.command()));
+        let options = self.serial_options();
+        let serial = match &found.snapshot.serial {
+            _ if self.isolation() != Isolation::Serializable => None,
+            None => {
+                return refuse(
+                    "a serializable transaction cannot import a snapshot from a non-serializable transaction",
+                );
+            }
+            Some(source) if source.options.read_only && !options.read_only => {
+                return refuse(
+                    "a non-read-only serializable transaction cannot import a snapshot from a read-only transaction",
+                );
+            }
+            Some(_) if options.defers() => {
+                return refuse("a snapshot-importing transaction must not be READ ONLY DEFERRABLE");
+            }
+            Some(source) => Some(self.join_beside(source, options)),
+        };
+        self.adopt_snapshot(found.snapshot.copy_for(self.backend(), self.command()).tracked_by(serial));
         Ok(())
     }
 }

@@ -12,6 +12,8 @@
 //! | write | [`Txn::xid`], [`Txn::command_for_write`]; after the statement [`Txn::advance_command`] |
 //! | lock things | [`Txn::lock`] a [`LockTag`] in a [`LockMode`]; session-level: [`LockManager::acquire`] with [`LockLife::Session`] |
 //! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for`] whoever is in the way |
+//! | be serializable | [`Snapshot::serial_reader`] for what is read, [`Txn::note_write`] for what is written |
+//! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
 //! | remove the dead | [`TxnManager::horizon`] → [`Horizon::all_see`] |
 //! | answer the client | when VDL has reached what `commit` returned; for rows and errors within a transaction, [`Backend::dependency`] |
 //! | stop | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
@@ -27,8 +29,10 @@ mod interrupts;
 mod journal;
 mod locks;
 mod manager;
+mod prepared;
 mod replay;
 mod rowlocks;
+mod serializable;
 mod snapshot;
 mod speculation;
 mod status;
@@ -43,8 +47,12 @@ pub use interrupts::{Interrupt, Interrupts};
 pub use journal::{Effects, Outcomes};
 pub use locks::{LockInfo, LockLife, LockManager, LockMode, LockOutcome, LockTag, LockWait};
 pub use manager::TxnManager;
+pub use prepared::PreparedInfo;
 pub use replay::ReplayLocks;
 pub use rowlocks::{RowKey, RowLockMode, RowLocks};
+pub use serializable::{
+    Extent, KeyTest, Keys, PredicateLock, Promotion, Read, SerialOptions, SerialReader, TableId, Write,
+};
 pub use snapshot::{Horizon, Snapshot, Stamps, View, ViewCache};
 pub use speculation::Speculation;
 pub use status::StatusMissing;

@@ -18,7 +18,7 @@ use std::fmt;
 use crate::xid::Xid;
 
 /// PostgreSQL's table lock modes, weakest first, under its numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[repr(u8)]
 pub enum LockMode {
     /// SELECT.

@@ -13,7 +13,9 @@ use crate::exported::Exported;
 use crate::gate::Gate;
 use crate::journal::{Commit, Journal};
 use crate::locks::LockManager;
+use crate::prepared::PreparedTransactions;
 use crate::rowlocks::RowLocks;
+use crate::serializable::{Graph, Serial};
 use crate::snapshot::{Horizon, Shared, Snapshot};
 use crate::status::{StatusLog, StatusMissing};
 use crate::table::{CommitTable, XidState};
@@ -41,6 +43,8 @@ pub(crate) struct Inner {
     pub(crate) backends: Arc<Backends>,
     pub(crate) locks: LockManager,
     pub(crate) row_locks: RowLocks,
+    pub(crate) conflicts: Mutex<Graph>,
+    pub(crate) prepared: PreparedTransactions,
     pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
     /// Held while a number is given out.
     assigning: Mutex<()>,
@@ -52,12 +56,18 @@ pub(crate) struct Inner {
 }
 
 impl TxnManager {
-    /// Opens the transactions of a volume. Whatever was running when it was last used has failed.
+    /// Opens the transactions of a volume. Whatever was running when it was last used has failed, unless it was
+    /// prepared: see [`TxnManager::recover_prepared`].
     ///
     /// # Errors
     /// What the volume says.
     pub fn open(space: Arc<Space>) -> PgResult<Self> {
-        Self::open_at(space, Xid::new(u64::MAX))
+        let txns = Self::open_at(space.clone(), Xid::MAX)?;
+        let Some(oldest) = txns.oldest_prepared()? else { return Ok(txns) };
+        // The table has to reach back to it. The commits since then are before every snapshot.
+        let txns = Self::open_at(space, oldest)?;
+        txns.replay(&txns.final_outcomes(Lsn::ZERO.next())?)?;
+        Ok(txns)
     }
 
     /// Opens them for a reader, which goes by the status pages below `settled` and by [`TxnManager::replay`] from there.
@@ -77,6 +87,8 @@ impl TxnManager {
                 locks: LockManager::new(backends.clone()),
                 backends,
                 row_locks: RowLocks::default(),
+                conflicts: Mutex::default(),
+                prepared: PreparedTransactions::default(),
                 exported: parking_lot::RwLock::default(),
                 assigning: Mutex::new(()),
                 next_xid: AtomicU64::new(next.get()),
@@ -146,8 +158,12 @@ impl TxnManager {
     /// # Errors
     /// When this instance is fenced.
     pub fn take_snapshot(&self, backend: &Arc<Backend>, command: CommandId) -> PgResult<Snapshot> {
+        self.inner.space.pool().wait_durable(backend.dependency())?;
+        Ok(self.snapshot_now(backend, command))
+    }
+
+    pub(crate) fn snapshot_now(&self, backend: &Arc<Backend>, command: CommandId) -> Snapshot {
         let inner = &self.inner;
-        inner.space.pool().wait_durable(backend.dependency())?;
         let shared = {
             // Registered under the same lock that a horizon looks under: it either finds this snapshot or was
             // computed from values that are not above ours.
@@ -162,7 +178,7 @@ impl TxnManager {
             Shared { txns: inner.clone(), backend: backend.clone(), lsn, xmin, xmax, directory }
         };
         inner.settle(shared.lsn, shared.xmax);
-        Ok(Snapshot::new(shared, command))
+        Snapshot::new(shared, command)
     }
 
     /// What nobody needs any more. The answer stays right for ever; a later one may allow more.
@@ -295,8 +311,13 @@ impl Inner {
         Ok(xid)
     }
 
-    /// Commits `xids` (sorted): their status bits, one record, and the table told before it can be durable.
-    pub(crate) fn commit(&self, backend: &Backend, xids: &[Xid]) -> PgResult<Lsn> {
+    /// Commits `xids` (sorted): their status bits, one record, and the table and `on_append` told before it can be durable.
+    pub(crate) fn commit(
+        &self,
+        backend: &Backend,
+        xids: &[Xid],
+        on_append: impl FnOnce(Lsn),
+    ) -> PgResult<Lsn> {
         let (time_us, journal) = (now_us(), self.journal.get());
         let mut effects = std::mem::take(&mut *backend.effects.lock());
         if journal.is_some() {
@@ -304,12 +325,40 @@ impl Inner {
         }
         let lsn = self.status.commit(&self.space, xids, time_us, !effects.locks.is_empty(), |lsn| {
             xids.iter().for_each(|&xid| self.table.set_committed(xid, lsn));
+            on_append(lsn);
             if let Some(journal) = journal {
                 journal.commits.lock().push_back(Commit { lsn, time_us, xids: xids.to_vec(), effects });
             }
         })?;
         self.locks.note_commit(lsn);
         Ok(lsn)
+    }
+
+    /// What follows a commit (at zero if it has no record), or is all of a failure.
+    pub(crate) fn finish(
+        &self,
+        backend: &Arc<Backend>,
+        xids: &[Xid],
+        serial: Option<Arc<Serial>>,
+        commit: Option<Lsn>,
+    ) {
+        if commit.is_none() {
+            xids.iter().for_each(|&xid| self.table.set_aborted(xid));
+        }
+        if let Some(serial) = serial {
+            serial.end(self, commit);
+        }
+        self.release(backend, xids, commit.unwrap_or_default());
+    }
+
+    /// Releases everything, after the table knows the end. `lsn` is the commit's, or zero.
+    pub(crate) fn release(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
+        backend.top_xid.store(0, Ordering::Release);
+        backend.combos.clear();
+        self.row_locks.release_above(backend, 0, self);
+        self.locks.release_transaction(backend, lsn);
+        self.locks.transactions_ended(xids);
+        self.locks.virtual_transaction_ended(backend);
     }
 
     /// Moves the settled mark over transactions that have failed, or committed at or below `vdl`.

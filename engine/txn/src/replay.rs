@@ -15,7 +15,7 @@ use crate::table::XidState;
 use crate::xid::Xid;
 
 /// Stands for all of the writer's backends.
-const WRITER: BackendId = BackendId::new(u32::MAX - 1);
+pub(crate) const WRITER: BackendId = BackendId::new(u32::MAX - 1);
 
 impl TxnManager {
     /// Enters what became of the writer's transactions, after their records were applied and before a snapshot includes them.
@@ -53,19 +53,23 @@ impl TxnManager {
     pub fn final_outcomes(&self, vdl: Lsn) -> PgResult<Outcomes> {
         let inner = &self.inner;
         let ceiling = inner.space.ceiling(Ceiling::Xid);
-        let mut outcomes = Outcomes { settled: ceiling, next_xid: ceiling, ..Outcomes::default() };
+        let settled = self.oldest_prepared()?.map_or(ceiling, Xid::get);
+        let mut outcomes = Outcomes { settled, next_xid: ceiling, ..Outcomes::default() };
         outcomes.effects.changes_catalog = true;
         let is_open = |xid: &Xid| matches!(inner.table.state(*xid), None | Some(XidState::Running(_)));
         for xid in (self.settled().get()..ceiling).map(Xid::new).filter(is_open) {
-            let has_committed = loop {
-                match inner.status.has_committed(&inner.space, xid) {
-                    Ok(has_committed) => break has_committed,
-                    Err(missing) => self.load_status(missing)?,
-                }
-            };
-            outcomes.commits.extend(has_committed.then_some((xid, vdl.get())));
+            outcomes.commits.extend(self.has_commit_bits(xid)?.then_some((xid, vdl.get())));
         }
         Ok(outcomes)
+    }
+
+    pub(crate) fn has_commit_bits(&self, xid: Xid) -> PgResult<bool> {
+        loop {
+            match self.inner.status.has_committed(&self.inner.space, xid) {
+                Ok(has_committed) => return Ok(has_committed),
+                Err(missing) => self.load_status(missing)?,
+            }
+        }
     }
 
     /// Takes the ACCESS EXCLUSIVE locks of commits up to `vdl`. While one cannot be had, `waiting` is called every `interval`

@@ -1,6 +1,6 @@
 //! Row locks (`SELECT FOR UPDATE` and its kin), in memory.
 //!
-//! They die with the writer, as the transactions that have them do, so nothing is written for them. A row
+//! They die with the writer, as the transactions that have them do, so only PREPARE TRANSACTION writes them. A row
 //! being updated or deleted is not here: its page says so. Whoever locks a row looks at both under the page's latch,
 //! shared; whoever updates it, exclusive; so neither misses the other. Nobody waits here: the answer to
 //! a conflict is whom to wait for.
@@ -8,7 +8,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use redoubt_buffer::RelNode;
 use redoubt_page::Lsn;
 use rustc_hash::{FxHashMap, FxHasher};
@@ -24,7 +24,7 @@ const SHARDS: usize = 64;
 type Shard = FxHashMap<RowKey, Vec<Holder>>;
 
 /// How a row is locked, weakest first. Each covers those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum RowLockMode {
     /// FOR KEY SHARE, and the foreign key's side of an insertion: the key stays.
     KeyShare,
@@ -70,6 +70,8 @@ pub struct RowLocks {
     let_go: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
     /// Locked rows in all shards; while there are none, looking costs one load.
     rows: AtomicUsize,
+    /// Exclusive while locks change their backend, shared while they are copied to a new version.
+    transfers: RwLock<()>,
 }
 
 #[derive(Clone, Copy)]
@@ -92,6 +94,7 @@ impl Default for RowLocks {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             let_go: (0..SHARDS).map(|_| Default::default()).collect(),
             rows: AtomicUsize::new(0),
+            transfers: RwLock::default(),
         }
     }
 }
@@ -171,6 +174,11 @@ impl RowLocks {
         own.map(|holder| holder.mode).max()
     }
 
+    /// The transaction that has locked a row version last, among those that have it locked.
+    pub fn last_holder(&self, key: RowKey) -> Option<Xid> {
+        Some(self.shard(key).get(&key)?.last()?.xid)
+    }
+
     /// A row version was replaced by another: what others hold on it they hold on its successor too. The
     /// caller has both pages latched exclusively.
     pub fn carry_over(&self, txn: &Txn, from: RowKey, to: RowKey) {
@@ -178,23 +186,44 @@ impl RowLocks {
             return;
         }
         let inner = &txn.manager().inner;
+        let _no_transfer = self.transfers.read();
         let holders: Vec<Holder> = self.shard(from).get(&from).cloned().unwrap_or_default();
         for holder in holders.into_iter().filter(|holder| holder.backend != txn.backend().id()) {
             let Some(backend) = inner.backends.find(holder.backend) else { continue };
-            {
-                let mut shard = self.shard(to);
-                let is_new = !shard.contains_key(&to);
-                shard.entry(to).or_default().push(holder);
-                self.count(&mut shard, to, is_new, false);
-            }
-            // At depth 1 it may outlive the subtransaction that locked the row; the end of its number is
-            // what counts, so that delays nobody.
-            backend.row_locks.lock().push(HeldRowLock { depth: 1, key: to, xid: holder.xid });
+            self.grant(&backend, holder.xid, to, holder.mode);
             if !inner.is_running(holder.xid) {
                 // It ended meanwhile and may have seen its list without this entry.
                 self.remove(inner, to, holder.xid);
             }
         }
+    }
+
+    /// Adds a lock that is known to conflict with none.
+    pub(crate) fn grant(&self, backend: &Backend, xid: Xid, key: RowKey, mode: RowLockMode) {
+        let mut shard = self.shard(key);
+        let is_new = !shard.contains_key(&key);
+        shard.entry(key).or_default().push(Holder { xid, backend: backend.id(), mode });
+        self.count(&mut shard, key, is_new, false);
+        // At depth 1 it may outlive the subtransaction that locked the row; the end of its number is
+        // what counts, so that delays nobody.
+        backend.row_locks.lock().push(HeldRowLock { depth: 1, key, xid });
+    }
+
+    /// Moves a session's locks to its prepared transaction, and lists those of the numbers `xids` (sorted).
+    pub(crate) fn transfer(&self, from: &Backend, to: &Backend, xids: &[Xid]) -> Vec<(RowKey, RowLockMode)> {
+        let _no_copy = self.transfers.write();
+        let (all, mut list) = (std::mem::take(&mut *from.row_locks.lock()), Vec::new());
+        for held in &all {
+            let mut shard = self.shard(held.key);
+            for holder in
+                shard.get_mut(&held.key).into_iter().flatten().filter(|holder| holder.backend == from.id())
+            {
+                holder.backend = to.id();
+                list.extend(xids.binary_search(&holder.xid).is_ok().then_some((held.key, holder.mode)));
+            }
+        }
+        *to.row_locks.lock() = all;
+        list
     }
 
     /// How many row versions are locked.

@@ -12,6 +12,7 @@ use redoubt_buffer::Lsn;
 use crate::backend::Backend;
 use crate::combo::RowCommand;
 use crate::manager::Inner;
+use crate::serializable::Serial;
 use crate::status::StatusMissing;
 use crate::table::{Directory, XidState};
 use crate::xid::{CommandId, Xid};
@@ -19,8 +20,10 @@ use crate::xid::{CommandId, Xid};
 /// A snapshot. Cheap to clone; what it needs is kept until the last clone goes.
 #[derive(Clone)]
 pub struct Snapshot {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     command: CommandId,
+    /// The serializable transaction that reads through it.
+    pub(crate) serial: Option<Arc<Serial>>,
 }
 
 pub(crate) struct Shared {
@@ -69,7 +72,11 @@ impl Default for ViewCache {
 
 impl Snapshot {
     pub(crate) fn new(shared: Shared, command: CommandId) -> Self {
-        Self { shared: Arc::new(shared), command }
+        Self { shared: Arc::new(shared), command, serial: None }
+    }
+
+    pub(crate) fn tracked_by(self, serial: Option<Arc<Serial>>) -> Self {
+        Self { serial, ..self }
     }
 
     /// Everything committed up to here is seen.
@@ -94,7 +101,7 @@ impl Snapshot {
 
     /// The same snapshot for a later (or earlier) command of its transaction.
     pub fn at_command(&self, command: CommandId) -> Self {
-        Self { shared: self.shared.clone(), command }
+        Self { command, ..self.clone() }
     }
 
     /// The same snapshot for another connection.

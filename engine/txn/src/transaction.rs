@@ -11,6 +11,7 @@ use crate::backend::Backend;
 use crate::combo::RowCommand;
 use crate::locks::{LockLife, LockMode, LockOutcome, LockTag, LockWait};
 use crate::manager::{TxnManager, too_many_subtransactions};
+use crate::serializable::{Serial, SerialOptions};
 use crate::snapshot::Snapshot;
 use crate::status::{StatusMissing, fits_one_commit};
 use crate::table::XidState;
@@ -23,6 +24,8 @@ pub enum Isolation {
     ReadCommitted,
     /// All statements see what had committed when the first started.
     RepeatableRead,
+    /// As that, and it fails where the serializable transactions together would fit no serial order.
+    Serializable,
 }
 
 /// A subtransaction's number within its transaction; the transaction itself is 1.
@@ -48,6 +51,9 @@ pub struct Txn {
     /// The highest command so far: one that is gone back to is below it.
     last_command: AtomicU32,
     command_used: AtomicBool,
+    /// Whether a statement has had a snapshot.
+    has_read: AtomicBool,
+    has_used_temporary: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -59,6 +65,7 @@ struct State {
     snapshot: Option<Snapshot>,
     /// How many snapshots it has exported.
     exports: u32,
+    serial_options: SerialOptions,
 }
 
 struct Level {
@@ -66,6 +73,16 @@ struct Level {
     xid: Option<Xid>,
     /// Numbers of its subtransactions that have ended well.
     committed: Vec<Xid>,
+}
+
+impl State {
+    fn serial(&self) -> Option<Arc<Serial>> {
+        self.snapshot.as_ref()?.serial.clone()
+    }
+
+    fn xids(&self) -> impl Iterator<Item = Xid> {
+        self.levels.iter().flat_map(|level| level.xid.iter().chain(&level.committed)).copied()
+    }
 }
 
 impl Txn {
@@ -81,7 +98,15 @@ impl Txn {
             command: AtomicU32::new(0),
             last_command: AtomicU32::new(0),
             command_used: AtomicBool::new(false),
-            state: Mutex::new(State { levels: vec![top], next_sub: 2, snapshot: None, exports: 0 }),
+            has_read: AtomicBool::new(false),
+            has_used_temporary: AtomicBool::new(false),
+            state: Mutex::new(State {
+                levels: vec![top],
+                next_sub: 2,
+                snapshot: None,
+                exports: 0,
+                serial_options: SerialOptions::default(),
+            }),
         }
     }
 
@@ -98,6 +123,45 @@ impl Txn {
     /// Its isolation level.
     pub fn isolation(&self) -> Isolation {
         self.isolation
+    }
+
+    /// Changes its isolation level. The next statement takes a new snapshot.
+    ///
+    /// # Panics
+    /// When it has read as a serializable transaction.
+    pub fn set_isolation(&mut self, isolation: Isolation) {
+        assert!(self.serial().is_none(), "a serializable transaction stays so");
+        self.isolation = isolation;
+        self.state.get_mut().snapshot = None;
+    }
+
+    /// Whether a statement has had a snapshot.
+    pub fn has_read(&self) -> bool {
+        self.has_read.load(Ordering::Relaxed)
+    }
+
+    /// It has made, locked or dropped a temporary object, and so must end with its session.
+    pub fn note_temporary_use(&self) {
+        self.has_used_temporary.store(true, Ordering::Relaxed);
+    }
+
+    /// See [`Txn::note_temporary_use`].
+    pub fn has_used_temporary(&self) -> bool {
+        self.has_used_temporary.load(Ordering::Relaxed)
+    }
+
+    /// Says what counts if it is serializable when it takes its snapshot.
+    pub fn set_serial_options(&self, options: SerialOptions) {
+        self.state.lock().serial_options = options;
+    }
+
+    pub(crate) fn serial_options(&self) -> SerialOptions {
+        self.state.lock().serial_options
+    }
+
+    #[inline]
+    pub(crate) fn serial(&self) -> Option<Arc<Serial>> {
+        if self.isolation == Isolation::Serializable { self.state.lock().serial() } else { None }
     }
 
     /// The number of the innermost subtransaction, given out now if need be. Enclosing ones get theirs first, so
@@ -129,6 +193,7 @@ impl Txn {
         let mut state = self.state.lock();
         let inner = &self.txns.inner;
         let mut innermost = Xid::INVALID;
+        let serial = state.serial();
         for level in &mut state.levels {
             innermost = match level.xid {
                 Some(xid) => xid,
@@ -141,6 +206,7 @@ impl Txn {
                     if top.is_none() {
                         self.backend.top_xid.store(xid.get(), Ordering::Release);
                     }
+                    serial.iter().for_each(|serial| inner.conflicts.lock().add_xid(serial, xid));
                     level.xid = Some(xid);
                     xid
                 }
@@ -223,13 +289,17 @@ impl Txn {
     pub fn statement_snapshot(&self) -> PgResult<Snapshot> {
         let command = self.command();
         if self.isolation == Isolation::ReadCommitted {
+            self.has_read.store(true, Ordering::Relaxed);
             return self.txns.take_snapshot(&self.backend, command);
         }
         if let Some(snapshot) = &self.state.lock().snapshot {
             return Ok(snapshot.at_command(command));
         }
-        let snapshot = self.txns.take_snapshot(&self.backend, command)?;
-        self.state.lock().snapshot = Some(snapshot.clone());
+        let snapshot = match self.isolation {
+            Isolation::Serializable => self.serializable_snapshot(self.serial_options())?,
+            _ => self.txns.take_snapshot(&self.backend, command)?,
+        };
+        self.adopt_snapshot(snapshot.clone());
         Ok(snapshot)
     }
 
@@ -247,7 +317,12 @@ impl Txn {
 
     /// Makes the transaction see through `snapshot` (`SET TRANSACTION SNAPSHOT`, parallel workers).
     pub fn adopt_snapshot(&self, snapshot: Snapshot) {
-        self.state.lock().snapshot = Some(snapshot);
+        let mut state = self.state.lock();
+        if let Some(serial) = &snapshot.serial {
+            state.xids().for_each(|xid| self.txns.inner.conflicts.lock().add_xid(serial, xid));
+        }
+        state.snapshot = Some(snapshot);
+        self.has_read.store(true, Ordering::Relaxed);
     }
 
     /// A snapshot of what is durable now, whatever the isolation level: for catalog look-ups and
@@ -256,7 +331,7 @@ impl Txn {
     /// # Errors
     /// When this instance is fenced.
     pub fn latest_snapshot(&self) -> PgResult<Snapshot> {
-        self.txns.take_snapshot(&self.backend, self.command())
+        Ok(self.txns.take_snapshot(&self.backend, self.command())?.tracked_by(self.serial()))
     }
 
     /// Notes that readers' catalog caches must be invalidated when this transaction commits.
@@ -377,42 +452,25 @@ impl Txn {
     /// still open end well.
     ///
     /// # Errors
-    /// When nothing could be written; the transaction has then failed.
+    /// `40001`, or when nothing could be written; the transaction has then failed.
     pub fn commit(&self) -> PgResult<Lsn> {
         while self.nesting() > 1 {
             self.commit_sub();
         }
-        let mut ended = self.end();
-        let top = ended.pop().expect("a transaction ends once");
-        let Some(xid) = top.xid else {
-            assert!(top.committed.is_empty(), "a subtransaction has a number only after its parent");
-            self.release(&[], Lsn::ZERO);
-            return Ok(self.backend.dependency().max(self.backend.permanent()));
-        };
-        let mut xids = top.committed;
-        xids.push(xid);
-        xids.sort_unstable();
-        match self.txns.inner.commit(&self.backend, &xids) {
-            Ok(lsn) => {
-                self.backend.depend_on(lsn);
-                self.release(&xids, lsn);
-                Ok(lsn)
-            }
-            Err(error) => {
-                xids.iter().for_each(|&xid| self.txns.inner.table.set_aborted(xid));
-                self.release(&xids, Lsn::ZERO);
-                Err(error)
-            }
-        }
+        let (inner, serial) = (&self.txns.inner, self.serial());
+        let xids = self.end();
+        let committed = serial.iter().try_for_each(|serial| serial.decide(inner)).and_then(|()| {
+            if xids.is_empty() { Ok(Lsn::ZERO) } else { inner.commit(&self.backend, &xids, |_| ()) }
+        });
+        inner.finish(&self.backend, &xids, serial, committed.as_ref().ok().copied());
+        self.backend.depend_on(committed?);
+        Ok(self.backend.dependency().max(self.backend.permanent()))
     }
 
     /// Ends the transaction with nothing done. Instant, and needs no record: what has no commit has failed.
     pub fn abort(&self) {
-        let ended = self.end();
-        let xids: Vec<Xid> =
-            ended.into_iter().flat_map(|level| level.xid.into_iter().chain(level.committed)).collect();
-        xids.iter().for_each(|&xid| self.txns.inner.table.set_aborted(xid));
-        self.release(&xids, Lsn::ZERO);
+        let serial = self.serial();
+        self.txns.inner.finish(&self.backend, &self.end(), serial, None);
     }
 
     /// Starts the next transaction in the place of this one, which has ended: for procedures, which end transactions
@@ -430,6 +488,8 @@ impl Txn {
         self.command.store(0, Ordering::Relaxed);
         self.last_command.store(0, Ordering::Relaxed);
         self.command_used.store(false, Ordering::Relaxed);
+        self.has_read.store(false, Ordering::Relaxed);
+        self.has_used_temporary.store(false, Ordering::Relaxed);
     }
 
     /// Whether it has neither committed nor aborted.
@@ -437,31 +497,22 @@ impl Txn {
         !self.state.lock().levels.is_empty()
     }
 
-    /// Takes the levels away, so that there is one end.
-    fn end(&self) -> Vec<Level> {
+    /// Takes the levels away, so that there is one end. Returns their numbers, ascending.
+    pub(crate) fn end(&self) -> Vec<Xid> {
         let mut state = self.state.lock();
         assert!(!state.levels.is_empty(), "a transaction ends once");
         self.current.store(0, Ordering::Relaxed);
         let snapshot = state.snapshot.take();
-        let levels = std::mem::take(&mut state.levels);
+        let mut xids: Vec<Xid> = state.xids().collect();
+        state.levels.clear();
         let exports = std::mem::take(&mut state.exports);
         drop(state);
         if exports > 0 {
             self.txns.inner.exported.write().retain(|exported| exported.by != self.backend.id());
         }
         drop(snapshot);
-        levels
-    }
-
-    /// Releases everything, after the table knows the end. `lsn` is the commit's, or zero.
-    fn release(&self, xids: &[Xid], lsn: Lsn) {
-        let inner = &self.txns.inner;
-        self.backend.top_xid.store(0, Ordering::Release);
-        self.backend.combos.clear();
-        inner.row_locks.release_above(&self.backend, 0, inner);
-        inner.locks.release_transaction(&self.backend, lsn);
-        inner.locks.transactions_ended(xids);
-        inner.locks.virtual_transaction_ended(&self.backend);
+        xids.sort_unstable();
+        xids
     }
 }
 

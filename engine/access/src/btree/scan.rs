@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
+use redoubt_txn::Keys;
 
 use crate::btree::descend::Found;
 use crate::btree::node::{NONE, Node, split_leaf_item};
@@ -56,6 +57,11 @@ impl KeyRange {
             range.is_empty |= low >= high;
         }
         range
+    }
+
+    /// The range for a predicate lock.
+    pub fn keys(&self) -> Keys<'_> {
+        Keys::Range(self.low.as_deref().unwrap_or_default(), self.high.as_deref())
     }
 
     /// Whether no key can lie in it.

@@ -52,6 +52,38 @@ impl GinSearch {
     }
 }
 
+/// Visits the ranges of B-tree keys that a query asks for.
+pub fn gin_ranges(column: usize, query: &GinQuery, visit: &mut dyn FnMut(KeyRange)) {
+    match query {
+        GinQuery::All => (),
+        GinQuery::AtLeast(_, parts) => parts.iter().for_each(|part| gin_ranges(column, part, visit)),
+        _ => visit(range_of(column, query)),
+    }
+}
+
+/// A range with all B-tree keys that a query asks for.
+fn range_of(column: usize, query: &GinQuery) -> KeyRange {
+    match query {
+        GinQuery::Key(key) => KeyRange::prefix(&stored(column, key, &KEY_END)),
+        GinQuery::Prefix(prefix) => KeyRange::prefix(&stored(column, prefix, &[])),
+        GinQuery::Between(low, high) => {
+            let [low, high] = [low, high].map(|bound| match bound {
+                Some(key) => stored(column, key, &KEY_END),
+                None => stored(column, &[], &[]),
+            });
+            KeyRange::new(Bound::Included(&low), Bound::Included(&high))
+        }
+        GinQuery::All | GinQuery::AtLeast(..) => KeyRange::all(),
+    }
+}
+
+fn stored(column: usize, key: &[u8], end: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_prefix(column, key, &mut bytes);
+    bytes.extend(end);
+    bytes
+}
+
 /// Places in ascending order.
 enum Rows {
     /// Those of one key, read as they are needed.
@@ -120,27 +152,15 @@ struct Opener {
 
 impl Opener {
     fn open(&mut self, column: usize, query: &GinQuery) -> PgResult<Option<Rows>> {
-        let stored = |key: &[u8], end: &[u8]| {
-            let mut bytes = Vec::new();
-            write_prefix(column, key, &mut bytes);
-            bytes.extend(end);
-            bytes
-        };
         match query {
             GinQuery::All => Ok(None),
             GinQuery::Key(key) if self.scans_left > 0 => {
                 self.scans_left -= 1;
-                let key = stored(key, &KEY_END);
+                let key = stored(column, key, &KEY_END);
                 Ok(Some(Rows::Scan(Box::new(BTreeScan::new(self.tree.clone(), KeyRange::prefix(&key))), key)))
             }
-            GinQuery::Key(key) => self.collect(KeyRange::prefix(&stored(key, &KEY_END))),
-            GinQuery::Prefix(prefix) => self.collect(KeyRange::prefix(&stored(prefix, &[]))),
-            GinQuery::Between(low, high) => {
-                let [low, high] = [low, high].map(|bound| match bound {
-                    Some(key) => stored(key, &KEY_END),
-                    None => stored(&[], &[]),
-                });
-                self.collect(KeyRange::new(Bound::Included(&low), Bound::Included(&high)))
+            GinQuery::Key(_) | GinQuery::Prefix(_) | GinQuery::Between(..) => {
+                self.collect(range_of(column, query))
             }
             GinQuery::AtLeast(needed, parts) => {
                 self.at_least(*needed, &mut parts.iter().map(|part| (column, part)))

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use redoubt_buffer::{BlockNo, PinnedPage};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
+use redoubt_txn::Keys;
 
-use crate::gist::keys::{GistColumns, GistCondition, consistent};
+use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT};
 use crate::tuple::Tid;
@@ -76,6 +77,16 @@ impl GistSearch {
     /// Starts a search.
     pub fn new(tree: Arc<Gist>, columns: Arc<GistColumns>, conditions: Vec<GistCondition>) -> Self {
         GistSearch { tree, columns, conditions, walk: Walk::new(), found: Vec::new() }
+    }
+
+    /// The keys that such a search finds, for a predicate lock.
+    pub fn keys(columns: Arc<GistColumns>, conditions: Vec<GistCondition>) -> Keys<'static> {
+        let query_bytes = conditions.iter().map(|condition| match &condition.test {
+            GistTest::Operator { query, .. } => query.len(),
+            GistTest::IsNull | GistTest::NotNull => 0,
+        });
+        let bytes = size_of_val(&*conditions) + query_bytes.sum::<usize>();
+        Keys::Passing(Box::new(move |key| consistent(&columns, key, &conditions, true)), bytes)
     }
 
     /// The place of the next row that may satisfy the conditions; whether it does has to be tested on the row.

@@ -2,7 +2,7 @@
 
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
-use redoubt_txn::{LockWait, RowLockMode, Txn, Xid};
+use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid};
 
 use crate::heap::Heap;
 use crate::heap::modify::{RowQueue, Stop, TmResult, check, no_such_row};
@@ -32,6 +32,7 @@ impl Heap {
         let mut queue = RowQueue::new(self, txn, tid, RowLockMode::Update);
         match self.drive(&mut queue, wait, || self.try_delete(txn, tid, successor, xid))? {
             Ok(references) => {
+                self.note_write(txn, Write::Row(self.row_key(tid)))?;
                 self.end_external(txn, &references)?;
                 Ok(TmResult::Ok)
             }

@@ -3,7 +3,7 @@
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::Page;
-use redoubt_txn::{Horizon, Snapshot, StatusMissing, ViewCache, Xid};
+use redoubt_txn::{Horizon, Read, RowKey, Snapshot, StatusMissing, ViewCache, Xid, XidState};
 
 use crate::heap::Heap;
 use crate::heap::page::{Item, item};
@@ -57,13 +57,13 @@ impl Heap {
         let pin = self.pin(tid.block)?;
         let found = self.retry(|| {
             let page = pin.read();
-            let Item::Tuple(tuple) = item(&page, tid.slot) else { return Ok(false) };
+            let Item::Tuple(tuple) = item(&page, tid.slot) else { return Ok(Ok(false)) };
             let sees = snapshot.sees(&tuple.stamps(), &mut buf.cache)?;
             if sees {
                 buf.fill(tuple);
             }
-            Ok(sees)
-        })?;
+            Ok(self.note_read(snapshot, [(tid.slot, tuple)], sees.then_some(tid)).map(|()| sees))
+        })??;
         if found {
             self.complete(&mut buf.bytes)?;
         }
@@ -91,18 +91,67 @@ impl Heap {
         let found = self.retry(|| {
             let page = pin.read();
             let cache = &mut buf.cache;
-            match visible_in_chain(&page, root.slot, |tuple| snapshot.sees(&tuple.stamps(), cache))? {
-                None => Ok(None),
-                Some((slot, tuple)) => {
-                    buf.fill(tuple);
-                    Ok(Some(Tid::new(root.block, slot)))
-                }
-            }
-        })?;
+            let found = visible_in_chain(&page, root.slot, |tuple| snapshot.sees(&tuple.stamps(), cache))?;
+            let found = found.map(|(slot, tuple)| {
+                buf.fill(tuple);
+                Tid::new(root.block, slot)
+            });
+            Ok(self.note_read(snapshot, Chain::new(&page, root.slot), found).map(|()| found))
+        })??;
         if found.is_some() {
             self.complete(&mut buf.bytes)?;
         }
         Ok(found)
+    }
+
+    /// Under SERIALIZABLE and the page's latch: reports a row's versions up to the visible one, and locks that.
+    #[inline]
+    fn note_read<'a>(
+        &self,
+        snapshot: &Snapshot,
+        versions: impl IntoIterator<Item = (u16, TupleRef<'a>)>,
+        visible: Option<Tid>,
+    ) -> PgResult<()> {
+        let Some(reader) = snapshot.serial_reader(self.table) else { return Ok(()) };
+        for (slot, tuple) in versions {
+            if let Some(tid) = visible.filter(|tid| tid.slot == slot) {
+                reader.lock(Read::Row(self.row_key(tid)));
+                return reader.met(&tuple.stamps(), true);
+            }
+            reader.met(&tuple.stamps(), false)?;
+        }
+        Ok(())
+    }
+
+    /// The version that a snapshot sees of a row that an earlier one, still alive, has found at `tid` or by an index entry
+    /// with that place.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn version_seen(&self, mut tid: Tid, snapshot: &Snapshot) -> PgResult<Option<Tid>> {
+        if let Item::Redirect(first) = item(&self.pin(tid.block)?.read(), tid.slot) {
+            tid.slot = first;
+        }
+        let mut buf = FetchBuf::default();
+        while !self.fetch(tid, snapshot, &mut buf)? {
+            let Some(next) = self.successor(self.row_key(tid))? else { return Ok(None) };
+            tid = Tid::new(next.block, next.slot);
+        }
+        Ok(Some(tid))
+    }
+
+    /// The version that has replaced one, unless its maker has failed.
+    pub(crate) fn successor(&self, key: RowKey) -> PgResult<Option<RowKey>> {
+        let mut buf = FetchBuf::default();
+        if !self.fetch_short(Tid::new(key.block, key.slot), &mut buf)? {
+            return Ok(None);
+        }
+        let (next, maker) = (buf.tuple().ctid(), buf.tuple().xmax());
+        let is_there = next.is_valid()
+            && self.txns.state_blocking(maker)? != XidState::Aborted
+            && self.fetch_short(next, &mut buf)?
+            && buf.tuple().xmin() == maker;
+        Ok(is_there.then(|| self.row_key(next)))
     }
 
     /// If the last [`Heap::fetch_from_index`] had to wait for storage, fetches some of the blocks that come next: none

@@ -3,7 +3,7 @@
 use redoubt_buffer::{BlockNo, Latched, Mtr};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{MAX_ITEM_BYTES, Op, PAGE_BYTES, SLOT_BYTES};
-use redoubt_txn::Txn;
+use redoubt_txn::{Txn, Write};
 
 use crate::heap::page::{SPECIAL_BYTES, free_slot, has_room};
 use crate::heap::visibility_map::ChangeTarget;
@@ -60,7 +60,9 @@ impl Heap {
     /// `54000` when it is longer than a page holds, or what the volume says.
     pub fn insert(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
         stamp_new(tuple, txn.xid()?, txn.command_for_write(), 0);
-        self.insert_stamped(txn, tuple, options)
+        let tid = self.insert_stamped(txn, tuple, options)?;
+        self.note_write(txn, Write::NewRow)?;
+        Ok(tid)
     }
 
     /// Takes in a version from other storage of the same table, as [`crate::RowVersions`] gives it: who sees it there sees it
@@ -117,6 +119,7 @@ impl Heap {
                 rest = behind;
             }
             roomy.commit();
+            self.note_write(txn, Write::NewRow)?;
         }
         Ok(())
     }

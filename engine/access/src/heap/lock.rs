@@ -9,6 +9,9 @@ use crate::heap::modify::{RowQueue, Stop, TmResult, check, check_end, no_such_ro
 use crate::heap::page::tuple;
 use crate::tuple::Tid;
 
+/// About what one row lock takes in memory.
+const ROW_LOCK_BYTES: usize = 160;
+
 /// What came of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockedRow {
@@ -21,6 +24,11 @@ pub struct LockedRow {
 }
 
 impl Heap {
+    /// A transaction that has the row version locked.
+    pub fn locker_of(&self, tid: Tid) -> Option<Xid> {
+        self.txns.row_locks().last_holder(self.row_key(tid))
+    }
+
     /// Locks the row version at `tid` and copies it into `buf`, waiting (or not) for those in the way.
     ///
     /// # Errors
@@ -33,6 +41,7 @@ impl Heap {
         wait: LockWait,
         buf: &mut FetchBuf,
     ) -> PgResult<TmResult> {
+        redoubt_functions::memory::keep(ROW_LOCK_BYTES)?;
         let xid = txn.xid()?;
         let mut queue = RowQueue::new(self, txn, tid, mode);
         let outcome = self.drive(&mut queue, wait, || {

@@ -2,7 +2,7 @@
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{
-    CommandId, LockMode, LockOutcome, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, Txn, Xid,
+    CommandId, LockMode, LockOutcome, LockTag, LockWait, RowKey, RowLockMode, StatusMissing, Txn, Write, Xid,
     XidState,
 };
 
@@ -192,6 +192,11 @@ impl Heap {
                 }
             }
         }
+    }
+
+    /// Long values are reached only through their rows, which stand for them in conflicts.
+    pub(super) fn note_write(&self, txn: &Txn, write: Write<'_>) -> PgResult<()> {
+        if self.is_overflow { Ok(()) } else { txn.note_write(self.table, write) }
     }
 
     pub(super) fn row_key(&self, tid: Tid) -> RowKey {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
 use redoubt_page::{Page, PageId};
-use redoubt_txn::{Snapshot, ViewCache};
+use redoubt_txn::{Read, Snapshot, ViewCache};
 
 use crate::heap::Heap;
 use crate::heap::ahead::ReadAhead;
@@ -49,6 +49,13 @@ pub struct HeapScan {
 }
 
 impl Heap {
+    /// How many blocks a scan of the whole table has to read. Under SERIALIZABLE the table is locked first, so that a row
+    /// in a later block meets the lock.
+    pub fn blocks_to_scan(&self, snapshot: &Snapshot) -> BlockNo {
+        snapshot.serial_reader(self.table).iter().for_each(|reader| reader.lock(Read::Table));
+        self.nblocks()
+    }
+
     /// Whether so many blocks are too much to read through the pool: as in PostgreSQL, a scan of more than a
     /// quarter of it must not push everything else out. Who divides a scan asks for the whole of it, and then
     /// calls [`HeapScan::once`] on the parts.
@@ -60,7 +67,7 @@ impl Heap {
 impl HeapScan {
     /// A scan over the whole table as it is now.
     pub fn new(heap: Arc<Heap>, snapshot: Snapshot) -> Self {
-        let end = heap.nblocks();
+        let end = heap.blocks_to_scan(&snapshot);
         Self::over(heap, snapshot, 0, end)
     }
 
@@ -159,6 +166,8 @@ impl HeapScan {
     }
 
     fn load(&mut self, block: BlockNo) -> PgResult<()> {
+        let reader = self.snapshot.serial_reader(self.heap.table);
+        reader.iter().for_each(|reader| reader.lock(Read::Page(self.heap.node(), block)));
         let pin = self.heap.pin_for(block, self.access)?;
         self.page.copy_from(&pin.read());
         drop(pin);
@@ -169,7 +178,11 @@ impl HeapScan {
         for slot in 1..=page.slot_count() {
             if let Item::Tuple(tuple) = item(page, slot) {
                 let stamps = tuple.stamps();
-                if self.heap.retry(|| snapshot.sees(&stamps, cache))? {
+                let is_visible = self.heap.retry(|| snapshot.sees(&stamps, cache))?;
+                if let Some(reader) = reader {
+                    reader.met(&stamps, is_visible)?;
+                }
+                if is_visible {
                     visible.push(slot);
                 }
             }

@@ -6,7 +6,7 @@
 use redoubt_buffer::{BlockNo, Latched, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, PatchTarget};
-use redoubt_txn::{LockWait, RowLockMode, Txn, Xid};
+use redoubt_txn::{LockWait, RowLockMode, Txn, Write, Xid};
 
 use crate::heap::Heap;
 use crate::heap::fetch::FetchBuf;
@@ -64,6 +64,10 @@ impl Heap {
         wait: LockWait,
     ) -> PgResult<Updated> {
         let xid = txn.xid()?;
+        let was_locked = self.txns.row_locks().held_by(txn, self.row_key(tid)).is_some();
+        let infomask = mask::UPDATED | if was_locked { mask::LOCKED_BY_MAKER } else { 0 };
+        // For the caller: what is stored may be a shorter copy.
+        stamp_new(row, xid, txn.command_for_write(), infomask);
         // A version's values never change, so the old ones can be looked at before the row is ours.
         let mut old = FetchBuf::default();
         let has_old =
@@ -74,7 +78,7 @@ impl Heap {
         check_size(row)?;
         let mode = if options.key_changed { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
         let mut queue = RowQueue::new(self, txn, tid, mode);
-        let mut update = Update { heap: self, txn, tid, xid, mode, options };
+        let mut update = Update { heap: self, txn, tid, xid, mode, options, infomask };
         let mut place = Place::Same;
         let outcome = self.drive(&mut queue, wait, || match place {
             Place::Same => match update.on_same_page(row)? {
@@ -94,6 +98,7 @@ impl Heap {
         })?;
         match outcome {
             Ok(updated) => {
+                self.note_write(txn, Write::Row(self.row_key(tid)))?;
                 self.end_external(txn, &shortened.left_behind)?;
                 Ok(updated)
             }
@@ -120,6 +125,7 @@ struct Update<'a> {
     xid: Xid,
     mode: RowLockMode,
     options: UpdateOptions,
+    infomask: u16,
 }
 
 impl Update<'_> {
@@ -155,7 +161,7 @@ impl Update<'_> {
             }
         }
         let hot = !self.options.indexed_changed;
-        let infomask = mask::UPDATED | if hot { mask::HEAP_ONLY } else { 0 };
+        let infomask = self.infomask | if hot { mask::HEAP_ONLY } else { 0 };
         stamp_new(row, self.xid, self.txn.command_for_write(), infomask);
         let slot = free_slot(mtr.page(page));
         mtr.change(page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
@@ -183,7 +189,7 @@ impl Update<'_> {
         if !has_room(mtr.page(new_page), row.len(), 0) {
             return Ok(None);
         }
-        stamp_new(row, self.xid, self.txn.command_for_write(), mask::UPDATED);
+        stamp_new(row, self.xid, self.txn.command_for_write(), self.infomask);
         let slot = free_slot(mtr.page(new_page));
         mtr.change(new_page, &Op::InsertItem { slot: slot - 1, bytes: row, shift: false });
         let tid = Tid::new(block, slot);

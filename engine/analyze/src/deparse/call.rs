@@ -37,6 +37,9 @@ impl Printer<'_> {
     }
 
     fn plain_call(&mut self, call: &Call) -> PgResult<()> {
+        if call.is_cursor_row() {
+            return Err(redoubt_error::PgError::unsupported("WHERE CURRENT OF in a stored definition"));
+        }
         let proc = self.proc(call.proc_oid)?;
         let name = self.proc_name(&proc)?;
         self.text(&name);

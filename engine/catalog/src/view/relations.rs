@@ -141,11 +141,36 @@ impl CatalogView<'_> {
         Ok(found)
     }
 
-    /// Tables that inherit from, or are partitions of, this one; direct children only, in order of OID.
+    /// Tables that inherit from, or are partitions of, this one; direct children only, in order of OID. A partition
+    /// whose detach is pending is left out.
     ///
     /// # Errors
     /// Those of reading pages.
     pub fn children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
+        let mut children = self.all_children_of(parent)?;
+        if children.iter().any(|row| row.inhdetachpending) {
+            Arc::make_mut(&mut children).retain(|row| !row.inhdetachpending);
+        }
+        Ok(children)
+    }
+
+    /// Whether DETACH PARTITION CONCURRENTLY has begun with a table and not ended.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn is_detach_pending(&self, table: &Relation) -> PgResult<bool> {
+        let Some(parent) = table.parents.first() else { return Ok(false) };
+        let children = self.all_children_of(*parent)?;
+        Ok(children
+            .binary_search_by_key(&table.oid, |row| row.inhrelid)
+            .is_ok_and(|at| children[at].inhdetachpending))
+    }
+
+    /// As [`CatalogView::children_of`], with a partition whose detach is pending.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn all_children_of(&self, parent: Oid) -> PgResult<Arc<Vec<Arc<PgInherits>>>> {
         let found = self.object(KeyRef::oid(Lookup::ChildrenByParent, parent), |store| {
             let mut rows: Vec<PgInherits> = probe_list(store, index::INHERITS_PARENT, &[Datum::Oid(parent)])?;
             rows.sort_unstable_by_key(|row| row.inhrelid);

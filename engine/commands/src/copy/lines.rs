@@ -175,8 +175,9 @@ impl<'a> Lines<'a> {
 
     /// `\.` ends the data, if a line ends behind it. In text anything else behind a backslash is data.
     fn backslash(&mut self, at: usize) -> PgResult<Step> {
-        if self.peek(at + 1)? != Some(b'.') {
-            return Ok(Step::On(if self.csv.is_some() { 1 } else { 2 }));
+        let next = self.peek(at + 1)?;
+        if next != Some(b'.') {
+            return Ok(Step::On(if self.csv.is_some() || next.is_none() { 1 } else { 2 }));
         }
         let mut behind = self.peek(at + 2)?;
         let wrong_style = self.line_end == Some(LineEnd::Both) && behind == Some(b'\n');

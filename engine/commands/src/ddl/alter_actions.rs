@@ -46,6 +46,9 @@ pub(crate) fn pass_of(command: &C) -> Pass {
 /// The lock that an action needs.
 pub(crate) fn lock_of(command: &C) -> LockMode {
     match command {
+        C::DetachPartition { concurrently, finalize, .. } if *concurrently || *finalize => {
+            LockMode::ShareUpdateExclusive
+        }
         C::AddConstraint(constraint) if matches!(constraint.kind, TableConstraintKind::ForeignKey { .. }) => {
             LockMode::ShareRowExclusive
         }

@@ -6,6 +6,7 @@ use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
 use super::attach_partition::{attach_partition, detach_partition};
+use super::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
 use super::foreign_key::alter_constraint;
 use super::identity::{add_identity, drop_identity, set_identity};
 use super::inheritance::{add_parent, locked_tree, remove_parent};
@@ -25,19 +26,11 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectType};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::transaction::Transaction;
+use redoubt_statement::transaction::{Transaction, not_from_inside};
 use redoubt_txn::LockMode;
 
 /// Carries out the actions of ALTER TABLE on a relation.
 pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
-    // Who detaches at leisure waits for nobody's statement, so the refusal must not either.
-    let at_leisure = |command: &AlterTableCommand| match command {
-        AlterTableCommand::DetachPartition { concurrently, finalize, .. } => *concurrently || *finalize,
-        _ => false,
-    };
-    if alter.commands.iter().any(at_leisure) {
-        return Err(PgError::unsupported("ALTER TABLE ... DETACH PARTITION ... CONCURRENTLY"));
-    }
     tx.ensure_transaction()?;
     let mode = alter.commands.iter().map(lock_of).max().unwrap_or(LockMode::AccessExclusive);
     let found = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?;
@@ -47,6 +40,7 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
     }
     check_not_in_use(tx, &relation, "ALTER TABLE")?;
+    check_no_pending_detach(tx, &relation)?;
     alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
     // A stored value has the attributes that its type had when it was written.
     if relation.kind == 'c' {
@@ -98,9 +92,9 @@ fn alter_one(
         C::AttachPartition { partition, bound: None } if relation.kind == 'I' => {
             attach_named_index(tx, relation, partition)
         }
-        C::DetachPartition { partition, concurrently: false, finalize: false } => {
-            detach_partition(tx, relation, partition)
-        }
+        C::DetachPartition { concurrently: true, .. } => Err(not_from_inside(concurrent_detach::STATEMENT)),
+        C::DetachPartition { partition, finalize: true, .. } => finalize_detach(tx, relation, partition),
+        C::DetachPartition { partition, .. } => detach_partition(tx, relation, partition),
         C::Inherit(parent) => add_parent(tx, relation, parent),
         C::NoInherit(parent) => remove_parent(tx, relation, parent),
         C::SetDefault { name, expr } => {

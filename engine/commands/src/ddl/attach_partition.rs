@@ -124,13 +124,24 @@ fn disown_parts(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
 /// DETACH PARTITION: a partition becomes a table by itself.
 pub(super) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
     let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    super::concurrent_detach::check_no_pending_detach(tx, &table)?;
+    remove_partition(tx, parent, &table)
+}
+
+pub(super) fn check_is_partition(parent: &Relation, table: &Relation) -> PgResult<()> {
     if !table.class.relispartition || !table.parents.contains(&parent.oid) {
         let message =
             format!("relation \"{}\" is not a partition of relation \"{}\"", table.name, parent.name);
         return Err(PgError::new(code::UNDEFINED_TABLE, message));
     }
-    disinherit_triggers(tx, &table)?;
-    disinherit_references(tx, &table)?;
+    Ok(())
+}
+
+/// Detaches a partition that is locked.
+pub(super) fn remove_partition(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    check_is_partition(parent, table)?;
+    disinherit_triggers(tx, table)?;
+    disinherit_references(tx, table)?;
     let scope = StatementScope::current(tx)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let is_default = parent.partitioned.as_ref().is_some_and(|row| row.partdefid == table.oid);
@@ -150,7 +161,7 @@ pub(super) fn detach_partition(tx: Transaction<'_>, parent: &Relation, name: &Ob
         ddl.change_constraint(row.oid, |row| (row.conislocal, row.coninhcount) = (true, 0))?;
     }
     table.indexes.iter().try_for_each(|index| detach_index(&ddl, *index))?;
-    disinherit_foreign_keys(tx, &table)
+    disinherit_foreign_keys(tx, table)
 }
 
 /// An index of a partition that is one no more stands for itself.

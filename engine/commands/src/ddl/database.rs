@@ -64,7 +64,7 @@ pub fn create_database(
         let message = format!("database \"{}\" already exists", name.name);
         return Err(PgError::new(code::DUPLICATE_DATABASE, message));
     }
-    wait_until_left(others, template.oid, || {
+    wait_until_left(tx, others, template.oid, || {
         format!("source database \"{}\" is being accessed by other users", template.datname)
     })?;
     // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
@@ -123,17 +123,19 @@ pub(crate) fn lock_database(
 
 /// Waits for a while until no other session is connected to a database; `message` is what to say if some stay.
 pub(crate) fn wait_until_left(
+    tx: Transaction<'_>,
     others: &dyn OtherSessions,
     database: Oid,
     message: impl FnOnce() -> String,
 ) -> PgResult<()> {
     let left = redoubt_buffer::blocking(|| others.wait_until_left(database, PATIENCE))?;
-    if left == 0 {
-        return Ok(());
-    }
-    let detail = match left {
-        1 => "There is 1 other session using the database.".to_string(),
-        many => format!("There are {many} other sessions using the database."),
+    let prepared = tx.facts.shared.engine.txns().prepared_transactions();
+    let detail = match (left, prepared.iter().filter(|info| info.database == database).count()) {
+        (0, 0) => return Ok(()),
+        (0, 1) => "There is 1 prepared transaction using the database.".to_string(),
+        (0, many) => format!("There are {many} prepared transactions using the database."),
+        (1, _) => "There is 1 other session using the database.".to_string(),
+        (many, _) => format!("There are {many} other sessions using the database."),
     };
     Err(PgError::new(code::OBJECT_IN_USE, message()).detail(detail))
 }
@@ -169,7 +171,7 @@ pub fn drop_database(
     if force {
         others.terminate(row.oid)?;
     }
-    wait_until_left(others, row.oid, || {
+    wait_until_left(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
     tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
@@ -219,7 +221,7 @@ pub fn rename_database(
     if row.oid == tx.facts.database {
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
     }
-    wait_until_left(others, row.oid, || {
+    wait_until_left(tx, others, row.oid, || {
         format!("database \"{}\" is being accessed by other users", name.name)
     })?;
     Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())

@@ -76,11 +76,25 @@ fn refer_to_partition(tx: Transaction<'_>, key: &PgConstraint, partition: Oid) -
 /// # Errors
 /// `23503` when a row of it is referred to.
 pub(super) fn disinherit_references(tx: Transaction<'_>, partition: &Relation) -> PgResult<()> {
+    check_not_referenced(tx, partition, LockMode::AccessExclusive)?;
     for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
         // A deferred check of a deleted row would go with the part's triggers.
         locked_tree(tx, partition.oid, false)?;
         tx.check_no_pending_events(partition, "ALTER TABLE")?;
-        tx.lock_relation(&StatementScope::current(tx)?, part.conrelid, LockMode::AccessExclusive)?;
+        let scope = StatementScope::current(tx)?;
+        drop_part(&Ddl::new(scope.store(), &scope.path), part.oid)?;
+    }
+    Ok(())
+}
+
+/// Fails if a row of a partition is referred to through its parent. Locks the referring tables.
+pub(super) fn check_not_referenced(
+    tx: Transaction<'_>,
+    partition: &Relation,
+    mode: LockMode,
+) -> PgResult<()> {
+    for part in keys_to(&StatementScope::current(tx)?, partition)?.iter().filter(|key| key.conparentid != 0) {
+        tx.lock_relation(&StatementScope::current(tx)?, part.conrelid, mode)?;
         let scope = StatementScope::current(tx)?;
         if let Some(values) = query_latest(tx, &key_query(&scope, part, true)?, 1)?.first() {
             let (table, key) = (scope.relation(part.conrelid)?, key_text(&scope, part, values)?);
@@ -93,7 +107,6 @@ pub(super) fn disinherit_references(tx: Transaction<'_>, partition: &Relation) -
                 .table(schema_of(tx, &table)?, &*table.name)
                 .constraint(&*part.conname));
         }
-        drop_part(&Ddl::new(scope.store(), &scope.path), part.oid)?;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, RelationName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::LockMode;
+use redoubt_txn::{LockMode, Write};
 use std::sync::Arc;
 
 /// Empties tables.
@@ -52,6 +52,7 @@ pub fn truncate(
     fire_truncate(tx, &tables, TriggerTiming::Before)?;
     for table in &tables {
         empty(tx, table.oid)?;
+        tx.txn().note_write(table.table_id(), Write::Table)?;
         if restart_identity {
             restart_sequences_of(tx, table)?;
         }

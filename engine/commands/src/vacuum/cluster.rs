@@ -41,9 +41,29 @@ pub fn cluster_table(
     };
     drop(scope);
     if table.kind == 'p' {
-        return Err(PgError::unsupported("CLUSTER of a partitioned table"));
+        return cluster_partitions(tx, verbose, &table, &index);
     }
     order_by_index(tx, verbose, &table, &index)
+}
+
+/// Orders the partitions that the user owns, each by its part of the index.
+fn cluster_partitions(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
+    tx.check_outside("CLUSTER")?;
+    check_clusterable(table, index)?;
+    for (part, _) in StatementScope::current(tx)?.catalog().tree_of(index.oid)? {
+        let scope = StatementScope::current(tx)?;
+        let Some(part) = scope.catalog().index_by_oid(part)? else { continue };
+        let partition = scope.relation(part.table)?;
+        if partition.kind == 'r'
+            && (tx.facts.superuser()
+                || scope.catalog().has_privileges_of(tx.facts.user_oid(), partition.owner)?)
+        {
+            tx.lock_relation(&scope, partition.oid, LockMode::AccessExclusive)?;
+            drop(scope);
+            order_by_index(tx, verbose, &partition, &part)?;
+        }
+    }
+    Ok(())
 }
 
 /// CLUSTER of all tables that have been clustered before, each in a transaction of its own.

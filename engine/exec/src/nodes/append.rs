@@ -2,6 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
+use crate::table::TableRow;
 use redoubt_error::PgResult;
 use redoubt_plan::SlotSet;
 
@@ -25,6 +26,10 @@ impl Node for AppendState {
             self.current += 1;
         }
         Ok(false)
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.children.get(self.current)?.scanned_row()
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

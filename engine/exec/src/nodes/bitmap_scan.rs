@@ -5,7 +5,7 @@ use crate::bitmap::{Bitmap, Page, slots};
 use crate::exec::Exec;
 use crate::index_key::brin_bound;
 use crate::node::Node;
-use crate::table::TableReader;
+use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{
     BTreeScan, Brin, BrinSummary, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Tid,
@@ -149,6 +149,7 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
 fn search_btree<'a>(x: &mut Exec<'a>, node: &'a BitmapIndexScan, bitmap: &mut Bitmap) -> PgResult<u64> {
     let (mut scan, mut found) = (None, 0);
     for range in index_scan::ranges(x, &node.index, &node.conditions)? {
+        x.ctx.storage.index_locks(node.relid, &node.index)?.range(&range);
         match &mut scan {
             None => scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),
             Some(scan) => scan.rescan(range),
@@ -171,6 +172,7 @@ fn search_gist<'a>(
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
     let Some(conditions) = index_scan::search_conditions(x, columns, &node.conditions)? else { return Ok(0) };
+    x.ctx.storage.index_locks(node.relid, &node.index)?.gist(columns, &conditions);
     let mut search =
         GistSearch::new(x.ctx.storage.open_gist(node.index.storage)?, columns.clone(), conditions);
     let mut found = 0;
@@ -199,8 +201,11 @@ fn search_gin<'a>(
         }
         queries.push((condition.column, classes[condition.column].query(value, i16::from(*strategy), env)?));
     }
+    let locks = storage.index_locks(node.relid, &node.index)?;
+    locks.gin(&queries);
     let tree = storage.open_index(node.index.storage)?;
     let Some(mut search) = GinSearch::new(tree, &queries, storage.work.sort_bytes)? else {
+        locks.table();
         bitmap.insert_pages(0..storage.relations.open(node.relid)?.heap.nblocks());
         return Ok(0);
     };
@@ -243,6 +248,7 @@ fn search_brin<'a>(
         wanted.push((condition.column, values));
     }
     let storage = x.ctx.storage;
+    storage.index_locks(node.relid, &node.index)?.all();
     let (end, mut pages) = (storage.relations.open(node.relid)?.heap.nblocks(), 0);
     Brin { tree: storage.open_index(node.index.storage)?, pages_per_range }.search(&wanted, |blocks| {
         let blocks = blocks.start..blocks.end.min(end);
@@ -276,6 +282,10 @@ impl Node for BitmapScanState {
                 return Ok(false);
             }
         }
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.table.as_ref()?.last.get()
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {

@@ -13,7 +13,7 @@ pub(super) use search::search_conditions;
 use crate::exec::Exec;
 use crate::index_key::{encode_column, hash_code, key_type};
 use crate::node::Node;
-use crate::table::TableReader;
+use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use only::IndexOnly;
 use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, KeyRange, NearestSearch};
@@ -89,6 +89,7 @@ impl IndexScanState {
             self.scan = None;
             return Ok(false);
         };
+        x.ctx.storage.index_locks(node.scan.relid, &node.index)?.range(&range);
         match &mut self.scan {
             Some(scan) => scan.rescan(range),
             None => self.scan = Some(BTreeScan::new(x.ctx.storage.open_index(node.index.storage)?, range)),
@@ -133,8 +134,9 @@ impl Node for IndexScanState {
             self.tally.returned += 1;
             let delivered = match &mut self.only {
                 Some(only) => {
+                    table.last.set(Some((node.scan.relid, entry.tid)));
                     only.entry_read(scan.leaf_read(), marks);
-                    only.deliver(heap, &node.index, &entry, &mut x.frame)?
+                    only.deliver(heap, &x.ctx.storage.snapshot, &node.index, &entry, &mut x.frame)?
                 }
                 None => false,
             };
@@ -160,6 +162,10 @@ impl Node for IndexScanState {
             x.note(self.id, |stats| stats.recheck_filtered += 1);
         }
         Ok(false)
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.table.as_ref()?.last.get()
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {

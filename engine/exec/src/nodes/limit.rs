@@ -3,6 +3,7 @@
 use crate::exec::Exec;
 use crate::keys::same_key;
 use crate::node::{Node, PlanState};
+use crate::table::TableRow;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::Limit;
@@ -121,6 +122,10 @@ impl Node for LimitState {
             }
             Phase::Done | Phase::Start => Ok(false),
         }
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.child.scanned_row()
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

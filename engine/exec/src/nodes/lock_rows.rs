@@ -110,12 +110,6 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, relid: Oid) -> PgResult<Locked> 
         let locked = table.heap.lock_latest(txn, tid, mode, wait, &mut buf)?;
         (locked.result, locked.tid)
     };
-    let failure = |what| {
-        PgError::new(
-            code::T_R_SERIALIZATION_FAILURE,
-            format!("could not serialize access due to concurrent {what}"),
-        )
-    };
     match result {
         TmResult::Ok if at == tid => Ok(Locked::AsIs),
         TmResult::Ok => Ok(Locked::Newer(Candidate::Row { tid: at, bytes: buf.bytes().to_vec() })),
@@ -126,8 +120,10 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, relid: Oid) -> PgResult<Locked> 
         )),
         // Changed by this transaction since the statement began: gone, as far as it is concerned.
         TmResult::SelfModified { .. } => Ok(Locked::Skip),
-        TmResult::Updated { .. } if repeatable => Err(failure("update")),
-        TmResult::Deleted { .. } if repeatable => Err(failure("delete")),
+        TmResult::Updated { .. } | TmResult::Deleted { .. } if repeatable => Err(PgError::new(
+            code::T_R_SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        )),
         TmResult::Updated { .. } | TmResult::Deleted { .. } => Ok(Locked::Skip),
         TmResult::Invisible => Err(PgError::internal("attempted to lock invisible tuple")),
     }

@@ -17,6 +17,7 @@ use crate::node::{Node, PlanState};
 use crate::table::{TableReader, system_column};
 use redoubt_access::{FetchBuf, InsertOptions, Tid, TupleRef};
 use redoubt_analyze::query::CommandType;
+use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::modify::ModifyTable;
@@ -34,8 +35,6 @@ pub(crate) struct ModifyTableState {
     done: bool,
     /// Partitions that rows have gone to.
     leaves: Vec<Option<Target>>,
-    /// The row that was to be updated belongs to another partition now: it has been deleted here.
-    moved: bool,
     /// The child's row as it came, while another version of it takes its place.
     original: Option<Vec<Datum>>,
     /// MERGE: why the last row could not be changed.
@@ -64,6 +63,9 @@ impl Target {
         for index in &node.indexes {
             indexes.push(x.ctx.storage.open_for_entries(&index.index)?);
         }
+        let heap = &table.table.heap;
+        let storage = node.indexes.iter().map(|index| RelNode(index.index.storage));
+        x.ctx.storage.txn.note_target(heap.table(), storage.chain([heap.node()]));
         Ok(Target {
             table,
             indexes,
@@ -87,12 +89,21 @@ impl ModifyTableState {
             target: None,
             tables: Vec::new(),
             leaves: Vec::new(),
-            moved: false,
             has_begun: false,
             done: false,
             original: None,
             missed: None,
         }
+    }
+
+    /// Goes to the child's next row; false at the end.
+    fn next_source_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        x.ctx.check_for_interrupts()?;
+        if let Some(values) = self.original.take() {
+            x.write_live(self.child.id(), values);
+        }
+        self.done = !self.child.next(x)?;
+        Ok(!self.done)
     }
 
     /// Handles the child's current row; says whether a row was changed.
@@ -101,13 +112,15 @@ impl ModifyTableState {
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
         target: &mut Target,
+        operation: CommandType,
     ) -> PgResult<bool> {
-        match node.operation {
+        match operation {
             CommandType::Insert => insert::insert(x, node, target),
             CommandType::Update => self.update(x, node, target),
             CommandType::Delete => self.delete(x, node, target),
-            CommandType::Merge => self.merge(x, node, target),
-            CommandType::Select => Err(PgError::internal("SELECT modifies no table")),
+            CommandType::Merge | CommandType::Select => {
+                Err(PgError::internal("a row is inserted, updated or deleted"))
+            }
         }
     }
 }
@@ -162,6 +175,9 @@ impl Node for ModifyTableState {
         if node.rules.relation.kind == 'v' {
             return self.next_in_view(x, node);
         }
+        if node.operation == CommandType::Merge {
+            return self.merge_all(x, node).map(|()| false);
+        }
         if let Some(tree) = &node.tree {
             return self.next_in_tree(x, node, tree);
         }
@@ -173,15 +189,10 @@ impl Node for ModifyTableState {
             None => Target::open(x, node)?,
         };
         loop {
-            x.ctx.check_for_interrupts()?;
-            if let Some(values) = self.original.take() {
-                x.write_live(self.child.id(), values);
-            }
-            if !self.child.next(x)? {
-                self.done = true;
+            if !self.next_source_row(x)? {
                 return Ok(false);
             }
-            if self.change_row(x, node, &mut target)? && finish_row(x, node)? {
+            if self.change_row(x, node, &mut target, node.operation)? && finish_row(x, node)? {
                 self.target = Some(target);
                 return Ok(true);
             }

@@ -2,6 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
+use crate::table::TableRow;
 use redoubt_error::PgResult;
 use redoubt_plan::SlotSet;
 
@@ -19,6 +20,10 @@ impl PassState {
 impl Node for PassState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         self.child.next(x)
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.child.scanned_row()
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

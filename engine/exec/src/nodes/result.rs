@@ -2,6 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
+use crate::table::TableRow;
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
@@ -41,6 +42,10 @@ impl Node for ResultState {
                 Ok(true)
             }
         }
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.child.as_ref()?.scanned_row()
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

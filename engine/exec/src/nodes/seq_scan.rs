@@ -3,7 +3,7 @@
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampling;
-use crate::table::TableReader;
+use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{Direction, HeapScan};
 use redoubt_error::PgResult;
@@ -59,6 +59,10 @@ impl Node for SeqScanState {
             }
         }
         Ok(false)
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.open.as_ref()?.0.last.get()
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {

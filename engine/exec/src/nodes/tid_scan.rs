@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::Node;
-use crate::table::TableReader;
+use crate::table::{TableReader, TableRow};
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
@@ -61,6 +61,10 @@ impl Node for TidScanState {
             }
         }
         Ok(false)
+    }
+
+    fn scanned_row(&self) -> Option<TableRow> {
+        self.table.as_ref()?.last.get()
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {

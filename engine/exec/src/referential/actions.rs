@@ -102,7 +102,7 @@ impl Firing<'_> {
         if seen == self.run_at(key.table, txn.latest_snapshot()?, &text, &types, old)? {
             return Ok(());
         }
-        Err(super::lookup::serialization("update"))
+        Err(super::lookup::serialization())
     }
 
     /// Runs a statement over the latest rows of the referencing table to its end; says how many rows it returned.
@@ -120,7 +120,8 @@ impl Firing<'_> {
         );
         let types: Vec<Oid> =
             key.columns.iter().map(|attno| key.desc.attrs[*attno as usize - 1].type_oid).collect();
-        Ok(self.run_at(key.referenced, self.check_snapshot()?, &text, &types, values)? > 0)
+        // The latest rows at any isolation level, as they are the latest partitions.
+        Ok(self.run_at(key.referenced, self.ctx.storage.txn.latest_snapshot()?, &text, &types, values)? > 0)
     }
 
     /// Runs a statement as the owner of a table. Its events join the queue.

@@ -49,7 +49,9 @@ impl Firing<'_> {
         let table = storage.relations.open(key.referenced)?;
         let snapshot = self.check_snapshot()?;
         let tree = storage.open_index(key.index.storage)?;
-        let mut scan = BTreeScan::new(tree, KeyRange::prefix(&search));
+        let range = KeyRange::prefix(&search);
+        storage.index_locks(key.referenced, &key.index)?.range(&range);
+        let mut scan = BTreeScan::new(tree, range);
         let mut buf = FetchBuf::default();
         while let Some(entry) = scan.next(Direction::Forward)? {
             let Some(tid) = table.heap.fetch_from_index(entry.tid, &snapshot, &mut buf)? else { continue };
@@ -80,8 +82,7 @@ impl Firing<'_> {
         }
         match table.heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut buf)? {
             TmResult::Ok => Ok(true),
-            TmResult::Updated { .. } => Err(serialization("update")),
-            TmResult::Deleted { .. } => Err(serialization("delete")),
+            TmResult::Updated { .. } | TmResult::Deleted { .. } => Err(serialization()),
             _ => Ok(false),
         }
     }
@@ -159,9 +160,6 @@ fn violation(key: &ForeignKey) -> PgError {
         .constraint(&*key.name)
 }
 
-pub(super) fn serialization(what: &str) -> PgError {
-    PgError::new(
-        code::T_R_SERIALIZATION_FAILURE,
-        format!("could not serialize access due to concurrent {what}"),
-    )
+pub(super) fn serialization() -> PgError {
+    PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }

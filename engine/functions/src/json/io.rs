@@ -51,7 +51,10 @@ fn recv(bytes: &[u8], _: i32, _: &dyn Env) -> PgResult<Datum> {
     let mut reader = BinaryReader::new(bytes);
     let version = reader.u8()?;
     if version != BINARY_VERSION {
-        return Err(PgError::internal(format!("unsupported jsonb version number {version}")));
+        return Err(PgError::new(
+            redoubt_error::code::INVALID_BINARY_REPRESENTATION,
+            format!("unsupported jsonb version number {version}"),
+        ));
     }
     let text = client_text(reader.take(reader.remaining())?)?;
     Jsonb::from_text(text).map(Jsonb::into_datum)

@@ -123,7 +123,7 @@ fn octet_length(text: &str) -> i32 {
 
 /// `||`.
 fn concat(a: &str, b: &str) -> PgResult<Arc<str>> {
-    crate::text::check_allocation(a.len() + b.len() + 4)?;
+    crate::limits::claim_string(a.len() + b.len() + 4)?;
     let mut joined = String::with_capacity(a.len() + b.len());
     joined.push_str(a);
     joined.push_str(b);
@@ -242,7 +242,7 @@ fn too_large() -> PgError {
 /// Checks a result length in bytes.
 fn check_size(bytes: Option<usize>) -> PgResult<()> {
     match bytes {
-        Some(bytes) if bytes + 4 <= 0x3FFF_FFFF => Ok(()),
+        Some(bytes) if bytes + 4 <= 0x3FFF_FFFF => crate::limits::claim_string(bytes),
         _ => Err(too_large()),
     }
 }
@@ -342,7 +342,7 @@ fn replace(text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
     if from.is_empty() || text.is_empty() || !text.contains(from) {
         return Ok(text.clone());
     }
-    crate::text::check_allocation(
+    crate::limits::claim_string(
         text.len() + text.matches(from).count() * to.len().saturating_sub(from.len()) + 4,
     )?;
     Ok(text.replace(from, to).into())

@@ -31,7 +31,14 @@ impl CatalogFacts<'_> {
             return Ok(facts.clone());
         }
         let relation = self.relation(relid)?;
-        let found = self.partitions_of(&relation)?;
+        let all = self.view.all_children_of(relid)?;
+        let pending = all.iter().find(|row| row.inhdetachpending);
+        let found = match pending {
+            Some(row) if self.host.still_has_partition(row.inhrelid)? => {
+                self.partitions_among(&relation, &all)?
+            }
+            _ => self.partitions_among(&relation, &self.view.children_of(relid)?)?,
+        };
         let facts = Arc::new(PartitionFacts {
             name: relation.name.clone(),
             desc: relation.desc.clone(),
@@ -39,7 +46,7 @@ impl CatalogFacts<'_> {
             partitions: found.tables.iter().map(|table| super::tree::tree_table(table)).collect(),
             table: found.table,
         });
-        if let Some(state) = state {
+        if let Some(state) = state.filter(|_| pending.is_none()) {
             let mut tables = tables.borrow_mut();
             tables.retain(|_, (read_in, _)| *read_in == state);
             tables.insert(relid, (state, facts.clone()));

@@ -78,9 +78,17 @@ impl CatalogFacts<'_> {
     /// # Errors
     /// As [`CatalogFacts::partition_key`].
     pub fn partitions_of(&self, table: &Relation) -> PgResult<Partitions> {
+        self.partitions_among(table, &self.view.all_children_of(table.oid)?)
+    }
+
+    pub(super) fn partitions_among(
+        &self,
+        table: &Relation,
+        children: &[Arc<PgInherits>],
+    ) -> PgResult<Partitions> {
         let key = self.partition_key(table)?;
         let (mut tables, mut bounds) = (Vec::new(), Vec::new());
-        for row in self.view.children_of(table.oid)?.iter() {
+        for row in children {
             let partition = self.relation(row.inhrelid)?;
             bounds.push(self.cached_bound(&key, &partition)?);
             tables.push(partition);

@@ -44,6 +44,9 @@ impl Compiler<'_, '_> {
             return Ok(call.function);
         }
         let catalog = self.builder.ctx.catalog;
+        if call.is_cursor_row() {
+            return Ok(catalog.function(&call.name));
+        }
         let proc = catalog.proc(call.proc_oid)?;
         Ok(proc.and_then(|proc| catalog.function(proc.symbol())))
     }

@@ -48,6 +48,12 @@ impl Printer<'_> {
         visit::rewrite(&mut expr, 0, &mut |node, _| {
             let replaced = match node {
                 Expr::Var(var) => self.column(var, prefix).map(Some),
+                _ if node.current_of().is_some() => Ok(node.current_of().map(|row| match &row.args[0] {
+                    Expr::Const { value: redoubt_functions::Datum::Text(name), .. } => {
+                        format!("CURRENT OF {}", redoubt_functions::quote_identifier(name))
+                    }
+                    _ => "CURRENT OF a variable".to_owned(),
+                })),
                 // Inside an expression that was not kept for printing.
                 Expr::SubLink(_) => Ok(Some("(SubPlan)".to_owned())),
                 _ => Ok(None),

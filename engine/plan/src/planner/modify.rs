@@ -88,11 +88,15 @@ impl Builder<'_> {
             node.view_checks.push((view, self.compile(&condition)?));
         }
         let is_tree = self.is_partitioned(target.range) || self.tree_members(target.range).is_some();
-        if operation == CommandType::Merge && is_tree {
-            return Err(PgError::unsupported("MERGE into a table with children or partitions"));
+        if operation == CommandType::Merge {
+            self.merge_whens(&mut node, &target, &merge, &planned.level.returning)?;
         }
         if operation != CommandType::Insert && is_tree {
             node.tree = Some(Box::new(self.target_tree(&node, &target)?));
+            if operation == CommandType::Merge && !self.is_partitioned(target.range) {
+                // New rows go into the parent itself.
+                self.compile_rules(&mut node, &target)?;
+            }
         } else if self.is_partitioned(target.range) {
             node.condition = self.copy_filter(target.new_range)?;
         } else if operation != CommandType::Delete {
@@ -114,7 +118,6 @@ impl Builder<'_> {
         }
         self.add_policy_checks(&mut node, &target, &policy_checks)?;
         if operation == CommandType::Merge {
-            self.merge_whens(&mut node, &target, &merge, &planned.level.returning)?;
             return self.returning(node, Vec::new(), &target, estimate);
         }
         self.returning(node, planned.level.returning.clone(), &target, estimate)

@@ -6,7 +6,7 @@ use crate::builder::Builder;
 use crate::facts::TriggerEvent;
 use crate::modify::{ModifyTable, TargetTree, TreeMembers, TreeTarget};
 use crate::range::RangeKind;
-use redoubt_analyze::query::CommandType;
+use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 
@@ -53,7 +53,10 @@ impl Builder<'_> {
     pub(super) fn may_place_rows(&mut self, node: &ModifyTable, target: &Target) -> PgResult<bool> {
         match node.operation {
             CommandType::Insert => Ok(true),
-            CommandType::Update => {
+            CommandType::Merge if node.merge.iter().any(|when| when.command == MergeCommand::Insert) => {
+                Ok(true)
+            }
+            CommandType::Update | CommandType::Merge => {
                 // Of a partition that is partitioned itself, rows must stay within its own bound, too.
                 Ok(!target.rules.partition.is_empty()
                     || self.assigns_key(target.relid, node, target)?
@@ -111,7 +114,7 @@ impl Builder<'_> {
             true => same_columns(&own.desc, own.new_row, &target.desc, target.new_row),
             false => Vec::new(),
         };
-        if root.operation == CommandType::Update {
+        if root.operation != CommandType::Delete {
             node.old_row = Some(self.new_slots(own.desc.len()));
             self.compile_rules(&mut node, &own)?;
             if !moves {

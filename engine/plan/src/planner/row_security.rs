@@ -88,16 +88,14 @@ impl Builder<'_> {
         checks: &[PolicyCheck<Expr>],
     ) -> PgResult<()> {
         for check in checks {
-            if root.tree.is_none() && root.routing.is_none() {
-                self.add_policy_check(root, target, check, check.row)?;
+            if root.tree.is_none() && root.routing.is_none() || root.operation == CommandType::Merge {
+                self.add_policy_check(root, target, check)?;
             }
             for table in root.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
-                self.add_policy_check(&mut table.node, target, check, check.row)?;
+                self.add_policy_check(&mut table.node, target, check)?;
             }
-            // A row that an UPDATE moves is inserted into its new partition.
-            let row = if root.operation == CommandType::Update { CheckedRow::Inserted } else { check.row };
             for leaf in root.routing.iter_mut().flat_map(|routing| &mut routing.leaves) {
-                self.add_policy_check(&mut leaf.node, target, check, row)?;
+                self.add_policy_check(&mut leaf.node, target, check)?;
             }
         }
         Ok(())
@@ -108,9 +106,8 @@ impl Builder<'_> {
         node: &mut ModifyTable,
         target: &Target,
         check: &PolicyCheck<Expr>,
-        row: CheckedRow,
     ) -> PgResult<()> {
-        let mut condition = check.condition.clone();
+        let (row, mut condition) = (check.row, check.condition.clone());
         match (row, node.old_row) {
             (CheckedRow::Inserted | CheckedRow::Updated, _) => {
                 self.over_slots(&mut condition, node, target, node.new_row)?

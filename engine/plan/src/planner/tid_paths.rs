@@ -7,9 +7,10 @@ use super::level::LevelPlanner;
 use super::order::DISABLE_COST;
 use super::path::{Path, PathKind};
 use super::relset::RelSet;
+use crate::range::RangeKind;
 use redoubt_analyze::query::{CallForm, Expr};
 use redoubt_error::PgResult;
-use redoubt_functions::Oid;
+use redoubt_functions::{Datum, Oid};
 use std::rc::Rc;
 
 /// `pg_operator.oid` of `tid = tid`.
@@ -48,12 +49,23 @@ impl LevelPlanner<'_, '_> {
             width: base.width,
             order: Vec::new(),
         };
+        if clause.expr.current_of().is_some() {
+            // Only this scan asks the cursor even of an empty table, and follows a row that is being updated.
+            paths.clear();
+        }
         self.add(paths, path);
         Ok(())
     }
 
     /// The places that a condition confines rows to, each with whether it is an array of them.
     fn tids_of(&self, range: usize, expr: &Expr) -> Option<Vec<(Expr, bool)>> {
+        if let (Some(row), RangeKind::Relation { relid, .. }) =
+            (expr.current_of(), &self.builder.ranges[range].kind)
+        {
+            let mut row = row.clone();
+            row.args[1] = Expr::Const { value: Datum::Oid(*relid), ty: row.args[1].ty() };
+            return Some(vec![(Expr::Call(Box::new(row)), false)]);
+        }
         let is_ctid = |expr: &Expr| matches!(expr, Expr::Var(var) if var.rt == range && var.attno == -1);
         let fixed = |expr: &Expr| self.local_relids(expr).is_empty() && !inspect::is_volatile(expr);
         if let Some((call, TID_EQUALS)) = operator_of(expr) {

@@ -462,7 +462,7 @@ fn is_simple(query: &Query) -> bool {
 }
 
 pub(super) fn columns_of(query: &Query) -> Columns {
-    let outputs = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
+    let outputs = query.outputs();
     let shown = outputs.iter().filter(|entry| !entry.junk);
     shown.map(|entry| (entry.name.clone(), entry.expr.ty())).collect()
 }

@@ -4,13 +4,13 @@ use super::expression::{Columns, Expression, Form, Origin, Value};
 use super::machine::{Machine, Running, look};
 use super::program::*;
 use super::run::Flow;
-use super::utility::Captured;
 use crate::routine::{do_block, find_call, run_call};
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
+use redoubt_statement::captured::Captured;
 use redoubt_statement::run::Planned;
 use std::sync::Arc;
 
@@ -96,7 +96,7 @@ impl<'s> RowStream<'s> {
         }
         let (columns, mut rows) = (self.columns(), Vec::new());
         while self.next(machine)? {
-            rows.push(self.row().to_vec());
+            redoubt_functions::memory::keep_row(&mut rows, self.row())?;
         }
         let processed = self.finish(machine, rows.len() as u64);
         Ok(RowStream::Kept { columns, rows: rows.into_iter(), current: Vec::new(), processed })

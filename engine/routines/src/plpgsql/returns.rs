@@ -6,6 +6,7 @@ use super::machine::Machine;
 use super::program::Rows;
 use crate::routine::Shape;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::memory::keep_value;
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
 use std::sync::Arc;
 
@@ -14,8 +15,7 @@ impl Machine<'_> {
     pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
         let Some(value) = value else {
             let row = self.outputs()?;
-            self.results.push(row);
-            return Ok(());
+            return keep_value(&mut self.results, row);
         };
         let value = self.value(value)?;
         let function = self.function.clone();
@@ -37,8 +37,7 @@ impl Machine<'_> {
                 _ => return Err(not_composite()),
             },
         };
-        self.results.push(result);
-        Ok(())
+        keep_value(&mut self.results, result)
     }
 
     /// A row that the caller describes, if it does.
@@ -86,7 +85,7 @@ impl Machine<'_> {
                     fields: row.into(),
                 })),
             };
-            self.results.push(result);
+            keep_value(&mut self.results, result)?;
         }
         self.row_count = rows.finish(self, fetched);
         self.set_found(fetched > 0);

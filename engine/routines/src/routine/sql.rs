@@ -110,12 +110,13 @@ pub fn call_set(
     context: &CallContext<'_>,
     args: &[Datum],
 ) -> PgResult<Rows> {
-    let mut rows = Vec::new();
+    let (mut rows, mut kept) = (Vec::new(), Ok(()));
     let function = prepare(caller, env, context, args)?;
     run(env, &function, args, &mut |row| {
-        rows.push(row);
-        true
+        kept = redoubt_functions::memory::keep_value(&mut rows, row);
+        kept.is_ok()
     })?;
+    kept?;
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
@@ -214,7 +215,7 @@ pub(crate) fn body_path(row: &PgProc) -> Option<Vec<Oid>> {
 }
 
 fn columns_of(query: &Query) -> Columns {
-    let outputs = if query.command == CommandType::Select { &query.target_list } else { &query.returning };
+    let outputs = query.outputs();
     let shown = outputs.iter().filter(|entry| !entry.junk);
     shown.map(|entry| (entry.name.clone(), entry.expr.ty().type_oid)).collect()
 }

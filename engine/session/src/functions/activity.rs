@@ -6,7 +6,7 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
-use redoubt_txn::{Interrupt, LockInfo, LockTag};
+use redoubt_txn::{Extent, Interrupt, LockInfo, LockTag, PredicateLock};
 
 pub(super) const BUILTINS: Family = session_functions! {
     "pg_cancel_backend": cancel;
@@ -286,8 +286,30 @@ const LOCK_COLUMNS: [(&str, Oid); 16] = [
 
 fn locks(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
     let desc = columns(&LOCK_COLUMNS);
-    let list = env.facts.shared.engine.txns().locks().list();
-    Ok(all_rows(list.iter().map(|lock| row(&desc, lock_fields(lock))).collect()))
+    let txns = env.facts.shared.engine.txns();
+    let list = txns.locks().list();
+    let all =
+        list.iter().map(lock_fields).chain(txns.predicate_locks().into_iter().map(predicate_lock_fields));
+    Ok(all_rows(all.map(|fields| row(&desc, fields)).collect()))
+}
+
+fn predicate_lock_fields(lock: PredicateLock) -> Vec<Datum> {
+    let mut fields = vec![Datum::Null; LOCK_COLUMNS.len()];
+    (fields[0], fields[3], fields[4]) = match lock.extent {
+        Extent::Relation => (Datum::text("relation"), Datum::Null, Datum::Null),
+        Extent::Range => (Datum::text("range"), Datum::Null, Datum::Null),
+        Extent::Page(block) => (Datum::text("page"), Datum::Int4(block as i32), Datum::Null),
+        Extent::Tuple(block, slot) => {
+            (Datum::text("tuple"), Datum::Int4(block as i32), Datum::Int2(slot as i16))
+        }
+    };
+    fields[1] = Datum::Oid(lock.relation.database);
+    fields[2] = Datum::Oid(lock.relation.relation);
+    fields[10] = Datum::text(format!("{}/{}", lock.virtual_xid.0, lock.virtual_xid.1));
+    fields[11] = if lock.pid == 0 { Datum::Null } else { Datum::Int4(lock.pid) };
+    fields[12] = Datum::text("SIReadLock");
+    (fields[13], fields[14]) = (Datum::Bool(true), Datum::Bool(false));
+    fields
 }
 
 fn lock_fields(lock: &LockInfo) -> Vec<Datum> {
@@ -322,7 +344,7 @@ fn lock_fields(lock: &LockInfo) -> Vec<Datum> {
         }
     }
     fields[10] = Datum::text(format!("{}/{}", lock.backend.id().get(), lock.backend.local_xid()));
-    fields[11] = Datum::Int4(lock.backend.pid());
+    fields[11] = if lock.backend.has_session() { Datum::Int4(lock.backend.pid()) } else { Datum::Null };
     fields[12] = Datum::text(format!("{:?}Lock", lock.mode));
     fields[13] = Datum::Bool(lock.granted);
     fields[14] = Datum::Bool(lock.fast_path);

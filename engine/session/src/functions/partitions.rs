@@ -35,7 +35,7 @@ fn parent_of(env: &Env<'_>, relation: &Relation) -> PgResult<Option<Oid>> {
     }
     let key = [Datum::Oid(relation.oid)];
     let rows = env.catalog.probe::<PgInherits>(index_oids::INHERITS_RELID, &key)?;
-    Ok(rows.first().map(|row| row.inhparent))
+    Ok(rows.first().filter(|row| !row.inhdetachpending).map(|row| row.inhparent))
 }
 
 /// The partition and its parents, innermost first; nothing for what is in no partition tree.

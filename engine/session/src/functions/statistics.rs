@@ -105,7 +105,6 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_get_replication_slots": none;
     "pg_show_replication_origin_status": none;
     "pg_stat_get_recovery_prefetch": prefetch;
-    "pg_prepared_xact": none;
 };
 
 type Env<'a> = StatementEnv<'a>;

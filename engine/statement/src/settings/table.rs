@@ -246,10 +246,10 @@ parameters! {
     MaxParallelMaintenanceWorkers "max_parallel_maintenance_workers" Kind::Int(0, 1024, Unit::None), "2", User, [Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MaxParallelWorkers "max_parallel_workers" Kind::Int(0, 1024, Unit::None), "8", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MaxParallelWorkersPerGather "max_parallel_workers_per_gather" Kind::Int(0, 1024, Unit::None), "2", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
-    MaxPredLocksPerPage "max_pred_locks_per_page" Kind::Int(0, MAX_INT, Unit::None), "2", Sighup, [Inert], "Lock Management", NO_SHARED_MEMORY;
-    MaxPredLocksPerRelation "max_pred_locks_per_relation" Kind::Int(-2_147_483_648, MAX_INT, Unit::None), "-2", Sighup, [Inert], "Lock Management", NO_SHARED_MEMORY;
-    MaxPredLocksPerTransaction "max_pred_locks_per_transaction" Kind::Int(10, MAX_INT, Unit::None), "64", Postmaster, [Inert], "Lock Management", NO_SHARED_MEMORY;
-    MaxPreparedTransactions "max_prepared_transactions" Kind::Only(&Kind::Int(0, 262_143, Unit::None), &["0"]), "0", Postmaster, [], "Resource Usage / Memory", "Transactions that may be prepared for two-phase commit.";
+    MaxPredLocksPerPage "max_pred_locks_per_page" Kind::Int(0, MAX_INT, Unit::None), "2", Sighup, [], "Lock Management", "Rows of a page that a serializable transaction locks singly.";
+    MaxPredLocksPerRelation "max_pred_locks_per_relation" Kind::Int(-2_147_483_648, MAX_INT, Unit::None), "-2", Sighup, [], "Lock Management", "Rows, pages or key ranges of a relation that a serializable transaction locks singly.";
+    MaxPredLocksPerTransaction "max_pred_locks_per_transaction" Kind::Int(10, MAX_INT, Unit::None), "64", Postmaster, [], "Lock Management", "What a negative max_pred_locks_per_relation is a share of.";
+    MaxPreparedTransactions "max_prepared_transactions" Kind::Int(0, 262_143, Unit::None), "0", Postmaster, [], "Resource Usage / Memory", "Transactions that may be prepared for two-phase commit.";
     MaxReplicationSlots "max_replication_slots" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [Inert], "Replication / Sending Servers", NO_REPLICATION;
     MaxSlotWalKeepSize "max_slot_wal_keep_size" Kind::Int(-1, MAX_INT, Unit::MB), "-1", Sighup, [Inert], "Replication / Sending Servers", NO_REPLICATION;
     MaxStackDepth "max_stack_depth" Kind::Int(100, MAX_INT, Unit::KB), "2048", Superuser, [], "Resource Usage / Memory", "How deeply functions may call each other; a call counts as 3 kB.";
@@ -322,6 +322,7 @@ parameters! {
     LogSize "redoubt.log_size" Kind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "The most that the log of a group of storage nodes on one device may grow to.";
     MaxCapacity "redoubt.max_capacity" Kind::Real(0.0, 1024.0, Unit::None), "0", Postmaster, [], "Redoubt", "Units of 2 GB that an instance may grow to; 0 keeps its size fixed.";
     MaxReaders "redoubt.max_readers" Kind::Int(0, 15, Unit::None), "0", Postmaster, [], "Redoubt", "Readers that load may bring a cluster to; 0 keeps their number fixed.";
+    MemoryLimit "redoubt.memory_limit" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [], "Resource Usage / Memory", "Memory of an instance beyond which statements that grow fail; 0 is no limit.";
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
     MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";
     PauseAfter "redoubt.pause_after_s" Kind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances end until the next one; 0 is never.";

@@ -52,7 +52,7 @@ impl Transaction<'_> {
             }
             self.facts.backend.check_for_interrupts()?;
             let mut scan =
-                HeapScan::over(table.heap.clone(), scope.snapshot.clone(), block, block + 1).once();
+                HeapScan::over(table.heap.clone(), scope.snapshot.untracked(), block, block + 1).once();
             while let Some((_, tuple)) = scan.next(Direction::Forward)? {
                 let place = seen;
                 seen += 1;

@@ -124,6 +124,12 @@ impl HeldLocks {
         all.filter(|&(_, _, count)| count > 0).collect()
     }
 
+    /// The transaction's locks, unless the session has one on the same thing.
+    pub(crate) fn transferable(&self) -> Option<Vec<(LockTag, LockMode)>> {
+        let is_free = |tag: &LockTag| self.by_tag[tag].session.iter().all(|count| *count == 0);
+        self.log.iter().map(|(_, tag, mode)| is_free(tag).then_some((*tag, *mode))).collect()
+    }
+
     /// A subtransaction ended well: its locks are its parent's, at `depth`.
     pub(super) fn adopt_by_parent(&mut self, depth: u32) {
         let deeper = self.log.iter_mut().rev().take_while(|(at, _, _)| *at > depth);

@@ -11,6 +11,7 @@ use redoubt_error::{PgError, PgResult, code};
 use rustc_hash::{FxHashMap, FxHasher};
 
 use crate::backend::{Backend, Backends};
+use crate::interrupts::Interrupt;
 use crate::locks::deadlock::find_deadlock;
 use crate::locks::held::Released;
 use crate::locks::shard::{Lock, start_waiting};
@@ -167,6 +168,31 @@ impl LockManager {
         }
     }
 
+    /// Gives a prepared transaction a lock that was its own before, whoever has or wants it.
+    pub(crate) fn grant(&self, backend: &Arc<Backend>, tag: LockTag, mode: LockMode) {
+        if mode.is_strong() && tag.has_fast_path() {
+            self.strong_slot(tag).count.fetch_add(1, Ordering::SeqCst);
+        }
+        let mut shard = self.shard(tag);
+        shard.entry(tag).or_default().grant(backend, mode);
+        backend.held.lock().acquired(tag, mode, LockLife::Transaction { depth: 1 }, true);
+    }
+
+    /// Whoever waits for `xid` waits for this backend from now on.
+    pub(crate) fn change_owner(&self, xid: Xid, backend: &Arc<Backend>) {
+        let tag = LockTag::Transaction(xid);
+        self.shard(tag).entry(tag).and_modify(|lock| lock.change_owner(backend));
+    }
+
+    /// At a promotion: the reader's sessions did not know of prepared transactions' locks.
+    pub(crate) fn end_sessions_in_the_way(&self, tag: LockTag, mode: LockMode) {
+        self.backends.for_each(|other| {
+            if other.has_session() && other.held.lock().is_in_the_way(tag, mode) {
+                other.interrupts().raise(Interrupt::RecoveryConflict);
+            }
+        });
+    }
+
     /// Waits until the backend, which is in the queue of `tag`, has got the lock. Looks for a deadlock at once if there
     /// is one as far as anybody can see.
     fn wait(&self, backend: &Arc<Backend>, tag: LockTag, is_stuck: bool) -> PgResult<()> {
@@ -277,14 +303,18 @@ impl LockManager {
             // Holders on readers are waited for there, before the next commit is shown.
             backend.effects.lock().locks.push(tag);
         }
-        let mut holders = Vec::new();
-        self.backends.for_each(|other| {
-            if other.id() != backend.id() && other.held.lock().is_in_the_way(tag, mode) {
-                holders.push((other.clone(), other.local_xid()));
+        // Prepared transactions last: a session that was waited for may have left its lock to one.
+        for has_session in [true, false] {
+            let mut holders = Vec::new();
+            self.backends.for_each(|other| {
+                let is_next = other.id() != backend.id() && other.has_session() == has_session;
+                if is_next && other.held.lock().is_in_the_way(tag, mode) {
+                    holders.push((other.clone(), other.local_xid()));
+                }
+            });
+            for (other, local) in &holders {
+                self.wait_for_holder(backend, (tag, mode), other, *local)?;
             }
-        });
-        for (other, local) in &holders {
-            self.wait_for_holder(backend, (tag, mode), other, *local)?;
         }
         // Those who have let go may have committed, and not be durable yet: the next snapshot has to see them.
         backend.depend_on(self.last_commit());

@@ -75,6 +75,12 @@ impl Lock {
         }
     }
 
+    /// Makes a backend the only holder of a transaction's lock on itself.
+    pub(super) fn change_owner(&mut self, backend: &Arc<Backend>) {
+        (self.holders, self.granted) = Default::default();
+        self.grant(backend, LockMode::Exclusive);
+    }
+
     /// Takes a mode from a backend and gives the lock to whoever can have it now.
     pub(super) fn release(&mut self, backend: &Backend, mode: LockMode) {
         let place = self.holders.iter().position(|holder| std::ptr::eq(&*holder.backend, backend));

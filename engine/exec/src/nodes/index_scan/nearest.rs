@@ -22,6 +22,7 @@ impl IndexScanState {
             else {
                 return Err(PgError::internal("a scan by distance has no value to start from"));
             };
+            x.ctx.storage.index_locks(node.scan.relid, &node.index)?.all();
             let width = x.ctx.env.real_parameter(match method {
                 NearestMethod::Hnsw { .. } => "hnsw.ef_search",
                 NearestMethod::IvfFlat { .. } => "ivfflat.probes",

@@ -11,6 +11,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 use redoubt_plan::facts::IndexFacts;
 use redoubt_plan::scan::IndexScan;
+use redoubt_txn::{Read, Snapshot};
 
 /// The state of an index-only scan.
 pub(super) struct IndexOnly {
@@ -65,6 +66,7 @@ impl IndexOnly {
     pub(super) fn deliver(
         &mut self,
         heap: &Heap,
+        snapshot: &Snapshot,
         index: &IndexFacts,
         entry: &IndexEntry<'_>,
         frame: &mut [Datum],
@@ -73,7 +75,13 @@ impl IndexOnly {
         let visible = match self.known {
             Some((known, visible)) if known == block => visible,
             _ => {
-                let visible = heap.is_all_visible(block)? && heap.visibility_marks() == self.marks;
+                let mut visible = heap.is_all_visible(block)?;
+                if visible && let Some(reader) = snapshot.serial_reader(heap.table()) {
+                    reader.lock(Read::Page(heap.node(), block));
+                    // Whoever changed the block before the lock was there has cleared its mark.
+                    visible = heap.is_all_visible(block)?;
+                }
+                visible &= heap.visibility_marks() == self.marks;
                 self.known = Some((block, visible));
                 visible
             }

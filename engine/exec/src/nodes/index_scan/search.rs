@@ -52,6 +52,7 @@ impl IndexScanState {
             self.search = match conditions {
                 None => None,
                 Some(conditions) => {
+                    x.ctx.storage.index_locks(node.scan.relid, &node.index)?.gist(columns, &conditions);
                     let tree = x.ctx.storage.open_gist(node.index.storage)?;
                     Some(GistSearch::new(tree, columns.clone(), conditions))
                 }

@@ -62,8 +62,8 @@ impl ModifyTableState {
                 let result = heap.move_away(x.ctx.storage.txn, tid, LockWait::Block)?;
                 if result == TmResult::Ok {
                     x.count_changes(&heap, Changes::deleted(1));
+                    x.is_moving = true;
                     row_changed(x, node, Change::MovedAway)?;
-                    self.moved = true;
                     return Ok(true);
                 }
                 match self.after_failure(x, node, target, tid, result, RowLockMode::Update)? {
@@ -256,6 +256,11 @@ impl ModifyTableState {
                 let locked = heap.lock_latest(txn, tid, mode, LockWait::Block, &mut newest)?;
                 match locked.result {
                     TmResult::Ok => self.recheck_row(x, node, locked.tid, &newest),
+                    TmResult::SelfModified { cmax }
+                        if node.operation == CommandType::Merge && cmax == txn.command() =>
+                    {
+                        Err(super::merge::twice())
+                    }
                     TmResult::SelfModified { cmax } => {
                         self_modified(node, cmax, txn.command()).map(|()| Next::Skip)
                     }

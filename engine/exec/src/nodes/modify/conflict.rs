@@ -14,14 +14,10 @@ use crate::tally::Changes;
 use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_analyze::query::CheckedRow;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Datum;
 use redoubt_plan::Slot;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
-
-/// The attribute number of the system column `xmax`.
-const XMAX: i16 = -4;
 
 /// Inserts the new row or does what the clause says about the row in its way.
 pub(super) fn insert<'a>(
@@ -229,10 +225,6 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     }
     row_changed(x, node, Change::Updated { tid: updated.tid, old_xmin: target.old.tuple().xmin() })?;
     deliver_system(x, node, updated.tid, &target.tuple)?;
-    // PostgreSQL shows the holder of the row's lock here, by which clients tell an update from an insertion.
-    for &(_, slot) in node.returning_system.iter().filter(|(attno, _)| *attno == XMAX) {
-        x.set(slot, Datum::Oid(x.ctx.storage.txn.xid()?.get() as u32));
-    }
     Ok(true)
 }
 

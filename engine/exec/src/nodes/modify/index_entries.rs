@@ -7,9 +7,11 @@ use crate::index_key::{encode_key, encode_payload};
 use crate::interpret::is_true;
 use crate::referential::{Event, Source, duplicate};
 use redoubt_access::{Inserted, Tid, Unique, gin_entries};
+use redoubt_buffer::RelNode;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
+use redoubt_txn::Write;
 
 /// An arbiter of ON CONFLICT refused the row.
 pub(super) struct Refused;
@@ -61,26 +63,32 @@ pub(super) fn enter(
     waits: bool,
 ) -> PgResult<Option<Refused>> {
     let facts = &index.index;
-    let tree = match &mut target.indexes[at] {
-        OpenIndex::Nearest(index) => return index.insert(key, tid).map(|()| None),
-        OpenIndex::BTree(tree) => tree,
-        OpenIndex::Gist(tree, columns) => return tree.insert(columns, key, tid, 0).map(|()| None),
-        OpenIndex::Brin(brin) => return brin.add(tid, key).map(|()| None),
+    let (txn, heap) = (x.ctx.storage.txn, &target.table.table.heap);
+    let note = |key| txn.note_write(heap.table(), Write::Key(RelNode(facts.storage), key));
+    let mut inserted = Inserted::Done;
+    match &mut target.indexes[at] {
+        OpenIndex::Nearest(index) => index.insert(key, tid)?,
+        OpenIndex::Gist(tree, columns) => tree.insert(columns, key, tid, 0)?,
+        OpenIndex::Brin(brin) => brin.add(tid, key)?,
         OpenIndex::Gin(tree) => {
             for key in gin_entries(key) {
                 x.ctx.check_for_interrupts()?;
                 tree.insert(key, tid, &[])?;
+                note(key)?;
             }
             return Ok(None);
         }
-    };
-    if !facts.unique || has_null && !facts.nulls_not_distinct {
-        tree.insert(key, tid, payload)?;
-        return Ok(None);
+        OpenIndex::BTree(tree) if !facts.unique || has_null && !facts.nulls_not_distinct => {
+            tree.insert(key, tid, payload)?;
+        }
+        OpenIndex::BTree(tree) => {
+            let unique = if facts.immediate && waits { Unique::Immediate } else { Unique::Deferred };
+            inserted = tree.insert_unique(txn, heap, key, tid, payload, unique)?;
+        }
     }
-    let unique = if facts.immediate && waits { Unique::Immediate } else { Unique::Deferred };
-    let heap = &target.table.table.heap;
-    Ok(match tree.insert_unique(x.ctx.storage.txn, heap, key, tid, payload, unique)? {
+    // Of a duplicate too: who has looked for the key before gets a serialization failure, and tries again.
+    note(key)?;
+    Ok(match inserted {
         Inserted::Done => None,
         Inserted::PerhapsDuplicate | Inserted::Conflict(_) => Some(Refused),
     })

@@ -16,7 +16,7 @@ pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut T
         return Ok(false);
     }
     x.run(&node.generated)?;
-    x.check_policies(node, CheckedRow::Inserted)?;
+    x.check_policies(node, if x.is_moving { CheckedRow::Updated } else { CheckedRow::Inserted })?;
     x.check_row(node, &target.table.table)?;
     if let Some(conflict) = &node.conflict {
         return conflict::insert(x, node, conflict, target);

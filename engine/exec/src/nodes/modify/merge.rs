@@ -1,9 +1,9 @@
 //! MERGE: for each row of the source, with or without a match in the target, the first clause that applies.
 
-use super::{ModifyTableState, Target, insert};
+use super::{ModifyTableState, Target, finish_row};
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use redoubt_analyze::query::{CheckedRow, MergeCommand};
+use redoubt_analyze::query::{CheckedRow, CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_plan::modify::{MergeWhen, ModifyTable};
@@ -18,13 +18,32 @@ pub(super) enum Missed {
 }
 
 impl ModifyTableState {
+    /// Handles all rows of the source: MERGE returns none.
+    pub(super) fn merge_all<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
+        while self.next_source_row(x)? {
+            if self.merge(x, node)? {
+                finish_row(x, node)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out a clause's action in the table that the row is in or belongs to.
+    fn act<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable, action: CommandType) -> PgResult<bool> {
+        match (&node.routing, &node.tree) {
+            (Some(routing), _) if action == CommandType::Insert => self.place_row(x, node, routing),
+            (_, Some(tree)) if action != CommandType::Insert => self.change_in_tree(x, node, tree, action),
+            _ => {
+                let mut target = self.target.take().map_or_else(|| Target::open(x, node), Ok)?;
+                let changed = self.change_row(x, node, &mut target, action);
+                self.target = Some(target);
+                changed
+            }
+        }
+    }
+
     /// Does what the statement says about the child's current row; says whether a row was changed.
-    pub(super) fn merge<'a>(
-        &mut self,
-        x: &mut Exec<'a>,
-        node: &'a ModifyTable,
-        target: &mut Target,
-    ) -> PgResult<bool> {
+    fn merge<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         let mut matches = is_matched(x, node)?;
         loop {
             let Some(when) = clause_for(x, node, matches)? else { return Ok(false) };
@@ -33,16 +52,16 @@ impl ModifyTableState {
                 MergeCommand::Nothing => false,
                 MergeCommand::Insert => {
                     new_row(x, node, when)?;
-                    insert::insert(x, node, target)?
+                    self.act(x, node, CommandType::Insert)?
                 }
                 MergeCommand::Update => {
                     x.check_policies(node, CheckedRow::MatchedForUpdate)?;
                     x.run(&when.set)?;
-                    self.update(x, node, target)?
+                    self.act(x, node, CommandType::Update)?
                 }
                 MergeCommand::Delete => {
                     x.check_policies(node, CheckedRow::MatchedForDelete)?;
-                    self.delete(x, node, target)?
+                    self.act(x, node, CommandType::Delete)?
                 }
             };
             matches = match self.missed {

@@ -1,7 +1,8 @@
-//! UPDATE and DELETE of an inheritance tree: each row is changed in the table that it is in.
+//! UPDATE, DELETE and MERGE of an inheritance tree: each row is changed in the table that it is in.
 
 use super::{ModifyTableState, Target, finish_row};
 use crate::exec::Exec;
+use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use redoubt_plan::Slot;
@@ -15,44 +16,47 @@ impl ModifyTableState {
         node: &'a ModifyTable,
         tree: &'a TargetTree,
     ) -> PgResult<bool> {
-        self.tables.resize_with(tree.tables.len(), || None);
-        loop {
-            x.ctx.check_for_interrupts()?;
-            if let Some(values) = self.original.take() {
-                x.write_live(self.child.id(), values);
-            }
-            if !self.child.next(x)? {
-                self.done = true;
-                return Ok(false);
-            }
-            let at = table_of_row(x, tree)?;
-            let table = &tree.tables[at];
-            let mut target = match self.tables[at].take() {
-                Some(target) => target,
-                None => {
-                    x.enter_table(&table.node);
-                    Target::open(x, &table.node)?
-                }
-            };
-            let changed = self.change_row(x, &table.node, &mut target)?;
-            self.tables[at] = Some(target);
-            let changed = if std::mem::take(&mut self.moved) {
-                copy(x, &table.returned);
-                let routing = node.routing.as_ref();
-                let routing = routing.ok_or_else(|| PgError::internal("a row moved without a way"))?;
-                let arrived = self.place_row(x, node, routing)?;
-                crate::referential::row_moved(x, node, &table.node, arrived)?;
-                arrived
-            } else {
-                if changed && node.shows_rows() {
-                    copy(x, &table.returned);
-                }
-                changed
-            };
-            if changed && finish_row(x, node)? {
+        while self.next_source_row(x)? {
+            if self.change_in_tree(x, node, tree, node.operation)? && finish_row(x, node)? {
                 return Ok(true);
             }
         }
+        Ok(false)
+    }
+
+    /// Updates or deletes the child's current row; says whether it was changed.
+    pub(super) fn change_in_tree<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        tree: &'a TargetTree,
+        operation: CommandType,
+    ) -> PgResult<bool> {
+        self.tables.resize_with(tree.tables.len(), || None);
+        let at = table_of_row(x, tree)?;
+        let table = &tree.tables[at];
+        let mut target = match self.tables[at].take() {
+            Some(target) => target,
+            None => {
+                x.enter_table(&table.node);
+                Target::open(x, &table.node)?
+            }
+        };
+        let changed = self.change_row(x, &table.node, &mut target, operation)?;
+        self.tables[at] = Some(target);
+        if x.is_moving {
+            copy(x, &table.returned);
+            let routing = node.routing.as_ref();
+            let routing = routing.ok_or_else(|| PgError::internal("a row moved without a way"))?;
+            let arrived = self.place_row(x, node, routing)?;
+            x.is_moving = false;
+            crate::referential::row_moved(x, node, &table.node, arrived)?;
+            return Ok(arrived);
+        }
+        if changed && node.shows_rows() {
+            copy(x, &table.returned);
+        }
+        Ok(changed)
     }
 }
 

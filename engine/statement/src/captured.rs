@@ -1,14 +1,16 @@
-//! A client that keeps what utility statements tell, for the function that runs them.
+//! A client that keeps what utility statements tell, for the function or portal that runs them.
 
+use crate::client::{Client, CopyData, Format, OutputColumn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_page::Lsn;
-use redoubt_statement::client::{Client, CopyData, Format, OutputColumn};
 
 /// The rows of a statement.
 #[derive(Default)]
-pub(super) struct Captured {
+pub struct Captured {
+    /// Its columns.
     pub columns: Vec<OutputColumn>,
+    /// Its rows.
     pub rows: Vec<Vec<Datum>>,
 }
 
@@ -21,8 +23,7 @@ impl Client for Captured {
         if self.columns.is_empty() {
             self.columns = columns.to_vec();
         }
-        self.rows.push(values.to_vec());
-        Ok(())
+        redoubt_functions::memory::keep_row(&mut self.rows, values)
     }
 
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {

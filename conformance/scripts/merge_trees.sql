@@ -1,0 +1,59 @@
+-- MERGE into partitions and children, with triggers and policies, and from functions.
+\set VERBOSITY terse
+CREATE TABLE p (a int PRIMARY KEY, b text) PARTITION BY RANGE (a);
+CREATE TABLE low PARTITION OF p FOR VALUES FROM (0) TO (10);
+CREATE TABLE high (b text, a int NOT NULL);
+ALTER TABLE p ATTACH PARTITION high FOR VALUES FROM (10) TO (20);
+INSERT INTO p VALUES (1, 'moves'), (2, 'goes'), (12, 'stays');
+CREATE TABLE refers (a int REFERENCES p ON UPDATE CASCADE ON DELETE SET NULL);
+INSERT INTO refers VALUES (1), (2);
+CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    RAISE NOTICE '% % %: % %', tg_when, tg_op, tg_table_name, old, new;
+    RETURN coalesce(new, old);
+END $$;
+CREATE FUNCTION tell_all() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    RAISE NOTICE '% %', tg_op, (SELECT array_agg(a ORDER BY a) FROM changed);
+    RETURN NULL;
+END $$;
+CREATE TRIGGER r BEFORE INSERT OR UPDATE OF b OR DELETE ON p FOR EACH ROW EXECUTE FUNCTION tell();
+CREATE TRIGGER i AFTER INSERT ON p REFERENCING NEW TABLE changed EXECUTE FUNCTION tell_all();
+CREATE TRIGGER u AFTER UPDATE ON p REFERENCING NEW TABLE changed EXECUTE FUNCTION tell_all();
+CREATE TRIGGER d AFTER DELETE ON p REFERENCING OLD TABLE changed EXECUTE FUNCTION tell_all();
+SET enable_hashjoin = off;
+MERGE INTO p USING (VALUES (1), (2), (3), (12), (13)) s(a) ON p.a = s.a
+    WHEN MATCHED AND b = 'goes' THEN DELETE
+    WHEN MATCHED THEN UPDATE SET a = 10 + p.a % 10, b = b || '!'
+    WHEN NOT MATCHED THEN INSERT VALUES (s.a, 'new');
+RESET enable_hashjoin;
+SELECT tableoid::regclass, * FROM p ORDER BY a;
+TABLE refers ORDER BY a;
+DROP FUNCTION tell, tell_all CASCADE;
+MERGE INTO p USING (VALUES (3), (3)) s(a) ON p.a = s.a WHEN MATCHED THEN UPDATE SET a = 14;
+MERGE INTO p USING (SELECT) s ON p.a = 99 WHEN NOT MATCHED THEN INSERT VALUES (99);
+-- A row that moves is checked as an updated one.
+CREATE ROLE merger;
+GRANT ALL ON p TO merger;
+ALTER TABLE p ENABLE ROW LEVEL SECURITY;
+CREATE POLICY s ON p FOR SELECT USING (true);
+CREATE POLICY i ON p FOR INSERT WITH CHECK (a = 15);
+CREATE POLICY u ON p FOR UPDATE USING (a <> 12) WITH CHECK (a = 16);
+SET ROLE merger;
+PREPARE m(int, int) AS MERGE INTO p USING (SELECT) s ON a = $1 WHEN MATCHED THEN UPDATE SET a = $2 WHEN NOT MATCHED THEN INSERT VALUES ($2);
+EXECUTE m(3, 15);
+EXECUTE m(0, 16);
+EXECUTE m(12, 16);
+EXECUTE m(3, 16);
+EXECUTE m(0, 15);
+RESET ROLE;
+SELECT a FROM p ORDER BY a;
+CREATE TABLE parent (a int UNIQUE, b int CHECK (b > 0));
+CREATE TABLE child (c text DEFAULT 'own') INHERITS (parent);
+INSERT INTO parent VALUES (1, 1);
+INSERT INTO child VALUES (2, 1);
+DO $$ BEGIN
+    MERGE INTO parent USING generate_series(1, 3) n ON a = n WHEN MATCHED THEN UPDATE SET b = b + n WHEN NOT MATCHED THEN INSERT VALUES (n, 9);
+    RAISE NOTICE '%', found;
+END $$;
+MERGE INTO parent USING (SELECT) s ON false WHEN NOT MATCHED THEN INSERT VALUES (3, 1);
+SELECT tableoid::regclass, * FROM parent ORDER BY a;
+TABLE child;

@@ -1,0 +1,217 @@
+//! Damaged input for each of our own parsers: any answer will do but a crash, a hang or an internal error.
+//!
+//! Valid samples from `conformance/fuzz` are mutated under a seed. `make fuzz` sets `FUZZ_SEEDS=a..b`.
+
+use redoubt_conformance::raw_client::{Message, RawClient, message};
+use redoubt_conformance::{Server, scratch_dir};
+use std::collections::BTreeMap;
+
+/// Mutations of each sample under one seed.
+const ROUNDS: usize = 40;
+/// What parsers stumble over, separated by blanks.
+const TEXT_PIECES: &str = "0 -1 2147483647 -2147483648 4294967296 9223372036854775807 -9223372036854775808 \
+    99999999999999999999 1e308 1e-400 NaN infinity NULL é 😀 \\ \\u \\x \" ' ( ) [ ] { } , . : ; - + * / $ % \n \r \t";
+const BINARY_PIECES: [i32; 8] = [0, 1, -1, -2, i32::MAX, i32::MIN, 0x7FFF, 0x1000_0000];
+
+struct Fuzzer {
+    server: Server,
+    client: RawClient,
+    state: u64,
+    /// One input for each way of failing.
+    findings: BTreeMap<String, String>,
+}
+
+impl Fuzzer {
+    fn run(name: &str, round: impl Fn(&mut Fuzzer)) {
+        let seeds = std::env::var("FUZZ_SEEDS").unwrap_or_else(|_| "0..1".into());
+        let bounds: Vec<u64> =
+            seeds.split("..").map(|bound| bound.parse().expect("FUZZ_SEEDS=a..b")).collect();
+        let server = Server::start(&scratch_dir(name).join("data"));
+        server.psql(include_str!("../fuzz/schema.sql"));
+        let mut fuzzer =
+            Fuzzer { client: RawClient::session(server.port), server, state: 0, findings: BTreeMap::new() };
+        for seed in bounds[0]..bounds[1] {
+            fuzzer.state = seed;
+            round(&mut fuzzer);
+        }
+        assert!(fuzzer.findings.is_empty(), "{:#?}", fuzzer.findings);
+        assert_eq!(fuzzer.last_panic(), None);
+        std::fs::remove_dir_all(fuzzer.server.kill()).expect("removed");
+    }
+
+    fn below(&mut self, bound: usize) -> usize {
+        self.state =
+            self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.state >> 33) as usize % bound.max(1)
+    }
+
+    /// Drops, repeats, replaces or inserts units, or cuts the rest off.
+    fn mutate<T: Clone>(&mut self, sample: &[T], pieces: &[Vec<T>]) -> Vec<T> {
+        let mut units = sample.to_vec();
+        for _ in 0..=self.below(3) {
+            let at = self.below(units.len() + 1);
+            let piece = pieces[self.below(pieces.len())].clone();
+            let (removed, added) = match self.below(12) {
+                0 => (units.len(), Vec::new()),
+                1 | 2 => (1 + self.below(4), Vec::new()),
+                3..=5 => (
+                    self.below(2),
+                    sample.iter().skip(self.below(sample.len())).take(1 + self.below(4)).cloned().collect(),
+                ),
+                6 | 7 => (0, piece),
+                _ => (piece.len(), piece),
+            };
+            units.splice(at..units.len().min(at + removed), added);
+        }
+        units
+    }
+
+    /// The units of a text are its words, its numbers and all other characters.
+    fn mutate_text(&mut self, sample: &[u8]) -> Vec<u8> {
+        let class = |byte: &u8| [byte.is_ascii_alphabetic(), byte.is_ascii_digit(), !byte.is_ascii()];
+        let units: Vec<_> =
+            sample.chunk_by(|a, b| class(a) == class(b) && class(a).contains(&true)).collect();
+        let pieces: Vec<_> = TEXT_PIECES.split(' ').map(|piece| vec![piece.as_bytes()]).collect();
+        self.mutate(&units, &pieces).concat()
+    }
+
+    fn mutate_bytes(&mut self, sample: &[u8]) -> Vec<u8> {
+        let mut pieces = BINARY_PIECES.map(|number| number.to_be_bytes().to_vec()).to_vec();
+        pieces.extend((0..8).map(|_| vec![self.below(256) as u8]));
+        self.mutate(sample, &pieces)
+    }
+
+    /// The sample itself must be accepted, or its mutations would not reach far.
+    fn try_out(
+        &mut self,
+        sample: &[u8],
+        is_binary: bool,
+        request: impl Fn(&[u8]) -> Vec<u8>,
+    ) -> Vec<Message> {
+        let answer = self.exchange(&request(sample));
+        if let Some(error) = answer.iter().find(|message| message.kind == b'E') {
+            self.findings
+                .insert(format!("a sample is refused: {}", error.error()), sample.escape_ascii().to_string());
+        }
+        for _ in 0..ROUNDS {
+            let input = if is_binary { self.mutate_bytes(sample) } else { self.mutate_text(sample) };
+            self.exchange(&request(&input));
+        }
+        answer
+    }
+
+    fn exchange(&mut self, request: &[u8]) -> Vec<Message> {
+        self.client.send_bytes(request);
+        let answer = self.client.until_ready();
+        let is_bad = |error: &String| error.starts_with("XX") || error.starts_with("57014");
+        let mut finding =
+            answer.iter().filter(|message| message.kind == b'E').map(Message::error).find(is_bad);
+        if answer.last().is_none_or(|last| last.kind != b'Z') {
+            assert!(self.server.is_ready(), "{}\n{}", request.escape_ascii(), self.server.log_tail());
+            self.client = RawClient::session(self.server.port);
+            finding = Some(self.last_panic().unwrap_or_else(|| "the session has ended".into()));
+        }
+        self.findings.extend(finding.map(|finding| (finding, request.escape_ascii().to_string())));
+        answer
+    }
+
+    fn last_panic(&self) -> Option<String> {
+        Some(Server::log(&self.server.dir).rsplit_once("panicked at ")?.1.lines().next()?.to_owned())
+    }
+}
+
+fn parse(sql: &[u8]) -> Vec<u8> {
+    message(b'P', &[b"\0", sql, b"\0\0\0"].concat())
+}
+
+/// Runs a query of one parameter, whose result comes in the other format.
+fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
+    let (format, length) = (u8::from(is_binary), (value.len() as u32).to_be_bytes());
+    let bind = [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, value, &[0, 1, 0, 1 - format]].concat();
+    [
+        parse(sql.as_bytes()),
+        message(b'B', &bind),
+        message(b'D', b"P\0"),
+        message(b'E', &[0; 5]),
+        message(b'S', b""),
+    ]
+    .concat()
+}
+
+/// Statements are parsed, analyzed and planned, never run.
+#[test]
+fn sql() {
+    Fuzzer::run("fuzz-sql", |fuzzer| {
+        for sample in include_str!("../fuzz/statements.txt").lines() {
+            fuzzer.try_out(sample.as_bytes(), false, |sql| [parse(sql), message(b'S', b"")].concat());
+        }
+    });
+}
+
+/// Bodies are compiled, never run.
+#[test]
+fn plpgsql() {
+    let head = b"CREATE OR REPLACE FUNCTION f(n int) RETURNS SETOF int LANGUAGE plpgsql AS $body$";
+    Fuzzer::run("fuzz-plpgsql", |fuzzer| {
+        for sample in include_str!("../fuzz/plpgsql.txt").lines() {
+            fuzzer
+                .try_out(sample.as_bytes(), false, |body| message(b'Q', &[head, body, b"$body$\0"].concat()));
+        }
+    });
+}
+
+#[test]
+fn text_and_binary_input_of_types() {
+    Fuzzer::run("fuzz-types", |fuzzer| {
+        for line in include_str!("../fuzz/values.txt").lines() {
+            let (name, sample) = line.split_once(' ').expect("a type and a value");
+            let sql = format!("SELECT $1::{name}, $1::{name}::text");
+            let answer = fuzzer.try_out(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));
+            for row in answer.iter().filter(|message| message.kind == b'D') {
+                fuzzer.try_out(row.values()[0].expect("not NULL"), true, |bytes| {
+                    with_parameter(&sql, bytes, true)
+                });
+            }
+        }
+    });
+}
+
+#[test]
+fn copy() {
+    Fuzzer::run("fuzz-copy", |fuzzer| {
+        for options in [
+            "text",
+            "text, ENCODING 'WIN1252', NULL ''",
+            "csv, HEADER",
+            "csv, ESCAPE '\\', QUOTE ''''",
+            "binary",
+        ] {
+            let written = fuzzer.client.query(&format!("COPY t TO STDOUT (FORMAT {options})"));
+            let sample: Vec<u8> =
+                written.into_iter().filter(|piece| piece.kind == b'd').flat_map(|piece| piece.body).collect();
+            let statement = message(b'Q', format!("COPY u FROM STDIN (FORMAT {options})\0").as_bytes());
+            for piece_bytes in [1, 7, 1000] {
+                fuzzer.try_out(&sample, options == "binary", |data| {
+                    let pieces = data.chunks(piece_bytes).flat_map(|piece| message(b'd', piece));
+                    statement.iter().copied().chain(pieces).chain(message(b'c', b"")).collect()
+                });
+            }
+        }
+    });
+}
+
+/// A damaged message may end its connection.
+#[test]
+fn wire() {
+    let sample =
+        [with_parameter("SELECT $1::int", b"7", false), message(b'C', b"S\0"), message(b'Q', b"TABLE t\0")]
+            .concat();
+    Fuzzer::run("fuzz-wire", |fuzzer| {
+        for _ in 0..5 * ROUNDS {
+            let mut client = RawClient::session(fuzzer.server.port);
+            client.send_bytes(&fuzzer.mutate_bytes(&sample));
+            client.finish();
+            client.until_closed();
+        }
+    });
+}

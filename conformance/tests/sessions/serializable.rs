@@ -1,0 +1,183 @@
+//! SERIALIZABLE beyond PostgreSQL's specs: every way to read and to write, limits, and races.
+
+use super::{ask, begin, gist, start, wait_until};
+use redoubt_conformance::raw_client::RawClient;
+
+const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE";
+const TABLES: &str = "DROP TABLE IF EXISTS t, other; CREATE TABLE other (a int);
+    CREATE TABLE t (a int, b int); INSERT INTO t SELECT 2 * i, 0 FROM generate_series(1, 500) i";
+const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;";
+const BY_BITMAP: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = off;";
+
+#[track_caller]
+fn run(client: &mut RawClient, sql: &str) {
+    let answer = client.query(sql);
+    assert_eq!(answer.iter().find(|message| message.kind == b'E').map(|error| error.error()), None, "{sql}");
+}
+
+/// Whether `write` conflicts with `read`, which has to be the same in both orders. Table `other` closes the cycle.
+fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> bool {
+    let outcomes = [true, false].map(|reads_first| {
+        run(writer, "VACUUM t");
+        run(reader, &format!("{BEGIN}; INSERT INTO other VALUES (1)"));
+        run(writer, &format!("{BEGIN}; TABLE other"));
+        for reads in [reads_first, !reads_first] {
+            if reads { run(reader, read) } else { run(writer, write) }
+        }
+        run(reader, "COMMIT");
+        let has_failed = ask(writer, "SELECT count(*) FROM other") == "40001";
+        run(writer, "ROLLBACK");
+        has_failed
+    });
+    assert_eq!(outcomes[0], outcomes[1], "{read} and {write}");
+    outcomes[0]
+}
+
+#[test]
+fn index_searches_conflict_with_what_they_would_find() {
+    let server = start("ssi-indexes", &[]);
+    let pair = &mut [(); 2].map(|()| RawClient::session(server.port));
+    for (index, scans, condition) in [
+        ("btree (a)", &[BY_INDEX, BY_BITMAP][..], "a BETWEEN 9 AND 11"),
+        ("btree (a DESC)", &[BY_INDEX], "a IN (3, 10, 700)"),
+        ("hash (a)", &[BY_INDEX, BY_BITMAP], "a = 10"),
+        ("gist (point(a, a))", &[BY_INDEX, BY_BITMAP], "point(a, a) <@ box '9,9,11,11'"),
+        ("spgist (point(a, a))", &[BY_INDEX], "point(a, a) <@ box '9,9,11,11'"),
+        ("gin ((ARRAY[a]))", &[BY_BITMAP], "ARRAY[a] && '{9,10}'"),
+    ] {
+        server.psql(&format!("{TABLES}; CREATE INDEX ON t USING {index}"));
+        for scan in scans {
+            let read = format!("{scan} SELECT a FROM t WHERE {condition}");
+            for (write, expected) in [
+                ("INSERT INTO t VALUES (10)", true),
+                ("SAVEPOINT s; DELETE FROM t WHERE a = 10; RELEASE s", true),
+                ("UPDATE t SET a = 10 WHERE a = 990", true),
+                ("INSERT INTO t VALUES (12)", false),
+            ] {
+                assert_eq!(conflicts(pair, &read, write), expected, "{index}: {read} and {write}");
+            }
+        }
+    }
+}
+
+#[test]
+fn other_reads_conflict_too() {
+    let server = start("ssi-scans", &[]);
+    let pair = &mut [(); 2].map(|()| RawClient::session(server.port));
+    server.psql(&format!(
+        "{TABLES}; CREATE EXTENSION vector; ALTER TABLE t ADD v vector(1); UPDATE t SET v = ARRAY[a] WHERE a > 990;
+         CREATE INDEX ON t USING brin (a); CREATE INDEX ON t USING hnsw (v vector_l2_ops)"
+    ));
+    let file = server.dir.with_file_name("row").display().to_string();
+    std::fs::write(&file, "5000\t0\t[0]\n").expect("written");
+    for read in [
+        "TABLE t",
+        "COPY t TO STDOUT",
+        "SET LOCAL redoubt.executor = datafusion; SELECT sum(a) FROM t",
+        &format!("{BY_BITMAP} SELECT FROM t WHERE a > 4000"),
+        &format!("{BY_INDEX} SELECT a FROM t ORDER BY v <-> '[0]' LIMIT 1"),
+    ] {
+        assert!(conflicts(pair, read, "INSERT INTO t VALUES (5000, 0, '[0]')"), "{read}");
+        assert!(conflicts(pair, read, &format!("COPY t FROM '{file}'")), "{read}");
+    }
+    let by_place = format!("{BY_INDEX} SELECT b FROM t WHERE ctid = '(0,1)'");
+    assert!(conflicts(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 2"));
+    assert!(!conflicts(pair, &by_place, "UPDATE t SET b = 1 WHERE a = 4"));
+    assert!(!conflicts(pair, "ANALYZE t", "DELETE FROM t"));
+}
+
+#[test]
+fn locks_outlast_their_storage_and_their_transaction() {
+    let server = start("ssi-outlast", &["-csynchronous_commit=off"]);
+    let [reader, writer] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let many_commits = format!("{BEGIN}; INSERT INTO other VALUES (2); COMMIT;").repeat(600);
+    for (between, write) in [
+        ("DROP INDEX t_a_idx", "INSERT INTO t VALUES (10)"),
+        ("REINDEX TABLE t", "INSERT INTO t VALUES (10)"),
+        ("VACUUM FULL t", "DELETE FROM t WHERE a = 10"),
+        ("", "TRUNCATE t"),
+        ("", "DROP TABLE t"),
+        (&many_commits, "DELETE FROM t WHERE a = 10"),
+    ] {
+        run(writer, &format!("{TABLES}; CREATE INDEX ON t (a)"));
+        run(writer, &format!("{BEGIN}; TABLE other"));
+        run(
+            reader,
+            &format!(
+                "{BEGIN}; {BY_INDEX} SELECT b FROM t WHERE a = 10; INSERT INTO other VALUES (1); COMMIT"
+            ),
+        );
+        run(reader, between);
+        let summarized =
+            ask(reader, "SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock' AND pid IS NULL");
+        assert_eq!(summarized == "1", between == many_commits);
+        assert_eq!(ask(writer, write), "40001", "{between:.20}, {write}");
+        run(writer, "ROLLBACK");
+    }
+}
+
+#[test]
+fn locks_are_promoted_and_modes_fixed_by_the_first_query() {
+    let server = start("ssi-locks", &["-cmax_pred_locks_per_relation=3"]);
+    server.psql(&format!(
+        "{TABLES}; INSERT INTO t SELECT generate_series(1001, 3000); CREATE INDEX i ON t (a)"
+    ));
+    let [client, other] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let locks =
+        "SELECT relation::regclass || ':' || locktype FROM pg_locks WHERE mode = 'SIReadLock' ORDER BY 1";
+    run(client, &format!("{BEGIN}; {BY_INDEX}"));
+    for (condition, expected) in [
+        ("a = 2", "i:range t:tuple"),
+        ("a <= 6", "i:range t:page"),
+        ("a IN (11, 21, 31)", "i:relation t:page"),
+        ("a > 0", "t:relation"),
+    ] {
+        run(client, &format!("SELECT b FROM t WHERE {condition}"));
+        assert_eq!(ask(other, locks), expected);
+    }
+    assert_eq!(ask(client, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"), "25001");
+    run(client, &format!("ROLLBACK; {BEGIN} READ ONLY; TABLE t"));
+    assert_eq!(ask(other, locks), "", "with no writer about, the snapshot is safe");
+    assert_eq!(ask(client, "SET transaction_read_only = off"), "25001");
+    // LOCK TABLE is no query.
+    run(other, "BEGIN; INSERT INTO other VALUES (7)");
+    begin(client, &format!("ROLLBACK; {BEGIN}; LOCK other; TABLE other"));
+    wait_until("it waits", || ask(other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    run(other, "COMMIT");
+    assert_eq!(gist(&client.until_ready()), "7");
+}
+
+/// Each transaction adds the number of rows that it has counted, so any serial order gives 0, 1, 2 and so on.
+#[test]
+fn racing_transactions_fit_a_serial_order() {
+    let server = start("ssi-race", &["-cmax_prepared_transactions=4"]);
+    server.psql("CREATE TABLE t (k int, seen bigint); CREATE INDEX ON t (k)");
+    let port = server.port;
+    std::thread::scope(|scope| {
+        for (number, scan) in
+            ["", BY_INDEX, BY_BITMAP, "SET synchronous_commit = off;"].into_iter().enumerate()
+        {
+            scope.spawn(move || {
+                let client = &mut RawClient::session(port);
+                for round in 0..60 {
+                    let k = round % 3;
+                    let add =
+                        format!("{BEGIN}; {scan} INSERT INTO t SELECT {k}, count(*) FROM t WHERE k = {k}");
+                    let phases =
+                        [format!("PREPARE TRANSACTION '{number}'"), format!("COMMIT PREPARED '{number}'")];
+                    let steps: &[&str] =
+                        if round % 4 == 0 { &[&add, &phases[0], &phases[1]] } else { &[&add, "COMMIT"] };
+                    while let Some(error) =
+                        steps.iter().map(|step| ask(client, step)).find(|said| !said.is_empty())
+                    {
+                        assert_eq!(error, "40001");
+                        run(client, "ROLLBACK");
+                    }
+                }
+                // Waits until its last commit is durable.
+                run(client, "TABLE t");
+            });
+        }
+    });
+    assert_eq!(server.psql("SELECT count(*), count(DISTINCT (k, seen)), max(seen) FROM t"), "240|240|79");
+}

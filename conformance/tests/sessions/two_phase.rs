@@ -1,0 +1,123 @@
+//! Prepared transactions: what they hold, through `kill -9`, and who may end them.
+
+use super::{ask, begin, gist, start, wait_until};
+use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::{Server, unused_port};
+
+const ENABLED: &[&str] = &["-cmax_prepared_transactions=4"];
+
+fn crash(server: Server) -> Server {
+    Server::start_with(&server.kill(), unused_port(), ENABLED)
+}
+
+#[track_caller]
+fn check(server: &Server, steps: &[(&str, &str)]) {
+    let client = &mut RawClient::session(server.port);
+    for (sql, expected) in steps {
+        assert_eq!(ask(client, sql), *expected, "{sql}");
+    }
+}
+
+#[test]
+fn changes_and_locks_survive_crashes() {
+    let mut server = start("2pc-crash", ENABLED);
+    server.psql(
+        "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT generate_series(1, 2000), 0;
+         CREATE TABLE child (a int REFERENCES t); CREATE TABLE doomed (); CREATE TABLE x (a int); CREATE TABLE y (a int)",
+    );
+    server.psql(
+        "BEGIN; UPDATE t SET b = 1 WHERE a = 1; SAVEPOINT s; DELETE FROM t WHERE a = 4; ROLLBACK TO s;
+         INSERT INTO child VALUES (2); SELECT FROM t WHERE a > 10 FOR SHARE; SELECT pg_advisory_xact_lock(5);
+         CREATE TABLE made AS SELECT 7; DROP TABLE doomed; PREPARE TRANSACTION 'kept';
+         BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE x; INSERT INTO y VALUES (1); PREPARE TRANSACTION 'skew';
+         BEGIN; INSERT INTO x VALUES (8); PREPARE TRANSACTION 'undone';
+         BEGIN; INSERT INTO x VALUES (9); PREPARE TRANSACTION 'done'",
+    );
+    let mut open = RawClient::session(server.port);
+    ask(&mut open, "BEGIN; DELETE FROM t WHERE a = 3");
+    check(&server, &[("COMMIT PREPARED 'done'", ""), ("ROLLBACK PREPARED 'undone'", "")]);
+    for _ in 0..3 {
+        check(
+            &server,
+            &[
+                ("SELECT gid FROM pg_prepared_xacts", "kept skew"),
+                ("SELECT b FROM t WHERE a = 1; TABLE x; TABLE made", "0 9 42P01"),
+                // The lock of the foreign key has to follow the row.
+                ("UPDATE t SET b = b + 1 WHERE a = 2", ""),
+                ("VACUUM t", ""),
+                ("SET lock_timeout = 20", ""),
+                ("SELECT a FROM t WHERE a <> 3 ORDER BY a FOR UPDATE SKIP LOCKED", "4 5 6 7 8 9 10"),
+                ("TABLE doomed", "55P03"),
+                ("SELECT pg_try_advisory_lock(5)", "f"),
+                ("BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE y; INSERT INTO x VALUES (1); COMMIT", "40001"),
+            ],
+        );
+        server = crash(server);
+    }
+    let outcome = [
+        ("SELECT b FROM t WHERE a <= 4 ORDER BY a FOR UPDATE NOWAIT", "1 3 0 0"),
+        ("TABLE made; TABLE child; TABLE y; TABLE pg_prepared_xacts; TABLE doomed", "7 2 42P01"),
+    ];
+    check(
+        &server,
+        &[("TABLE made", "42P01"), ("COMMIT PREPARED 'kept'", ""), ("ROLLBACK PREPARED 'skew'", "")],
+    );
+    check(&server, &outcome);
+    check(&crash(server), &outcome);
+}
+
+#[test]
+fn waiters_go_on_waiting_until_the_second_phase() {
+    let server = start("2pc-wait", ENABLED);
+    server.psql("CREATE TABLE t AS SELECT 1 AS a");
+    let [client, waiter] = &mut [(); 2].map(|()| RawClient::session(server.port));
+    let blockers = format!("SELECT pg_blocking_pids({})", ask(waiter, "SELECT pg_backend_pid()"));
+    for (waits, answer) in
+        [("UPDATE t SET a = a + 1 RETURNING a", "11"), ("CREATE INDEX CONCURRENTLY ON t (a)", "")]
+    {
+        ask(client, "BEGIN; UPDATE t SET a = a * 10");
+        begin(waiter, waits);
+        wait_until("it waits", || ask(client, &blockers) != "{}");
+        assert_eq!(ask(client, "PREPARE TRANSACTION 'p'"), "");
+        wait_until("it waits for the prepared transaction", || ask(client, &blockers) == "{0}");
+        assert_eq!(ask(client, "COMMIT PREPARED 'p'"), "");
+        assert_eq!(gist(&waiter.until_ready()), answer);
+    }
+    assert_eq!(ask(client, "SET enable_seqscan = off; SELECT a FROM t WHERE a = 110"), "110");
+}
+
+#[test]
+fn refusals() {
+    let server = start("2pc-refusals", &["-cmax_prepared_transactions=2"]);
+    server.psql("CREATE DATABASE elsewhere");
+    let prepared =
+        server.psql_command().args(["-qd", "elsewhere", "-c", "BEGIN; PREPARE TRANSACTION 'e'"]).status();
+    assert!(prepared.expect("psql runs").success());
+    check(
+        &server,
+        &[
+            (
+                "CREATE ROLE guest; CREATE TEMP TABLE own (); CREATE TABLE t (a int UNIQUE INITIALLY DEFERRED)",
+                "",
+            ),
+            ("BEGIN; TABLE own; PREPARE TRANSACTION 'p'", "0A000"),
+            ("BEGIN; DROP TABLE own; PREPARE TRANSACTION 'p'", "0A000"),
+            ("BEGIN; NOTIFY n; PREPARE TRANSACTION 'p'", "0A000"),
+            ("BEGIN; DECLARE c CURSOR WITH HOLD FOR SELECT; PREPARE TRANSACTION 'p'", "0A000"),
+            ("BEGIN; INSERT INTO t VALUES (1), (1); PREPARE TRANSACTION 'p'", "23505"),
+            (&format!("BEGIN; PREPARE TRANSACTION '{}'", "x".repeat(200)), "22023"),
+            (
+                "BEGIN; SET work_mem = 100; SET LOCAL work_mem = 200; PREPARE TRANSACTION 'p'; SHOW work_mem",
+                "100kB",
+            ),
+            ("BEGIN; PREPARE TRANSACTION 'p'", "42710"),
+            ("BEGIN; PREPARE TRANSACTION 'q'", "53200"),
+            ("COMMIT PREPARED 'q'", "42704"),
+            ("COMMIT PREPARED 'e'", "0A000"),
+            ("DROP DATABASE elsewhere", "55006"),
+            ("SET ROLE guest", ""),
+            ("ROLLBACK PREPARED 'p'", "42501"),
+            ("BEGIN; COMMIT PREPARED 'p'", "25001"),
+        ],
+    );
+}

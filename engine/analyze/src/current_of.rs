@@ -1,0 +1,76 @@
+//! WHERE CURRENT OF, as `ctid = cursor_row(name, tableoid)`. The session has that function; no catalog does.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::query::{Call, CallForm, Expr, Position};
+use crate::scope::var;
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, types};
+use redoubt_sql::tree as ast;
+
+const CTID: i16 = -1;
+const TABLEOID: i16 = -6;
+
+impl Call {
+    /// Whether it gives the place of a cursor's row in a table. Its name is its symbol.
+    pub fn is_cursor_row(&self) -> bool {
+        self.proc_oid == 0 && &*self.name == "cursor_row"
+    }
+}
+
+impl Expr {
+    /// If this is WHERE CURRENT OF: the call that finds the row.
+    pub fn current_of(&self) -> Option<&Call> {
+        let Expr::Call(equality) = self else { return None };
+        match equality.args.get(1)? {
+            Expr::Call(call) if call.is_cursor_row() => Some(call),
+            _ => None,
+        }
+    }
+}
+
+impl Analyzer<'_> {
+    /// The WHERE of UPDATE and DELETE, whose target is the range-table entry `rt`.
+    pub(crate) fn target_condition(
+        &mut self,
+        raw: Option<&ast::Expr>,
+        target: &Relation,
+        rt: usize,
+    ) -> PgResult<Option<Expr>> {
+        let Some(&ast::Expr::CurrentOf { ref cursor, pos }) = raw else {
+            return self.condition(raw, Place::Where, "WHERE");
+        };
+        if target.kind == 'v' {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "WHERE CURRENT OF on a view is not implemented",
+            ));
+        }
+        let name = match self.variable_of_star(&ast::ColumnRef {
+            parts: vec![cursor.clone()],
+            star: false,
+            pos,
+        })? {
+            Some(variable) if variable.ty().type_oid == types::REFCURSOR => variable,
+            _ => Expr::Const { value: Datum::text(cursor.as_str()), ty: self.plain_type(types::REFCURSOR)? },
+        };
+        let column = |attno, ty| Expr::Var(var(rt, attno, ty, 0, Position::default()));
+        let ty = self.plain_type(types::TID)?;
+        let row = Expr::Call(Box::new(Call {
+            proc_oid: 0,
+            function: None,
+            name: "cursor_row".into(),
+            strict: false,
+            volatility: 'v',
+            returns_set: false,
+            variadic: false,
+            args: vec![name, column(TABLEOID, self.plain_type(types::OID)?)],
+            arg_types: vec![types::REFCURSOR, types::OID],
+            ty,
+            input_collation: 0,
+            form: CallForm::Function,
+            position: None,
+        }));
+        self.make_op(&ast::OpName::bare("="), Some(column(CTID, ty)), row, pos, (pos, pos)).map(Some)
+    }
+}

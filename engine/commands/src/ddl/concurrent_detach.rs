@@ -1,0 +1,108 @@
+//! DETACH PARTITION CONCURRENTLY. The first transaction marks the partition, and later snapshots leave it out of its
+//! parent. The second waits for those who may still use it there, and detaches it. FINALIZE is the second alone.
+
+use super::attach_partition::{check_is_partition, remove_partition};
+use super::lookup::lock_existing;
+use super::partition::partitions;
+use super::referenced_partition::check_not_referenced;
+use super::rename::relation_to_alter;
+use super::row_check::schema_of;
+use crate::steps::Steps;
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::rows::PgInherits;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockTag};
+
+pub(super) const STATEMENT: &str = "ALTER TABLE ... DETACH CONCURRENTLY";
+const FINALIZE_HINT: &str =
+    "Use ALTER TABLE ... DETACH PARTITION ... FINALIZE to complete the pending detach operation.";
+
+/// Carries out an ALTER TABLE if it is such a one, and says whether it is.
+pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResult<bool> {
+    let [command @ AlterTableCommand::DetachPartition { partition, concurrently: true, .. }] =
+        &alter.commands[..]
+    else {
+        return Ok(false);
+    };
+    let (tx, mode) = (steps.tx(), LockMode::ShareUpdateExclusive);
+    tx.check_outside(STATEMENT)?;
+    tx.ensure_transaction()?;
+    let Some(parent) = relation_to_alter(tx, &alter.relation.name, alter.object, mode, alter.if_exists)?
+    else {
+        return Ok(true);
+    };
+    super::alter_actions::check_kind(command, &parent)?;
+    let table = lock_existing(tx, partition, mode)?;
+    mark(tx, &parent, &table)?;
+    steps.commit()?;
+    let tx = steps.tx();
+    tx.ensure_transaction()?;
+    let (engine, backend) = (&tx.facts.shared.engine, &tx.facts.backend);
+    // Who comes after the wait has begun must see the mark.
+    engine.pool().wait_durable(backend.dependency())?;
+    let tag = LockTag::Relation { database: tx.facts.database, relation: parent.oid };
+    engine.locks().wait_for_holders(backend, tag, LockMode::AccessExclusive)?;
+    let lock_again = |known: &Relation, mode, kind: &str| {
+        tx.lock_relation(&StatementScope::current(tx)?, known.oid, mode)?;
+        let found = StatementScope::current(tx)?.catalog().relation_by_oid(known.oid)?;
+        found.ok_or_else(|| not_ready(format!("{kind} \"{}\" was removed concurrently", known.name)))
+    };
+    let parent = lock_again(&parent, mode, "partitioned table")?;
+    remove_partition(tx, &parent, &*lock_again(&table, LockMode::AccessExclusive, "partition")?)?;
+    Ok(true)
+}
+
+/// DETACH PARTITION ... FINALIZE.
+pub(super) fn finalize_detach(tx: Transaction<'_>, parent: &Relation, name: &ObjectName) -> PgResult<()> {
+    let table = lock_existing(tx, name, LockMode::AccessExclusive)?;
+    check_is_partition(parent, &table)?;
+    if !StatementScope::current(tx)?.catalog().is_detach_pending(&table)? {
+        return Err(not_ready(format!("cannot complete detaching partition \"{}\"", table.name))
+            .detail("There's no pending concurrent detach."));
+    }
+    remove_partition(tx, parent, &table)
+}
+
+/// A partition that is half detached stays as it is.
+pub(super) fn check_no_pending_detach(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    if !StatementScope::current(tx)?.catalog().is_detach_pending(table)? {
+        return Ok(());
+    }
+    Err(not_ready(format!("cannot alter partition \"{}\" with an incomplete detach", table.name))
+        .hint(FINALIZE_HINT))
+}
+
+fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()> {
+    if partitions(&StatementScope::current(tx)?, parent)?.table.default_partition().is_some() {
+        return Err(not_ready(
+            "cannot detach partitions concurrently when a default partition exists".into(),
+        ));
+    }
+    check_is_partition(parent, table)?;
+    let scope = StatementScope::current(tx)?;
+    if let Some(other) = scope.catalog().all_children_of(parent.oid)?.iter().find(|row| row.inhdetachpending)
+    {
+        let (other, schema) = (scope.relation(other.inhrelid)?, schema_of(tx, parent)?);
+        let message = format!(
+            "partition \"{}\" already pending detach in partitioned table \"{schema}.{}\"",
+            other.name, parent.name
+        );
+        return Err(not_ready(message).hint(FINALIZE_HINT));
+    }
+    Ddl::new(scope.store(), &scope.path).change(
+        redoubt_catalog::index_oids::INHERITS_RELID,
+        table.oid,
+        |row: &mut PgInherits| {
+            row.inhdetachpending = true;
+        },
+    )?;
+    check_not_referenced(tx, table, LockMode::Share)
+}
+
+fn not_ready(message: String) -> PgError {
+    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}

@@ -1,0 +1,47 @@
+//! Which row of which table an execution has delivered last, for WHERE CURRENT OF.
+
+use redoubt_functions::Oid;
+use redoubt_plan::modify::RowLock;
+use redoubt_plan::{NodeKind, Plan};
+
+/// How a plan's rows are tied to those of one table.
+pub enum Updatable<'p> {
+    /// The plan locks rows: these of its locks are on the table.
+    ByLocks(Vec<&'p RowLock>),
+    /// One scan of the table hands its rows straight up.
+    ByScan,
+    /// They are not.
+    Not,
+}
+
+impl<'p> Updatable<'p> {
+    /// Looks at a plan.
+    pub fn of(plan: &'p Plan, table: Oid) -> Self {
+        let (mut scans, mut open, mut has_branched) = (0, vec![plan.root], false);
+        while let Some(id) = open.pop() {
+            match &plan.nodes[id.index()].kind {
+                NodeKind::LockRows(node) if !has_branched => {
+                    let in_tree = |lock: &RowLock| {
+                        lock.tree.iter().flat_map(|tree| &tree.tables).any(|(_, oid)| *oid == table)
+                    };
+                    return Self::ByLocks(
+                        node.locks.iter().filter(|lock| lock.relid == table || in_tree(lock)).collect(),
+                    );
+                }
+                NodeKind::SeqScan(node) => scans += usize::from(node.scan.relid == table),
+                NodeKind::IndexScan(node) => scans += usize::from(node.scan.relid == table),
+                NodeKind::BitmapHeapScan(node) => scans += usize::from(node.scan.relid == table),
+                NodeKind::TidScan(node) => scans += usize::from(node.scan.relid == table),
+                NodeKind::Result { child, .. } => open.extend(child),
+                NodeKind::SubqueryScan { child, .. } => open.push(*child),
+                NodeKind::Limit(node) => open.push(node.child),
+                NodeKind::Append { children, .. } => {
+                    has_branched = true;
+                    open.extend(children);
+                }
+                _ => {}
+            }
+        }
+        if scans == 1 { Self::ByScan } else { Self::Not }
+    }
+}

@@ -1,0 +1,66 @@
+//! What searches of indexes lock under SERIALIZABLE. The heap locks rows and whole tables by itself.
+
+use crate::context::Storage;
+use redoubt_access::{GistColumns, GistCondition, GistSearch, KeyRange, gin_ranges};
+use redoubt_buffer::RelNode;
+use redoubt_error::PgResult;
+use redoubt_functions::{GinQuery, Oid};
+use redoubt_plan::facts::IndexFacts;
+use redoubt_txn::{Isolation, Keys, Read, SerialReader};
+use std::sync::Arc;
+
+/// Takes predicate locks on one index, before it is searched. Does nothing at other isolation levels.
+pub(crate) struct IndexLocks<'a> {
+    reader: Option<SerialReader<'a>>,
+    index: &'a IndexFacts,
+}
+
+impl Storage<'_> {
+    #[inline]
+    pub(crate) fn index_locks<'a>(&'a self, table: Oid, index: &'a IndexFacts) -> PgResult<IndexLocks<'a>> {
+        let reader = match self.txn.isolation() {
+            Isolation::Serializable => self.snapshot.serial_reader(self.relations.open(table)?.heap.table()),
+            _ => None,
+        };
+        Ok(IndexLocks { reader, index })
+    }
+}
+
+impl IndexLocks<'_> {
+    pub(crate) fn all(&self) {
+        self.lock(Keys::All);
+    }
+
+    #[inline]
+    pub(crate) fn range(&self, range: &KeyRange) {
+        if self.reader.is_some() && !range.is_empty() {
+            self.lock(range.keys());
+        }
+    }
+
+    pub(crate) fn gist(&self, columns: &Arc<GistColumns>, conditions: &[GistCondition]) {
+        if self.reader.is_some() {
+            self.lock(GistSearch::keys(columns.clone(), conditions.to_vec()));
+        }
+    }
+
+    /// A row that the search finds has one of the keys that it asks for. A search that needs none scans the table.
+    pub(crate) fn gin(&self, queries: &[(usize, GinQuery)]) {
+        if self.reader.is_some() {
+            queries
+                .iter()
+                .for_each(|(column, query)| gin_ranges(*column, query, &mut |range| self.range(&range)));
+        }
+    }
+
+    /// For a search that can find rows without entries.
+    pub(crate) fn table(&self) {
+        self.reader.iter().for_each(|reader| reader.lock(Read::Table));
+    }
+
+    fn lock(&self, keys: Keys<'_>) {
+        if let Some(reader) = self.reader {
+            reader.lock(Read::Index(self.index.oid, RelNode(self.index.storage), keys));
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! WHERE CURRENT OF: the row of a table that a cursor stands on.
+
+use super::{Cursor, Scroll};
+use crate::functions::{Family, session_functions};
+use crate::session::Session;
+use redoubt_access::Tid;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{Relations, Updatable};
+use redoubt_functions::{CallContext, Datum, Oid, TidValue};
+use redoubt_statement::env::StatementEnv;
+
+pub(crate) const BUILTINS: Family = session_functions! {
+    "cursor_row": cursor_row;
+};
+
+/// The version that the statement sees; NULL if the row is gone, or in another table of the same tree.
+fn cursor_row(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Text(name) = &args[0] else {
+        return Err(PgError::new(code::UNDEFINED_OBJECT, "the cursor variable of WHERE CURRENT OF is null"));
+    };
+    let (session, relid) = (Session::of(env.tx), args[1].as_oid()?);
+    let table = env.scope.open(relid)?;
+    let place = session.with_cursor(name, |cursor| cursor.place_in(session, relid, &table.name))?;
+    let place =
+        place.map_err(|why| PgError::new(code::INVALID_CURSOR_STATE, format!("cursor \"{name}\" {why}")))?;
+    let seen = place.map(|tid| table.heap.version_seen(tid, &env.scope.snapshot)).transpose()?.flatten();
+    Ok(seen.map_or(Datum::Null, |tid| Datum::Tid(TidValue { block: tid.block, slot: tid.slot })))
+}
+
+impl Cursor {
+    /// Where its row was read. The inner error says why that is not known, and leaves the cursor usable.
+    fn place_in(
+        &mut self,
+        session: &Session,
+        relid: Oid,
+        table: &str,
+    ) -> PgResult<Result<Option<Tid>, String>> {
+        let is_on_row = self.at > 0 && self.count.is_none_or(|count| self.at <= count);
+        if is_on_row
+            && self.scroll == Scroll::Again
+            && (self.delivered != self.at || self.count == Some(self.at))
+        {
+            self.pass(session, self.at, self.at, &mut |_, _| Ok(()))?;
+        }
+        let Some(execution) = &self.execution else {
+            return Ok(Err("is held from a previous transaction".into()));
+        };
+        let refuse = |why| Ok(Err(format!("{why} table \"{table}\"")));
+        let place = match Updatable::of(execution.plan(), relid) {
+            Updatable::Not => return refuse("is not a simply updatable scan of"),
+            Updatable::ByLocks(locks) if locks.is_empty() => {
+                return refuse("does not have a FOR UPDATE/SHARE reference to");
+            }
+            Updatable::ByLocks(locks) if locks.len() > 1 => {
+                return refuse("has multiple FOR UPDATE/SHARE references to");
+            }
+            _ if !is_on_row => return Ok(Err("is not positioned on a row".into())),
+            Updatable::ByLocks(_) if self.delivered != self.at => {
+                return refuse("is not a simply updatable scan of");
+            }
+            Updatable::ByLocks(locks) => execution.locked_row(locks[0]),
+            Updatable::ByScan if self.scroll == Scroll::Kept => self.places[self.at as usize - 1],
+            Updatable::ByScan => execution.scanned_row(),
+        };
+        Ok(Ok(place.filter(|(of, _)| *of == relid).map(|(_, tid)| tid)))
+    }
+}

@@ -1,0 +1,45 @@
+//! Execute with a row limit, of a utility statement: it runs to its end at once, and its portal holds the rows.
+
+use crate::session::Session;
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_statement::captured::Captured;
+use redoubt_statement::client::{Client, OutputColumn};
+use redoubt_statement::scope::StatementScope;
+
+pub(crate) struct HeldRows {
+    columns: Vec<OutputColumn>,
+    rows: std::vec::IntoIter<Vec<Datum>>,
+    tag: String,
+}
+
+impl HeldRows {
+    pub(crate) fn new(captured: Captured, tag: String) -> Self {
+        Self { columns: captured.columns, rows: captured.rows.into_iter(), tag }
+    }
+
+    /// Sends up to `limit` rows. A count in the command tag is of this call's rows alone.
+    pub(crate) fn send(
+        &mut self,
+        session: &mut Session,
+        limit: u64,
+        client: &mut dyn Client,
+    ) -> PgResult<()> {
+        session.block.check_not_failed()?;
+        session.block.begin_implicit();
+        session.tx().ensure_transaction()?;
+        // Taking it waits until the commits that the rows tell of are durable.
+        let scope = StatementScope::latest(session.tx())?;
+        let (env, count) = (scope.env(), limit.min(self.rows.len() as u64));
+        self.rows
+            .by_ref()
+            .take(count as usize)
+            .try_for_each(|row| client.data_row(&self.columns, &row, &env))?;
+        match self.tag.rsplit_once(' ') {
+            _ if count == limit => client.portal_suspended(),
+            Some((words, _)) => session.complete(&format!("{words} {count}"), client),
+            None => session.complete(&self.tag, client),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! PREPARE TRANSACTION, COMMIT PREPARED, ROLLBACK PREPARED and `pg_prepared_xacts`.
+
+use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
+use crate::session::Session;
+use redoubt_buffer::Count;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{CallContext, Datum, Rows, timestamp, types};
+use redoubt_page::Lsn;
+use redoubt_statement::client::Client;
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::host::TransactionControl as _;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::PreparedInfo;
+
+pub(crate) const SETS: SetFamily = session_sets! {
+    "pg_prepared_xact": prepared_transactions;
+};
+
+impl Session {
+    /// Ends the transaction block. If the transaction cannot be prepared, it is rolled back.
+    pub(crate) fn prepare_transaction(&mut self, gid: &str, client: &mut dyn Client) -> PgResult<String> {
+        self.portals.clear();
+        let prepared = self.hand_over(gid);
+        self.block.reset();
+        client.hold_until(prepared.inspect_err(|_| self.abort())?);
+        // Statistics are estimates, and nearly all prepared transactions commit.
+        self.tx().publish_changes(0, true);
+        self.txn.take();
+        self.catalog.transaction_ended();
+        self.said.borrow_mut().clear();
+        self.settings.end_level(0, true);
+        self.tx().apply_role();
+        Ok("PREPARE TRANSACTION".into())
+    }
+
+    fn hand_over(&self, gid: &str) -> PgResult<Lsn> {
+        let tx = self.tx();
+        self.check_not_in_recovery("PREPARE TRANSACTION")?;
+        while tx.subtransactions() > 0 {
+            self.commit_subtransaction();
+        }
+        tx.fire_deferred(true)?;
+        self.state.triggers.deferred.take();
+        let bound_to_session = [
+            (self.has_new_held_cursor(), "created a cursor WITH HOLD"),
+            (tx.txn().has_used_temporary(), "operated on temporary objects"),
+            (!self.said.borrow().is_empty(), "executed LISTEN, UNLISTEN, or NOTIFY"),
+        ];
+        if let Some((_, what)) = bound_to_session.iter().find(|(is_so, _)| *is_so) {
+            let message = format!("cannot PREPARE a transaction that has {what}");
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        self.drop_cursors(0);
+        let info = PreparedInfo {
+            xid: tx.txn().xid()?,
+            gid: gid.to_owned(),
+            prepared_us: timestamp::now_us(),
+            owner: self.facts.user_oid(),
+            database: self.facts.database,
+            changes_catalog: self.catalog.has_changes(),
+        };
+        tx.txn().prepare(info, self.settings.int(Parameter::MaxPreparedTransactions) as usize)
+    }
+
+    pub(crate) fn finish_prepared(
+        &self,
+        gid: &str,
+        commit: bool,
+        client: &mut dyn Client,
+    ) -> PgResult<String> {
+        let tag = if commit { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
+        self.block.check_not_failed()?;
+        self.check_not_in_recovery(tag)?;
+        self.tx().check_outside(tag)?;
+        let (shared, mut changes_catalog) = (&self.facts.shared, false);
+        let check = |info: &PreparedInfo| {
+            changes_catalog = info.changes_catalog;
+            self.check_may_finish(info)
+        };
+        let lsn =
+            shared.engine.txns().finish_prepared(gid, commit, check, |lsn| shared.catalog.invalidate(lsn))?;
+        client.hold_until(lsn);
+        if commit {
+            shared.measures.committed();
+            Count::Commits.note(1);
+        } else {
+            shared.measures.rolled_back();
+            Count::Rollbacks.note(1);
+        }
+        if changes_catalog {
+            self.sweep_storage();
+        }
+        if commit && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply" {
+            self.wait_for_readers(lsn);
+        }
+        Ok(tag.into())
+    }
+
+    fn check_may_finish(&self, info: &PreparedInfo) -> PgResult<()> {
+        if info.owner != self.facts.user_oid() && !self.facts.superuser() {
+            return Err(PgError::new(
+                code::INSUFFICIENT_PRIVILEGE,
+                "permission denied to finish prepared transaction",
+            )
+            .hint("Must be superuser or the user that prepared the transaction."));
+        }
+        if info.database != self.facts.database {
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                "prepared transaction belongs to another database",
+            )
+            .hint("Connect to the database where the transaction was prepared to finish it."));
+        }
+        Ok(())
+    }
+}
+
+fn prepared_transactions(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = columns(&[
+        ("transaction", types::XID),
+        ("gid", types::TEXT),
+        ("prepared", types::TIMESTAMPTZ),
+        ("ownerid", types::OID),
+        ("dbid", types::OID),
+    ]);
+    let rows = env.facts.shared.engine.txns().prepared_transactions().into_iter().map(|info| {
+        let [xid, owner, database] = [info.xid.low_bits(), info.owner, info.database].map(Datum::Oid);
+        row(&desc, vec![xid, Datum::text(info.gid), Datum::TimestampTz(info.prepared_us), owner, database])
+    });
+    Ok(all_rows(rows.collect()))
+}

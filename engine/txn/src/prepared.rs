@@ -1,0 +1,277 @@
+//! Two-phase commit: a prepared transaction runs on under a backend without a session (`README.md`).
+
+mod store;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use redoubt_buffer::{BlockNo, Lsn, RelNode};
+use redoubt_error::{PgError, PgResult, code};
+
+use crate::backend::Backend;
+use crate::manager::{Inner, TxnManager};
+use crate::replay::WRITER;
+use crate::rowlocks::{RowKey, RowLockMode};
+use crate::serializable::Serial;
+use crate::table::XidState;
+use crate::transaction::Txn;
+use crate::xid::Xid;
+use store::{Contents, Record, Store};
+
+const MAX_GID_BYTES: usize = 199;
+
+/// What is known of a prepared transaction outside this crate.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct PreparedInfo {
+    /// Its number.
+    pub xid: Xid,
+    /// The name that the client gave it.
+    pub gid: String,
+    /// When it was prepared, in microseconds since 2000-01-01.
+    pub prepared_us: i64,
+    /// OID of the role that prepared it.
+    pub owner: u32,
+    /// OID of its database.
+    pub database: u32,
+    /// Whether its commit outdates cached catalog rows.
+    pub changes_catalog: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct PreparedTransactions {
+    by_gid: Mutex<BTreeMap<String, Entry>>,
+    store: Store,
+}
+
+/// Empty while the name is only reserved.
+#[derive(Default)]
+struct Entry {
+    info: Option<PreparedInfo>,
+    /// Taken by the session that ends it.
+    held: Option<Held>,
+}
+
+struct Held {
+    backend: Arc<Backend>,
+    xids: Vec<Xid>,
+    serial: Option<Arc<Serial>>,
+    blocks: Vec<BlockNo>,
+}
+
+impl Txn {
+    /// PREPARE TRANSACTION, of which there may be `limit` at a time. Returns when the record is durable, with its position.
+    /// No subtransaction is open.
+    ///
+    /// # Errors
+    /// For a name that cannot be had or a transaction that cannot be prepared; `40001`; what the volume says.
+    /// The caller aborts the transaction then, if it is still active.
+    pub fn prepare(&self, info: PreparedInfo, limit: usize) -> PgResult<Lsn> {
+        let (prepared, gid) = (&self.manager().inner.prepared, info.gid.clone());
+        prepared.reserve(&gid, limit)?;
+        let (held, lsn) =
+            self.hand_over(info.clone()).inspect_err(|_| drop(prepared.by_gid.lock().remove(&gid)))?;
+        // Even if the wait fails the record may count, so the transaction is not given up.
+        let durable = self.manager().space().pool().wait_durable(lsn);
+        prepared.by_gid.lock().insert(gid, Entry { info: Some(info), held: Some(held) });
+        durable.map(|()| lsn)
+    }
+
+    fn hand_over(&self, info: PreparedInfo) -> PgResult<(Held, Lsn)> {
+        let (inner, session) = (&self.manager().inner, self.backend());
+        let refuse = |what| PgError::new(code::FEATURE_NOT_SUPPORTED, format!("cannot PREPARE {what}"));
+        if inner.exported.read().iter().any(|exported| exported.by == session.id()) {
+            return Err(refuse("a transaction that has exported snapshots"));
+        }
+        let locks = session.held.lock().transferable().ok_or_else(|| {
+            refuse("while holding both session-level and transaction-level locks on the same object")
+        })?;
+        let serial = self.serial();
+        serial.iter().try_for_each(|serial| serial.decide(inner))?;
+        let tables_read = serial.as_deref().map(Serial::detach);
+        // Registered until the prepared transaction holds the horizon itself.
+        let now = self.manager().snapshot_now(session, self.command());
+        let mut record =
+            Record { info, xids: self.end(), xmin: now.xmin(), locks, row_locks: Vec::new(), tables_read };
+        let backend = inner.adopt(&record);
+        *backend.effects.lock() = std::mem::take(&mut *session.effects.lock());
+        let row_locks = inner.row_locks.transfer(session, &backend, &record.xids).into_iter();
+        record.row_locks = row_locks.map(|(key, mode)| (key.node.0, key.block, key.slot, mode)).collect();
+        inner.keep_versions(&backend, &record, now.lsn());
+        inner.release(session, &[], Lsn::ZERO);
+        let written = inner.prepared.store.write(&inner.space, &record);
+        let held = Held { backend, xids: record.xids, serial, blocks: Vec::new() };
+        match written {
+            Ok((blocks, lsn)) => Ok((Held { blocks, ..held }, lsn)),
+            Err(error) => {
+                held.end(self.manager(), None);
+                Err(error)
+            }
+        }
+    }
+}
+
+impl TxnManager {
+    /// The prepared transactions, oldest first.
+    pub fn prepared_transactions(&self) -> Vec<PreparedInfo> {
+        let mut all: Vec<_> =
+            self.inner.prepared.by_gid.lock().values().filter_map(|entry| entry.info.clone()).collect();
+        all.sort_unstable_by_key(|info| info.prepared_us);
+        all
+    }
+
+    /// COMMIT PREPARED or ROLLBACK PREPARED, if `check` allows it. Returns when the end is durable, with its position.
+    /// `invalidate` learns of a commit that changes catalogs before any snapshot includes it.
+    ///
+    /// # Errors
+    /// `42704`, `55000` when there is no such transaction or somebody is ending it; what `check` or the volume says.
+    pub fn finish_prepared(
+        &self,
+        gid: &str,
+        commit: bool,
+        check: impl FnOnce(&PreparedInfo) -> PgResult<()>,
+        invalidate: impl Fn(Lsn),
+    ) -> PgResult<Lsn> {
+        let (inner, pool) = (&self.inner, self.space().pool());
+        let (info, held) = inner.prepared.take(gid, check)?;
+        let ended = if commit {
+            held.backend.effects.lock().changes_catalog |= info.changes_catalog;
+            inner.commit(&held.backend, &held.xids, |lsn| {
+                if info.changes_catalog {
+                    invalidate(lsn);
+                }
+            })
+        } else {
+            // Readers must not hear of a failure that a crash could take back.
+            Store::cancel(&inner.space, &held.blocks).and_then(|lsn| pool.wait_durable(lsn).map(|()| lsn))
+        };
+        let Ok(lsn) = ended else {
+            inner.prepared.by_gid.lock().insert(gid.to_owned(), Entry { info: Some(info), held: Some(held) });
+            return ended;
+        };
+        held.end(self, commit.then_some(lsn));
+        // A coordinator that no longer finds the name takes the transaction for ended.
+        pool.wait_durable(lsn)?;
+        inner.prepared.by_gid.lock().remove(gid);
+        Ok(lsn)
+    }
+
+    /// Takes over what earlier writers have prepared; whatever else they left running has failed. `successor` gives the
+    /// version that has replaced a row version.
+    ///
+    /// # Errors
+    /// `XX001` for a damaged record; what the volume says.
+    pub fn recover_prepared(&self, successor: impl Fn(RowKey) -> PgResult<Option<RowKey>>) -> PgResult<()> {
+        let inner = &self.inner;
+        let is_inherited = |xid: &Xid| inner.table.state(*xid) == Some(XidState::Running(WRITER));
+        let Contents { records, unused } = Store::read(&inner.space, |xid| Ok(is_inherited(&xid)))?;
+        inner.prepared.store.free(&unused);
+        if let Some((record, _)) = records.iter().find(|(record, _)| !record.xids.iter().all(is_inherited)) {
+            return Err(store::damaged(record.info.xid));
+        }
+        let backends: Vec<_> = records.iter().map(|(record, _)| inner.adopt(record)).collect();
+        let others = (self.settled().get()..self.next_xid().get()).map(Xid::new);
+        others.filter(is_inherited).for_each(|xid| inner.table.set_aborted(xid));
+        for ((record, blocks), backend) in records.into_iter().zip(backends) {
+            record.locks.iter().for_each(|&(tag, mode)| inner.locks.end_sessions_in_the_way(tag, mode));
+            inner.keep_versions(&backend, &record, Lsn::ZERO);
+            for &(node, block, slot, mode) in &record.row_locks {
+                let mut next = Some(RowKey { node: RelNode(node), block, slot });
+                while let Some(key) = next {
+                    inner.row_locks.grant(&backend, record.info.xid, key, mode);
+                    next = if mode == RowLockMode::KeyShare { successor(key)? } else { None };
+                }
+            }
+            let Record { info, xids, tables_read, .. } = record;
+            let serial = tables_read.map(|tables| Serial::recover(inner, &backend, &xids, &tables));
+            let held = Some(Held { backend, xids, serial, blocks });
+            inner.prepared.by_gid.lock().insert(info.gid.clone(), Entry { info: Some(info), held });
+        }
+        Ok(())
+    }
+
+    /// The oldest transaction that the volume has as prepared.
+    pub(crate) fn oldest_prepared(&self) -> PgResult<Option<Xid>> {
+        let contents = Store::read(self.space(), |xid| Ok(!self.has_commit_bits(xid)?))?;
+        Ok(contents.records.first().map(|(record, _)| record.info.xid))
+    }
+}
+
+impl PreparedTransactions {
+    fn reserve(&self, gid: &str, limit: usize) -> PgResult<()> {
+        let refuse =
+            |code, why| Err(PgError::new(code, format!("transaction identifier \"{gid}\" is {why}")));
+        let mut by_gid = self.by_gid.lock();
+        if gid.len() > MAX_GID_BYTES {
+            return refuse(code::INVALID_PARAMETER_VALUE, "too long");
+        }
+        if limit == 0 {
+            return Err(PgError::new(
+                code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "prepared transactions are disabled",
+            )
+            .hint("Set max_prepared_transactions to a nonzero value."));
+        }
+        if by_gid.contains_key(gid) {
+            return refuse(code::DUPLICATE_OBJECT, "already in use");
+        }
+        if by_gid.len() >= limit {
+            return Err(PgError::new(code::OUT_OF_MEMORY, "maximum number of prepared transactions reached")
+                .hint(format!("Increase max_prepared_transactions (currently {limit}).")));
+        }
+        by_gid.insert(gid.to_owned(), Entry::default());
+        Ok(())
+    }
+
+    fn take(
+        &self,
+        gid: &str,
+        check: impl FnOnce(&PreparedInfo) -> PgResult<()>,
+    ) -> PgResult<(PreparedInfo, Held)> {
+        let refuse =
+            |code, why| PgError::new(code, format!("prepared transaction with identifier \"{gid}\" {why}"));
+        let mut by_gid = self.by_gid.lock();
+        let Some(Entry { info: Some(info), held }) = by_gid.get_mut(gid) else {
+            return Err(refuse(code::UNDEFINED_OBJECT, "does not exist"));
+        };
+        check(info)?;
+        Ok((
+            info.clone(),
+            held.take().ok_or_else(|| refuse(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "is busy"))?,
+        ))
+    }
+}
+
+impl Held {
+    fn end(self, txns: &TxnManager, commit: Option<Lsn>) {
+        txns.inner.finish(&self.backend, &self.xids, self.serial, commit);
+        txns.inner.prepared.store.free(&self.blocks);
+        self.backend.snapshots.lock().clear();
+        txns.disconnect(&self.backend);
+    }
+}
+
+impl Inner {
+    /// Makes the backend that has a record's numbers and heavyweight locks from now on.
+    fn adopt(&self, record: &Record) -> Arc<Backend> {
+        let backend = self.backends.add(0);
+        backend.top_xid.store(record.info.xid.get(), Ordering::Release);
+        record.locks.iter().for_each(|&(tag, mode)| self.locks.grant(&backend, tag, mode));
+        for &xid in &record.xids {
+            self.table.set_running(xid, backend.id());
+            self.locks.change_owner(xid, &backend);
+        }
+        backend
+    }
+
+    /// A row locked FOR KEY SHARE may be updated. Recovery finds its newest version from the one in the record, so none
+    /// in between may be removed.
+    fn keep_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
+        if record.row_locks.iter().any(|(.., mode)| *mode == RowLockMode::KeyShare) {
+            // No horizon is computed meanwhile: it could look here too early and at the session too late.
+            let _exported = self.exported.write();
+            backend.snapshots.lock().push((since, record.xmin));
+        }
+    }
+}

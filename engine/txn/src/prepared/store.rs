@@ -1,0 +1,123 @@
+//! The records of prepared transactions, on pages of a relation of their own (`docs/page-format.md`).
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use redoubt_buffer::fields::u64_at;
+use redoubt_buffer::{BlockNo, Lsn, PREPARED_TRANSACTIONS_NODE, RelKey, Space, kinds};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::Op;
+use serde::{Deserialize, Serialize};
+
+use super::PreparedInfo;
+use crate::locks::{LockMode, LockTag};
+use crate::rowlocks::RowLockMode;
+use crate::serializable::TableId;
+use crate::xid::Xid;
+
+const KEY: RelKey = RelKey::main(PREPARED_TRANSACTIONS_NODE);
+/// The transaction, the piece's number, and how many pieces there are.
+const HEADER_BYTES: usize = 24;
+const PIECE_BYTES: usize = 8000;
+
+/// What the next writer needs to take a prepared transaction over. The names in it are part of the format.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) info: PreparedInfo,
+    /// Its number and its subtransactions', ascending.
+    pub(super) xids: Vec<Xid>,
+    /// Every transaction below was settled when it was prepared.
+    pub(super) xmin: Xid,
+    pub(super) locks: Vec<(LockTag, LockMode)>,
+    /// Storage, block, slot, mode.
+    pub(super) row_locks: Vec<(u32, u32, u16, RowLockMode)>,
+    /// If it is serializable.
+    pub(super) tables_read: Option<Vec<TableId>>,
+}
+
+#[derive(Default)]
+pub(super) struct Store {
+    free: Mutex<Vec<BlockNo>>,
+}
+
+impl Store {
+    /// Appends a record to the log; returns its blocks and where it ends.
+    pub(super) fn write(&self, space: &Space, record: &Record) -> PgResult<(Vec<BlockNo>, Lsn)> {
+        let bytes = serde_json::to_vec(record).expect("a record has only lists, strings and numbers");
+        let (blocks, mut end) = (self.allocate(space, bytes.len().div_ceil(PIECE_BYTES))?, Lsn::ZERO);
+        for (number, (block, piece)) in (0..).zip(blocks.iter().zip(bytes.chunks(PIECE_BYTES))) {
+            let header = [record.info.xid.get(), number, blocks.len() as u64].map(u64::to_le_bytes);
+            end = put(space, *block, &[header.as_flattened(), piece].concat())
+                .inspect_err(|_| self.free(&blocks))?;
+        }
+        Ok((blocks, end))
+    }
+
+    /// Takes the first piece away from a record, after which it no longer counts.
+    pub(super) fn cancel(space: &Space, blocks: &[BlockNo]) -> PgResult<Lsn> {
+        put(space, blocks[0], &[])
+    }
+
+    pub(super) fn free(&self, blocks: &[BlockNo]) {
+        self.free.lock().extend(blocks);
+    }
+
+    /// The whole records of transactions that are open, each with its blocks; and all other blocks.
+    pub(super) fn read(space: &Space, is_open: impl Fn(Xid) -> PgResult<bool>) -> PgResult<Contents> {
+        let mut contents = Contents::default();
+        let Some(relation) = space.relation(KEY)? else { return Ok(contents) };
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        for block in 0..relation.nblocks() {
+            match space.pin(&relation, block)?.read().special().split_at_checked(HEADER_BYTES) {
+                Some((header, piece)) => {
+                    let [xid, number, count] = [0, 8, 16].map(|at| u64_at(header, at));
+                    found.entry((Xid::new(xid), count)).or_default().push((number, block, piece.to_vec()));
+                }
+                None => contents.unused.push(block),
+            }
+        }
+        for ((xid, count), mut pieces) in found {
+            pieces.sort_unstable();
+            let blocks: Vec<_> = pieces.iter().map(|(_, block, _)| *block).collect();
+            if pieces.len() as u64 != count || !is_open(xid)? {
+                contents.unused.extend(blocks);
+                continue;
+            }
+            let bytes: Vec<u8> = pieces.into_iter().flat_map(|(_, _, piece)| piece).collect();
+            let record = serde_json::from_slice(&bytes).ok().filter(|record: &Record| {
+                record.info.xid == xid && record.xids.first() == Some(&xid) && record.xids.is_sorted()
+            });
+            contents.records.push((record.ok_or_else(|| damaged(xid))?, blocks));
+        }
+        Ok(contents)
+    }
+
+    fn allocate(&self, space: &Space, count: usize) -> PgResult<Vec<BlockNo>> {
+        let mut free = self.free.lock();
+        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        while free.len() < count {
+            free.push(space.extend(&relation, kinds::PREPARED_TRANSACTION, &[])?.0);
+        }
+        let kept = free.len() - count;
+        Ok(free.split_off(kept))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Contents {
+    /// Oldest first.
+    pub(super) records: Vec<(Record, Vec<BlockNo>)>,
+    pub(super) unused: Vec<BlockNo>,
+}
+
+pub(super) fn damaged(xid: Xid) -> PgError {
+    PgError::new(code::DATA_CORRUPTED, format!("the record of prepared transaction {xid} is damaged"))
+}
+
+fn put(space: &Space, block: BlockNo, special: &[u8]) -> PgResult<Lsn> {
+    let pin = space.pin(&*space.existing_relation(KEY)?, block)?;
+    let mut mtr = space.pool().begin_mtr(1, 64 + special.len())?;
+    let page = mtr.latch(&pin);
+    mtr.change(page, &Op::Initialise { kind: kinds::PREPARED_TRANSACTION, special });
+    Ok(mtr.commit())
+}
