@@ -127,6 +127,7 @@ pub struct NearestSearch {
     query: Vec<f32>,
     /// Candidates of a graph, or lists, in the next round.
     width: usize,
+    max_width: usize,
     round: Round,
     is_last_round: bool,
 }
@@ -156,14 +157,21 @@ impl Round {
 }
 
 impl NearestSearch {
-    /// `width` is `hnsw.ef_search` or `ivfflat.probes`.
+    /// `width` is `hnsw.ef_search` or `ivfflat.probes`; while rows are asked for, it grows up to `max_width`.
     ///
     /// # Errors
     /// `XX000` for a value of another type.
-    pub fn new(index: Nearest, value: &Datum, width: usize) -> PgResult<Self> {
+    pub fn new(index: Nearest, value: &Datum, width: usize, max_width: usize) -> PgResult<Self> {
         let query = if value.is_null() { Vec::new() } else { (index.class.numbers)(value)? };
         let round = Round { delivered: None, limit: width.max(ROUND_ROWS.0), rows: Vec::new() };
-        Ok(NearestSearch { index, query, width, round, is_last_round: false })
+        Ok(NearestSearch {
+            index,
+            query,
+            width,
+            max_width: max_width.max(width),
+            round,
+            is_last_round: false,
+        })
     }
 
     /// The root of the next row.
@@ -179,8 +187,8 @@ impl NearestSearch {
             };
             round.trim();
             round.rows.reverse();
-            self.is_last_round = saw_all && round.rows.len() < round.limit;
-            self.width = if saw_all { usize::MAX } else { self.width * WIDENING };
+            self.is_last_round = (saw_all || self.width >= self.max_width) && round.rows.len() < round.limit;
+            self.width = if saw_all { usize::MAX } else { self.max_width.min(self.width * WIDENING) };
             round.limit = (round.limit * WIDENING).min(ROUND_ROWS.1);
         }
         round.delivered = round.rows.pop();

@@ -94,10 +94,12 @@ impl Analyzer<'_> {
     /// Finds the level of an aggregate call and checks that it may stand there
     /// (`transformAggregateCall`, `check_agglevels_and_constraints`).
     pub(crate) fn register_aggregate(&mut self, aggregate: &mut Aggregate, position: usize) -> PgResult<()> {
-        let mut parts: Vec<&Expr> = aggregate.args.iter().collect();
+        let (direct, aggregated) = aggregate.args.split_at(aggregate.direct_args);
+        let mut parts: Vec<&Expr> = aggregated.iter().collect();
         parts.extend(aggregate.order_by.iter().map(|key| &key.expr));
         parts.extend(&aggregate.filter);
         let up = self.level_of_arguments(&parts)?;
+        direct.iter().try_for_each(|arg| check_direct_argument(arg, up))?;
         aggregate.levels_up = up;
         self.check_place(Placed::Aggregate, up, position)?;
         let index = self.levels.len() - 1 - up;
@@ -249,9 +251,9 @@ impl Analyzer<'_> {
         let check =
             Ungrouped { analyzer: self, query, keys: &keys, common: &common, determining: &determining };
         for entry in &query.target_list {
-            check.check(&entry.expr)?;
+            check.check(&entry.expr, 0)?;
         }
-        query.having.iter().try_for_each(|having| check.check(having))?;
+        query.having.iter().try_for_each(|having| check.check(having, 0))?;
         let recursive =
             |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. });
         if query.rtable.iter().any(recursive) {
@@ -305,6 +307,27 @@ impl Analyzer<'_> {
     }
 }
 
+/// A direct argument is computed once a group, at the level of its aggregate.
+fn check_direct_argument(arg: &Expr, up: usize) -> PgResult<()> {
+    let refuse = |message: &str, at| Err(PgError::new(code::GROUPING_ERROR, message).at(Some(at)));
+    let is_lower =
+        |node: &Expr, depth| matches!(node, Expr::Var(var) if (depth..depth + up).contains(&var.levels_up));
+    if let Some(at) = first_position(arg, &is_lower) {
+        return refuse(
+            "outer-level aggregate cannot contain a lower-level variable in its direct arguments",
+            at,
+        );
+    }
+    if let Some(at) = first_position(arg, &|node, depth| matches!(node, Expr::WindowFunc(_)) && depth == 0) {
+        return refuse("aggregate function calls cannot contain window function calls", at);
+    }
+    let is_nested = |node: &Expr, depth| {
+        aggregation_level(node).is_some_and(|level| (depth..=depth + up).contains(&level))
+    };
+    first_position(arg, &is_nested)
+        .map_or(Ok(()), |at| refuse("aggregate function calls cannot be nested", at))
+}
+
 /// The level that an aggregate or GROUPING belongs to, as seen from where it stands.
 fn aggregation_level(node: &Expr) -> Option<usize> {
     match node {
@@ -327,13 +350,22 @@ struct Ungrouped<'q, 'a> {
 }
 
 impl Ungrouped<'_, '_> {
-    fn check(&self, expr: &Expr) -> PgResult<()> {
+    fn check(&self, expr: &Expr, depth: usize) -> PgResult<()> {
         let mut result = Ok(());
-        visit::visit(expr, 0, &mut |node, depth| {
+        visit::visit(expr, depth, &mut |node, depth| {
             if result.is_err() {
                 return false;
             }
             match node {
+                Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
+                    let detail =
+                        "Direct arguments of an ordered-set aggregate must use only grouped columns.";
+                    let mut direct = aggregate.args[..aggregate.direct_args].iter();
+                    result = direct
+                        .try_for_each(|arg| self.check(arg, depth))
+                        .map_err(|error| error.detail(detail));
+                    false
+                }
                 // What is aggregated here, or further out, has no columns of concern.
                 Expr::Aggregate(aggregate) => aggregate.levels_up < depth,
                 Expr::Var(var) if var.levels_up == depth => {

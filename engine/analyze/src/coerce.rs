@@ -78,7 +78,7 @@ impl Analyzer<'_> {
     /// RECORD against named composites, and arrays of them.
     fn is_record_compatible(&self, input: Oid, target: Oid) -> PgResult<bool> {
         let (from, to) = (self.type_info(input)?, self.type_info(target)?);
-        Ok((input == types::RECORD && to.typtype == 'c')
+        Ok((input == types::RECORD && matches!(to.typtype, 'c' | 'd') && self.is_composite(target)?)
             || (target == types::RECORD && from.typtype == 'c')
             || (target == types::RECORD_ARRAY
                 && from.is_array()
@@ -148,7 +148,7 @@ impl Analyzer<'_> {
         }
         // A collation on the outside stays on the outside.
         let (inner, collation) = match expr {
-            Expr::Collate { arg, collation } => (*arg, Some(collation)),
+            Expr::Collate { arg, collation, position } => (*arg, Some((collation, position))),
             other => (other, None),
         };
         let coerced = self.coerce(inner, target, typmod, context, explicit, position)?;
@@ -159,7 +159,9 @@ impl Analyzer<'_> {
         };
         let collatable = self.type_info(target)?.is_collatable();
         Ok(Some(match collation {
-            Some(collation) if collatable => Expr::Collate { arg: Box::new(coerced), collation },
+            Some((collation, position)) if collatable => {
+                Expr::Collate { arg: Box::new(coerced), collation, position }
+            }
             _ => coerced,
         }))
     }
@@ -196,7 +198,7 @@ impl Analyzer<'_> {
         if is_polymorphic(target) && source.type_oid != types::UNKNOWN {
             return self.coerce_to_any_array(expr, target);
         }
-        if source.type_oid == types::UNKNOWN {
+        if source.type_oid == types::UNKNOWN && !matches!(expr, Expr::Collate { .. }) {
             match expr {
                 Expr::Const { value, .. } => {
                     return self.coerce_literal(value, target, typmod, context, explicit, position);
@@ -212,10 +214,10 @@ impl Analyzer<'_> {
                 }
             }
         }
-        if let Expr::Collate { arg, collation } = expr {
+        if let Expr::Collate { arg, collation, position: at } = expr {
             let arg = self.coerce(*arg, target, typmod, context, explicit, position)?;
             return Ok(if self.type_info(target)?.is_collatable() {
-                Expr::Collate { arg: Box::new(arg), collation }
+                Expr::Collate { arg: Box::new(arg), collation, position: at }
             } else {
                 arg
             });
@@ -238,12 +240,16 @@ impl Analyzer<'_> {
             Pathway::Function(function) => {
                 self.cast_call(expr, function, base, typmod, context, explicit, position)?
             }
-            Pathway::ViaIo => Expr::CoerceViaIo { arg: Box::new(expr), ty: self.plain_type(base)?, explicit },
+            Pathway::ViaIo => Expr::CoerceViaIo {
+                arg: Box::new(expr),
+                ty: self.plain_type(base)?.under(source.collation),
+                explicit,
+            },
             Pathway::Array => self.coerce_elements(expr, base, typmod, context, explicit, position)?,
             Pathway::None => {
                 // An explicit cast is pointed at itself, by whoever knows where it stands.
                 let at = if explicit { None } else { position };
-                return self.coerce_record(expr, target, context, at);
+                self.coerce_record(expr, base, context, at)?
             }
         };
         self.wrap_domain(coerced, target, context, explicit, position)
@@ -253,10 +259,7 @@ impl Analyzer<'_> {
         if expr.ty().type_oid == target {
             return Ok(expr);
         }
-        let mut ty = self.plain_type(target)?;
-        if ty.collation != 0 && expr.ty().collation != 0 {
-            ty.collation = expr.ty().collation;
-        }
+        let ty = self.plain_type(target)?.under(expr.ty().collation);
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit })
     }
 
@@ -282,6 +285,12 @@ impl Analyzer<'_> {
         }
         let expr = self.coerce_typmod(expr, target, -1, context, explicit, position)?;
         let ty = self.plain_type(target)?;
+        // A domain's own collation replaces the value's.
+        let ty = if ty.collation == redoubt_functions::collation::DEFAULT {
+            ty.under(expr.ty().collation)
+        } else {
+            ty
+        };
         Ok(Expr::Relabel { arg: Box::new(expr), ty, explicit })
     }
 
@@ -344,7 +353,7 @@ impl Analyzer<'_> {
         if proc.pronargs >= 3 {
             args.push(constant(Datum::Bool(context == Coercion::Explicit), types::BOOL));
         }
-        let mut ty = self.plain_type(target)?;
+        let mut ty = self.plain_type(target)?.under(args[0].ty().collation);
         if proc.pronargs >= 2 {
             ty.typmod = typmod;
         }
@@ -373,7 +382,8 @@ impl Analyzer<'_> {
         let test = Expr::CaseTest(ColumnType { typmod: expr.ty().typmod, ..self.plain_type(from)? });
         let element = self.coerce(test, to, typmod, context, explicit, position)?;
         let element = self.coerce_typmod(element, to, typmod, context, explicit, position)?;
-        let ty = ColumnType { typmod: element.ty().typmod, ..self.plain_type(target)? };
+        let ty =
+            ColumnType { typmod: element.ty().typmod, ..self.plain_type(target)? }.under(expr.ty().collation);
         Ok(Expr::ArrayCoerce { arg: Box::new(expr), element: Box::new(element), ty })
     }
 

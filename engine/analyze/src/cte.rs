@@ -87,12 +87,6 @@ impl Analyzer<'_> {
     }
 
     fn with_query(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Cte> {
-        if cte.search.is_some() {
-            return Err(PgError::unsupported("the SEARCH clause").at(Some(cte.pos)));
-        }
-        if cte.cycle.is_some() {
-            return Err(PgError::unsupported("the CYCLE clause").at(Some(cte.pos)));
-        }
         let mut references = 0;
         let mut expected = None;
         let query = if recursive {
@@ -132,7 +126,7 @@ impl Analyzer<'_> {
         if let Some((_, expected)) = expected.filter(|_| is_recursive) {
             self.check_recursive_types(cte, &expected, &columns)?;
         }
-        Ok(Cte {
+        let mut analyzed = Cte {
             name: cte.name.name.clone(),
             query: Box::new(query),
             recursive: is_recursive,
@@ -140,7 +134,10 @@ impl Analyzer<'_> {
             references: 0,
             column_names: names,
             columns,
-        })
+            written: None,
+        };
+        self.search_and_cycle(cte, &mut analyzed)?;
+        Ok(analyzed)
     }
 
     fn with_body(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Query> {
@@ -227,8 +224,28 @@ impl Analyzer<'_> {
                     .hint("Cast the output of the non-recursive term to the correct type.")
                     .at(Some(position)));
             }
+            if before.collation != after.collation
+                && !self.is_default_and_same(before.collation, after.collation)?
+            {
+                let message = format!(
+                    "recursive query \"{}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
+                    cte.name.name,
+                    index + 1,
+                    self.collation_name(before.collation)?,
+                    self.collation_name(after.collation)?
+                );
+                return Err(PgError::new(code::COLLATION_MISMATCH, message)
+                    .hint("Use the COLLATE clause to set the collation of the non-recursive term.")
+                    .at(non_recursive_target(&cte.query, index)));
+            }
         }
         Ok(())
+    }
+
+    /// Whether the default collation becomes one of the same order. Views of the first release rely on that.
+    fn is_default_and_same(&self, before: u32, after: u32) -> PgResult<bool> {
+        use redoubt_functions::collation::{DEFAULT, for_order};
+        Ok(before == DEFAULT && for_order(self.env, before)? == for_order(self.env, after)?)
     }
 
     /// How many levels up a WITH query of this name is visible.

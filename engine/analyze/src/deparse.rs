@@ -38,6 +38,8 @@ pub struct DeparseContext<'a> {
     pub pretty: bool,
 }
 
+pub use definition::deparse_key;
+
 /// Prints an expression about one table, or about none: columns stand without a qualifier.
 ///
 /// # Errors

@@ -38,7 +38,7 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
         (Expr::NullIf { equality: a, .. }, Expr::NullIf { equality: b, .. }) => same_call(a, b),
         (Expr::Case { .. }, Expr::Case { .. }) => same_case(a, b),
         (Expr::CaseTest(a), Expr::CaseTest(b)) => a == b,
-        (Expr::Collate { arg: a, collation: ca }, Expr::Collate { arg: b, collation: cb }) => {
+        (Expr::Collate { arg: a, collation: ca, .. }, Expr::Collate { arg: b, collation: cb, .. }) => {
             ca == cb && same(a, b)
         }
         _ => same_uncommon(a, b),

@@ -46,7 +46,7 @@ impl Analyzer<'_> {
             ast::Expr::Param { number, pos } => {
                 let number = *number as usize;
                 let oid = self.params.refer(number, *pos)?;
-                Ok(Expr::Param { number, ty: self.plain_type(oid)? })
+                Ok(Expr::Param { number, ty: self.plain_type(oid)?.under(self.params.collation(number)) })
             }
             ast::Expr::Literal { value, pos } => self.literal(value, *pos),
             ast::Expr::Op(op) => self.operator(op),
@@ -254,12 +254,11 @@ impl Analyzer<'_> {
             )
             .at(Some(position)));
         }
-        let inner = self.resolve_unknown(inner, Some(arg.location()))?;
         let collation = self.resolve_collation(name, position)?;
-        Ok(Expr::Collate { arg: Box::new(inner), collation })
+        Ok(Expr::Collate { arg: Box::new(inner), collation, position: crate::query::Position::at(position) })
     }
 
-    /// The collation of this name. Only those that order by code point are built.
+    /// The collation of this name.
     pub(crate) fn resolve_collation(&self, name: &ast::ObjectName, position: usize) -> PgResult<Oid> {
         let path = match name.schema() {
             Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
@@ -268,10 +267,7 @@ impl Analyzer<'_> {
         let all = self.catalog.collations_by_name(&name.last().name)?;
         let found = path.iter().find_map(|schema| all.iter().find(|row| row.collnamespace == *schema));
         match found {
-            Some(row) if matches!(&*row.collname, "default" | "C" | "POSIX" | "ucs_basic") => Ok(row.oid),
-            Some(row) => {
-                Err(PgError::unsupported(format!("collation \"{}\"", row.collname)).at(Some(position)))
-            }
+            Some(row) => Ok(row.oid),
             None => Err(PgError::new(
                 code::UNDEFINED_OBJECT,
                 format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.dotted()),
@@ -321,6 +317,7 @@ impl Analyzer<'_> {
         let mut results: Vec<Expr> = whens.iter().map(|(_, result)| result.clone()).collect();
         results.push(otherwise.clone());
         let ty = ColumnType { typmod: Self::common_typmod(&results, target), ..self.plain_type(target)? };
+        let ty = ty.under(self.common_collation(&results)?);
         Ok(Expr::Case { arg: arg.map(|(arg, _)| Box::new(arg)), whens, otherwise: Box::new(otherwise), ty })
     }
 
@@ -339,11 +336,7 @@ impl Analyzer<'_> {
             .map(|(arg, raw)| self.coerce_to_common(arg, target, construct, raw.location()))
             .collect::<PgResult<Vec<Expr>>>()?;
         let typmod = Self::common_typmod(&args, target);
-        let collation = self.input_collation(&args);
-        let mut ty = ColumnType { typmod, ..self.plain_type(target)? };
-        if ty.collation != 0 && collation != 0 {
-            ty.collation = collation;
-        }
+        let ty = ColumnType { typmod, ..self.plain_type(target)? }.under(self.common_collation(&args)?);
         Ok((args, ty))
     }
 

@@ -44,6 +44,10 @@ impl Analyzer<'_> {
             }
             None => self.array_types(&analyzed, position)?,
         };
+        if matches!(array_type, types::OIDVECTOR | types::INT2VECTOR) && (multidim || analyzed.is_empty()) {
+            let message = format!("array is not a valid {}", self.type_name(array_type)?);
+            return Err(PgError::new(code::DATATYPE_MISMATCH, message));
+        }
         let mut coerced = Vec::with_capacity(analyzed.len());
         for (expr, at) in analyzed {
             let source = expr.ty().type_oid;
@@ -69,7 +73,8 @@ impl Analyzer<'_> {
             };
             coerced.push(expr);
         }
-        let ty = ColumnType { typmod, ..self.plain_type(array_type)? };
+        let ty =
+            ColumnType { typmod, ..self.plain_type(array_type)? }.under(self.common_collation(&coerced)?);
         Ok(Expr::Array { elements: coerced, element_type, multidim, ty })
     }
 
@@ -116,9 +121,14 @@ impl Analyzer<'_> {
                     value = self.subscript(value, &std::mem::take(&mut subscripts), arg.location())?;
                     let type_oid = value.ty().type_oid;
                     let relation = self.whole_row_name(&value);
-                    value = match self.field_of(value, &name.name)? {
+                    value = match self.field_of(value.clone(), &name.name)? {
                         Some(field) => field,
-                        None => return Err(self.missing_field(relation, type_oid, name, arg.location())?),
+                        None => match self.function_by_field(value, name)? {
+                            Some(call) => call,
+                            None => {
+                                return Err(self.missing_field(relation, type_oid, name, arg.location())?);
+                            }
+                        },
                     };
                 }
             }

@@ -212,7 +212,7 @@ impl Analyzer<'_> {
             return Err(PgError::new(code::DATATYPE_MISMATCH, "NULLIF requires = operator to yield boolean")
                 .at(Some(position)));
         }
-        let ty = call.args[0].ty();
+        let ty = call.args[0].ty().under(call.input_collation);
         Ok(Expr::NullIf { equality: call, ty })
     }
 
@@ -293,7 +293,7 @@ impl Analyzer<'_> {
         for (expr, position) in constants {
             elements.push(self.coerce_to_common(expr.clone(), common, "IN", *position)?);
         }
-        let ty = self.plain_type(array)?;
+        let ty = self.plain_type(array)?.under(self.common_collation(&elements)?);
         let array = Expr::Array { elements, element_type: common, multidim: false, ty };
         let positions = (arg.location(), constants[0].1);
         self.make_scalar_array_op(name, !negated, left, array, position, positions).map(Some)

@@ -37,7 +37,8 @@ impl Analyzer<'_> {
                     )
                     .at(Some(link.pos)));
                 };
-                let ty = ColumnType { typmod: element.typmod, ..self.plain_type(array)? };
+                let ty =
+                    ColumnType { typmod: element.typmod, ..self.plain_type(array)? }.under(element.collation);
                 self.finish(SubLinkKind::Array, query, Vec::new(), ty)
             }
             ast::SubLinkKind::Any { test, op, .. } => self.quantified(SubLinkKind::Any, test, op, link),

@@ -6,7 +6,7 @@ use crate::analyzer::{Analyzer, Place};
 use crate::candidate::Candidate;
 use crate::coerce::{Coercion, Pathway, is_polymorphic};
 use crate::func_match::arrange;
-use crate::query::{Aggregate, Call, CallForm, Expr, OrderKey, WindowFunc};
+use crate::query::{Call, CallForm, Expr, OrderKey, WindowFunc};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, builtin, types};
@@ -26,6 +26,8 @@ pub(crate) struct Match {
     pub order: Option<Vec<Option<usize>>>,
     /// Parameters from this index on are elements of the VARIADIC array.
     pub variadic_from: Option<usize>,
+    /// Another function of its schema takes the same arguments, by defaults or VARIADIC.
+    pub has_twin: bool,
 }
 
 /// The outcome of a look-up by name and types.
@@ -79,6 +81,7 @@ impl Analyzer<'_> {
             if matches!(value, Expr::Param { ty, .. } if ty.type_oid == types::VOID) && !call.within_group {
                 continue;
             }
+            check_notation(arg.name.as_ref(), &names, arg.value.location())?;
             names.push(arg.name.as_ref().map(|name| name.name.clone()));
             positions.push(arg.value.location());
             args.push(value);
@@ -95,7 +98,9 @@ impl Analyzer<'_> {
         let actual: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         let found = self.find_function(&call.name, &actual, &names, call.variadic)?;
         match found {
-            Found::Function(candidate) => self.finish_call(call, candidate, args, positions),
+            Found::Function(candidate) if !candidate.target.has_twin => {
+                self.finish_call(call, candidate, args, positions)
+            }
             Found::Cast(target) => {
                 let arg = args.pop().expect("a cast has one argument");
                 let coerced =
@@ -109,7 +114,7 @@ impl Analyzer<'_> {
                 }
             }
             Found::Missing => Err(self.missing_function(call, &actual, &names)?),
-            Found::Ambiguous => Err(PgError::new(
+            Found::Function(_) | Found::Ambiguous => Err(PgError::new(
                 code::AMBIGUOUS_FUNCTION,
                 format!("function {} is not unique", self.signature(&call.name.dotted(), &actual, &names)?),
             )
@@ -127,6 +132,16 @@ impl Analyzer<'_> {
             return Ok(None);
         }
         self.field_of(arg, &call.name.last().name)
+    }
+
+    /// `(x).f` may be the function f of x.
+    pub(crate) fn function_by_field(&mut self, arg: Expr, name: &ast::Ident) -> PgResult<Option<Expr>> {
+        let mut call = ast::FuncCall::system("", Vec::new(), name.pos);
+        (call.name.parts, call.sql_syntax) = (vec![name.clone()], false);
+        match self.find_function(&call.name, &[arg.ty().type_oid], &[None], false)? {
+            Found::Function(found) => self.finish_call(&call, found, vec![arg], vec![name.pos]).map(Some),
+            _ => Ok(None),
+        }
     }
 
     fn missing_function(
@@ -172,7 +187,7 @@ impl Analyzer<'_> {
         actual: &[Oid],
     ) -> PgResult<Option<CalledFunction>> {
         let names = vec![None; actual.len()];
-        let Found::Function(found) = self.find_function(name, actual, &names, false)? else {
+        let Found::Function(found) = self.find_function(name, actual, &names, true)? else {
             return Ok(None);
         };
         let (proc, mut parameters) = (found.target.proc, found.args);
@@ -220,10 +235,13 @@ impl Analyzer<'_> {
     fn cast_by_name(&mut self, name: &ast::ObjectName, source: Oid) -> PgResult<Option<Oid>> {
         let found = match name.schema() {
             Some(schema) => {
-                let Some(namespace) = self.catalog.namespace_by_name(&schema.name)? else { return Ok(None) };
-                self.catalog.type_by_name(namespace.oid, &name.last().name)?
+                let Some(namespace) = self.namespace_named(&schema.name)? else { return Ok(None) };
+                self.catalog.type_by_name(namespace, &name.last().name)?
             }
-            None => self.catalog.type_in_path(self.path, &name.last().name)?,
+            None => match self.catalog.type_in_path(self.path, &name.last().name)? {
+                Some(found) if self.is_temporary(found.typnamespace)? => None,
+                found => found,
+            },
         };
         let Some(target) = found.map(|found| found.oid) else { return Ok(None) };
         if source == types::UNKNOWN {
@@ -273,7 +291,12 @@ impl Analyzer<'_> {
                     {
                         *other = candidate;
                     }
-                    Some(_) => {}
+                    Some(other) => {
+                        other.target.has_twin |= other.target.proc.oid != proc.oid
+                            && other.target.proc.pronamespace == schema
+                            && other.target.variadic_from.is_some()
+                                == candidate.target.variadic_from.is_some();
+                    }
                     None => found.push(candidate),
                 }
             }
@@ -302,17 +325,24 @@ impl Analyzer<'_> {
         if let Some(first) = found.target.variadic_from {
             args = self.gather_variadic(args, first)?;
         }
-        let collation = self.input_collation(&args);
-        let mut ty = self.plain_type(result)?;
-        if ty.collation != 0 && collation != 0 {
-            ty.collation = collation;
+        if call.variadic
+            && proc.provariadic == types::ANY
+            && let Some(last) = args.last()
+            && self.catalog.array_element(last.ty().type_oid)?.is_none()
+        {
+            let error = PgError::new(code::DATATYPE_MISMATCH, "VARIADIC argument must be an array");
+            return Err(error.at(positions.last().copied()));
         }
+        // Several keys of WITHIN GROUP have a collation each.
+        let collation =
+            if call.within_group && call.order_by.len() > 1 { 0 } else { self.common_collation(&args)? };
+        let ty = self.plain_type(result)?.under(collation);
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         if call.over.is_some() {
             return self.window_call(call, &proc, args, arg_types, ty, collation);
         }
         match proc.prokind {
-            'a' => self.aggregate_call(call, &proc, args, arg_types, ty, collation),
+            'a' => self.aggregate_call(call, &proc, args, ty, collation),
             'w' => Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", proc.proname),
@@ -320,7 +350,7 @@ impl Analyzer<'_> {
             .at(Some(call.pos))),
             'p' if self.place() != Place::CallArgument => Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,
-                format!("{} is a procedure", self.signature(&call.name.dotted(), &arg_types, &[])?),
+                format!("{} is a procedure", self.signature(&call.name.dotted(), &all_actual, &[])?),
             )
             .hint("To call a procedure, use CALL.")
             .at(Some(call.pos))),
@@ -332,7 +362,7 @@ impl Analyzer<'_> {
                     arg_types,
                     ty,
                     input_collation: collation,
-                    variadic: call.variadic || found.target.variadic_from.is_some(),
+                    variadic: call.variadic && proc.provariadic != 0 || found.target.variadic_from.is_some(),
                     form: if call.sql_syntax { CallForm::SqlSyntax } else { CallForm::Function },
                     position: Some(call.pos),
                     ..self.call_of(&proc, args)
@@ -439,71 +469,14 @@ impl Analyzer<'_> {
             .catalog
             .array_type(element_type)?
             .ok_or_else(|| PgError::new(code::UNDEFINED_OBJECT, "could not find array type for data type"))?;
-        args.push(Expr::Array { elements, element_type, multidim: false, ty: self.plain_type(array)? });
+        let ty = self.plain_type(array)?.under(self.common_collation(&elements)?);
+        args.push(Expr::Array { elements, element_type, multidim: false, ty });
         Ok(args)
-    }
-
-    fn aggregate_call(
-        &mut self,
-        call: &ast::FuncCall,
-        proc: &PgProc,
-        args: Vec<Expr>,
-        arg_types: Vec<Oid>,
-        ty: crate::query::ColumnType,
-        input_collation: Oid,
-    ) -> PgResult<Expr> {
-        let facts = self
-            .catalog
-            .aggregate(proc.oid)?
-            .ok_or_else(|| PgError::internal(format!("cache lookup failed for aggregate {}", proc.oid)))?;
-        if facts.aggkind != 'n' || call.within_group {
-            return Err(
-                PgError::unsupported(format!("ordered-set aggregate {}", proc.proname)).at(Some(call.pos))
-            );
-        }
-
-        let mut args = args;
-        if call.distinct {
-            // Values that are told apart need a type.
-            for (arg, raw) in args.iter_mut().zip(&call.args) {
-                *arg = self.resolve_unknown(arg.clone(), Some(raw.value.location()))?;
-            }
-        }
-        let order_by = self.aggregate_order(call, &args)?;
-        if call.distinct {
-            for (arg, raw) in args.iter().zip(&call.args) {
-                self.sort_group_operators(arg.ty().type_oid, Some(raw.value.location()))?;
-            }
-        }
-        let filter = match &call.filter {
-            Some(filter) => {
-                let position = filter.location();
-                let filter = self.expr(filter, Place::Filter)?;
-                Some(self.coerce_to_boolean(filter, "FILTER", position)?)
-            }
-            None => None,
-        };
-        let mut aggregate = Aggregate {
-            proc_oid: proc.oid,
-            name: proc.proname.clone(),
-            args,
-            direct_args: 0,
-            arg_types,
-            star: call.star,
-            distinct: call.distinct,
-            order_by,
-            filter,
-            ty,
-            input_collation,
-            levels_up: 0,
-            position: Some(call.pos),
-        };
-        self.register_aggregate(&mut aggregate, call.pos)?;
-        Ok(Expr::Aggregate(Box::new(aggregate)))
     }
 
     /// One sort key with its operators and NULLS rule.
     pub(crate) fn order_key(&self, expr: Expr, sort: &ast::SortBy, position: usize) -> PgResult<OrderKey> {
+        self.check_determinate(&expr)?;
         let (less, equal, greater) = self.sort_group_operators(expr.ty().type_oid, Some(position))?;
         let descending = match &sort.direction {
             ast::SortDirection::Default | ast::SortDirection::Asc => false,
@@ -553,8 +526,11 @@ impl Analyzer<'_> {
                 "aggregate ORDER BY is not implemented for window functions",
             );
         }
-        if call.within_group {
-            return refuse(code::FEATURE_NOT_SUPPORTED, "OVER is not supported for ordered-set aggregates");
+        if call.within_group
+            || proc.prokind == 'a' && self.catalog.aggregate(proc.oid)?.is_some_and(|row| row.aggkind != 'n')
+        {
+            let message = format!("OVER is not supported for ordered-set aggregate {}", proc.proname);
+            return refuse(code::FEATURE_NOT_SUPPORTED, &message);
         }
         if proc.prokind == 'w' && call.filter.is_some() {
             return refuse(
@@ -589,4 +565,18 @@ impl Analyzer<'_> {
             position: Some(call.pos),
         })))
     }
+}
+
+/// Named arguments come last, each name once.
+fn check_notation(name: Option<&ast::Ident>, before: &[Option<Arc<str>>], position: usize) -> PgResult<()> {
+    let (message, position) = match name {
+        Some(name) if before.iter().flatten().any(|known| *known == name.name) => {
+            (format!("argument name \"{}\" used more than once", name.name), name.pos)
+        }
+        None if before.last().is_some_and(Option::is_some) => {
+            ("positional argument cannot follow named argument".into(), position)
+        }
+        _ => return Ok(()),
+    };
+    Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)))
 }

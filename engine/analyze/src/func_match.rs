@@ -26,7 +26,7 @@ pub(crate) fn arrange(
         }
         return Some(Candidate {
             args,
-            target: Match { proc: proc.clone(), order: Some(order), variadic_from: None },
+            target: Match { proc: proc.clone(), has_twin: false, order: Some(order), variadic_from: None },
         });
     }
     let expand = proc.provariadic != 0 && !variadic && count >= parameters;
@@ -36,16 +36,20 @@ pub(crate) fn arrange(
         args.resize(count, proc.provariadic);
         // VARIADIC "any" takes its arguments as they are.
         let variadic_from = (proc.provariadic != types::ANY).then_some(first);
-        return Some(Candidate { args, target: Match { proc: proc.clone(), order: None, variadic_from } });
+        return Some(Candidate {
+            args,
+            target: Match { proc: proc.clone(), has_twin: false, order: None, variadic_from },
+        });
     }
-    if variadic && proc.provariadic == 0 {
-        return None;
-    }
+
     if count > parameters || count + defaults < parameters {
         return None;
     }
     let args = proc.proargtypes[..count].to_vec();
-    Some(Candidate { args, target: Match { proc: proc.clone(), order: None, variadic_from: None } })
+    Some(Candidate {
+        args,
+        target: Match { proc: proc.clone(), has_twin: false, order: None, variadic_from: None },
+    })
 }
 
 /// Named notation: which actual argument each parameter takes; every one without must have a

@@ -194,7 +194,7 @@ impl Analyzer<'_> {
             let position = Some(targets.positions[index]);
             entry.expr = self.resolve_unknown(entry.expr.clone(), position)?;
         }
-        Ok(())
+        self.check_determinate(&entry.expr)
     }
 
     /// A key with the type's default grouping (`addTargetToGroupList`); sorting need not be possible.

@@ -167,7 +167,7 @@ impl Analyzer<'_> {
             ast::JoinKind::Inner | ast::JoinKind::Left => left,
             ast::JoinKind::Right => right,
             ast::JoinKind::Full => {
-                let ty = left.ty();
+                let ty = left.ty().under(self.common_collation([&left, &right])?);
                 Expr::Coalesce { args: vec![left, right], ty }
             }
         })

@@ -6,10 +6,12 @@
 //! for rules, messages and positions.
 
 mod agg;
+mod agg_call;
 mod analyzer;
 mod assign;
 mod candidate;
 mod coerce;
+mod collate;
 mod common_type;
 mod conflict;
 mod cte;
@@ -48,6 +50,7 @@ mod row_security;
 mod rule;
 mod sample;
 mod scope;
+mod search_cycle;
 mod select;
 mod setop;
 mod statement;
@@ -70,7 +73,7 @@ pub use default_expr::{
     analyze_default_as, analyze_expression, analyze_generated, analyze_index_expression,
     analyze_index_predicate, analyze_partition_value, analyze_transform, analyze_type_default, is_immutable,
 };
-pub use deparse::{DeparseContext, deparse_expr, deparse_over_rows, deparse_query};
+pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_over_rows, deparse_query};
 pub use domain::domain_shape;
 
 pub use params::Params;

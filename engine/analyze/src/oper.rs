@@ -59,11 +59,8 @@ impl Analyzer<'_> {
         let result = self.resolve_generics(&actual, &mut declared, operator.oprresult)?;
         let args = self.coerce_args(args, &declared, positions)?;
         let proc = self.proc_must(operator.oprcode)?;
-        let collation = self.input_collation(&args);
-        let mut ty = self.plain_type(result)?;
-        if ty.collation != 0 && collation != 0 {
-            ty.collation = collation;
-        }
+        let collation = self.common_collation(&args)?;
+        let ty = self.plain_type(result)?.under(collation);
         Ok(Call {
             arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),
             ty,
@@ -89,12 +86,6 @@ impl Analyzer<'_> {
                 self.coerce(arg, *declared, -1, Coercion::Implicit, false, position)
             })
             .collect()
-    }
-
-    /// The collation of a call: that of its first argument with one. (C is the one collation that
-    /// is built, so that conflicts cannot change a result.)
-    pub(crate) fn input_collation(&self, args: &[Expr]) -> Oid {
-        args.iter().map(|arg| arg.ty().collation).find(|collation| *collation != 0).unwrap_or(0)
     }
 
     /// The operator for these operand types, or PostgreSQL's error (`oper`, `left_oper`).
@@ -281,7 +272,7 @@ impl Analyzer<'_> {
         };
         let positions = [operand_positions.0, operand_positions.1];
         let args = self.coerce_args(vec![left, right], &[declared[0], array_type], &positions)?;
-        let collation = self.input_collation(&args);
+        let collation = self.common_collation(&args)?;
         let call = Call {
             arg_types: declared,
             ty: self.plain_type(types::BOOL)?,

@@ -36,6 +36,11 @@ impl Params {
         Params { types, variable: true, names: None }
     }
 
+    /// The collation of `$number`; 0 for that of its type.
+    pub(crate) fn collation(&self, number: usize) -> Oid {
+        self.names.as_ref().and_then(|names| names.names.get(number - 1)).map_or(0, |name| name.collation)
+    }
+
     /// The types after analysis.
     pub fn types(&self) -> &[Oid] {
         &self.types

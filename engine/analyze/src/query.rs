@@ -12,6 +12,7 @@ pub use crate::conflict::ConflictTarget;
 pub use crate::query_expr::*;
 pub use crate::rewrite::Rewritten;
 pub use crate::row_security::{CheckedRow, PolicyCheck};
+pub use crate::search_cycle::WrittenCte;
 
 /// What a statement does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -411,6 +412,8 @@ pub struct Cte {
     pub column_names: Vec<Arc<str>>,
     /// In step with the names.
     pub columns: Vec<ColumnType>,
+    /// With SEARCH or CYCLE, which `query` carries out: how it was written.
+    pub written: Option<Box<WrittenCte>>,
 }
 
 /// A tree of UNION, INTERSECT and EXCEPT.

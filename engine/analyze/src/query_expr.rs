@@ -204,6 +204,8 @@ pub enum Expr {
         arg: Box<Expr>,
         /// Collation.
         collation: Oid,
+        /// Where it was written.
+        position: Position,
     },
 }
 
@@ -508,7 +510,7 @@ impl Expr {
             Expr::Aggregate(a) => a.ty,
             Expr::WindowFunc(w) => w.ty,
             Expr::SubLink(s) => s.ty,
-            Expr::Collate { arg, collation } => ColumnType { collation: *collation, ..arg.ty() },
+            Expr::Collate { arg, collation, .. } => ColumnType { collation: *collation, ..arg.ty() },
             Expr::Grouping { .. } => ColumnType { type_oid: 23, typmod: -1, collation: 0 },
             Expr::And(_)
             | Expr::Or(_)

@@ -130,7 +130,7 @@ impl Analyzer<'_> {
                 out.push(self.coerce_to_common(expr, common, "VALUES", position)?);
             }
             let values: Vec<Expr> = coerced.iter().map(|row| row[column].clone()).collect();
-            let mut ty = self.plain_type(common)?;
+            let mut ty = self.plain_type(common)?.under(self.common_collation(&values)?);
             ty.typmod = Self::common_typmod(&values, common);
             columns.push(ty);
         }

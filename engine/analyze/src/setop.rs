@@ -13,6 +13,7 @@ use crate::query::{
 use crate::scope::{NsColumns, NsItem, var};
 use crate::target::Targets;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation::{INDETERMINATE, may_be_nondeterministic};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -111,7 +112,14 @@ impl Analyzer<'_> {
                     self.coerce_to_common(side.clone(), common, context, at)?;
                 }
             }
-            let mut ty = self.plain_type(common)?;
+            let sides = [
+                self.leaf_column(&left.tree, index).unwrap_or(&l),
+                self.leaf_column(&right.tree, index).unwrap_or(&r),
+            ];
+            let mut ty = self.plain_type(common)?.under(self.common_collation(sides)?);
+            if ty.collation == INDETERMINATE && (operation.op != ast::SetOperator::Union || !operation.all) {
+                self.check_agreement(&sides)?;
+            }
             ty.typmod = Self::common_typmod(&[l, r], common);
             // The more telling of both sides is where later messages point.
             let at = if left_type.type_oid == common || right_type.type_oid != common {
@@ -144,7 +152,14 @@ impl Analyzer<'_> {
         Ok(Input { tree, columns })
     }
 
-    fn set_key(&self, ty: ColumnType, index: usize, position: usize) -> PgResult<SortGroup> {
+    /// What an input computes for a column, if the input is a leaf.
+    fn leaf_column(&self, tree: &SetOperation, index: usize) -> Option<&Expr> {
+        let SetOperation::Leaf(rt) = tree else { return None };
+        let RteKind::Subquery(leaf) = &self.level_up(0).rtable[*rt].kind else { return None };
+        leaf.target_list.iter().filter(|entry| !entry.junk).nth(index).map(|entry| &entry.expr)
+    }
+
+    pub(crate) fn set_key(&self, ty: ColumnType, index: usize, position: usize) -> PgResult<SortGroup> {
         let operators = self.catalog.sort_operators(ty.type_oid)?;
         if operators.equal == 0 {
             let message =
@@ -203,19 +218,27 @@ impl Analyzer<'_> {
         context: &str,
         union_of_sets: bool,
     ) -> PgResult<SetOperation> {
+        let differs = |(own, (ty, _)): (&ColumnType, &(ColumnType, usize))| {
+            own.collation != ty.collation && may_be_nondeterministic(own.collation.max(ty.collation))
+        };
+        let same_equality =
+            !matches!(&tree, SetOperation::Node { columns: own, .. } if own.iter().zip(columns).any(differs));
         match tree {
             SetOperation::Leaf(rt) => {
                 self.coerce_leaf(rt, raw, columns, context)?;
                 Ok(SetOperation::Leaf(rt))
             }
             SetOperation::Node { columns: ref own, .. }
-                if own.iter().zip(columns).all(|(own, (ty, _))| own.type_oid == ty.type_oid) =>
+                if same_equality
+                    && own.iter().zip(columns).all(|(own, (ty, _))| own.type_oid == ty.type_oid) =>
             {
                 Ok(self.with_columns(tree, columns))
             }
             // A cast of a concatenation is a concatenation of casts; and equal rows that a cast
             // makes are dropped further up anyway when that is a UNION, too.
-            SetOperation::Node { op: SetOp::Union, all, left, right, .. } if all || union_of_sets => {
+            SetOperation::Node { op: SetOp::Union, all, left, right, .. }
+                if all || union_of_sets && same_equality =>
+            {
                 let Some(inner) = inner_operation(raw) else {
                     unreachable!("a node comes from an operation")
                 };

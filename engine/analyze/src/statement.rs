@@ -110,7 +110,7 @@ pub fn resolve_operator(
 /// The collation that a statement names.
 ///
 /// # Errors
-/// `42704` when there is no such collation, `0A000` when it is not one that orders by code point.
+/// `42704` when there is no such collation.
 pub fn resolve_collation(name: &redoubt_sql::tree::ObjectName, context: AnalyzeContext<'_>) -> PgResult<Oid> {
     context.analyzer().resolve_collation(name, name.pos())
 }

@@ -41,6 +41,8 @@ pub struct VariableName {
     pub name: Arc<str>,
     /// Of a variable of type `record`: the fields that it has now.
     pub fields: RecordFields,
+    /// Its collation; 0 for that of its type.
+    pub collation: redoubt_functions::Oid,
 }
 
 /// The fields of a variable of type `record`.
@@ -135,7 +137,10 @@ impl Analyzer<'_> {
         };
         let Some(at) = at else { return Ok(None) };
         let type_oid = self.params.refer(at + 1, column.pos)?;
-        let value = Expr::Param { number: at + 1, ty: self.plain_type(type_oid)? };
+        let value = Expr::Param {
+            number: at + 1,
+            ty: self.plain_type(type_oid)?.under(variables.names[at].collation),
+        };
         let Some(field) = field else { return Ok(Some(value)) };
         let found = self.field_of(value, field)?;
         let variable = &variables.names[at];

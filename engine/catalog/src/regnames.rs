@@ -134,37 +134,21 @@ impl CatalogView<'_> {
     /// Those of reading pages.
     pub fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
         // A schema that is not there is what is missing first.
-        let named = !matches!(kind, RegKind::Procedure | RegKind::Operator | RegKind::Oper);
-        if named
-            && let Ok(parts) = split_name(text)
+        let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);
+        let name = text.split_once('(').filter(|_| has_arguments).map_or(text, |(name, _)| name);
+        let parts = split_name(name).unwrap_or_default();
+        if kind != RegKind::Operator
             && let [.., schema, _] = &parts[..]
             && let Ok(None) = self.namespace_by_name(schema)
         {
             return PgError::new(code::UNDEFINED_SCHEMA, format!("schema \"{schema}\" does not exist"));
         }
-        let (sqlstate, message) = match kind {
-            RegKind::Class => (code::UNDEFINED_TABLE, format!("relation \"{text}\" does not exist")),
-            RegKind::Proc | RegKind::Procedure => {
-                (code::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))
+        match kind {
+            RegKind::Type | RegKind::Proc | RegKind::Procedure | RegKind::Oper | RegKind::Operator => {
+                redoubt_functions::reg_not_found(kind, text)
             }
-            RegKind::Oper | RegKind::Operator => {
-                (code::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"))
-            }
-            RegKind::Type => (code::UNDEFINED_OBJECT, format!("type \"{text}\" does not exist")),
-            RegKind::Role => (code::UNDEFINED_OBJECT, format!("role \"{text}\" does not exist")),
-            RegKind::Namespace => (code::UNDEFINED_SCHEMA, format!("schema \"{text}\" does not exist")),
-            RegKind::Config => {
-                (code::UNDEFINED_OBJECT, format!("text search configuration \"{text}\" does not exist"))
-            }
-            RegKind::Dictionary => {
-                (code::UNDEFINED_OBJECT, format!("text search dictionary \"{text}\" does not exist"))
-            }
-            RegKind::Collation => {
-                let message = format!("collation \"{text}\" for encoding \"UTF8\" does not exist");
-                (code::UNDEFINED_OBJECT, message)
-            }
-        };
-        PgError::new(sqlstate, message)
+            _ => redoubt_functions::reg_not_found(kind, &parts.join(".")),
+        }
     }
 
     /// A name of up to three parts as schema and name; the database, if named, must be this one.

@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod collations;
 mod foreign;
 mod functions;
 mod privileges;

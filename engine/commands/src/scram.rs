@@ -87,6 +87,15 @@ pub fn stored_password(password: &str, md5_for: Option<&str>) -> PgResult<String
     Ok(Verifier::of_password(password, salt, ITERATIONS).to_string())
 }
 
+/// Whether this is the empty password, in the clear or as stored. A verifier that takes long to check is not looked at.
+pub(crate) fn is_of_empty_password(text: &str, role: &str) -> bool {
+    const MAX_ITERATIONS: u32 = 100_000;
+    match Verifier::parse(text).filter(|given| given.iterations <= MAX_ITERATIONS) {
+        Some(given) => Verifier::of_password("", given.salt, given.iterations).stored_key == given.stored_key,
+        None => text.is_empty() || text == md5("", role.as_bytes()),
+    }
+}
+
 /// `md5` and the digits of the hash of a secret and a salt.
 pub fn md5(secret: &str, salt: &[u8]) -> String {
     let hash = md5::Md5::new().chain_update(secret).chain_update(salt).finalize();

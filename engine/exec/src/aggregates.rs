@@ -5,6 +5,7 @@ use crate::interpret::is_true;
 use crate::keys::{compare_key, same_key};
 use crate::spill::sorted_row::SortedRow;
 use crate::spill::{ExternalSort, Reservation};
+use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{AggState, Datum};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Finalizer, Transition};
@@ -163,7 +164,12 @@ impl<'a> Exec<'a> {
     /// Computes a call's result into its slot.
     pub(crate) fn finish_call(&mut self, call: &'a AggCall, state: &mut CallState) -> PgResult<()> {
         if let Some(mut waiting) = state.waiting.take() {
-            self.take_sorted(call, state, &mut waiting)?;
+            match &call.finalizer {
+                Some(finalizer) if call.hypothetical => {
+                    self.place_hypothetical(call, finalizer, state, &mut waiting)?
+                }
+                _ => self.take_sorted(call, state, &mut waiting)?,
+            }
         }
         let value = self.result(call, state)?;
         self.set(call.out, value);
@@ -238,6 +244,40 @@ impl<'a> Exec<'a> {
             self.transition(call, state)?;
             held.set(state.state.grown_bytes())?;
             self.ctx.check_for_interrupts()?;
+        }
+        Ok(())
+    }
+
+    /// Tells the transition function how each row compares with the hypothetical one, and with the row before it.
+    fn place_hypothetical(
+        &mut self,
+        call: &'a AggCall,
+        finalizer: &'a Finalizer,
+        state: &mut CallState,
+        rows: &mut ExternalSort<SortedRow>,
+    ) -> PgResult<()> {
+        let (Transition::State(transition), Expr::Aggregate(written)) = (call.transition, &call.expr) else {
+            return self.take_sorted(call, state, rows);
+        };
+        self.run(&finalizer.direct)?;
+        let first = finalizer.args.index() + 1 + written.direct_args - call.order.len();
+        rows.finish(&mut |a, b| self.compare_waiting(call, a, b))?;
+        let mut previous = None;
+        while let Some(row) = rows.next(&mut |a, b| self.compare_waiting(call, a, b))? {
+            let mut order = Ordering::Equal;
+            for (key, (own, asked)) in call.order.iter().zip(row.0.iter().zip(&self.frame[first..])) {
+                order = order.then(compare_key(self, key, own, asked)?);
+            }
+            let differs = match &previous {
+                Some(previous) => self.compare_waiting(call, previous, row)?.is_ne(),
+                None => true,
+            };
+            transition(
+                &self.call_context(call.transition_site),
+                &mut state.state,
+                &[Datum::Int4(order as i32), Datum::Bool(differs)],
+            )?;
+            previous = Some(SortedRow(row.0.clone()));
         }
         Ok(())
     }

@@ -4,8 +4,9 @@
 use redoubt_access::value::{self, Values};
 use redoubt_access::{BrinSummary, IndexEntry, Nearest, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, key, types};
-use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
+use redoubt_functions::collation::ValueOrder;
+use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
+use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
 
 /// The type by which a column's values are encoded: the operator class's, unless that stands for many.
 pub(crate) fn key_type(column: &IndexColumn) -> Oid {
@@ -21,9 +22,15 @@ pub(crate) fn key_type(column: &IndexColumn) -> Oid {
     }
 }
 
+/// How a column's values compare.
+pub(crate) fn key_order(column: &IndexColumn) -> ValueOrder {
+    ValueOrder { type_oid: key_type(column), collator: column.collator }
+}
+
 /// Appends one column's value to a key.
 pub(crate) fn encode_column(column: &IndexColumn, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-    key::encode(key_type(column), value, column.descending, column.nulls_first, out)
+    let order = key_order(column);
+    key::encode(order.type_oid, &order.stand_in(value), column.descending, column.nulls_first, out)
 }
 
 /// Makes the key of a row from its key columns' values, replacing `out`; says whether one is NULL. Nothing if the
@@ -85,7 +92,7 @@ pub(crate) fn brin_bound(column: &IndexColumn, value: &Datum) -> PgResult<Option
 /// # Errors
 /// `42883` when a part of the value has no hash.
 pub(crate) fn hash_code(
-    functions: &[(Oid, ScalarFn)],
+    functions: &[(Oid, SupportFunction)],
     column: &IndexColumn,
     (type_oid, value): (Oid, &Datum),
     env: &dyn Env,
@@ -93,11 +100,14 @@ pub(crate) fn hash_code(
     let of = |wanted: Oid| functions.iter().find(|(oid, _)| *oid == wanted);
     // Values of types that the class takes as they are (varchar as text, any array, any enumeration).
     let function = of(type_oid).or_else(|| of(column.class_type));
-    let (_, function) =
+    let (_, (function, proc_oid)) =
         function.ok_or_else(|| PgError::internal(format!("missing support function for type {type_oid}")))?;
     let types = [type_oid];
-    let context =
-        CallContext { collation: column.collation, ..CallContext::new(env).with_types(&types, types::INT4) };
+    let context = CallContext {
+        collation: column.collation,
+        function: *proc_oid,
+        ..CallContext::new(env).with_types(&types, types::INT4)
+    };
     match function(&context, std::slice::from_ref(value))? {
         Datum::Int4(code) => Ok(code as u32),
         other => Err(other.mismatch("a hash code")),
@@ -109,7 +119,9 @@ pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
     let keys = &index.columns[..index.key_columns];
     // An operator class of another type writes that type's key: `varchar` by `text_ops`.
     let reversible = |column: &IndexColumn| {
-        key::is_reversible(key_type(column)) && (key::is_reversible(column.type_oid) || column.type_oid == 0)
+        key::is_reversible(key_type(column))
+            && (key::is_reversible(column.type_oid) || column.type_oid == 0)
+            && column.collator.is_none_or(|collator| collator.deterministic)
     };
     keys.iter().position(|column| !reversible(column)).unwrap_or(keys.len())
 }
@@ -156,7 +168,7 @@ pub(crate) fn decode_entry(
     let in_key = columns_in_key(index);
     let mut key = entry.key;
     for column in &index.columns[..in_key.min(columns)] {
-        values.push(key::decode(key_type(column), column.descending, &mut key)?);
+        values.push(key_order(column).decode_key(column.descending, &mut key)?);
     }
     if columns > in_key {
         let mut stored = Values::new(entry.payload);

@@ -7,7 +7,7 @@ mod array;
 mod elements;
 mod fast;
 mod row;
-mod store;
+pub(crate) mod store;
 
 pub(crate) use array::make as make_array;
 pub(crate) use elements::ArrayCache;

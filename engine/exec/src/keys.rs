@@ -3,6 +3,7 @@
 use crate::exec::Exec;
 use crate::interpret::is_true;
 use redoubt_error::PgResult;
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, compare};
 use redoubt_plan::node::{KeyEquality, SortKey};
 use rustc_hash::FxHasher;
@@ -27,7 +28,7 @@ pub(crate) fn equal_values(
     right: &Datum,
 ) -> PgResult<bool> {
     match &equality.function {
-        None => Ok(compare::eq(equality.type_oid, left, right)),
+        None => equality.order().equal_in(x.ctx.env, left, right),
         Some((function, site)) => {
             Ok(is_true(&function(&x.call_context(*site), &[left.clone(), right.clone()])?))
         }
@@ -42,7 +43,8 @@ pub(crate) fn compare_key(x: &Exec<'_>, key: &SortKey, left: &Datum, right: &Dat
         (true, false) => return Ok(if key.nulls_first { Ordering::Less } else { Ordering::Greater }),
         (false, true) => return Ok(if key.nulls_first { Ordering::Greater } else { Ordering::Less }),
         (false, false) => match &key.less {
-            None => compare::cmp(key.type_oid, left, right),
+            None => ValueOrder { type_oid: key.type_oid, collator: key.collator }
+                .compare_in(x.ctx.env, left, right)?,
             Some((less, site)) => {
                 let context = x.call_context(*site);
                 if is_true(&less(&context, &[left.clone(), right.clone()])?) {
@@ -64,6 +66,23 @@ pub(crate) fn hash_keys<'d>(keys: impl Iterator<Item = (u32, &'d Datum)>) -> u64
     for (type_oid, value) in keys {
         compare::hash(type_oid, value, &mut hasher);
     }
+    spread(&hasher)
+}
+
+/// As [`hash_keys`], for keys that are compared under collations.
+#[inline]
+pub(crate) fn hash_collated<'d>(
+    x: &Exec<'_>,
+    keys: impl Iterator<Item = (ValueOrder, &'d Datum)>,
+) -> PgResult<u64> {
+    let mut hasher = FxHasher::default();
+    for (order, value) in keys {
+        compare::hash(order.type_oid, &*order.hashed_in(x.ctx.env, value)?, &mut hasher);
+    }
+    Ok(spread(&hasher))
+}
+
+fn spread(hasher: &FxHasher) -> u64 {
     // The table uses the top bits, which a multiplicative hash of a small number leaves thin.
     let hash = hasher.finish();
     hash ^ (hash >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15)

@@ -37,6 +37,7 @@ pub use exclusion::{Rival, find_rival, value_type};
 pub use exec::Execution;
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::shown_usage;
+pub use interpret::store::store_in_jsonb;
 pub use interpret::{ElementSet, apply_fast, compare_with_elements};
 pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows};

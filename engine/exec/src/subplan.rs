@@ -2,7 +2,7 @@
 
 use crate::exec::Exec;
 use crate::interpret::is_true;
-use crate::keys::{equal_values, hash_keys};
+use crate::keys::{equal_values, hash_collated};
 use crate::node::PlanState;
 use crate::rows::RowStore;
 use crate::spill::{Reservation, row_bytes};
@@ -167,7 +167,7 @@ impl<'a> Exec<'a> {
             // Some row may still be unequal in another column; otherwise the answer is unknown.
             return self.probe_with_nulls(hashed, &slots, test, true);
         }
-        let hash = hash_keys(keys.iter().map(|key| (key.equality.type_oid, self.get(key.left))));
+        let hash = hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.left))))?;
         let mut failure = None;
         let found = hashed.index.find(hash, |&(known, row)| {
             known == hash
@@ -228,7 +228,8 @@ impl<'a> Exec<'a> {
                 hashed.held.add(row_bytes(hashed.with_nulls.row(hashed.with_nulls.len() - 1)))?;
                 continue;
             }
-            let hash = hash_keys(keys.iter().map(|key| (key.equality.type_oid, self.get(key.right))));
+            let hash =
+                hash_collated(self, keys.iter().map(|key| (key.equality.order(), self.get(key.right))))?;
             let row = hashed.rows.len() as u32;
             hashed.rows.push(self, &slots);
             hashed.held.add(row_bytes(hashed.rows.row(row as usize)) + 2 * size_of::<(u64, u32)>())?;

@@ -65,10 +65,9 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Array(a), Datum::Array(b)) if type_oid == types::OIDVECTOR => {
             a.elems.len().cmp(&b.elems.len()).then_with(|| cmp_elems(types::OID, &a.elems, &b.elems))
         }
-        (Datum::Array(a), Datum::Array(b)) => cmp_elems(a.elem_type, &a.elems, &b.elems)
-            .then_with(|| a.ndim().cmp(&b.ndim()))
-            .then_with(|| a.dims.iter().map(|dim| dim.len).cmp(b.dims.iter().map(|dim| dim.len)))
-            .then_with(|| a.dims.iter().map(|dim| dim.lower).cmp(b.dims.iter().map(|dim| dim.lower))),
+        (Datum::Array(a), Datum::Array(b)) => {
+            cmp_elems(a.elem_type, &a.elems, &b.elems).then_with(|| cmp_shapes(a, b))
+        }
         (Datum::Record(a), Datum::Record(b)) => cmp_records(a, b),
         (Datum::Range(a), Datum::Range(b)) | (Datum::Multirange(a), Datum::Multirange(b)) => {
             crate::range::cmp_spans(&a.spans, &b.spans, a.subtype)
@@ -143,6 +142,14 @@ pub fn cmp_float(a: f64, b: f64) -> Ordering {
 
 pub(crate) fn cmp_enum(a: &crate::EnumValue, b: &crate::EnumValue) -> Ordering {
     if a.oid == b.oid { Ordering::Equal } else { a.sort.total_cmp(&b.sort).then(a.oid.cmp(&b.oid)) }
+}
+
+/// What orders arrays of equal elements.
+pub(crate) fn cmp_shapes(a: &crate::ArrayValue, b: &crate::ArrayValue) -> Ordering {
+    a.ndim()
+        .cmp(&b.ndim())
+        .then_with(|| a.dims.iter().map(|dim| dim.len).cmp(b.dims.iter().map(|dim| dim.len)))
+        .then_with(|| a.dims.iter().map(|dim| dim.lower).cmp(b.dims.iter().map(|dim| dim.lower)))
 }
 
 fn cmp_elems(elem_type: Oid, a: &[Datum], b: &[Datum]) -> Ordering {

@@ -1,5 +1,6 @@
 //! What functions may ask of the session and the catalog.
 
+use crate::collation::Collation;
 use crate::text_search::{TsDictionary, TsMapping};
 use crate::timezone::Zone;
 use crate::{Datum, Oid, RangeType, Rows, TupleDesc, TypeRef};
@@ -72,8 +73,8 @@ pub struct Settings {
     pub array_nulls: bool,
     /// `quote_all_identifiers`.
     pub quote_all_identifiers: bool,
-    /// Whether the database's LC_CTYPE knows letters beyond ASCII.
-    pub unicode_letters: bool,
+    /// The database's collation.
+    pub collation: Collation,
     /// `client_encoding`, which text has in binary forms too.
     pub client_encoding: crate::Encoding,
 }
@@ -89,7 +90,7 @@ impl Default for Settings {
             bytea_output: ByteaOutput::Hex,
             array_nulls: true,
             quote_all_identifiers: false,
-            unicode_letters: false,
+            collation: Collation::C,
             client_encoding: crate::Encoding::UTF8,
         }
     }
@@ -149,6 +150,14 @@ pub trait Env {
         Ok(crate::builtin_type(oid).map(TypeRef::Builtin))
     }
 
+    /// What a collation does; 0 stands for the database's.
+    ///
+    /// # Errors
+    /// Those of reading the catalog; `XX000` where there is none.
+    fn collation(&self, oid: Oid) -> PgResult<Collation> {
+        Collation::basic(oid, self.settings().collation)
+    }
+
     /// The columns of a composite type.
     ///
     /// # Errors
@@ -195,6 +204,11 @@ pub trait Env {
     /// Syntax errors and ambiguities, with PostgreSQL's texts.
     fn reg_lookup(&self, kind: RegKind, text: &str) -> PgResult<Option<Oid>>;
 
+    /// The error for a name that [`Env::reg_lookup`] found nothing for.
+    fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
+        crate::reg_not_found(kind, text)
+    }
+
     /// The text form of a `reg*` value, qualified and quoted as far as the search path needs;
     /// `None` when the object does not exist.
     ///
@@ -236,6 +250,14 @@ pub trait Env {
     /// # Errors
     /// `XX000` where there is no session, or no such parameter.
     fn real_parameter(&self, name: &str) -> PgResult<f64> {
+        Err(PgError::internal(format!("parameter {name} was read outside a session")))
+    }
+
+    /// The value of a configuration parameter of type string or enum.
+    ///
+    /// # Errors
+    /// As [`Env::real_parameter`].
+    fn text_parameter(&self, name: &str) -> PgResult<Arc<str>> {
         Err(PgError::internal(format!("parameter {name} was read outside a session")))
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod circles;
 pub(crate) mod inside;
+pub(crate) mod meeting;
 pub(crate) mod points;
 pub(crate) mod shapes;
 

@@ -5,6 +5,7 @@
 //! Nothing here has to be exact: whoever reads an index tests its conditions again on the rows, so a class may say yes
 //! too often, but never no to what is there.
 
+pub mod bounds;
 pub(crate) mod boxes;
 pub(crate) mod ranges;
 pub mod terms;
@@ -65,6 +66,7 @@ pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
         | "spg_box_quad_config"
         | "spg_bbox_quad_config" => Some(&BOXES),
         "range_gist_consistent" | "multirange_gist_consistent" | "spg_range_quad_config" => Some(&RANGES),
+        "spg_text_config" => Some(&bounds::TEXTS),
         "gtsvector_consistent" => Some(&text_search::VECTORS),
         "gtsquery_consistent" => Some(&text_search::QUERIES),
         _ => match extension::code(symbol)? {

@@ -296,13 +296,14 @@ pub(crate) fn hash_value(type_oid: Oid, datum: &Datum, env: &dyn Env, width: Wid
 }
 
 fn short(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    hash_value(type_oid, arg(args, 0)?, ctx.env, Width::Short).map(|hash| Datum::Int4(hash as i32))
+    let value = ctx.equality(type_oid)?.hashed_in(ctx.env, arg(args, 0)?)?;
+    hash_value(type_oid, &value, ctx.env, Width::Short).map(|hash| Datum::Int4(hash as i32))
 }
 
 fn long(type_oid: Oid, ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let seed: i64 = arg(args, 1)?;
-    hash_value(type_oid, arg(args, 0)?, ctx.env, Width::Long(seed as u64))
-        .map(|hash| Datum::Int8(hash as i64))
+    let value = ctx.equality(type_oid)?.hashed_in(ctx.env, arg(args, 0)?)?;
+    hash_value(type_oid, &value, ctx.env, Width::Long(seed as u64)).map(|hash| Datum::Int8(hash as i64))
 }
 
 // The kind of a value tells how to hash it, except where types share a representation.

@@ -87,6 +87,7 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
         types::REGNAMESPACE => &reg::REGNAMESPACE_IO,
         types::REGCONFIG => &reg::REGCONFIG_IO,
         types::REGDICTIONARY => &reg::REGDICTIONARY_IO,
+        types::XML => &crate::xml::XML_IO,
         types::REGCOLLATION => &reg::REGCOLLATION_IO,
         types::TEXT | types::UNKNOWN | types::CSTRING | types::REFCURSOR => &text::TEXT_IO,
         types::VARCHAR => &text::VARCHAR_IO,

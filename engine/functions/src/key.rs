@@ -193,7 +193,7 @@ fn take<const N: usize>(key: &mut &[u8]) -> PgResult<[u8; N]> {
 }
 
 #[cold]
-fn damaged() -> PgError {
+pub(crate) fn damaged() -> PgError {
     PgError::new(code::INDEX_CORRUPTED, "an index key is damaged")
 }
 

@@ -1,5 +1,6 @@
 //! An environment without session and catalog: for bootstrap, tools and tests.
 
+use crate::collation::Collation;
 use crate::random::Prng;
 use crate::{Datum, EnumValue, Env, Oid, RegKind, Settings, TupleDesc};
 use parking_lot::Mutex;
@@ -43,6 +44,10 @@ impl PlainEnv {
 impl Env for PlainEnv {
     fn settings(&self) -> Arc<Settings> {
         self.settings.clone()
+    }
+
+    fn collation(&self, oid: Oid) -> PgResult<Collation> {
+        Collation::basic(oid, self.settings.collation)
     }
 
     fn transaction_timestamp_us(&self) -> i64 {

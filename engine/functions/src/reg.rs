@@ -58,11 +58,12 @@ fn input(kind: RegKind, text: &str, env: &dyn Env) -> PgResult<u32> {
     if text.starts_with(|c: char| c.is_ascii_digit()) && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return crate::integer::parse_oid(text);
     }
-    env.reg_lookup(kind, text)?.ok_or_else(|| not_found(kind, text))
+    env.reg_lookup(kind, text)?.ok_or_else(|| env.reg_missing(kind, text))
 }
 
+/// The error of a name that stands for nothing.
 #[cold]
-fn not_found(kind: RegKind, text: &str) -> PgError {
+pub fn reg_not_found(kind: RegKind, text: &str) -> PgError {
     let (state, message): (SqlState, String) = match kind {
         RegKind::Proc | RegKind::Procedure => {
             (code::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))

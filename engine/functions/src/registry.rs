@@ -23,6 +23,7 @@ static FAMILIES: &[Family] = &[
     crate::bit::BUILTINS,
     crate::boolean::BUILTINS,
     crate::bytea::BUILTINS,
+    crate::collation::ops::BUILTINS,
     crate::text::conversion::BUILTINS,
     crate::datetime::date_ops::BUILTINS,
     crate::datetime::compare::BUILTINS,
@@ -35,6 +36,7 @@ static FAMILIES: &[Family] = &[
     crate::format::number_scan::BUILTINS,
     crate::geometry::circles::BUILTINS,
     crate::geometry::inside::BUILTINS,
+    crate::geometry::meeting::BUILTINS,
     crate::geometry::points::BUILTINS,
     crate::geometry::shapes::BUILTINS,
     crate::hash::BUILTINS,
@@ -73,6 +75,8 @@ static FAMILIES: &[Family] = &[
     crate::types::modifiers::BUILTINS,
     crate::types::name::BUILTINS,
     crate::text::unicode::BUILTINS,
+    crate::text::escapes::BUILTINS,
+    crate::xml::BUILTINS,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =

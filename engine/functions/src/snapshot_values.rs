@@ -55,7 +55,13 @@ impl SnapshotValue {
     fn checked(xmin: u64, xmax: u64, mut in_progress: Vec<u64>) -> Option<Self> {
         let in_order = in_progress.is_sorted() && in_progress.iter().all(|xid| (xmin..xmax).contains(xid));
         in_progress.dedup();
-        (xmin != 0 && xmax >= xmin && in_order).then_some(SnapshotValue { xmin, xmax, in_progress })
+        // PostgreSQL has no id whose low half is zero. Here only those that no counter reaches are refused.
+        let is_id = |xid: u64| xid != 0 && (xid as u32 != 0 || i64::try_from(xid).is_ok());
+        (is_id(xmin) && is_id(xmax) && xmax >= xmin && in_order).then_some(SnapshotValue {
+            xmin,
+            xmax,
+            in_progress,
+        })
     }
 
     /// Reads `xmin:xmax:xip,xip,...`.

@@ -1,6 +1,7 @@
 //! `text`, `varchar`, `bpchar` and `name`: formats and length coercion.
 
 pub(crate) mod conversion;
+pub(crate) mod escapes;
 pub(crate) mod keywords;
 pub(crate) mod like;
 pub(crate) mod ops;

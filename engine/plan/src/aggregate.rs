@@ -94,6 +94,10 @@ pub struct AggCall {
     pub distinct: Option<Vec<KeyEquality>>,
     /// ORDER BY inside the call, or the order that DISTINCT needs.
     pub order: Vec<SortKey>,
+    /// Its strings do not compare by code point.
+    pub collated: bool,
+    /// The last direct arguments are a row, whose place in that order is asked.
+    pub hypothetical: bool,
     /// All slots that must be kept per row when the input is sorted first.
     pub inputs: Box<[Slot]>,
     /// The result.

@@ -193,7 +193,7 @@ impl<'a> CatalogFacts<'a> {
     }
 
     /// The hash functions of an operator family, by type.
-    fn hash_functions(&self, family: Oid) -> PgResult<Arc<[(Oid, ScalarFn)]>> {
+    fn hash_functions(&self, family: Oid) -> PgResult<Arc<[(Oid, crate::facts::SupportFunction)]>> {
         /// Support function number of the 32-bit hash.
         const HASH_CODE: i16 = 1;
         let rows = self.view.procs_of_family(family)?;
@@ -202,7 +202,7 @@ impl<'a> CatalogFacts<'a> {
             let (symbol, _) = self.symbol(row.amproc)?;
             let function = self.host.function(&symbol);
             let function = function.ok_or_else(|| PgError::unsupported(format!("hash function {symbol}")))?;
-            functions.push((row.amproclefttype, function));
+            functions.push((row.amproclefttype, (function, row.amproc)));
         }
         Ok(functions.into())
     }
@@ -239,6 +239,7 @@ impl<'a> CatalogFacts<'a> {
     fn index_facts(&self, relation: &Relation, index: &Index) -> PgResult<IndexFacts> {
         let shape = self.shape(relation);
         let form = self.index_form(index)?;
+        let mut is_current = true;
         let mut columns = Vec::with_capacity(index.columns.len());
         for column in &index.columns {
             let expr = match &column.expression {
@@ -248,10 +249,26 @@ impl<'a> CatalogFacts<'a> {
                     Some(redoubt_analyze::analyze_index_expression(&raw, &shape, self.analysis())?)
                 }
             };
+            let pretty = redoubt_analyze::DeparseContext {
+                catalog: self.view,
+                env: self.env,
+                path: self.path,
+                pretty: true,
+            };
+            let text =
+                expr.as_ref().map(|expr| redoubt_analyze::deparse_key(expr, &shape, pretty)).transpose()?;
+            let collator = self.view.key_collator(column.opfamily, column.type_oid, column.collation)?;
+            if collator.is_some()
+                && let Some(warning) = self.view.version_mismatch(column.type_oid, column.collation)?
+            {
+                self.env.notice(warning);
+                is_current = false;
+            }
             columns.push(IndexColumn {
+                collator,
                 attno: column.attnum,
                 expr,
-                text: column.expression.clone(),
+                text: text.map(Arc::from),
                 type_oid: column.type_oid,
                 family: column.opfamily,
                 class_type: column.input_type,
@@ -280,7 +297,7 @@ impl<'a> CatalogFacts<'a> {
             exclusion: self.exclusion_operators(relation, index)?,
             primary: index.row.indisprimary,
             immediate: index.row.indimmediate,
-            valid: index.row.indisvalid && self.host.index_serves_snapshot(index)?,
+            valid: index.row.indisvalid && is_current && self.host.index_serves_snapshot(index)?,
             ready: index.row.indisready,
             predicate,
             pages,
@@ -353,13 +370,13 @@ impl PlanCatalog for CatalogFacts<'_> {
         self.parents_of_index(index)
     }
 
-    fn extended_hash(&self, family: Oid, type_oid: Oid) -> PgResult<Option<ScalarFn>> {
+    fn extended_hash(&self, family: Oid, type_oid: Oid) -> PgResult<Option<crate::facts::SupportFunction>> {
         /// Support function number of the 64-bit hash.
         const EXTENDED_HASH: i16 = 2;
         let rows = self.view.procs_of_family(family)?;
         let row = rows.iter().find(|row| row.amprocnum == EXTENDED_HASH && row.amproclefttype == type_oid);
         let Some(row) = row else { return Ok(None) };
-        Ok(self.host.function(&self.symbol(row.amproc)?.0))
+        Ok(self.host.function(&self.symbol(row.amproc)?.0).map(|function| (function, row.amproc)))
     }
 
     fn table_constraints(&self, relid: Oid) -> PgResult<Vec<TableConstraint>> {

@@ -5,12 +5,14 @@ mod composite;
 
 use crate::builder::Builder;
 use crate::node::Filter;
+use crate::planner::collation::collated_call;
 use crate::program::CallSite;
 use crate::program::{ArrayCast, Program, Step, Value};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TypeRef;
+use redoubt_functions::collation;
 
 /// Compiles expressions into one program.
 pub(crate) struct Compiler<'b, 'a> {
@@ -152,6 +154,10 @@ impl<'b, 'a> Compiler<'b, 'a> {
             Expr::Distinct { equality, negated } => self.distinct(equality, *negated, target),
             Expr::NullIf { equality, .. } => self.null_if(equality, target),
             Expr::ScalarArrayOp { call, any } => self.array_op(call, *any, target),
+            Expr::MinMax { greatest, args, ty } if self.builder.may_be_collated(*ty)? => {
+                let function = if *greatest { collation::greatest } else { collation::least };
+                self.value(&collated_call(function, "GREATEST or LEAST", args.clone(), *ty), target)
+            }
             Expr::MinMax { greatest, args, ty } => {
                 let (first, count) = self.args(args)?;
                 let (greatest, type_oid) = (*greatest, ty.type_oid);

@@ -47,11 +47,16 @@ pub struct IndexColumn {
     pub class_type: Oid,
     /// Collation.
     pub collation: Oid,
+    /// The order of its strings, unless it is that of code points.
+    pub collator: Option<&'static redoubt_functions::collation::Collator>,
     /// DESC.
     pub descending: bool,
     /// NULLS FIRST.
     pub nulls_first: bool,
 }
+
+/// A support function of an operator family, and its `pg_proc.oid`, by which a language's handler finds it.
+pub type SupportFunction = (ScalarFn, Oid);
 
 /// How an index holds values.
 #[derive(Clone, Debug)]
@@ -60,7 +65,7 @@ pub enum IndexForm {
     Ordered,
     /// In the order of their hash codes: hash. The operator family's hash functions, by the type of value that
     /// they take.
-    Hashed(Arc<[(Oid, ScalarFn)]>),
+    Hashed(Arc<[(Oid, SupportFunction)]>),
     /// Under keys that stand for several values: gist. The operator classes of the key columns.
     Searched(Arc<[&'static dyn GistClass]>),
     /// Taken apart into keys, each with its rows: gin. The operator classes of the columns.
@@ -403,6 +408,8 @@ pub struct ForeignKey {
     pub index: Arc<IndexFacts>,
     /// The schemas of the operators `referenced = referencing`, one per column.
     pub equality_schemas: Vec<Arc<str>>,
+    /// Per column: the COLLATE that makes the referencing column compare as the referenced one, or nothing.
+    pub collate_clauses: Vec<String>,
     /// ON DELETE.
     pub on_delete: ForeignAction,
     /// ON UPDATE.
@@ -435,7 +442,7 @@ pub trait PlanCatalog {
         Ok(Vec::new())
     }
     /// The function that makes 64-bit hash codes of a type's values in a hash operator family.
-    fn extended_hash(&self, family: Oid, type_oid: Oid) -> PgResult<Option<ScalarFn>> {
+    fn extended_hash(&self, family: Oid, type_oid: Oid) -> PgResult<Option<SupportFunction>> {
         let _ = (family, type_oid);
         Ok(None)
     }

@@ -16,6 +16,7 @@ use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, SubPlan, SubPlanId};
 use crate::window::Windowing;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Perms, SetOp};
+use redoubt_functions::collation::{Collator, ValueOrder};
 use redoubt_functions::{Datum, Oid, ScalarFn, SrfFn};
 use std::sync::Arc;
 
@@ -156,6 +157,15 @@ pub struct KeyEquality {
     pub type_oid: Oid,
     /// Another equality function, if the query asks for one.
     pub function: Option<(ScalarFn, SiteId)>,
+    /// That of a nondeterministic collation.
+    pub collator: Option<&'static Collator>,
+}
+
+impl KeyEquality {
+    /// What decides where there is no function.
+    pub fn order(&self) -> ValueOrder {
+        ValueOrder { type_oid: self.type_oid, collator: self.collator }
+    }
 }
 
 /// One key of a sort order.
@@ -171,6 +181,8 @@ pub struct SortKey {
     pub nulls_first: bool,
     /// A `<` function other than the type's own (`ORDER BY ... USING`).
     pub less: Option<(ScalarFn, SiteId)>,
+    /// The order of strings, unless it is that of code points.
+    pub collator: Option<&'static Collator>,
     /// The key, for EXPLAIN.
     pub expr: Expr,
     /// The ordering operator, for EXPLAIN's USING.

@@ -2,7 +2,8 @@
 //! (PostgreSQL's src/backend/partitioning/partbounds.c).
 
 use redoubt_analyze::query::Expr;
-use redoubt_functions::{Datum, Oid, compare};
+use redoubt_functions::collation::{Collator, ValueOrder};
+use redoubt_functions::{Datum, Oid};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -65,6 +66,15 @@ pub struct PartitionColumn {
     pub family: Oid,
     /// The type that the operator class is for.
     pub class_type: Oid,
+    /// The order of its strings, unless it is that of code points.
+    pub collator: Option<&'static Collator>,
+}
+
+impl PartitionColumn {
+    /// How its values compare.
+    pub fn order(&self) -> ValueOrder {
+        ValueOrder { type_oid: self.type_oid, collator: self.collator }
+    }
 }
 
 /// How a partitioned table is cut.
@@ -118,10 +128,10 @@ impl PartitionBound {
 }
 
 /// How two ends of ranges compare.
-pub fn compare_ends(types: &[Oid], a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
-    for ((a, b), type_oid) in a.iter().zip(b).zip(types) {
+pub fn compare_ends(types: &[ValueOrder], a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
+    for ((a, b), ty) in a.iter().zip(b).zip(types) {
         let order = match (a, b) {
-            (RangeEnd::Value(a), RangeEnd::Value(b)) => compare::cmp(*type_oid, a, b),
+            (RangeEnd::Value(a), RangeEnd::Value(b)) => ty.compare(a, b),
             // Where both are beyond all values, what follows does not count.
             (RangeEnd::Min, RangeEnd::Min) | (RangeEnd::Max, RangeEnd::Max) => return Ordering::Equal,
             (RangeEnd::Min, _) | (_, RangeEnd::Max) => Ordering::Less,
@@ -135,12 +145,12 @@ pub fn compare_ends(types: &[Oid], a: &[RangeEnd], b: &[RangeEnd]) -> Ordering {
 }
 
 /// How a row's key compares with one end of a range.
-fn compare_key(types: &[Oid], key: &[Datum], end: &[RangeEnd]) -> Ordering {
-    for ((value, end), type_oid) in key.iter().zip(end).zip(types) {
+fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeEnd]) -> Ordering {
+    for ((value, end), ty) in key.iter().zip(end).zip(types) {
         let order = match end {
             RangeEnd::Min => Ordering::Greater,
             RangeEnd::Max => Ordering::Less,
-            RangeEnd::Value(end) => compare::cmp(*type_oid, value, end),
+            RangeEnd::Value(end) => ty.compare(value, end),
         };
         if order.is_ne() {
             return order;
@@ -154,7 +164,7 @@ fn compare_key(types: &[Oid], key: &[Datum], end: &[RangeEnd]) -> Ordering {
 pub struct PartitionTable {
     /// By what rule.
     pub strategy: PartitionStrategy,
-    types: Vec<Oid>,
+    types: Vec<ValueOrder>,
     /// Values of a list and their partitions, in order.
     values: Vec<(Datum, usize)>,
     /// The partition for NULL in a list.
@@ -172,7 +182,11 @@ pub struct PartitionTable {
 
 impl PartitionTable {
     /// Sorts the partitions' bounds, given in any order; partitions are known by their places in it.
-    pub fn new(strategy: PartitionStrategy, types: Vec<Oid>, bounds: &[PartitionBound]) -> PartitionTable {
+    pub fn new(
+        strategy: PartitionStrategy,
+        types: Vec<ValueOrder>,
+        bounds: &[PartitionBound],
+    ) -> PartitionTable {
         let mut table = PartitionTable {
             strategy,
             types,
@@ -201,7 +215,7 @@ impl PartitionTable {
             }
         }
         let types = &table.types;
-        table.values.sort_by(|a, b| compare::cmp(types[0], &a.0, &b.0));
+        table.values.sort_by(|a, b| types[0].compare(&a.0, &b.0));
         table.ranges.sort_by(|a, b| compare_ends(types, &a.0, &b.0));
         hashes.sort_unstable();
         let greatest = hashes.last().map_or(0, |(modulus, ..)| *modulus as usize);
@@ -271,7 +285,7 @@ impl PartitionTable {
                 Datum::Null => self.null,
                 value => {
                     let place =
-                        self.values.binary_search_by(|(known, _)| compare::cmp(self.types[0], known, value));
+                        self.values.binary_search_by(|(known, _)| self.types[0].compare(known, value));
                     place.ok().map(|place| self.values[place].1)
                 }
             },
@@ -296,7 +310,7 @@ impl PartitionTable {
             PartitionBound::List(values) => values.iter().find_map(|value| match value {
                 Datum::Null => self.null,
                 value => {
-                    let same = |(known, _): &&(Datum, usize)| compare::eq(self.types[0], known, value);
+                    let same = |(known, _): &&(Datum, usize)| self.types[0].compare(known, value).is_eq();
                     self.values.iter().find(same).map(|(_, at)| *at)
                 }
             }),
@@ -346,7 +360,7 @@ mod tests {
     #[test]
     fn rows_go_where_their_bounds_say() {
         let check = |strategy, bounds: &[PartitionBound], expect: &[(Datum, Option<usize>)]| {
-            let table = PartitionTable::new(strategy, vec![INT4], bounds);
+            let table = PartitionTable::new(strategy, vec![ValueOrder::plain(INT4)], bounds);
             for (value, at) in expect {
                 assert_eq!(table.find(std::slice::from_ref(value), 0), *at, "{value:?} in {bounds:?}");
             }
@@ -372,13 +386,17 @@ mod tests {
     fn overlaps_are_found() {
         let value = |value| RangeEnd::Value(int(value));
         let known = [range(value(10), value(20)), range(RangeEnd::Min, value(5))];
-        let table = PartitionTable::new(PartitionStrategy::Range, vec![INT4], &known);
+        let table = PartitionTable::new(PartitionStrategy::Range, vec![ValueOrder::plain(INT4)], &known);
         assert_eq!(table.overlapping(&range(value(5), value(10))), None);
         assert_eq!(table.overlapping(&range(value(5), value(11))), Some(0));
         assert_eq!(table.overlapping(&range(value(4), value(6))), Some(1));
         assert_eq!(table.overlapping(&range(value(20), RangeEnd::Max)), None);
         let hash = |modulus, remainder| PartitionBound::Hash { modulus, remainder };
-        let table = PartitionTable::new(PartitionStrategy::Hash, vec![INT4], &[hash(4, 1), hash(2, 0)]);
+        let table = PartitionTable::new(
+            PartitionStrategy::Hash,
+            vec![ValueOrder::plain(INT4)],
+            &[hash(4, 1), hash(2, 0)],
+        );
         assert_eq!(table.overlapping(&hash(4, 3)), None);
         assert_eq!(table.overlapping(&hash(8, 5)), Some(0));
         assert_eq!(table.overlapping(&hash(2, 1)), Some(0));

@@ -8,6 +8,7 @@
 pub(crate) mod base;
 mod bitmap;
 pub(crate) mod clause;
+pub(crate) mod collation;
 mod common_conjuncts;
 pub(crate) mod cost;
 mod create;

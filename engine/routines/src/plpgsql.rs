@@ -47,7 +47,7 @@ pub fn call(
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).context(context));
     }
     let arguments = argument_types(&row, context, args);
-    let shape = CallShape { function: row.oid, arguments, result };
+    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
     let call =
         Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
     call.run(caller, args, |machine, returned| machine.result(returned))
@@ -63,7 +63,7 @@ pub fn call_set(
     let row = called(env, context)?;
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
     let arguments = argument_types(&row, context, args);
-    let shape = CallShape { function: row.oid, arguments, result };
+    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
     let call =
         Call { row: &row, shape, callers: callers(env, &row), expected: context.result_desc, atomic: true };
     let rows = call.run(caller, args, |machine, _| Ok(std::mem::take(&mut machine.results)))?;
@@ -128,6 +128,7 @@ fn compiled(caller: Caller<'_>, row: &Arc<PgProc>, shape: CallShape) -> PgResult
         return Ok(function);
     }
     let source = Source {
+        collation: shape.collation,
         text: &row.prosrc,
         name: &row.proname,
         signature: signature(&scope, row)?,
@@ -166,6 +167,7 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<
     let arguments: Vec<Oid> = row.proargtypes.iter().map(|oid| stand_in(*oid)).collect();
     let row = Arc::new(row.clone());
     let source = Source {
+        collation: 0,
         text: &row.prosrc,
         name: &row.proname,
         signature: row.proname.to_string(),
@@ -180,8 +182,15 @@ pub fn check_plpgsql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<
 pub(crate) fn run_inline(caller: Caller<'_>, text: &str, atomic: bool) -> PgResult<()> {
     let scope = StatementScope::current(caller.tx)?;
     let name = "inline_code_block";
-    let source =
-        Source { text, name, signature: name.to_string(), row: None, arguments: &[], result: types::VOID };
+    let source = Source {
+        text,
+        name,
+        collation: 0,
+        signature: name.to_string(),
+        row: None,
+        arguments: &[],
+        result: types::VOID,
+    };
     let function = Arc::new(compile(&scope, &source)?);
     drop(scope);
     let depth = &caller.tx.state.call_depth;

@@ -30,6 +30,7 @@ mod server;
 mod sizes;
 mod statistics;
 mod text_search;
+mod type_facts;
 mod visibility;
 
 pub(crate) use activity::{check_may_signal, may_see};
@@ -113,6 +114,7 @@ static FAMILIES: &[Family] = &[
     statistics::BUILTINS,
     statistics::COUNTERS,
     text_search::BUILTINS,
+    type_facts::BUILTINS,
     visibility::BUILTINS,
     crate::advisory::BUILTINS,
     crate::notify::BUILTINS,
@@ -134,6 +136,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     server::SETS,
     statistics::SETS,
     text_search::SETS,
+    type_facts::SETS,
     languages::SET_HANDLERS,
     crate::configuration_files::SETS,
     crate::cursor::SETS,

@@ -20,8 +20,8 @@ pub(crate) struct Found {
     pub database: Oid,
     pub user: Oid,
     pub superuser: bool,
-    /// The database's LC_COLLATE and LC_CTYPE.
-    locale: (String, String),
+    /// The database's LC_COLLATE and LC_CTYPE, and its default collation.
+    locale: (String, String, redoubt_functions::collation::Collation),
     /// What ALTER DATABASE and ALTER ROLE ... SET keep for them, the weakest first.
     kept: Vec<(Source, Vec<Arc<str>>)>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Found {
 impl Found {
     /// Sets what is kept for the database and the role. What is no longer good is left out, with a warning.
     pub(crate) fn apply_kept(&self, settings: &mut Settings) -> Vec<PgError> {
-        settings.set_locale(&self.locale.0, &self.locale.1);
+        settings.set_locale(&self.locale.0, &self.locale.1, self.locale.2);
         let mut warnings = Vec::new();
         for (source, assignments) in &self.kept {
             for assignment in assignments {
@@ -94,7 +94,7 @@ pub(crate) fn find(
         check_limits(instance, &txn, &row, role.oid, user, role.rolconnlimit)?;
     }
     let kept = with_catalog(instance, &txn, |catalog| kept_settings(catalog, row.oid, role.oid))?;
-    let locale = (row.datcollate.to_string(), row.datctype.to_string());
+    let locale = (row.datcollate.to_string(), row.datctype.to_string(), row.collation()?);
     Ok(Found { database: row.oid, user: role.oid, superuser: role.rolsuper, locale, kept })
 }
 

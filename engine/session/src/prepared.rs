@@ -259,8 +259,9 @@ fn prepared_statements(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum])
     let desc = columns(&COLUMNS);
     // The unnamed statement belongs to the protocol.
     let prepared = Session::of(env.tx).prepared.borrow();
-    let named = prepared.iter().filter(|(name, _)| !name.is_empty());
-    let rows = named.map(|(name, prepared)| {
+    let mut named: Vec<_> = prepared.iter().filter(|(name, _)| !name.is_empty()).collect();
+    named.sort_by_key(|(name, _)| *name);
+    let rows = named.into_iter().map(|(name, prepared)| {
         let params = prepared.param_types.iter().map(|oid| Datum::Oid(*oid)).collect();
         let fields = vec![
             Datum::text(name.as_str()),

@@ -32,7 +32,7 @@ fn nextval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     if args.len() == 1 {
         allowed(env, &sequence, Privileges::USAGE.union(Privileges::UPDATE))?;
     }
-    refuse_read_only(env, "nextval()")?;
+    refuse_read_only(env, &sequence, "nextval()")?;
     let sequence = lock(env, sequence)?;
     let definition = definition(&sequence)?;
     let mut used = Session::of(env.tx).sequences.borrow_mut();
@@ -82,7 +82,7 @@ fn setval(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResu
     let value = args[1].as_int8()?;
     let is_called = args.get(2).map_or(Ok(true), Datum::as_bool)?;
     allowed(env, &sequence, Privileges::UPDATE)?;
-    refuse_read_only(env, "setval()")?;
+    refuse_read_only(env, &sequence, "setval()")?;
     let sequence = lock(env, sequence)?;
     let definition = definition(&sequence)?;
     let mut used = Session::of(env.tx).sequences.borrow_mut();
@@ -179,8 +179,8 @@ fn allowed(env: &StatementEnv<'_>, sequence: &Relation, privileges: Privileges) 
     Ok(())
 }
 
-fn refuse_read_only(env: &StatementEnv<'_>, what: &str) -> PgResult<()> {
-    if env.tx.settings.bool(Parameter::TransactionReadOnly) {
+fn refuse_read_only(env: &StatementEnv<'_>, sequence: &Relation, what: &str) -> PgResult<()> {
+    if env.tx.settings.bool(Parameter::TransactionReadOnly) && sequence.class.relpersistence != 't' {
         let message = format!("cannot execute {what} in a read-only transaction");
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }

@@ -220,6 +220,11 @@ impl Session {
             UtilityStatement::AlterOperator { target, options } => {
                 ddl::alter_operator(self.tx(), target, options)?
             }
+            UtilityStatement::Ordering(statement) => ddl::define_ordering(self.tx(), statement)?,
+            UtilityStatement::Load { file } => ddl::load_library(self.tx(), file)?,
+            UtilityStatement::SecurityLabel(provider) => {
+                return Err(ddl::no_label_provider(provider.as_deref()));
+            }
             UtilityStatement::CreateCast(create) => ddl::create_cast(self.tx(), create)?,
             UtilityStatement::DropCast { source, target, if_exists, behavior } => {
                 ddl::drop_cast(self.tx(), source, target, *if_exists, *behavior)?;

@@ -68,6 +68,8 @@ impl UtilityStatement {
             U::CreateOperator(_) => "CREATE OPERATOR",
             U::AlterOperator { .. } => "ALTER OPERATOR",
             U::CreateCast(_) => "CREATE CAST",
+            U::Ordering(statement) => statement.tag(),
+            U::SecurityLabel(_) => "SECURITY LABEL",
             U::DropCast { .. } => "DROP CAST",
             U::Rename(r) => {
                 let object = match r.object {

@@ -7,6 +7,7 @@
 pub mod catalog_object;
 pub mod expr;
 pub mod object;
+pub mod ordering;
 pub mod policy;
 pub mod query;
 pub mod routine;
@@ -19,6 +20,7 @@ pub mod utility;
 pub use catalog_object::*;
 pub use expr::*;
 pub use object::*;
+pub use ordering::*;
 pub use policy::*;
 pub use query::*;
 pub use routine::*;

@@ -16,6 +16,7 @@ mod foreign;
 mod grant;
 mod maintenance;
 mod options;
+mod ordering;
 mod policy;
 mod prepared;
 mod publication;

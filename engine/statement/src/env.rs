@@ -8,6 +8,7 @@ use redoubt_analyze::RowSecurity;
 use redoubt_analyze::query::Query;
 use redoubt_catalog::CatalogView;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation::{self, Collation};
 use redoubt_functions::random::Prng;
 use redoubt_functions::text_search::{TsDictionary, TsMapping};
 use redoubt_functions::{
@@ -70,6 +71,13 @@ impl Env for StatementEnv<'_> {
         self.catalog.type_info(oid)
     }
 
+    fn collation(&self, oid: Oid) -> PgResult<Collation> {
+        match oid {
+            0 | collation::DEFAULT => Ok(self.tx.settings.borrow().formats().collation),
+            _ => self.catalog.collation(oid),
+        }
+    }
+
     fn composite_desc(&self, type_oid: Oid) -> PgResult<TupleDesc> {
         self.catalog.composite_desc(type_oid)
     }
@@ -120,6 +128,10 @@ impl Env for StatementEnv<'_> {
         self.catalog.reg_lookup(kind, text, self.path)
     }
 
+    fn reg_missing(&self, kind: RegKind, text: &str) -> PgError {
+        self.catalog.reg_missing(kind, text)
+    }
+
     fn reg_name(&self, kind: RegKind, oid: Oid) -> PgResult<Option<String>> {
         self.catalog.reg_name(kind, oid, self.path)
     }
@@ -144,6 +156,12 @@ impl Env for StatementEnv<'_> {
             }
             _ => self.tx.settings.real(parameter),
         })
+    }
+
+    fn text_parameter(&self, name: &str) -> PgResult<Arc<str>> {
+        let parameter =
+            Parameter::by_name(name).ok_or_else(|| PgError::internal(format!("no parameter {name}")))?;
+        Ok(Arc::from(&*self.tx.settings.text(parameter)))
     }
 
     fn select(&self, context: &CallContext<'_>, text: &str) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {

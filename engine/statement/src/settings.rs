@@ -172,7 +172,13 @@ impl Settings {
     }
 
     /// States the locale of the session's database.
-    pub fn set_locale(&mut self, collate: &str, ctype: &str) {
+    pub fn set_locale(
+        &mut self,
+        collate: &str,
+        ctype: &str,
+        collation: redoubt_functions::collation::Collation,
+    ) {
+        Arc::make_mut(&mut self.formats).collation = collation;
         self.set_fact(Parameter::LcCollate, collate);
         self.set_fact(Parameter::LcCtype, ctype);
         self.refresh();
@@ -398,7 +404,7 @@ impl Settings {
             quote_all_identifiers: self.bool(Parameter::QuoteAllIdentifiers),
             client_encoding: Encoding::named(self.text(Parameter::ClientEncoding))
                 .expect("checked when it was set"),
-            unicode_letters: !matches!(self.text(Parameter::LcCtype), "C" | "POSIX"),
+            collation: self.formats.collation,
         });
         self.search_path =
             split_identifiers(self.text(Parameter::SearchPath)).expect("checked when it was set").into();

@@ -331,6 +331,15 @@ fn columns(table: &Relation, numbers: Option<&[i16]>) -> String {
     numbers.unwrap_or_default().iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
+/// An index's expression as messages about its keys name it.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn deparse_key(expr: &Expr, table: &TableShape, context: super::DeparseContext<'_>) -> PgResult<String> {
+    let text = super::deparse_expr(expr, Some(table), context)?;
+    Ok(if looks_like_a_call(expr) { text } else { format!("({text})") })
+}
+
 /// Such an expression needs no parentheses around it in an index.
 pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
     match expr {

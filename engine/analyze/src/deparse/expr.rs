@@ -111,7 +111,7 @@ impl Printer<'_> {
                 self.text("DEFAULT");
                 Ok(())
             }
-            Expr::Collate { arg, collation } => {
+            Expr::Collate { arg, collation, .. } => {
                 self.open();
                 self.paren(arg, show_implicit, expr)?;
                 let name = self.collation_name(*collation)?;

@@ -319,6 +319,8 @@ impl Printer<'_> {
         let recursive = query.ctes.iter().any(|cte| cte.recursive);
         let mut separator = if recursive { "WITH RECURSIVE " } else { "WITH " };
         for cte in &query.ctes {
+            let written = cte.written.as_deref();
+            let cte = written.map_or(cte, |written| &written.plain);
             self.text(separator);
             separator = ", ";
             self.ident(&cte.name);
@@ -339,6 +341,18 @@ impl Printer<'_> {
             self.query(&cte.query, None, true)?;
             self.keyword("", 0, 0, 0);
             self.text(")");
+            let Some(written) = written else { continue };
+            self.text(&written.clauses);
+            if let Some((mark, default)) = &written.marks {
+                self.text(" TO ");
+                self.expr(mark, false)?;
+                self.text(" DEFAULT ");
+                self.expr(default, false)?;
+            }
+            if let Some(path) = &written.path {
+                self.text(" USING ");
+                self.ident(path);
+            }
         }
         self.indent -= INDENT;
         self.keyword("", 0, 0, 0);

@@ -128,7 +128,8 @@ impl Ddl<'_> {
                 ),
             ));
         }
-        if info.collation != 0 && column.collation == 0 {
+        if info.collation != 0 && matches!(column.collation, 0 | redoubt_functions::collation::INDETERMINATE)
+        {
             return Err(PgError::new(
                 code::INVALID_TABLE_DEFINITION,
                 format!(

@@ -121,6 +121,19 @@ impl Ddl<'_> {
             )?,
             None => self.record_column_dependencies(new, oid)?,
         }
+        // A constraint names its key columns only, but goes with any column that its index reads.
+        if let Some(constraint) = constraint {
+            let others = new.columns[new.key_columns..]
+                .iter()
+                .map(|column| column.attnum)
+                .chain(new.expression_columns.iter().copied());
+            let others: Vec<_> = others.map(|attnum| ObjectAddress::column(new.table, attnum)).collect();
+            self.record_dependencies(
+                ObjectAddress::new(class::CONSTRAINT, constraint),
+                &others,
+                DependencyKind::Auto,
+            )?;
+        }
         self.record_index_dependencies(new, oid)?;
         Ok(oid)
     }

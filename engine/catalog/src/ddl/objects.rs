@@ -187,7 +187,15 @@ impl Ddl<'_> {
             }
             None => String::new(),
         };
-        Err(PgError::new(code::DUPLICATE_OBJECT, format!("{} \"{name}\" already exists{place}", named.word)))
+        let method = match named.class {
+            class::OPCLASS | class::OPFAMILY => self.view().access_method_by_oid(row[1].as_oid()?)?,
+            _ => None,
+        };
+        let method = method.map_or_else(String::new, |row| format!(" for access method \"{}\"", row.amname));
+        Err(PgError::new(
+            code::DUPLICATE_OBJECT,
+            format!("{} \"{name}\"{method} already exists{place}", named.word),
+        ))
     }
 
     fn check_function_name(&self, row: &[Datum], name: &str, schema: Oid) -> PgResult<()> {

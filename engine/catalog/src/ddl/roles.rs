@@ -154,7 +154,7 @@ impl Ddl<'_> {
         let key = [Datum::Oid(class::ROLE), Datum::Oid(role)];
         let mut rows: Vec<PgShdepend> =
             self.find(index::SHDEPEND_REFERENCE, &key)?.into_iter().map(|(_, row)| row).collect();
-        rows.sort_by_key(|row| (row.dbid, row.classid, row.objid, row.objsubid));
+        rows.sort_by_key(|row| (row.dbid, row.objid, row.classid, row.objsubid));
         let here = self.view().database();
         let (own, elsewhere): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| row.dbid == here || row.dbid == 0);

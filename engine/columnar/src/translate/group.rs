@@ -119,7 +119,7 @@ impl Translator<'_> {
         let built = self.node(child)?;
         let mut grouping = Grouping::default();
         for (key, out) in aggregation.keys.iter().zip(&aggregation.key_outs) {
-            if key.equality.function.is_some() {
+            if key.equality.function.is_some() || key.equality.collator.is_some() {
                 return refuse("grouping by an operator of its own");
             }
             let repr = self.layout_or_any(key.slot);
@@ -150,6 +150,11 @@ impl Translator<'_> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
         if aggregate.proc_oid >= FIRST_USER_OID {
             return refuse(format!("aggregate {}", aggregate.name));
+        }
+        let only_counts =
+            &*aggregate.name == "count" && call.distinct.iter().flatten().all(|key| key.collator.is_none());
+        if call.collated && !only_counts {
+            return refuse(format!("aggregate {} under a language's collation", aggregate.name));
         }
         if aggregate.direct_args > 0 {
             return refuse(format!("ordered-set aggregate {}", aggregate.name));
@@ -216,7 +221,7 @@ impl Translator<'_> {
         let built = self.node(*child)?;
         let mut grouping = Grouping::default();
         for key in keys {
-            if key.equality.function.is_some() {
+            if key.equality.function.is_some() || key.equality.collator.is_some() {
                 return refuse("grouping by an operator of its own");
             }
             grouping.key(key.slot, self.layout_or_any(key.slot), key.equality.type_oid, key.slot);

@@ -145,6 +145,9 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
         return Ok(if mine == other { Output::Slot(slot, mine) } else { Output::Wide(slot) });
     }
     // Integers of two widths, and floats, have an equality function of their own that means just that.
+    if key.equality.collator.is_some() {
+        return refuse("a join under a nondeterministic collation");
+    }
     if key.equality.function.is_some() && !(is_float(mine) && is_float(other)) {
         return refuse("a join by an operator of its own");
     }

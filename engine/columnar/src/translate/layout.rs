@@ -71,7 +71,7 @@ impl Translator<'_> {
                     return refuse("a comparison with a computed array");
                 }
                 let site = &self.plan.call_sites[op.site.0 as usize];
-                if !is_verified(site.proc_oid) {
+                if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
                     return refuse(format!("function {}", site.name));
                 }
                 boolean(&op.out)
@@ -95,7 +95,7 @@ impl Translator<'_> {
 
     fn check_call(&self, site: SiteId) -> Translated<()> {
         let site = &self.plan.call_sites[site.0 as usize];
-        if !is_verified(site.proc_oid) {
+        if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
             return refuse(format!("function {}", site.name));
         }
         site.arg_types.iter().try_for_each(|type_oid| repr_of(*type_oid).map(drop))

@@ -25,6 +25,9 @@ pub(super) struct Ordering {
 
 impl Ordering {
     pub(super) fn of(key: &SortKey) -> Translated<Ordering> {
+        if key.collator.is_some() {
+            return refuse("sorting by a language's collation");
+        }
         if key.less.is_some() {
             return refuse("ORDER BY ... USING an operator of its own");
         }

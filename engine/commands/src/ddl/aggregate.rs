@@ -55,7 +55,8 @@ struct Arguments {
 impl Arguments {
     /// What the transition function takes behind the state.
     fn aggregated(&self) -> &[Oid] {
-        &self.all[self.direct..]
+        // One VARIADIC parameter may stand for both kinds.
+        &self.all[self.direct.min(self.all.len().saturating_sub(1))..]
     }
 
     /// What the final function takes behind the state.
@@ -372,7 +373,8 @@ fn support_function(
     }
     for (given, declared) in takes.iter().zip(&found.parameters) {
         if !scope.catalog().is_binary_coercible(*given, *declared)? {
-            let message = format!("function {} requires run-time type coercion", signature()?);
+            let declared = type_names(scope, &found.parameters, ", ")?;
+            let message = format!("function {}({declared}) requires run-time type coercion", name.dotted());
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         }
     }

@@ -102,7 +102,7 @@ fn column_of_type(
     }
     let (type_oid, typmod) = with_analysis(scope, |context| resolve_type_name(type_name, context))?;
     scope.check_type_usage([type_oid])?;
-    let collation = column_collation(scope, type_oid, collation, Some(type_name.pos))?;
+    let collation = column_collation(scope, type_oid, collation)?;
     let mut new = NewColumn::new(attribute.attname.clone(), type_oid, typmod, collation);
     new.dimensions = type_name.array_bounds.len() as i32;
     new.not_null = attribute.attnotnull;

@@ -70,8 +70,14 @@ fn add_check(
     let name = match &spec.name {
         Some(name) => name.to_string(),
         None => {
+            let reads_system_column = redoubt_analyze::visit::any(
+                &expr,
+                &mut |node, _| matches!(node, redoubt_analyze::query::Expr::Var(var) if var.attno < 0),
+            );
             let column = match references.columns.as_slice() {
-                [only] if *only > 0 => Some(&*relation.desc.attrs[*only as usize - 1].name),
+                [only] if *only > 0 && !reads_system_column => {
+                    Some(&*relation.desc.attrs[*only as usize - 1].name)
+                }
                 _ => None,
             };
             let taken: Vec<&str> = taken.iter().map(String::as_str).collect();

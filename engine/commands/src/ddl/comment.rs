@@ -84,7 +84,7 @@ fn commented_type(
     object: ObjectType,
     name: &TypeName,
 ) -> PgResult<ObjectAddress> {
-    let (oid, _) = with_analysis(scope, |context| resolve_type_name(name, context))?;
+    let oid = super::function_parameters::type_of(name, scope)?;
     if object == ObjectType::Domain && !super::is_domain(scope, oid)? {
         let shown = scope.catalog().format_type(oid, None, &scope.path)?;
         return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not a domain")));
@@ -103,7 +103,6 @@ fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef)
         O::TableConstraint | O::Rule | O::Trigger | O::Policy => commented_part(scope, object, target)?,
         O::Role => ObjectAddress::new(class::ROLE, role_named(scope, name.last().as_str())?),
         O::AccessMethod => commented_by_name(scope, class::ACCESS_METHOD, name)?,
-        O::Collation => commented_by_name(scope, class::COLLATION, name)?,
         O::Conversion => commented_by_name(scope, class::CONVERSION, name)?,
         O::Extension => commented_by_name(scope, class::EXTENSION, name)?,
         O::Language => commented_by_name(scope, class::LANGUAGE, name)?,
@@ -185,7 +184,14 @@ fn commented_part(
         let message = format!("{word} \"{name}\" for {whose} \"{}\" does not exist", relation.name);
         PgError::new(code::UNDEFINED_OBJECT, message)
     })?;
-    check_object_owner(scope, ObjectAddress::relation(relation.oid), false)?;
+    if !scope.facts().superuser()
+        && !scope.catalog().has_privileges_of(scope.facts().user_oid(), relation.owner)?
+    {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            format!("must be owner of relation {}", relation.name),
+        ));
+    }
     Ok(ObjectAddress::new(class, oid))
 }
 

@@ -3,6 +3,7 @@
 use super::find_object::type_named;
 use super::function_options::FunctionOptions;
 use super::function_parameters::{Parameters, Use, invalid, type_names};
+use super::library::check_c_function;
 use super::owner::check_object_owner;
 use super::place_for;
 use redoubt_analyze::is_polymorphic;
@@ -62,9 +63,7 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
         parameters.shells.retain(|(used, _)| *used == Use::Argument);
     }
     note_shells(&scope, &parameters, language.oid)?;
-    if create.is_procedure && parameters.result != types::VOID && !is_plpgsql {
-        return Err(PgError::unsupported("procedures in language SQL with output parameters"));
-    }
+
     check_result(&scope, &parameters)?;
     let kind = if create.is_procedure { 'p' } else { 'f' };
     let mut row = new_row(tx, kind, &place.name, place.namespace, &parameters, language.oid);
@@ -222,6 +221,11 @@ fn body(
     if language == INTERNAL_LANGUAGE
         && scope.tx.host.function(&first).is_none()
         && scope.tx.host.set_function(&first).is_none()
+        && !scope
+            .catalog()
+            .procs_by_name(&first)?
+            .iter()
+            .any(|row| row.prolang == language && *row.prosrc == *first)
     {
         let message = format!("there is no built-in function named \"{first}\"");
         return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
@@ -362,17 +366,4 @@ fn polymorphic_sources(result: Oid) -> Option<(&'static [Oid], &'static str)> {
         ),
         _ => return None,
     })
-}
-
-/// The functions of PostgreSQL's `regress` library are built-ins under their symbols; there is no other library.
-fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
-    let file = library.rsplit('/').next().unwrap_or(library);
-    if !matches!(file, "regress" | "regress.so") {
-        let message = format!("could not access file \"{library}\": No such file or directory");
-        return Err(PgError::new(code::UNDEFINED_FILE, message));
-    }
-    if scope.tx.host.function(symbol).is_none() && scope.tx.host.set_function(symbol).is_none() {
-        return Err(PgError::unsupported(format!("function {symbol} in language C")));
-    }
-    Ok(())
 }

@@ -5,7 +5,6 @@ use super::lookup::{check_owner, lock_existing};
 use super::partition_index::{check_key_covers_partitions, fill_new_index};
 use super::storage_options::index_options;
 use super::truncate::check_not_in_use;
-use redoubt_access::IndexKind;
 use redoubt_catalog::ddl::{Ddl, NewIndex};
 use redoubt_catalog::{IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
@@ -78,7 +77,11 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
 pub(super) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgResult<&'static IndexMethod> {
     // `rtree` was another name of GiST once.
     let name = match create.method.as_ref().map_or("btree", |method| method.as_str()) {
-        "rtree" => "gist",
+        "rtree" => {
+            let message = "substituting access method \"gist\" for obsolete method \"rtree\"";
+            scope.tx.note(code::SUCCESSFUL_COMPLETION, message.into());
+            "gist"
+        }
         name => name,
     };
     let row = scope.catalog().access_method_by_name(name)?;
@@ -102,9 +105,7 @@ pub(super) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgR
     }
     match method.kind() {
         None => Err(PgError::unsupported(format!("index access method \"{name}\""))),
-        Some(IndexKind::Gist) if !create.include.is_empty() => {
-            Err(PgError::unsupported("INCLUDE in GiST and SP-GiST indexes"))
-        }
+
         Some(_) => Ok(method),
     }
 }

@@ -70,7 +70,7 @@ pub fn create_database(
     // Whoever was there has left, but his last commit may not be durable, and so not seen, yet.
     tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
-    let [collate, ctype] =
+    let locale =
         options.locale(&template, redoubt_catalog::is_empty_database(scope.store(), template.oid)?)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let oid = ddl.create_database(&NewDatabase {
@@ -81,7 +81,11 @@ pub fn create_database(
         is_template: options.changes.is_template.unwrap_or(false),
         allow_connections: options.changes.allow_connections.unwrap_or(true),
     })?;
-    ddl.change_database(oid, |row| (row.datcollate, row.datctype) = (collate, ctype))?;
+    ddl.change_database(oid, |row| {
+        (row.datcollate, row.datctype) = (locale.datcollate, locale.datctype);
+        (row.datlocprovider, row.daticulocale) = (locale.datlocprovider, locale.daticulocale);
+        row.datcollversion = locale.datcollversion;
+    })?;
     redoubt_buffer::blocking(|| copy_database(scope.store(), template.oid, oid))
 }
 

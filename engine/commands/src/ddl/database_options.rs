@@ -1,9 +1,11 @@
 //! The options of CREATE and ALTER DATABASE.
 
+use super::collation::provider_named;
 use crate::options::option_boolean;
 use redoubt_catalog::rows::PgDatabase;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
+use redoubt_functions::collation::Collation;
 use redoubt_sql::tree::{DefElem, DefValue};
 use std::sync::Arc;
 
@@ -24,6 +26,10 @@ pub(super) struct NewDatabaseOptions {
     /// `LC_COLLATE` and `LC_CTYPE`.
     collate: Option<String>,
     ctype: Option<String>,
+    /// `datlocprovider`.
+    provider: Option<char>,
+    icu_locale: Option<String>,
+    version: Option<String>,
 }
 
 fn not_recognized(option: &DefElem) -> PgError {
@@ -103,14 +109,16 @@ impl NewDatabaseOptions {
                 }
                 "lc_collate" => read.collate = text.or(read.collate),
                 "lc_ctype" => read.ctype = text.or(read.ctype),
-                "locale_provider" => check_provider(text.as_deref())?,
+                "locale_provider" => {
+                    read.provider = text.map(|name| provider_named(&name, "locale")).transpose()?
+                }
                 "tablespace" => match text.as_deref() {
                     None | Some("pg_default") => {}
                     Some(_) => return Err(PgError::unsupported("tablespaces")),
                 },
                 "strategy" => check_strategy(text.as_deref())?,
-                "icu_locale" => return Err(PgError::unsupported("ICU_LOCALE")),
-                "collation_version" => return Err(PgError::unsupported("COLLATION_VERSION")),
+                "icu_locale" => read.icu_locale = text,
+                "collation_version" => read.version = text,
                 "oid" => return Err(PgError::unsupported("CREATE DATABASE with an OID")),
                 _ => return Err(not_recognized(option)),
             }
@@ -118,18 +126,14 @@ impl NewDatabaseOptions {
         Ok(read)
     }
 
-    /// `LC_COLLATE` and `LC_CTYPE` of the new database. Other ones than the template's could put its indexes out of
-    /// order, so they are for copies of a template that `is_empty`.
-    pub(super) fn locale(&self, template: &PgDatabase, is_empty: bool) -> PgResult<[Arc<str>; 2]> {
+    /// The template's row with the new database's locale. Another one than the template's could put its indexes out of
+    /// order, so that is for copies of a template that `is_empty`.
+    pub(super) fn locale(&self, template: &PgDatabase, is_empty: bool) -> PgResult<PgDatabase> {
         let choose = |said: &Option<String>, own: &Arc<str>, what: &str| {
             let name = match said.as_deref() {
                 None => return Ok(own.clone()),
                 Some("C" | "POSIX") => "C",
-                Some(name) if matches!(&*name.to_ascii_lowercase(), "c.utf-8" | "c.utf8") => name,
-                Some(name) => {
-                    return Err(PgError::unsupported(format!("locale \"{name}\""))
-                        .hint("The locales are \"C.UTF-8\" and \"C\". Both sort by code point."));
-                }
+                Some(name) => name,
             };
             if is_empty || name == &**own {
                 return Ok(name.into());
@@ -141,10 +145,31 @@ impl NewDatabaseOptions {
                 "Use the same {what} as in the template database, or use template0 as template."
             )))
         };
-        Ok([
-            choose(&self.collate, &template.datcollate, "collation")?,
-            choose(&self.ctype, &template.datctype, "LC_CTYPE")?,
-        ])
+        let mut row = template.clone();
+        row.datcollate = choose(&self.collate, &template.datcollate, "collation")?;
+        row.datctype = choose(&self.ctype, &template.datctype, "LC_CTYPE")?;
+        Collation::libc(&row.datcollate, &row.datctype)
+            .map_err(|error| PgError::new(code::WRONG_OBJECT_TYPE, error.message().to_string()))?;
+        let word = |provider| if provider == 'i' { "icu" } else { "libc" };
+        row.datlocprovider = self.provider.unwrap_or(template.datlocprovider);
+        choose(
+            &Some(word(row.datlocprovider).into()),
+            &word(template.datlocprovider).into(),
+            "locale provider",
+        )?;
+        let invalid = |message| Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
+        row.daticulocale = match (row.datlocprovider, &self.icu_locale, &template.daticulocale) {
+            ('i', None, None) => return invalid("ICU locale must be specified"),
+            ('i', said, own) => Some(choose(said, &own.clone().unwrap_or_default(), "ICU locale")?),
+            (_, Some(_), _) => {
+                return invalid("ICU locale cannot be specified unless locale provider is ICU");
+            }
+            _ => None,
+        };
+        // Copied indexes are of the template's version.
+        let version = if is_empty { row.collation()?.version() } else { row.datcollversion };
+        row.datcollversion = self.version.as_deref().map(Arc::from).or(version);
+        Ok(row)
     }
 }
 
@@ -159,17 +184,6 @@ fn check_encoding(said: Option<&str>) -> PgResult<()> {
             Err(PgError::new(code::UNDEFINED_OBJECT, format!("{name} is not a valid encoding name")))
         }
         _ => Err(PgError::unsupported(format!("encoding {name}"))),
-    }
-}
-
-fn check_provider(said: Option<&str>) -> PgResult<()> {
-    match said.map(str::to_ascii_lowercase).as_deref() {
-        None | Some("libc") => Ok(()),
-        Some("icu") => Err(PgError::unsupported("locale provider icu")),
-        Some(_) => Err(PgError::new(
-            code::INVALID_OBJECT_DEFINITION,
-            format!("unrecognized locale provider: {}", said.unwrap_or_default()),
-        )),
     }
 }
 

@@ -29,6 +29,8 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
                     ObjectType::Trigger | ObjectType::Policy => {
                         error.message().replace("\" for table \"", "\" for relation \"")
                     }
+                    ObjectType::Collation => error.message().replace(" for encoding \"UTF8\"", ""),
+                    _ if error.code() == code::UNDEFINED_FUNCTION => missing_as_written(drop.object, target),
                     _ => error.message().to_string(),
                 };
                 tx.note(code::SUCCESSFUL_COMPLETION, format!("{missing}, skipping"));
@@ -41,6 +43,15 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
     let dropped = ddl.drop_objects(&addresses, behavior_of(drop.behavior))?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
+}
+
+/// Says that a routine or operator does not exist, with the types as the statement has them.
+fn missing_as_written(object: ObjectType, target: &ObjectRef) -> String {
+    let types = target.args.iter().flatten().map(|arg| &arg.type_name);
+    let types: Vec<String> =
+        types.map(|ty| ty.name.dotted() + if ty.array_bounds.is_empty() { "" } else { "[]" }).collect();
+    let list = if object == ObjectType::Operator { String::new() } else { format!("({})", types.join(",")) };
+    format!("{} {}{list} does not exist", object.tag_words().to_lowercase(), target.name.dotted())
 }
 
 /// The object, locked. What the name means may have changed while the lock was waited for: it

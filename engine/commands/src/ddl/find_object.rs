@@ -3,7 +3,6 @@
 use super::comment::commented_by_name;
 use super::operator::operator_named;
 use super::trigger::find_trigger;
-use redoubt_analyze::{AnalyzeContext, Params, resolve_type_name};
 use redoubt_catalog::Type;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_error::{PgError, PgResult, code};
@@ -33,6 +32,9 @@ pub(crate) fn find_object(
         }
         O::Type | O::Domain => find_type_object(scope, object, &target.name),
         O::Function | O::Procedure | O::Routine | O::Aggregate => find_function_object(scope, object, target),
+        O::Collation => commented_by_name(scope, class::COLLATION, &target.name),
+        O::OperatorClass => super::operator_class::find(scope, class::OPCLASS, target),
+        O::OperatorFamily => super::operator_class::find(scope, class::OPFAMILY, target),
         O::Operator => operator_named(scope, target),
         O::TextSearchConfiguration => commented_by_name(scope, class::TS_CONFIG, &target.name),
         O::TextSearchDictionary => commented_by_name(scope, class::TS_DICT, &target.name),
@@ -118,11 +120,15 @@ fn find_function_object(
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
     };
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;
+    // A procedure may be named with the types of its output parameters among the others.
+    let is_unmarked = target.args.iter().flatten().all(|arg| arg.mode == ParameterMode::Default);
     let rows = catalog.procs_by_name(target.name.last().as_str())?;
     let mut found = Vec::new();
     for schema in schemas {
         let fits = |row: &&Arc<redoubt_catalog::rows::PgProc>| {
-            row.pronamespace == schema && arguments.as_ref().is_none_or(|types| row.proargtypes == *types)
+            row.pronamespace == schema
+                && (arguments.as_ref().is_none_or(|types| row.proargtypes == *types)
+                    || is_unmarked && row.prokind == 'p' && row.proallargtypes == arguments)
         };
         found.extend(rows.iter().filter(fits).cloned());
     }
@@ -130,6 +136,9 @@ fn find_function_object(
     match found.as_slice() {
         [] => {
             let message = match &arguments {
+                Some(types) if types.is_empty() && object == ObjectType::Aggregate => {
+                    format!("{word} {name}(*) does not exist")
+                }
                 Some(types) => {
                     let shown: PgResult<Vec<String>> =
                         types.iter().map(|oid| catalog.format_type(*oid, None, &scope.path)).collect();
@@ -139,13 +148,18 @@ fn find_function_object(
             };
             Err(PgError::new(code::UNDEFINED_FUNCTION, message))
         }
-        [row, rest @ ..] if rest.is_empty() || arguments.is_some() => {
+        [row, rest @ ..]
+            if rest.is_empty() || arguments.is_some() && rest[0].pronamespace != row.pronamespace =>
+        {
             if !kinds.contains(&row.prokind) {
                 let signature = catalog.function_signature(row, &scope.path)?.replace(',', ", ");
                 let message = format!("{signature} is not {} {word}", article(word));
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             }
             Ok(ObjectAddress::new(class::PROC, row.oid))
+        }
+        _ if arguments.is_some() => {
+            Err(PgError::new(code::AMBIGUOUS_FUNCTION, format!("{word} name \"{name}\" is not unique")))
         }
         _ => Err(PgError::new(code::AMBIGUOUS_FUNCTION, format!("{word} name \"{name}\" is not unique"))
             .hint(format!("Specify the argument list to select the {word} unambiguously."))),
@@ -154,15 +168,12 @@ fn find_function_object(
 
 /// Types of the arguments that a reference to a function lists, without those that are results only.
 fn argument_types(scope: &StatementScope<'_>, target: &ObjectRef) -> PgResult<Vec<Oid>> {
-    let env = scope.env();
     let mut types = Vec::new();
     for parameter in target.args.iter().flatten() {
         if matches!(parameter.mode, ParameterMode::Out | ParameterMode::Table) {
             continue;
         }
-        let params = Params::fixed(Vec::new());
-        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-        types.push(resolve_type_name(&parameter.type_name, context)?.0);
+        types.push(super::function_parameters::type_of(&parameter.type_name, scope)?);
     }
     Ok(types)
 }

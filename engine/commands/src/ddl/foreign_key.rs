@@ -226,7 +226,10 @@ pub(super) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
     let mut pairs = Vec::new();
     for ((own, other), operator) in own.iter().zip(target).zip(operators) {
         let operator = operator_text(&scope.catalog(), *operator)?;
-        pairs.push(format!("pk.{} {operator} fk.{}", name(referenced, *other), name(table, *own)));
+        let collation = |relation: &Relation, attnum: i16| relation.desc.attrs[attnum as usize - 1].collation;
+        let collate =
+            scope.catalog().collate_clause(collation(table, *own), collation(referenced, *other))?;
+        pairs.push(format!("pk.{} {operator} fk.{}{collate}", name(referenced, *other), name(table, *own)));
     }
     let list: Vec<String> = own.iter().map(|attnum| format!("fk.{}", name(table, *attnum))).collect();
     let is_set: Vec<String> = list.iter().map(|column| format!("{column} IS NOT NULL")).collect();

@@ -74,6 +74,9 @@ impl Parameters {
             if is_input && read.variadic != 0 {
                 return Err(invalid("VARIADIC parameter must be the last input parameter"));
             }
+            if create.is_procedure && read.variadic != 0 {
+                return Err(invalid("VARIADIC parameter must be the last parameter"));
+            }
             if mode == 'v' {
                 read.variadic = match oid {
                     types::ANY => types::ANY,
@@ -127,7 +130,8 @@ impl Parameters {
 
     /// A type that may still be a shell, as those are whose functions come first.
     fn type_or_shell(&mut self, name: &TypeName, used: Use, scope: &StatementScope<'_>) -> PgResult<Oid> {
-        if let Some(found) = type_named(scope, &name.name)?
+        if !name.pct_type
+            && let Some(found) = type_named(scope, &name.name)?
             && !found.typisdefined
             && name.array_bounds.is_empty()
         {

@@ -8,6 +8,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Behavior, Ddl, DependencyKind, ObjectAddress};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
+use redoubt_functions::types;
 use redoubt_sql::tree::{Ident, ObjectName, SequenceOption, SequenceOptionKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -64,6 +65,10 @@ pub(super) fn add_identity(
         let message = format!("column \"{}\" of relation \"{}\" {what}", name.name, relation.name);
         Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     };
+    if !matches!(attribute.atttypid, types::INT2 | types::INT4 | types::INT8) {
+        let message = "identity column type must be smallint, integer, or bigint";
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
     if !attribute.attnotnull {
         return unfit("must be declared NOT NULL before identity can be added");
     }

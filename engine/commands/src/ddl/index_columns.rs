@@ -11,6 +11,7 @@ use redoubt_catalog::ddl::NewIndexColumn;
 use redoubt_catalog::rows::PgOpclass;
 use redoubt_catalog::{BTREE, GIST, HNSW, IVFFLAT, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
@@ -125,6 +126,7 @@ impl IndexColumns {
         if matches!(method.oid, HNSW | IVFFLAT) {
             check_dimensions(&method_name(scope, method.oid)?, ty.typmod)?;
         }
+        super::collation::check_class_serves(scope, &class, collation)?;
         if !method.can_order {
             check_no_order(scope, method, element)?;
         }
@@ -155,17 +157,21 @@ impl IndexColumns {
         }
         let shape = shape_of(table);
         let expr = with_analysis(scope, |context| analyze_index_expression(&element.expr, &shape, context))?;
+        let (ty, mut expr) = (expr.ty(), expr);
+        while let Expr::Collate { arg, .. } = expr {
+            expr = *arg;
+        }
         // A column in parentheses is a column.
         if let Expr::Var(var) = &expr
             && var.attno > 0
         {
             let name = table.desc.attrs[var.attno as usize - 1].name.clone();
-            return Ok(KeySource { name, attnum: var.attno, expression: None, ty: expr.ty() });
+            return Ok(KeySource { name, attnum: var.attno, expression: None, ty });
         }
         self.references.add(references_of(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
         let expression = Some(canonical(scope, &expr, Some(&shape))?);
-        Ok(KeySource { name, attnum: 0, expression, ty: expr.ty() })
+        Ok(KeySource { name, attnum: 0, expression, ty })
     }
 
     fn add_included(&mut self, table: &Relation, element: &IndexElement) -> PgResult<()> {
@@ -320,7 +326,7 @@ pub(super) fn key_collation(
         }
         return with_analysis(scope, |context| resolve_collation(name, context));
     }
-    if collatable && ty.collation == 0 {
+    if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
         let message = "could not determine which collation to use for index expression";
         return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
             .hint("Use the COLLATE clause to set the collation explicitly."));
@@ -392,12 +398,12 @@ pub(super) fn class_of(
         let message = format!("operator class \"{wanted}\" does not accept data type {}", type_name()?);
         return Err(PgError::new(code::DATATYPE_MISMATCH, message));
     }
-    // Keys are ordered as the type's default class orders values; the pattern classes order bytes, which under the
-    // collation C is the same.
+    // Keys are ordered as the type's default class orders values; the pattern classes order by code point.
     let default = catalog.default_opclass(method, type_oid)?;
     let same = default.is_some_and(|default| default.oid == class.oid) || wanted.ends_with("_pattern_ops");
     if !same && class.opcnamespace == PG_CATALOG && wanted.ends_with("image_ops") {
         return Err(PgError::unsupported(format!("operator class \"{wanted}\" of indexes")));
     }
+    super::operator_class::check_makes_keys(scope, class)?;
     Ok(class.clone())
 }

@@ -25,7 +25,16 @@ pub fn set_schema(
 ) -> PgResult<()> {
     use ObjectType as O;
     tx.ensure_transaction()?;
-    if matches!(object, O::TextSearchConfiguration | O::Statistics | O::TextSearchDictionary) {
+    if matches!(
+        object,
+        O::Collation
+            | O::Operator
+            | O::OperatorClass
+            | O::OperatorFamily
+            | O::Statistics
+            | O::TextSearchConfiguration
+            | O::TextSearchDictionary
+    ) {
         return super::text_search::set_schema(tx, object, target, new_schema);
     }
     if !matches!(object, O::Table | O::View | O::MaterializedView | O::Sequence | O::Index | O::ForeignTable)
@@ -82,7 +91,15 @@ pub fn alter_owner(
     new_owner: &RoleSpec,
 ) -> PgResult<()> {
     tx.ensure_transaction()?;
-    if matches!(object, ObjectType::TextSearchConfiguration | ObjectType::TextSearchDictionary) {
+    if matches!(
+        object,
+        ObjectType::Collation
+            | ObjectType::Operator
+            | ObjectType::OperatorClass
+            | ObjectType::OperatorFamily
+            | ObjectType::TextSearchConfiguration
+            | ObjectType::TextSearchDictionary
+    ) {
         return super::text_search::set_owner(tx, object, target, new_owner);
     }
     if super::named_object::class_of(object).is_some() {

@@ -51,7 +51,7 @@ pub(crate) fn new_column(
         Some(integer) => (integer, -1),
         None => with_analysis(scope, |context| resolve_type_name(type_name, context))?,
     };
-    let collation = column_collation(scope, type_oid, column.collation.as_ref(), Some(column.pos))?;
+    let collation = column_collation(scope, type_oid, column.collation.as_ref())?;
     let mut new = NewColumn::new(column.name.as_str(), type_oid, typmod, collation);
     new.compression = super::column_storage::compression(scope, type_oid, column.compression.as_ref())?;
     new.dimensions = type_name.array_bounds.len() as i32;
@@ -101,11 +101,12 @@ pub(super) fn column_collation(
     scope: &StatementScope<'_>,
     type_oid: Oid,
     said: Option<&ObjectName>,
-    position: Option<usize>,
 ) -> PgResult<Oid> {
     let own = scope.catalog().type_info_must(type_oid)?.collation;
     let Some(name) = said else { return Ok(own) };
     if own == 0 {
+        // The tree does not keep where the key word stands; usually it is just before the name.
+        let position = name.pos().checked_sub("COLLATE ".len());
         let name = scope.catalog().format_type(type_oid, None, &scope.path)?;
         let message = format!("collations are not supported by type {name}");
         return Err(PgError::new(code::DATATYPE_MISMATCH, message).at(position));

@@ -61,6 +61,15 @@ pub(crate) fn owner_of(
             };
             (row.proowner, row.pronamespace, format!("{word} {}", row.proname))
         }),
+        class::COLLATION => catalog
+            .collation_by_oid(oid)?
+            .map(|row| (row.collowner, row.collnamespace, format!("collation {}", row.collname))),
+        class::OPCLASS => catalog
+            .opclass_by_oid(oid)?
+            .map(|row| (row.opcowner, row.opcnamespace, format!("operator class {}", row.opcname))),
+        class::OPFAMILY => catalog
+            .opfamily_by_oid(oid)?
+            .map(|row| (row.opfowner, row.opfnamespace, format!("operator family {}", row.opfname))),
         class::OPERATOR => catalog
             .operator_by_oid(oid)?
             .map(|row| (row.oprowner, row.oprnamespace, format!("operator {}", row.oprname))),

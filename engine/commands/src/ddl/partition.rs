@@ -94,7 +94,10 @@ pub(super) fn columns_of_partition(
         let mut own = Constraints::default();
         let new = new_column(scope, &typed, at, &parent.name, &mut own)?;
         columns[at].not_null |= new.not_null;
-        columns[at].identity = new.identity;
+        if !own.identities.is_empty() {
+            let message = "identity columns are not supported on partitions";
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
         if own.defaults.iter().any(|(of, _)| *of == at) {
             constraints.defaults.retain(|(of, _)| *of != at);
         }

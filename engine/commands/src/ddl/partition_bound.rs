@@ -128,7 +128,7 @@ pub(super) fn check_new_bound(
     raw: &ast::PartitionBound,
 ) -> PgResult<()> {
     let refuse = |message: String| PgError::new(code::INVALID_OBJECT_DEFINITION, message);
-    let types: Vec<_> = others.key.columns.iter().map(|column| column.type_oid).collect();
+    let types: Vec<_> = others.key.columns.iter().map(PartitionColumn::order).collect();
     if let PartitionBound::Range { from, to } = bound
         && compare_ends(&types, from, to).is_ge()
     {
@@ -155,9 +155,7 @@ pub(super) fn check_new_bound(
             let shared = values.iter().position(|value| match value {
                 Datum::Null => known.iter().any(Datum::is_null),
                 value => {
-                    let same = |other: &Datum| {
-                        !other.is_null() && redoubt_functions::compare::eq(types[0], other, value)
-                    };
+                    let same = |other: &Datum| !other.is_null() && types[0].compare(other, value).is_eq();
                     known.iter().any(same)
                 }
             });

@@ -135,7 +135,11 @@ pub(super) fn create_range(
         rngtypid: 0,
         rngsubtype: subtype,
         rngmultitypid: 0,
-        rngcollation: range_collation(scope, definition.collation.as_ref(), info.collation)?,
+        rngcollation: by_code_point(
+            scope,
+            info.oid,
+            range_collation(scope, definition.collation.as_ref(), info.collation)?,
+        )?,
         rngsubopc: range_class(scope, definition.class.as_ref(), subtype)?,
         rngcanonical: 0,
         rngsubdiff: match &definition.difference {
@@ -182,6 +186,14 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
         check_execute(&catalog, scope.facts().user_oid(), row.oid)?;
     }
     Ok(row.oid)
+}
+
+/// A range compares its bounds without a collator.
+fn by_code_point(scope: &StatementScope<'_>, subtype: Oid, collation: Oid) -> PgResult<Oid> {
+    if scope.catalog().value_collator(subtype, collation)?.is_none() {
+        return Ok(collation);
+    }
+    Err(PgError::unsupported("a range type under a language's collation").hint("Specify COLLATION = \"C\"."))
 }
 
 fn range_collation(scope: &StatementScope<'_>, name: Option<&ObjectName>, of_subtype: Oid) -> PgResult<Oid> {

@@ -36,7 +36,11 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         O::TableConstraint => rename_constraint(tx, rename),
         O::Policy => super::policy::rename_policy(tx, &rename.target, rename.new_name.as_str()),
         O::Trigger => rename_trigger(tx, &rename.target, rename.new_name.as_str()),
-        O::TextSearchConfiguration | O::TextSearchDictionary => {
+        O::Collation
+        | O::OperatorClass
+        | O::OperatorFamily
+        | O::TextSearchConfiguration
+        | O::TextSearchDictionary => {
             super::text_search::rename(tx, rename.object, &rename.target, rename.new_name.as_str())
         }
         O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),

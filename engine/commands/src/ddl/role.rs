@@ -158,7 +158,7 @@ fn apply_role_options(
 fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Option<Arc<str>>> {
     match text {
         None => Ok(None),
-        Some("") => {
+        Some(text) if crate::scram::is_of_empty_password(text, role) => {
             let message = "empty string is not a valid password, clearing password";
             tx.note(code::SUCCESSFUL_COMPLETION, message.into());
             Ok(None)

@@ -76,6 +76,7 @@ pub(super) fn check_no_member_of_itself(
         let base = catalog.base_type(one, -1)?.0;
         let mut inner = vec![base];
         inner.extend(catalog.array_element(base)?);
+        inner.extend(catalog.range_type(base)?.map(|range| range.subtype));
         if let Some(found) = catalog.type_by_oid(base)?
             && found.row.typrelid != 0
             && let Some(relation) = catalog.relation_by_oid(found.row.typrelid)?

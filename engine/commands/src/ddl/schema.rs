@@ -91,6 +91,7 @@ fn check_schema_of(utility: &UtilityStatement, name: &str) -> PgResult<()> {
         UtilityStatement::CreateTable(create) => Some(&create.name),
         UtilityStatement::CreateView(create) => Some(&create.name),
         UtilityStatement::CreateIndex(create) => Some(&create.relation.name),
+        UtilityStatement::CreateTrigger(create) => Some(&create.relation),
         _ => None,
     };
     let Some(schema) = said.and_then(|said| said.schema()) else { return Ok(()) };

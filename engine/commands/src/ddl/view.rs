@@ -9,6 +9,7 @@ use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::collation;
 use redoubt_functions::{Oid, parse_bool, types};
 use redoubt_sql::tree::{CheckOption, CreateView, DefElem, DmlStatement, Persistence, StatementKind};
 use redoubt_statement::scope::StatementScope;
@@ -131,7 +132,10 @@ fn replace_view(
                 shown(new.type_oid, new.typmod)?
             )));
         }
-        if old.attcollation != new.collation {
+        // The first release gave the default collation to a cast of a `name`.
+        if old.attcollation != new.collation
+            && (old.attcollation, new.collation) != (collation::DEFAULT, collation::C)
+        {
             let name = |oid| -> PgResult<String> {
                 let row = scope.catalog().collation_by_oid(oid)?;
                 Ok(row.map_or_else(String::new, |row| row.collname.to_string()))
@@ -193,7 +197,7 @@ fn view_columns(scope: &StatementScope<'_>, create: &CreateView, query: &Query) 
         let ty = entry.expr.ty();
         let type_oid: Oid = if ty.type_oid == types::UNKNOWN { types::TEXT } else { ty.type_oid };
         let collatable = scope.catalog().type_info_must(type_oid)?.collation != 0;
-        if collatable && ty.collation == 0 {
+        if collatable && matches!(ty.collation, 0 | collation::INDETERMINATE) {
             let message = format!("could not determine which collation to use for view column \"{name}\"");
             return Err(PgError::new(code::INDETERMINATE_COLLATION, message)
                 .hint("Use the COLLATE clause to set the collation explicitly."));

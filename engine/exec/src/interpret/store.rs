@@ -61,7 +61,11 @@ pub(super) fn store(op: &StoreOp, frame: &[Datum]) -> PgResult<Datum> {
                 let key = indexes[0].1.map_or(&Datum::Null, |slot| &frame[slot.index()]);
                 (subscript.assign)(old, key, new)
             }
-            Container::Jsonb => in_jsonb(old, indexes, new, frame),
+            Container::Jsonb => store_in_jsonb(
+                old,
+                indexes.iter().map(|(_, key)| key.map_or(&Datum::Null, |slot| &frame[slot.index()])),
+                new,
+            ),
         },
     }
 }
@@ -102,16 +106,24 @@ fn in_slice(old: &Datum, element: u32, indexes: &Indexes, new: &Datum, frame: &[
     Ok(Datum::Array(Arc::new(changed)))
 }
 
-fn in_jsonb(old: &Datum, indexes: &Indexes, new: &Datum, frame: &[Datum]) -> PgResult<Datum> {
-    let mut path = Vec::with_capacity(indexes.len());
+/// A `jsonb` with the part under these subscripts, integers or texts, replaced.
+///
+/// # Errors
+/// `22004` for a NULL subscript, `22023` for a path that leads through a scalar.
+pub fn store_in_jsonb<'k>(
+    old: &Datum,
+    keys: impl Iterator<Item = &'k Datum>,
+    new: &Datum,
+) -> PgResult<Datum> {
+    let mut path = Vec::new();
     let mut starts_with_index = false;
-    for (_, index) in indexes {
-        match index.map(|slot| &frame[slot.index()]) {
-            Some(Datum::Int4(index)) => {
+    for key in keys {
+        match key {
+            Datum::Int4(index) => {
                 starts_with_index |= path.is_empty();
                 path.push(index.to_string());
             }
-            Some(Datum::Text(key)) => path.push(key.to_string()),
+            Datum::Text(key) => path.push(key.to_string()),
             _ => return Err(is_null_subscript("jsonb")),
         }
     }

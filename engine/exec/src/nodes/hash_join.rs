@@ -8,11 +8,12 @@ mod table;
 
 use super::nested_loop::null_slots;
 use crate::exec::Exec;
-use crate::keys::{equal_values, hash_keys};
+use crate::keys::{equal_values, hash_collated, hash_keys};
 use crate::node::{Node, PlanState};
 use batches::{Batches, Side};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_functions::collation::ValueOrder;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::join::{HashJoin, JoinType};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
@@ -69,7 +70,13 @@ impl HashJoinState {
             for key in &node.keys {
                 keys.push(x.value(&key.inner)?.clone());
             }
-            let mut hash = hash_keys(node.keys.iter().map(|key| key.inner_type).zip(&keys));
+            let mut hash = hash_collated(
+                x,
+                node.keys
+                    .iter()
+                    .map(|key| ValueOrder { type_oid: key.inner_type, ..key.equality.order() })
+                    .zip(&keys),
+            )?;
             if keys.iter().any(Datum::is_null) {
                 // NULL equals nothing; the row only counts if it comes out unmatched, of whichever part.
                 if !keeps_unmatched {
@@ -198,7 +205,7 @@ impl HashJoinState {
         if self.keys.iter().any(Datum::is_null) {
             return Ok(Some(None));
         }
-        Ok(Some(Some(hash_keys(node.keys.iter().map(|key| key.outer_type).zip(&self.keys)))))
+        Ok(Some(Some(hash_collated(x, node.keys.iter().map(|key| key.equality.order()).zip(&self.keys))?)))
     }
 
     /// As [`Self::fetch_outer`], of the rows kept for the current part.

@@ -11,16 +11,16 @@ mod search;
 pub(super) use search::search_conditions;
 
 use crate::exec::Exec;
-use crate::index_key::{encode_column, hash_code, key_type};
+use crate::index_key::{encode_column, hash_code, key_order, key_type};
 use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use only::IndexOnly;
 use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, KeyRange, NearestSearch};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, ScalarFn, types};
+use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::explain::NodeDetail;
-use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm};
+use redoubt_plan::facts::{IndexColumn, IndexFacts, IndexForm, SupportFunction};
 use redoubt_plan::scan::{IndexCondition, IndexScan, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 use std::ops::Bound;
@@ -234,7 +234,7 @@ pub(super) fn ranges<'a>(
 /// The hash codes that rows can have: those that all conditions leave.
 fn hashed_ranges<'a>(
     x: &mut Exec<'a>,
-    functions: &[(Oid, ScalarFn)],
+    functions: &[(Oid, SupportFunction)],
     column: &IndexColumn,
     conditions: &'a [IndexCondition],
 ) -> PgResult<Vec<KeyRange>> {
@@ -335,7 +335,7 @@ fn restrict<'a>(
 fn keep_points(range: &mut ColumnRange, mut points: Vec<Datum>, column: &IndexColumn) {
     let same = |a: &Datum, b: &Datum| match (a.is_null(), b.is_null()) {
         (true, true) => true,
-        (false, false) => redoubt_functions::compare::eq(key_type(column), a, b),
+        (false, false) => key_order(column).compare(a, b).is_eq(),
         _ => false,
     };
     if let Some(known) = &range.points {
@@ -349,7 +349,7 @@ fn keep_points(range: &mut ColumnRange, mut points: Vec<Datum>, column: &IndexCo
 fn narrow(range: &mut ColumnRange, column: &IndexColumn, strategy: u8, value: Datum) {
     let tighter = |old: &Option<End>, inclusive: bool, above: bool| {
         old.as_ref().is_none_or(|old| {
-            let order = redoubt_functions::compare::cmp(key_type(column), &value, &old.value);
+            let order = key_order(column).compare(&value, &old.value);
             let order = if above { order } else { order.reverse() };
             order.is_gt() || order.is_eq() && !inclusive
         })

@@ -2,7 +2,7 @@
 //! yielded, until there are none.
 
 use crate::exec::Exec;
-use crate::keys::{hash_keys, same_key};
+use crate::keys::{hash_collated, same_key};
 use crate::node::{Node, PlanState};
 use crate::rows::RowStore;
 use crate::spill::tuple_store::TupleStore;
@@ -50,7 +50,7 @@ impl RecursiveUnionState {
             rows: RowStore::new(keys.len()),
             held: x.ctx.storage.work.reserve(),
         });
-        let hash = hash_keys(keys.iter().map(|key| (key.equality.type_oid, x.get(key.slot))));
+        let hash = hash_collated(x, keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
         let mut failure = None;
         let found = index.find(hash, |&(known, row)| {
             known == hash

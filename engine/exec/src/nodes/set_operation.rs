@@ -2,7 +2,7 @@
 //! in a hash table otherwise.
 
 use crate::exec::Exec;
-use crate::keys::{hash_keys, same_key};
+use crate::keys::{hash_collated, same_key};
 use crate::node::{Node, PlanState};
 use crate::spill::{Reservation, row_bytes};
 use hashbrown::HashTable;
@@ -107,7 +107,7 @@ impl SetOperationState {
         while self.child.next(x)? {
             x.ctx.check_for_interrupts()?;
             let side = usize::from(matches!(x.get(node.flag), Datum::Int4(1)));
-            let hash = hash_keys(node.keys.iter().map(|key| (key.equality.type_oid, x.get(key.slot))));
+            let hash = hash_collated(x, node.keys.iter().map(|key| (key.equality.order(), x.get(key.slot))))?;
             let mut failure = None;
             let found = index.find(hash, |&(known, group)| {
                 known == hash

@@ -193,7 +193,12 @@ fn equalities(key: &ForeignKey, desc: &TupleDesc, columns: &[i16], first: usize)
         .enumerate()
         .map(|(at, attno)| {
             let schema = quote_identifier(&key.equality_schemas[at]);
-            format!("${} OPERATOR({schema}.=) {}", first + at, column(desc, *attno))
+            format!(
+                "${} OPERATOR({schema}.=) {}{}",
+                first + at,
+                column(desc, *attno),
+                key.collate_clauses[at]
+            )
         })
         .collect();
     parts.join(" AND ")

@@ -4,7 +4,7 @@
 //! the rows, as it does for an ORDER BY inside any aggregate call.
 
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
-use crate::compare;
+
 use crate::composite::{Dimension, MAX_DIMENSIONS, too_many_dimensions};
 use crate::limits::{joined_elements, push_bytes, reserve_elements};
 use crate::{ArrayValue, CallContext, Datum, Oid};
@@ -158,10 +158,11 @@ fn ordered_set(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> P
 }
 
 /// The most frequent value, the first of them when several are.
-fn mode(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
+fn mode(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(values) = state.get::<Values>() else { return Ok(Datum::Null) };
     let mut best: Option<(usize, &Datum)> = None;
-    for group in values.values.chunk_by(|a, b| compare::eq(values.elem_type, a, b)) {
+    let equality = ctx.equality(values.elem_type)?;
+    for group in values.values.chunk_by(|a, b| equality.compare(a, b).is_eq()) {
         if best.is_none_or(|(count, _)| group.len() > count) {
             best = Some((group.len(), &group[0]));
         }
@@ -202,6 +203,10 @@ fn continuous(values: &[Datum], fraction: f64) -> PgResult<Datum> {
     }
     match (low, high) {
         (Datum::Float8(low), Datum::Float8(high)) => Ok(Datum::Float8(low + share * (high - low))),
+        (Datum::Interval(low), Datum::Interval(high)) => {
+            use crate::datetime::interval_ops::{add, mul, sub};
+            add(mul(sub(*high, *low)?, share)?, *low).map(Datum::Interval)
+        }
         _ => Err(low.mismatch("float8")),
     }
 }
@@ -252,12 +257,48 @@ fn percentile_cont_multi(_: &CallContext<'_>, state: &AggState, args: &[Datum]) 
     percentiles(state, args, elem_type(state), continuous)
 }
 
+/// Where a hypothetical row stands among the rows of its group.
+#[derive(Clone, Copy, Default)]
+struct Standing {
+    rows: i64,
+    before: i64,
+    distinct_before: i64,
+    peers: i64,
+}
+
+impl InternalState for Standing {
+    fn copy(&self) -> Box<dyn InternalState> {
+        Box::new(*self)
+    }
+}
+
+/// The executor, which knows the order, passes how a row compares with the hypothetical one, and whether it differs
+/// from the row before it.
+fn hypothetical(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
+    let [Datum::Int4(order), Datum::Bool(differs)] = *args else {
+        return Err(PgError::unsupported(
+            "ordered_set_transition_multi outside of a hypothetical-set aggregate",
+        ));
+    };
+    let standing = state.get_or_make(|_| Ok(Standing::default()))?;
+    standing.rows += 1;
+    standing.before += i64::from(order < 0);
+    standing.distinct_before += i64::from(order < 0 && differs);
+    standing.peers += i64::from(order == 0);
+    Ok(())
+}
+
+fn standing(state: &AggState) -> Standing {
+    state.get().copied().unwrap_or_default()
+}
+
 pub(crate) static TRANSITIONS: Transitions = &[
     ("array_agg_transfn", array_agg),
     ("array_agg_array_transfn", array_agg_array),
     ("string_agg_transfn", string_agg),
     ("bytea_string_agg_transfn", string_agg),
     ("ordered_set_transition", ordered_set),
+    ("ordered_set_transition_multi", hypothetical),
 ];
 
 pub(crate) static FINALS: Finals = &[
@@ -266,6 +307,16 @@ pub(crate) static FINALS: Finals = &[
     ("string_agg_finalfn", string_agg_final),
     ("bytea_string_agg_finalfn", bytea_string_agg_final),
     ("mode_final", mode),
+    ("hypothetical_rank_final", |_, state, _| Ok(Datum::Int8(standing(state).before + 1))),
+    ("hypothetical_dense_rank_final", |_, state, _| Ok(Datum::Int8(standing(state).distinct_before + 1))),
+    ("hypothetical_percent_rank_final", |_, state, _| {
+        let Standing { before, rows, .. } = standing(state);
+        Ok(Datum::Float8(before as f64 / rows.max(1) as f64))
+    }),
+    ("hypothetical_cume_dist_final", |_, state, _| {
+        let Standing { before, peers, rows, .. } = standing(state);
+        Ok(Datum::Float8((before + peers + 1) as f64 / (rows + 1) as f64))
+    }),
     ("percentile_disc_final", percentile_disc),
     ("percentile_disc_multi_final", percentile_disc_multi),
     ("percentile_cont_float8_final", percentile_cont),

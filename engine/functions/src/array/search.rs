@@ -1,9 +1,10 @@
 //! Arrays: comparison, containment, search and replacement, conversion from and to text.
 
 use crate::args::{arg, builtins};
+use crate::collation::ValueOrder;
 use crate::limits::{push_text, reserve_elements};
 use crate::text::ops::value_text;
-use crate::{ArrayValue, CallContext, Datum, Oid, compare, types};
+use crate::{ArrayValue, CallContext, Datum, compare, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ fn equal(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<bool> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    Ok(compare::eq(types::ANYARRAY, &args[0], &args[1]))
+    ctx.equality(types::ANYARRAY)?.equal_in(ctx.env, &args[0], &args[1])
 }
 
 fn array_eq(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -29,7 +30,7 @@ fn order(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Ordering> {
     let (a, b): (&ArrayValue, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_ordered(a.elem_type, ctx.env)?;
-    Ok(compare::cmp(types::ANYARRAY, &args[0], &args[1]))
+    ctx.order(types::ANYARRAY)?.compare_in(ctx.env, &args[0], &args[1])
 }
 
 fn check_same_type(a: &ArrayValue, b: &ArrayValue, message: &str) -> PgResult<()> {
@@ -67,12 +68,12 @@ fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    crate::interrupts::all(&b.elems, |wanted| Ok(occurs(a, wanted)))
+    let equality = ctx.equality(a.elem_type)?;
+    crate::interrupts::all(&b.elems, |wanted| Ok(occurs(equality, a, wanted)))
 }
 
-fn occurs(array: &ArrayValue, wanted: &Datum) -> bool {
-    !wanted.is_null()
-        && array.elems.iter().any(|elem| !elem.is_null() && compare::eq(array.elem_type, elem, wanted))
+fn occurs(equality: ValueOrder, array: &ArrayValue, wanted: &Datum) -> bool {
+    !wanted.is_null() && array.elems.iter().any(|elem| same(equality, elem, wanted))
 }
 
 fn contains(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
@@ -86,20 +87,22 @@ fn contained(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<
 fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
-    crate::interrupts::any(&b.elems, |wanted| Ok(occurs(a, wanted)))
+    let equality = ctx.equality(a.elem_type)?;
+    crate::interrupts::any(&b.elems, |wanted| Ok(occurs(equality, a, wanted)))
 }
 
 /// Elements are equal, NULL to NULL too.
-fn same(elem_type: Oid, a: &Datum, b: &Datum) -> bool {
+fn same(equality: ValueOrder, a: &Datum, b: &Datum) -> bool {
     match (a.is_null(), b.is_null()) {
         (true, true) => true,
-        (false, false) => compare::eq(elem_type, a, b),
+        (false, false) => equality.compare(a, b).is_eq(),
         _ => false,
     }
 }
 
 /// The subscripts at which a value occurs, from a subscript on.
 fn matches<'a>(
+    equality: ValueOrder,
     array: &'a ArrayValue,
     wanted: &'a Datum,
     from: Option<i32>,
@@ -111,7 +114,7 @@ fn matches<'a>(
         .enumerate()
         .map(move |(at, elem)| (lower + at as i32, elem))
         .filter(move |(subscript, elem)| {
-            from.is_none_or(|from| *subscript >= from) && same(array.elem_type, wanted, elem)
+            from.is_none_or(|from| *subscript >= from) && same(equality, wanted, elem)
         })
         .map(|(subscript, _)| subscript)
 }
@@ -140,13 +143,14 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(from) => Some(from.as_int4()?),
         None => None,
     };
-    Ok(matches(array, wanted, from).next().map_or(Datum::Null, Datum::Int4))
+    Ok(matches(ctx.equality(array.elem_type)?, array, wanted, from).next().map_or(Datum::Null, Datum::Int4))
 }
 
 fn positions(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
     searchable(ctx, array)?;
-    let found = matches(array, arg(args, 1)?, None).map(Datum::Int4).collect();
+    let found =
+        matches(ctx.equality(array.elem_type)?, array, arg(args, 1)?, None).map(Datum::Int4).collect();
     Ok(Datum::Array(ArrayValue::from_elems(types::INT4, found).into()))
 }
 
@@ -163,8 +167,8 @@ fn remove(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         ));
     }
     compare::check_equality(array.elem_type, ctx.env)?;
-    let kept: Vec<Datum> =
-        array.elems.iter().filter(|elem| !same(array.elem_type, elem, wanted)).cloned().collect();
+    let equality = ctx.equality(array.elem_type)?;
+    let kept: Vec<Datum> = array.elems.iter().filter(|elem| !same(equality, elem, wanted)).cloned().collect();
     let lower = array.dims[0].lower;
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, kept, lower).into()))
 }
@@ -173,9 +177,10 @@ fn replace(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&Arc<ArrayValue>>>(args, 0)? else { return Ok(Datum::Null) };
     let (wanted, replacement): (&Datum, &Datum) = (arg(args, 1)?, arg(args, 2)?);
     compare::check_equality(array.elem_type, ctx.env)?;
+    let equality = ctx.equality(array.elem_type)?;
     let mut result = ArrayValue::clone(array);
     for elem in &mut result.elems {
-        if same(array.elem_type, elem, wanted) {
+        if same(equality, elem, wanted) {
             *elem = replacement.clone();
         }
     }
@@ -191,7 +196,8 @@ fn width_bucket(ctx: &CallContext<'_>, operand: &Datum, thresholds: &ArrayValue)
         return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs"));
     }
     compare::check_ordered(thresholds.elem_type, ctx.env)?;
-    let not_greater = |bound: &Datum| compare::cmp(thresholds.elem_type, operand, bound).is_ge();
+    let order = ctx.order(thresholds.elem_type)?;
+    let not_greater = |bound: &Datum| order.compare(operand, bound).is_ge();
     Ok(thresholds.elems.partition_point(not_greater) as i32)
 }
 
@@ -244,7 +250,8 @@ pub(crate) fn split_text(
     Ok(fields)
 }
 
-fn from_text(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+fn from_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    crate::collation::check_deterministic(ctx, "substring searches")?;
     let Some(text) = arg::<Option<&str>>(args, 0)? else { return Ok(Datum::Null) };
     let null_text = if args.len() > 2 { arg::<Option<&str>>(args, 2)? } else { None };
     let elems = split_text(text, arg::<Option<&str>>(args, 1)?, null_text)?;

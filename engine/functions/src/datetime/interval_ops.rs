@@ -82,7 +82,7 @@ fn scale(a: Interval, by: impl Fn(f64) -> f64) -> PgResult<Interval> {
     Ok(Interval { months, days, usecs: usecs as i64 })
 }
 
-fn mul(a: Interval, factor: f64) -> PgResult<Interval> {
+pub(crate) fn mul(a: Interval, factor: f64) -> PgResult<Interval> {
     scale(a, |value| value * factor)
 }
 

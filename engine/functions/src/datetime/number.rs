@@ -172,7 +172,8 @@ pub(crate) fn clock_time(text: &str, minutes_first: bool) -> Result<ClockTime, R
     } else if rest.is_empty() {
         ClockTime { hour: 0, minute: small(first)?, second, usec: 0 }
     } else if rest.starts_with('.') {
-        ClockTime { hour: 0, minute: small(first)?, second, usec: fractional_second(rest)? }
+        let usec = fractional_second(rest)?;
+        ClockTime { hour: 0, minute: small(first)?, second, usec }
     } else {
         let rest = rest.strip_prefix(':').ok_or(Refusal::BadFormat)?;
         let (third, rest) = leading_int::<i32>(rest)?;

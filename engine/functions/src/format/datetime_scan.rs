@@ -337,7 +337,7 @@ impl Read {
                 }
                 set(&mut self.zone_minutes, number(2)?.0, name)?;
             }
-            Field::YCommaYyy => return self.year_with_comma(s, name),
+            Field::YCommaYyy => self.year_with_comma(s, name)?,
             Field::Hh12 => {
                 set(&mut self.hour, number(2)?.0, name)?;
                 self.twelve = true;

@@ -417,6 +417,7 @@ fn float(value: f64, text: &str, significant: usize) -> PgResult<Datum> {
     } else if value.is_nan() {
         "NaN".to_string()
     } else {
+        picture.post = picture.post.min(significant.saturating_sub("Infinity".len()));
         "Infinity".to_string()
     };
     Ok(place(&picture, pre, &shown, value.is_sign_negative() && !value.is_nan()))

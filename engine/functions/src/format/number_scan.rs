@@ -118,7 +118,7 @@ impl Reader<'_> {
                 self.sign = Some(sign);
                 self.at += 1;
             }
-        } else if !(taken || self.picture.local_sign || self.picture.plus || self.picture.minus)
+        } else if !(taken || self.picture.local_sign)
             && let b'-' | b'+' = byte
         {
             self.sign = Some(byte);

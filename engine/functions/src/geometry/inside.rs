@@ -43,7 +43,7 @@ fn crossing(from: Point, to: Point) -> PgResult<Option<i32>> {
 }
 
 /// Whether a point is in a polygon or on its edge.
-fn is_inside(point: Point, corners: &[Point]) -> PgResult<bool> {
+pub(super) fn is_inside(point: Point, corners: &[Point]) -> PgResult<bool> {
     let mut total = 0;
     for (at, corner) in corners.iter().enumerate() {
         let before = corners[(at + corners.len() - 1) % corners.len()];

@@ -51,7 +51,7 @@ impl IntoDatum for Point {
 
 /// `lseg` as an argument or result.
 #[derive(Clone, Copy)]
-struct Lseg([Point; 2]);
+pub(super) struct Lseg(pub(super) [Point; 2]);
 
 impl FromDatum<'_> for Lseg {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
@@ -73,7 +73,7 @@ impl IntoDatum for Lseg {
 
 /// `line` as an argument or result.
 #[derive(Clone, Copy)]
-struct Line([f64; 3]);
+pub(super) struct Line(pub(super) [f64; 3]);
 
 impl FromDatum<'_> for Line {
     fn from_datum(datum: &Datum) -> PgResult<Self> {

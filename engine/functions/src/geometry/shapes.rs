@@ -100,7 +100,7 @@ fn box_area(a: Rect) -> PgResult<f64> {
     mul(box_width(a)?, box_height(a)?)
 }
 
-fn box_center(a: Rect) -> PgResult<Point> {
+pub(super) fn box_center(a: Rect) -> PgResult<Point> {
     Ok(Point {
         x: div(add::<f64, f64, f64>(a.high.x, a.low.x)?, 2.0)?,
         y: div(add::<f64, f64, f64>(a.high.y, a.low.y)?, 2.0)?,
@@ -119,14 +119,14 @@ fn box_same(a: Rect, b: Rect) -> bool {
     same(a.high, b.high) && same(a.low, b.low)
 }
 
-fn box_overlap(a: Rect, b: Rect) -> bool {
+pub(super) fn box_overlap(a: Rect, b: Rect) -> bool {
     at_most(a.low.x, b.high.x)
         && at_most(b.low.x, a.high.x)
         && at_most(a.low.y, b.high.y)
         && at_most(b.low.y, a.high.y)
 }
 
-fn box_contain(a: Rect, b: Rect) -> bool {
+pub(super) fn box_contain(a: Rect, b: Rect) -> bool {
     at_most(b.high.x, a.high.x)
         && at_most(a.low.x, b.low.x)
         && at_most(b.high.y, a.high.y)
@@ -138,7 +138,7 @@ fn box_contained(a: Rect, b: Rect) -> bool {
 }
 
 /// Whether a point is in a box, here without any tolerance.
-fn box_contain_point(a: Rect, point: Point) -> bool {
+pub(super) fn box_contain_point(a: Rect, point: Point) -> bool {
     a.high.x >= point.x && a.low.x <= point.x && a.high.y >= point.y && a.low.y <= point.y
 }
 
@@ -246,7 +246,7 @@ fn bound_box(a: Rect, b: Rect) -> Rect {
 }
 
 /// The smallest box around points.
-fn around(points: &[Point]) -> Rect {
+pub(super) fn around(points: &[Point]) -> Rect {
     points.iter().map(|point| point_box(*point)).reduce(bound_box).unwrap_or(point_box(Point::default()))
 }
 

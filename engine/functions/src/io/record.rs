@@ -1,6 +1,7 @@
 //! Composite values: text and binary formats, and row comparison functions.
 
 use crate::args::builtins;
+use crate::collation::{self, ValueOrder};
 use crate::composite::RecordValue;
 use crate::io::binary::BinaryReader;
 use crate::text::is_c_space;
@@ -201,6 +202,7 @@ fn live(desc: &TupleDesc) -> impl Iterator<Item = (usize, &crate::Attribute)> {
 fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<Ordering> {
     let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
     let (mut left, mut right) = (live(&a.desc), live(&b.desc));
+    let (of_a, of_b) = (collation::declared(ctx.env, a), collation::declared(ctx.env, b));
     let mut column = 0;
     loop {
         column += 1;
@@ -216,7 +218,14 @@ fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
                     )));
                 }
                 compare::check_ordered(x.type_oid, ctx.env)?;
-                let order = compare::cmp(x.type_oid, &a.fields[i], &b.fields[j]);
+                let collator = collation::of_fields(&of_a.attrs[i], &of_b.attrs[j], &|oid| {
+                    collation::for_order(ctx.env, oid)
+                })?;
+                let order = ValueOrder { type_oid: x.type_oid, collator }.compare_in(
+                    ctx.env,
+                    &a.fields[i],
+                    &b.fields[j],
+                )?;
                 if order.is_ne() {
                     return Ok(order);
                 }

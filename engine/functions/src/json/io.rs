@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult};
 
 /// `json`: the text itself, once it has been checked.
 pub(crate) static JSON_IO: TypeIo = TypeIo {
-    input: |text, _, _| json_input(text),
+    input: |text, _, env| json_input(text).map_err(|error| with_setting(error, env)),
     output: |datum, _, out| {
         out.extend_from_slice(datum.as_str()?.as_bytes());
         Ok(())
@@ -20,6 +20,16 @@ pub(crate) static JSON_IO: TypeIo = TypeIo {
     },
 };
 
+/// The parser does not know the session's `max_stack_depth`, which its error names.
+fn with_setting(error: PgError, env: &dyn Env) -> PgError {
+    match env.real_parameter("max_stack_depth") {
+        Ok(limit_kb) if error.code() == redoubt_error::code::STATEMENT_TOO_COMPLEX => {
+            json::parse::too_deep_for(limit_kb as i64)
+        }
+        _ => error,
+    }
+}
+
 fn json_input(text: &str) -> PgResult<Datum> {
     parse(text, Escapes::Keep)?;
     Ok(Datum::text(text))
@@ -27,7 +37,9 @@ fn json_input(text: &str) -> PgResult<Datum> {
 
 /// `jsonb`.
 pub(crate) static JSONB_IO: TypeIo = TypeIo {
-    input: |text, _, _| Jsonb::from_text(text).map(Jsonb::into_datum),
+    input: |text, _, env| {
+        Jsonb::from_text(text).map(Jsonb::into_datum).map_err(|error| with_setting(error, env))
+    },
     output,
     recv,
     send: |datum, env, out| {

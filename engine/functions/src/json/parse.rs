@@ -59,10 +59,14 @@ pub(crate) fn parse(text: &str, escapes: Escapes) -> PgResult<Node> {
 /// `54001` in the words of PostgreSQL's stack check.
 #[cold]
 pub(crate) fn too_deep() -> PgError {
-    PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(
-        "Increase the configuration parameter \"max_stack_depth\" (currently 2048kB), \
+    too_deep_for(2048)
+}
+
+pub(super) fn too_deep_for(limit_kb: i64) -> PgError {
+    PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
+        "Increase the configuration parameter \"max_stack_depth\" (currently {limit_kb}kB), \
          after ensuring the platform's stack depth limit is adequate.",
-    )
+    ))
 }
 
 /// Length of the number at the start of `text`, when a JSON number is all of it.

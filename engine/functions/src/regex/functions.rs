@@ -1,6 +1,7 @@
 //! SQL functions over regular expressions.
 
 use crate::args::{arg, builtins};
+use crate::collation::{Collation, check_deterministic};
 use crate::limits::push_text;
 use crate::regex::parse::{Flags, Flavor};
 use crate::regex::{Match, Regex, compile};
@@ -51,7 +52,14 @@ const IGNORE_CASE: Flags = Flags { ignore_case: true, ..Flags::DEFAULT };
 
 /// An expression with the letters of the call's collation, to be matched with this text.
 fn compile_for(ctx: &CallContext<'_>, text: &str, pattern: &str, flags: Flags) -> PgResult<Rc<Regex>> {
-    compile(pattern, Flags { letters: Letters::for_call(ctx, &[text, pattern]), ..flags })
+    check_deterministic(ctx, "regular expressions")?;
+    // All locales agree on ASCII, and its rules are the cheapest.
+    let letters = if text.is_ascii() && pattern.is_ascii() {
+        Letters::Ascii
+    } else {
+        Collation::of_call(ctx, "regular expression")?.letters
+    };
+    compile(pattern, Flags { letters, ..flags })
 }
 
 fn matches(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {

@@ -2,7 +2,7 @@
 
 use crate::CallContext;
 use crate::args::builtins;
-use crate::text::unicode::Letters;
+use crate::collation::{Collation, check_deterministic};
 use redoubt_error::{PgError, PgResult, code};
 
 /// With a pattern up to this length, matching is about as quick as reading the text.
@@ -116,8 +116,13 @@ pub(crate) fn like(text: &str, pattern: &str) -> PgResult<bool> {
     run(text.as_bytes(), pattern.as_bytes(), false, true)
 }
 
-fn not_like(text: &str, pattern: &str) -> PgResult<bool> {
-    like(text, pattern).map(|found| !found)
+fn text_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    check_deterministic(ctx, "LIKE")?;
+    like(text, pattern)
+}
+
+fn not_like(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
+    text_like(ctx, text, pattern).map(|found| !found)
 }
 
 /// `ILIKE`; in the C locale only ASCII letters have two cases.
@@ -125,10 +130,12 @@ fn not_like(text: &str, pattern: &str) -> PgResult<bool> {
 /// # Errors
 /// As [`like`].
 pub(crate) fn ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
-    match Letters::for_call(ctx, &[text, pattern]) {
-        Letters::Ascii => run(text.as_bytes(), pattern.as_bytes(), true, true),
-        letters => like(&letters.lower_text(text), &letters.lower_text(pattern)),
+    let collation = Collation::of_call(ctx, "ILIKE")?;
+    check_deterministic(ctx, "ILIKE")?;
+    if collation.is_ascii_for(text) && collation.is_ascii_for(pattern) {
+        return run(text.as_bytes(), pattern.as_bytes(), true, true);
     }
+    like(&collation.lower(text), &collation.lower(pattern))
 }
 
 fn not_ilike(ctx: &CallContext<'_>, text: &str, pattern: &str) -> PgResult<bool> {
@@ -212,12 +219,12 @@ fn like_escape_bytea(pattern: &[u8], escape: &[u8]) -> PgResult<Vec<u8>> {
 }
 
 builtins! {
-    "textlike" = like: 2;
-    "textnlike" = not_like: 2;
+    "textlike" = text_like: (ctx, 2);
+    "textnlike" = not_like: (ctx, 2);
     "texticlike" = ilike: (ctx, 2);
     "texticnlike" = not_ilike: (ctx, 2);
-    "namelike" = like: 2;
-    "namenlike" = not_like: 2;
+    "namelike" = text_like: (ctx, 2);
+    "namenlike" = not_like: (ctx, 2);
     "nameiclike" = ilike: (ctx, 2);
     "nameicnlike" = not_ilike: (ctx, 2);
     "bytealike" = bytea_like: 2;

@@ -1,10 +1,10 @@
 //! Operators and functions of strings: comparison, concatenation, parts, padding, case.
 //!
-//! Positions and lengths count characters. Case mapping is that of the C locale: ASCII only.
+//! Positions and lengths count characters. Comparisons here go by code point; those of collations are in `collation::ops`.
 
 use crate::CallContext;
 use crate::args::builtins;
-use crate::text::unicode::Letters;
+use crate::collation::{Collation, check_deterministic};
 use crate::text::{NAME_MAX_BYTES, bpchar_key};
 use crate::{Datum, Oid, types};
 use redoubt_error::{PgError, PgResult, code};
@@ -20,22 +20,14 @@ fn byte_difference(a: &[u8], b: &[u8]) -> i32 {
     }
 }
 
-fn text_cmp(a: &str, b: &str) -> i32 {
+pub(crate) fn text_cmp(a: &str, b: &str) -> i32 {
     byte_difference(a.as_bytes(), b.as_bytes())
 }
 
 /// As C's `strncmp`, which sees a zero byte at the end of the shorter name.
-fn name_cmp(a: &str, b: &str) -> i32 {
+pub(crate) fn name_cmp(a: &str, b: &str) -> i32 {
     let bytes = |name: &str| name.bytes().chain([0]).collect::<Vec<u8>>();
     byte_difference(&bytes(a), &bytes(b))
-}
-
-fn eq(a: &str, b: &str) -> bool {
-    a == b
-}
-
-fn ne(a: &str, b: &str) -> bool {
-    a != b
 }
 
 fn lt(a: &str, b: &str) -> bool {
@@ -54,28 +46,12 @@ fn ge(a: &str, b: &str) -> bool {
     a >= b
 }
 
-fn larger(a: &Arc<str>, b: &Arc<str>) -> Arc<str> {
-    if a > b { a.clone() } else { b.clone() }
-}
-
-fn smaller(a: &Arc<str>, b: &Arc<str>) -> Arc<str> {
-    if a < b { a.clone() } else { b.clone() }
-}
-
 fn bpchar_order(a: &str, b: &str) -> Ordering {
     bpchar_key(a).cmp(bpchar_key(b))
 }
 
 fn bpchar_cmp(a: &str, b: &str) -> i32 {
     text_cmp(bpchar_key(a), bpchar_key(b))
-}
-
-fn bpchar_eq(a: &str, b: &str) -> bool {
-    bpchar_order(a, b).is_eq()
-}
-
-fn bpchar_ne(a: &str, b: &str) -> bool {
-    bpchar_order(a, b).is_ne()
 }
 
 fn bpchar_lt(a: &str, b: &str) -> bool {
@@ -92,14 +68,6 @@ fn bpchar_gt(a: &str, b: &str) -> bool {
 
 fn bpchar_ge(a: &str, b: &str) -> bool {
     bpchar_order(a, b).is_ge()
-}
-
-fn bpchar_larger(a: &Arc<str>, b: &Arc<str>) -> Arc<str> {
-    if bpchar_order(a, b).is_ge() { a.clone() } else { b.clone() }
-}
-
-fn bpchar_smaller(a: &Arc<str>, b: &Arc<str>) -> Arc<str> {
-    if bpchar_order(a, b).is_le() { a.clone() } else { b.clone() }
 }
 
 /// Number of characters.
@@ -222,15 +190,15 @@ fn right(text: &Arc<str>, count: i32) -> Arc<str> {
 }
 
 /// One-based position of the first occurrence, 0 if there is none.
-fn position(text: &str, part: &str) -> i32 {
-    match memchr::memmem::find(text.as_bytes(), part.as_bytes()) {
-        Some(at) => char_count(&text[..at]) as i32 + 1,
-        None => 0,
-    }
+fn position(ctx: &CallContext<'_>, text: &str, part: &str) -> PgResult<i32> {
+    check_deterministic(ctx, "substring searches")?;
+    Ok(memchr::memmem::find(text.as_bytes(), part.as_bytes())
+        .map_or(0, |at| char_count(&text[..at]) as i32 + 1))
 }
 
-fn starts_with(text: &str, prefix: &str) -> bool {
-    text.starts_with(prefix)
+fn starts_with(ctx: &CallContext<'_>, text: &str, prefix: &str) -> PgResult<bool> {
+    check_deterministic(ctx, "substring searches")?;
+    Ok(text.starts_with(prefix))
 }
 
 /// `54000` for strings that would not fit in a gigabyte.
@@ -313,32 +281,32 @@ fn btrim_blanks(text: &Arc<str>) -> Arc<str> {
     share(text, text.trim_matches(' '))
 }
 
-fn lower(ctx: &CallContext<'_>, text: &str) -> String {
-    Letters::for_call(ctx, &[text]).lower_text(text)
+fn lower(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
+    Ok(Collation::of_call(ctx, "lower() function")?.lower(text))
 }
 
-fn upper(ctx: &CallContext<'_>, text: &str) -> String {
-    Letters::for_call(ctx, &[text]).upper_text(text)
+fn upper(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
+    Ok(Collation::of_call(ctx, "upper() function")?.upper(text))
 }
 
 /// First letters of words upper, the rest lower; words are runs of letters and digits.
-fn initcap(ctx: &CallContext<'_>, text: &str) -> String {
-    let letters = Letters::for_call(ctx, &[text]);
+fn initcap(ctx: &CallContext<'_>, text: &str) -> PgResult<String> {
+    let collation = Collation::of_call(ctx, "initcap() function")?;
     let mut in_word = false;
-    text.chars()
-        .map(|c| {
-            let mapped = if in_word { letters.lower(c) } else { letters.upper(c) };
-            in_word = letters.is_alphanumeric(c);
-            mapped
-        })
-        .collect()
+    let mapped = text.chars().map(|c| {
+        let mapped = collation.in_case(c, !in_word);
+        in_word = collation.letters.is_alphanumeric(c);
+        mapped
+    });
+    Ok(mapped.collect())
 }
 
 fn reverse(text: &str) -> String {
     text.chars().rev().collect()
 }
 
-fn replace(text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
+fn replace(ctx: &CallContext<'_>, text: &Arc<str>, from: &str, to: &str) -> PgResult<Arc<str>> {
+    check_deterministic(ctx, "substring searches")?;
     if from.is_empty() || text.is_empty() || !text.contains(from) {
         return Ok(text.clone());
     }
@@ -361,7 +329,8 @@ fn translate(text: &str, from: &str, to: &str) -> String {
 }
 
 /// The field with this number, counted from the end when negative.
-fn split_part(text: &Arc<str>, separator: &str, field: i32) -> PgResult<Arc<str>> {
+fn split_part(ctx: &CallContext<'_>, text: &Arc<str>, separator: &str, field: i32) -> PgResult<Arc<str>> {
+    check_deterministic(ctx, "substring searches")?;
     if field == 0 {
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "field position must not be zero"));
     }
@@ -463,50 +432,11 @@ pub(crate) fn value_text<'a>(
 }
 
 builtins! {
-    "texteq" = eq: 2;
-    "textne" = ne: 2;
-    "text_lt" = lt: 2;
-    "text_le" = le: 2;
-    "text_gt" = gt: 2;
-    "text_ge" = ge: 2;
-    "bttextcmp" = text_cmp: 2;
-    "text_larger" = larger: 2;
-    "text_smaller" = smaller: 2;
     "text_pattern_lt" = lt: 2;
     "text_pattern_le" = le: 2;
     "text_pattern_gt" = gt: 2;
     "text_pattern_ge" = ge: 2;
     "bttext_pattern_cmp" = text_cmp: 2;
-    "nameeq" = eq: 2;
-    "namene" = ne: 2;
-    "namelt" = lt: 2;
-    "namele" = le: 2;
-    "namegt" = gt: 2;
-    "namege" = ge: 2;
-    "btnamecmp" = name_cmp: 2;
-    "nameeqtext" = eq: 2;
-    "namenetext" = ne: 2;
-    "namelttext" = lt: 2;
-    "nameletext" = le: 2;
-    "namegttext" = gt: 2;
-    "namegetext" = ge: 2;
-    "btnametextcmp" = text_cmp: 2;
-    "texteqname" = eq: 2;
-    "textnename" = ne: 2;
-    "textltname" = lt: 2;
-    "textlename" = le: 2;
-    "textgtname" = gt: 2;
-    "textgename" = ge: 2;
-    "bttextnamecmp" = text_cmp: 2;
-    "bpchareq" = bpchar_eq: 2;
-    "bpcharne" = bpchar_ne: 2;
-    "bpcharlt" = bpchar_lt: 2;
-    "bpcharle" = bpchar_le: 2;
-    "bpchargt" = bpchar_gt: 2;
-    "bpcharge" = bpchar_ge: 2;
-    "bpcharcmp" = bpchar_cmp: 2;
-    "bpchar_larger" = bpchar_larger: 2;
-    "bpchar_smaller" = bpchar_smaller: 2;
     "bpchar_pattern_lt" = bpchar_lt: 2;
     "bpchar_pattern_le" = bpchar_le: 2;
     "bpchar_pattern_gt" = bpchar_gt: 2;
@@ -523,8 +453,8 @@ builtins! {
     "textoverlay_no_len" = overlay_same_length: 3;
     "text_left" = left: 2;
     "text_right" = right: 2;
-    "textpos" = position: 2;
-    "text_starts_with" = starts_with: 2;
+    "textpos" = position: (ctx, 2);
+    "text_starts_with" = starts_with: (ctx, 2);
     "repeat" = repeat: (ctx, 2);
     "lpad" = lpad: 3;
     "rpad" = rpad: 3;
@@ -537,9 +467,9 @@ builtins! {
     "upper" = upper: (ctx, 1);
     "initcap" = initcap: (ctx, 1);
     "text_reverse" = reverse: 1;
-    "replace_text" = replace: 3;
+    "replace_text" = replace: (ctx, 3);
     "translate" = translate: 3;
-    "split_part" = split_part: 3;
+    "split_part" = split_part: (ctx, 3);
     "ascii" = ascii: 1;
     "chr" = chr: 1;
     "to_hex32" = to_hex32: 1;

@@ -38,7 +38,13 @@ impl CatalogFacts<'_> {
         let schema_of = |operator: &_| {
             self.schema_name(self.view.operator_by_oid(*operator)?.map_or(0, |row| row.oprnamespace))
         };
+        let collation = |table: &Relation, attno: &i16| table.desc.attrs[*attno as usize - 1].collation;
+        let pairs = row.conkey.iter().flatten().zip(row.confkey.iter().flatten());
+        let clauses = pairs.map(|(own, other)| {
+            self.view.collate_clause(collation(&table, own), collation(&referenced, other))
+        });
         Ok(ForeignKey {
+            collate_clauses: clauses.collect::<PgResult<_>>()?,
             oid: row.oid,
             name: row.conname.clone(),
             table: row.conrelid,

@@ -65,6 +65,11 @@ impl CatalogFacts<'_> {
                 type_oid: expr.ty().type_oid,
                 typmod: expr.ty().typmod,
                 collation: row.partcollation[at],
+                collator: self.view.key_collator(
+                    class.opcfamily,
+                    expr.ty().type_oid,
+                    row.partcollation[at],
+                )?,
                 family: class.opcfamily,
                 class_type: class.opcintype,
                 expr,
@@ -93,7 +98,7 @@ impl CatalogFacts<'_> {
             bounds.push(self.cached_bound(&key, &partition)?);
             tables.push(partition);
         }
-        let types = key.columns.iter().map(|column| column.type_oid).collect();
+        let types = key.columns.iter().map(PartitionColumn::order).collect();
         let table = PartitionTable::new(key.strategy, types, &bounds);
         Ok(Partitions { key, tables, bounds, table })
     }
@@ -245,8 +250,7 @@ impl CatalogFacts<'_> {
         // Columns in which both ends are the same have just that value.
         while let (Some(RangeEnd::Value(low)), Some(RangeEnd::Value(high))) = (from.get(start), to.get(start))
         {
-            let type_oid = key.columns[start].type_oid;
-            if start + 1 == key.columns.len() || !redoubt_functions::compare::eq(type_oid, low, high) {
+            if start + 1 == key.columns.len() || key.columns[start].order().compare(low, high).is_ne() {
                 break;
             }
             parts.push(self.compare(&key.columns[start], 3, low)?);

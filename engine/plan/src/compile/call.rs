@@ -1,7 +1,7 @@
 //! Function calls and what is built on them.
 
 use super::Compiler;
-use crate::program::{ArrayOp, CallSite, FastOp, SiteId, Step};
+use crate::program::{ArrayOp, CallSite, Comparison, FastOp, SiteId, Step};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
@@ -25,7 +25,7 @@ impl Compiler<'_, '_> {
             let ty = ColumnType { type_oid: proc.result_type, ..call.ty };
             return self.relabel(&Expr::Call(Box::new(Call { ty, ..call.clone() })), call.ty, target);
         }
-        if let Some(op) = fast_form(call) {
+        if let Some(op) = fast_form(self.builder, call) {
             let left = self.value(&call.args[0], None)?;
             let right = self.value(&call.args[1], None)?;
             return self.unary(target, |out| Step::Fast { op, left, right, out });
@@ -111,8 +111,12 @@ impl Compiler<'_, '_> {
             Some(operator) if !any => catalog.operator(operator.negator)?,
             operator => operator,
         };
-        let equality =
-            equality.filter(|operator| operator.can_hash && call.strict && call.function.is_some());
+        let equality = equality.filter(|operator| {
+            operator.can_hash
+                && call.strict
+                && call.function.is_some()
+                && self.builder.is_deterministic(call.input_collation)
+        });
         Ok(equality.map(|operator| operator.left_type).filter(|type_oid| *type_oid != types::RECORD))
     }
 
@@ -183,14 +187,14 @@ impl Compiler<'_, '_> {
     }
 }
 
-/// Whether the call has a step of its own. Text comparison without a collation must fail as the
-/// function does, so it is left to the function.
-fn fast_form(call: &Call) -> Option<FastOp> {
-    let op = FastOp::of_function(call.proc_oid)?;
-    if call.args.len() != 2 || (matches!(op, FastOp::Text(_)) && call.input_collation == 0) {
-        return None;
-    }
-    Some(op)
+/// Whether the call has a step of its own. Those of text compare by code point.
+fn fast_form(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp> {
+    FastOp::of_function(call.proc_oid).filter(|op| match op {
+        _ if call.args.len() != 2 => false,
+        FastOp::Text(Comparison::Eq | Comparison::Ne) => builder.is_deterministic(call.input_collation),
+        FastOp::Text(_) => builder.is_by_code_point(call.input_collation),
+        _ => true,
+    })
 }
 
 /// What the message about a function without implementation says.

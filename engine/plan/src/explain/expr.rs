@@ -40,6 +40,16 @@ pub(super) struct Printer<'a> {
 const MARK: &str = "zqxcolumn";
 
 impl Printer<'_> {
+    /// The COLLATE of a sort key, unless it is its type's own.
+    pub(super) fn collate_clause(&self, ty: redoubt_analyze::query::ColumnType) -> PgResult<String> {
+        let catalog = self.context.catalog;
+        if ty.collation == catalog.type_info_must(ty.type_oid)?.collation {
+            return Ok(String::new());
+        }
+        let row = catalog.collation_by_oid(ty.collation)?;
+        Ok(row.map_or_else(String::new, |row| format!(" COLLATE {}", quote_identifier(&row.collname))))
+    }
+
     /// An expression as SQL.
     pub(super) fn expr(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         let mut expr = expr.clone();

@@ -18,7 +18,7 @@ impl LevelPlanner<'_, '_> {
         let local = self.builder.local_index[range];
         // Before planning a subquery takes it out of the range table.
         let lateral = if self.query.rtable[local].lateral { self.entry_relids(local) } else { RelSet::new() };
-        if let Some(mut sample) = self.builder.ranges[range].sample.take() {
+        if let Some(mut sample) = self.query.rtable[local].sample.clone() {
             sample.args.iter_mut().try_for_each(|arg| self.builder.fold(arg))?;
             self.builder.ranges[range].sample = Some(sample);
         }
@@ -112,6 +112,8 @@ impl LevelPlanner<'_, '_> {
             RteKind::Subquery(query) => redoubt_analyze::visit::visit_query(query, 1, &mut note),
             _ => {}
         }
+        let sample = self.query.rtable[local].sample.iter().flat_map(|sample| &sample.args);
+        sample.for_each(|arg| redoubt_analyze::visit::visit(arg, 0, &mut note));
         set
     }
 
@@ -378,7 +380,7 @@ impl LevelPlanner<'_, '_> {
             let Some(column) = column.filter(|&column| used.contains(&(column as i16 + 1))) else { break };
             let ty = self.builder.ranges[range].columns[column];
             let var = crate::builder::column_var(range, column as i16 + 1, ty);
-            let class = self.class_for_sort(&var, key.family, ty.collation)?;
+            let class = self.class_for_sort(&var, key.family, class.collation)?;
             let class = self.canonical_class(class);
             self.push_key(&mut result, PathKey { class, ..*key });
         }

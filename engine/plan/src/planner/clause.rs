@@ -51,6 +51,10 @@ pub(crate) struct Equality {
 }
 
 impl Clause {
+    /// The collation that its operator is called under.
+    pub(crate) fn collation(&self) -> redoubt_functions::Oid {
+        self.operator().map_or(0, |(call, _)| call.input_collation)
+    }
     /// The call of an operator clause with two operands.
     pub(crate) fn operator(&self) -> Option<(&Call, Oid)> {
         operator_of(&self.expr)

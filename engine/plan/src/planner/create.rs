@@ -20,6 +20,7 @@ use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use redoubt_functions::collation::is_pattern_family;
 use std::rc::Rc;
 
 impl Builder<'_> {
@@ -112,7 +113,11 @@ impl Builder<'_> {
             Expr::Var(var) => self.columns.get(&(var.rt, var.attno)) != Some(slot),
             _ => true,
         });
-        let wanted: Vec<(Expr, Slot)> = wanted.cloned().collect();
+        let mut wanted: Vec<(Expr, Slot)> = wanted.cloned().collect();
+        // A literal that became a parameter must fail its cast before a sequence has moved, as a folded one does.
+        if self.writes && wanted.iter().any(|(expr, _)| super::inspect::is_volatile(expr)) {
+            wanted.sort_by_key(|(expr, _)| !is_of_parameters(expr));
+        }
         let program = self.compile_all_into(wanted.iter().map(|(expr, slot)| (expr, *slot)))?;
         if wanted.iter().any(|(expr, _)| !matches!(expr, Expr::Var(_))) {
             self.compute_above_tree(node);
@@ -206,6 +211,7 @@ impl Builder<'_> {
                     descending: item.descending,
                     nulls_first: item.nulls_first,
                     less: self.special_less(item)?,
+                    collator: self.sort_collator(&item.expr, item.operator)?,
                     expr: item.expr.clone(),
                     operator: item.operator,
                 })
@@ -220,7 +226,7 @@ impl Builder<'_> {
         let family = catalog.default_btree_family(type_oid)?;
         let members = catalog.btree_members(item.operator)?;
         let Some(member) = members.first() else { return Ok(None) };
-        if members.iter().any(|member| member.family == family) || is_c_text_family(member.family) {
+        if members.iter().any(|member| member.family == family) || is_pattern_family(member.family) {
             return Ok(None);
         }
         let operator = catalog.btree_operator(member.family, 1, member.left_type, member.left_type)?;
@@ -231,7 +237,7 @@ impl Builder<'_> {
             result_desc: None,
             collation: item.expr.ty().collation,
             variadic: false,
-            proc_oid: 0,
+            proc_oid: catalog.operator(operator)?.map_or(0, |facts| facts.proc_oid),
             name: "".into(),
         });
         Ok(Some((function, site)))
@@ -256,7 +262,7 @@ impl Builder<'_> {
             .iter()
             .map(|item| {
                 let slot = self.input_slot(child, &item.expr)?;
-                let equality = KeyEquality { type_oid: item.expr.ty().type_oid, function: None };
+                let equality = self.equality_for(&item.expr)?;
                 Ok(GroupKey { slot, equality, expr: item.expr.clone() })
             })
             .collect()
@@ -278,7 +284,9 @@ impl Builder<'_> {
     }
 }
 
-/// `text_pattern_ops` and `bpchar_pattern_ops` order as the C collation does, and so does everything.
-fn is_c_text_family(family: Oid) -> bool {
-    matches!(family, 2095 | 2097)
+fn is_of_parameters(expr: &Expr) -> bool {
+    !redoubt_analyze::visit::any(expr, &mut |node, _| match node {
+        Expr::Call(call) => call.volatility != 'i',
+        _ => !matches!(node, Expr::Param { .. } | Expr::Const { .. } | Expr::Relabel { .. }),
+    })
 }

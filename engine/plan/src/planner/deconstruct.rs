@@ -312,6 +312,9 @@ impl LevelPlanner<'_, '_> {
             if operator == 0 || self.equality_of(call, operator)?.is_none() || inspect::is_volatile(qual) {
                 return Ok(None);
             }
+            if !self.builder.same_equality(expr.ty().collation, call.input_collation) {
+                return Ok(None);
+            }
             keys.push((operator, expr.clone()));
         }
         Ok((!keys.is_empty()).then_some(keys))

@@ -454,12 +454,19 @@ impl LevelPlanner<'_, '_> {
     pub(crate) fn equality_of(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
         let catalog = self.builder.ctx.catalog;
         let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
-        if !facts.can_merge && !facts.can_hash {
+        // Joins compare keys by their type, which a user's function need not agree with.
+        if !facts.can_merge && !facts.can_hash
+            || operator >= redoubt_catalog::memory::FIRST_NORMAL_OID && call.function.is_none()
+        {
             return Ok(None);
         }
         let families: Vec<Oid> = if facts.can_merge {
             let members = catalog.btree_members(operator)?;
-            members.iter().filter(|member| member.strategy == 3).map(|member| member.family).collect()
+            let families = members.iter().filter(|member| member.strategy == 3).map(|member| member.family);
+            let deterministic = self.builder.is_deterministic(call.input_collation);
+            families
+                .filter(|family| deterministic || !redoubt_functions::collation::is_pattern_family(*family))
+                .collect()
         } else {
             Vec::new()
         };
@@ -477,12 +484,17 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// The expression below casts that leave its datum as it is. One from an integer to an `oid` does not.
+/// The expression below COLLATE and casts that leave its datum as it is. One from an integer to an `oid` does not.
 pub(crate) fn strip_relabel(mut expr: &Expr) -> &Expr {
-    while let Expr::Relabel { arg, ty, .. } = expr
-        && crate::relabel::conversion(arg.ty().type_oid, ty.type_oid).is_none()
-    {
-        expr = arg;
+    loop {
+        expr = match expr {
+            Expr::Relabel { arg, ty, .. }
+                if crate::relabel::conversion(arg.ty().type_oid, ty.type_oid).is_none() =>
+            {
+                arg
+            }
+            Expr::Collate { arg, .. } => arg,
+            _ => return expr,
+        };
     }
-    expr
 }

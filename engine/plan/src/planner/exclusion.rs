@@ -81,7 +81,10 @@ impl LevelPlanner<'_, '_> {
             for condition in wanted {
                 // Values that are equal have the same hash code, as long as they are of one type.
                 given = self.comparison(condition)?.filter(|found| {
-                    found.strategy == EQUAL && found.type_oid == ty.type_oid && same(&found.column, arg)
+                    found.strategy == EQUAL
+                        && found.order.type_oid == ty.type_oid
+                        && found.order.collator.is_none_or(|collator| collator.deterministic)
+                        && same(&found.column, arg)
                 });
                 if given.is_some() {
                     break;
@@ -185,7 +188,7 @@ impl LevelPlanner<'_, '_> {
         if a.family != b.family || !same(&a.column, &b.column) {
             return Ok(false);
         }
-        let order = order_of_values(&a, &b);
+        let order = order_of_values(self.builder.ctx.env, &a, &b);
         Ok(order.is_some_and(|order| strategies_exclude(a.strategy, b.strategy, order)))
     }
 
@@ -194,7 +197,9 @@ impl LevelPlanner<'_, '_> {
         let (Some((one, first)), Some((other, second))) = (operator_of(a), operator_of(b)) else {
             return Ok(false);
         };
-        if !one.args.iter().zip(&other.args).all(|(a, b)| same(a, b)) {
+        if !self.builder.same_equality(one.input_collation, other.input_collation)
+            || !one.args.iter().zip(&other.args).all(|(a, b)| same(a, b))
+        {
             return Ok(false);
         }
         let facts = self.builder.ctx.catalog.operator(first)?;

@@ -68,6 +68,16 @@ impl Builder<'_> {
     /// # Errors
     /// Those of the calls that are made.
     pub(crate) fn fold(&self, expr: &mut Expr) -> PgResult<()> {
+        let collation = expr.ty().collation;
+        self.fold_node(expr)?;
+        // The part that gave the collation may be gone.
+        if expr.ty().collation != collation {
+            *expr = std::mem::replace(expr, bool_const(false)).under(collation);
+        }
+        Ok(())
+    }
+
+    fn fold_node(&self, expr: &mut Expr) -> PgResult<()> {
         match expr {
             Expr::Case { .. } => return self.fold_case(expr),
             Expr::Coalesce { .. } => return self.fold_coalesce(expr),
@@ -96,7 +106,7 @@ impl Builder<'_> {
                 let (value, ty) = (crate::relabel::relabel(value.clone(), ty.type_oid), *ty);
                 Some(Expr::Const { value, ty })
             }
-            Expr::Collate { arg, collation } => match &**arg {
+            Expr::Collate { arg, collation, .. } => match &**arg {
                 Expr::Const { value, ty } => Some(Expr::Const {
                     value: value.clone(),
                     ty: ColumnType { collation: *collation, ..*ty },
@@ -105,13 +115,7 @@ impl Builder<'_> {
             },
             Expr::CoerceViaIo { arg, ty, .. } => self.fold_via_text(arg, *ty)?,
             Expr::Not(arg) => fold_not(arg),
-            Expr::FieldSelect { arg, field, ty } => match &**arg {
-                Expr::Const { value: Datum::Record(record), .. } => record
-                    .fields
-                    .get(*field as usize - 1)
-                    .map(|value| Expr::Const { value: value.clone(), ty: *ty }),
-                _ => None,
-            },
+            Expr::FieldSelect { arg, field, ty } => fold_field(arg, *field as usize - 1, *ty),
             Expr::ArrayCoerce { arg, element, ty } => self.fold_array_cast(arg, element, *ty)?,
             Expr::Distinct { equality, negated } => {
                 self.fold_not_distinct(equality)?.map(|same| bool_const(same == *negated))
@@ -503,4 +507,10 @@ fn has_immutable_text(type_oid: redoubt_functions::Oid) -> bool {
             | types::OID
             | types::UUID
     )
+}
+
+/// A field of a constant row.
+fn fold_field(row: &Expr, at: usize, ty: ColumnType) -> Option<Expr> {
+    let Expr::Const { value: Datum::Record(record), .. } = row else { return None };
+    record.fields.get(at).map(|value| Expr::Const { value: value.clone(), ty })
 }

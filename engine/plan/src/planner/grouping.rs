@@ -102,6 +102,11 @@ impl LevelPlanner<'_, '_> {
         outputs.extend(groupings.iter().map(|keys| Expr::Grouping { keys: keys.clone(), levels_up: 0 }));
         let range = self.new_computed_range(outputs.clone())?;
         self.replace_upper(&outputs, range);
+        for call in &mut calls {
+            call.args[..call.direct_args]
+                .iter_mut()
+                .for_each(|arg| self.replace_grouped(arg, &outputs, range));
+        }
         let mut having = Vec::new();
         if let Some(condition) = self.query.having.take() {
             super::common_conjuncts::canonical_conjuncts(condition, &mut having);
@@ -195,8 +200,7 @@ impl LevelPlanner<'_, '_> {
     /// Columns used above the grouping that are no keys: they depend on a grouped primary key.
     fn carried_columns(&self, keys: &[Expr], calls: &[Aggregate]) -> Vec<Expr> {
         let mut carried: Vec<Expr> = Vec::new();
-        let _ = calls;
-        self.each_upper_expr(&mut |expr| {
+        let mut gather = |expr: &Expr| {
             visit::visit(expr, 0, &mut |node, depth| {
                 if matches!(node, Expr::Aggregate(aggregate) if aggregate.levels_up == depth) {
                     return false;
@@ -212,7 +216,9 @@ impl LevelPlanner<'_, '_> {
                 }
                 true
             });
-        });
+        };
+        self.each_upper_expr(&mut gather);
+        calls.iter().flat_map(|call| &call.args[..call.direct_args]).for_each(gather);
         carried
     }
 

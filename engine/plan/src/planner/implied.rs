@@ -11,7 +11,8 @@ use super::level::LevelPlanner;
 use crate::equal::same;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, compare};
+use redoubt_functions::Datum;
+use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
 
 impl LevelPlanner<'_, '_> {
@@ -64,7 +65,7 @@ impl LevelPlanner<'_, '_> {
         if known.family != wanted.family || !same(&known.column, &wanted.column) {
             return Ok(false);
         }
-        let order = order_of_values(&known, &wanted);
+        let order = order_of_values(self.builder.ctx.env, &known, &wanted);
         Ok(order.is_some_and(|order| strategy_implies(known.strategy, wanted.strategy, order)))
     }
 
@@ -80,14 +81,17 @@ impl LevelPlanner<'_, '_> {
             }
             _ => return Ok(None),
         };
-        if value.is_null() {
+        // A user's function may order values in any way.
+        if value.is_null() || call.function.is_none() {
             return Ok(None);
         }
         let Some(member) = catalog.btree_members(operator)?.first().copied() else { return Ok(None) };
+        let collation = if collation::is_pattern_family(member.family) { 0 } else { call.input_collation };
+        let Ok(collator) = collation::for_order(self.builder.ctx.env, collation) else { return Ok(None) };
         Ok(Some(Comparison {
             family: member.family,
             strategy: member.strategy,
-            type_oid: member.right_type,
+            order: ValueOrder { type_oid: member.right_type, collator },
             column: column.clone(),
             value: value.clone(),
         }))
@@ -98,18 +102,28 @@ impl LevelPlanner<'_, '_> {
 pub(super) struct Comparison {
     pub family: redoubt_functions::Oid,
     pub strategy: u8,
-    pub type_oid: redoubt_functions::Oid,
+    pub order: ValueOrder,
     pub column: Expr,
     pub value: Datum,
 }
 
 /// How the constants of two comparisons within one operator family compare, if they are of one kind.
-pub(super) fn order_of_values(a: &Comparison, b: &Comparison) -> Option<Ordering> {
-    order_of_datums(b.type_oid, &a.value, &b.value)
+pub(super) fn order_of_values(
+    env: &dyn redoubt_functions::Env,
+    a: &Comparison,
+    b: &Comparison,
+) -> Option<Ordering> {
+    match (&a.value, &b.value) {
+        _ if a.order.collator != b.order.collator => None,
+        (Datum::Record(_), Datum::Record(_)) | (Datum::Array(_), Datum::Array(_)) => {
+            b.order.compare_in(env, &a.value, &b.value).ok()
+        }
+        _ => order_of_datums(b.order, &a.value, &b.value),
+    }
 }
 
 /// How two values of one operator family compare, if they are of one kind.
-pub(super) fn order_of_datums(type_oid: redoubt_functions::Oid, a: &Datum, b: &Datum) -> Option<Ordering> {
+pub(super) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
     let integer = |value: &Datum| match value {
         Datum::Int2(value) => Some(i64::from(*value)),
         Datum::Int4(value) => Some(i64::from(*value)),
@@ -120,7 +134,7 @@ pub(super) fn order_of_datums(type_oid: redoubt_functions::Oid, a: &Datum, b: &D
         return Some(a.cmp(&b));
     }
     let alike = std::mem::discriminant(a) == std::mem::discriminant(b);
-    alike.then(|| compare::cmp(type_oid, a, b))
+    alike.then(|| order.compare(a, b))
 }
 
 /// Whether `x known a` implies `x wanted b`, where `order` is how a compares with b. Strategies are

@@ -33,10 +33,17 @@ impl LevelPlanner<'_, '_> {
                     AT_LEAST
                 };
                 let CallForm::Operator { oid, .. } = calls[0].form else { return Ok(Vec::new()) };
-                let is_member = self.builder.ctx.catalog.strategy(oid, column.family)?.is_some();
+                let is_member = self.builder.ctx.catalog.strategy(oid, column.family)?.is_some()
+                    && self.builder.index_serves(column, true, oid, calls[0].input_collation)?;
                 (&calls[0], Vec::from_iter(is_member.then(|| (strategy, calls[0].args[1].clone()))))
             }
-            (_, Some((call, _))) if call.function.is_some() => (call, pattern_bounds(call)),
+            (_, Some((call, _)))
+                if call.function.is_some() && self.builder.is_deterministic(call.input_collation) =>
+            {
+                let mut bounds = pattern_bounds(call);
+                bounds.retain(|(strategy, _)| *strategy == EQUAL || column.collator.is_none());
+                (call, bounds)
+            }
             _ => return Ok(Vec::new()),
         };
         let mut found = Vec::new();
@@ -55,7 +62,7 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Every collation here sorts by code point, so strings with one prefix lie together.
+/// In the order of code points, strings with one prefix lie together.
 fn pattern_bounds(call: &Call) -> Vec<(u8, Expr)> {
     let Expr::Const { value: Datum::Text(pattern), ty } = &call.args[1] else { return Vec::new() };
     let (prefix, is_whole) = match &*call.name {

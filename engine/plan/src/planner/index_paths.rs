@@ -150,13 +150,12 @@ impl LevelPlanner<'_, '_> {
         call: &Call,
         operator: redoubt_functions::Oid,
     ) -> PgResult<Option<u8>> {
-        if operator == 0 || column.collation != 0 && call.input_collation != column.collation {
+        let is_sorted = matches!(index.form, IndexForm::Ordered | IndexForm::Summarized(_));
+        if operator == 0 || !self.builder.index_serves(column, is_sorted, operator, call.input_collation)? {
             return Ok(None);
         }
         // Only an order needs values of one kind; else the operator family says what goes together.
-        if matches!(index.form, IndexForm::Ordered | IndexForm::Summarized(_))
-            && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid))
-        {
+        if is_sorted && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid)) {
             return Ok(None);
         }
         let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;

@@ -252,7 +252,7 @@ impl LevelPlanner<'_, '_> {
         if !matches!(base.kind, BaseKind::Table { .. }) {
             return Ok(false);
         }
-        let compared = |attno: i16| {
+        let compared = |attno: i16, collation| {
             clauses.iter().chain(&base.restrictions).any(|clause| {
                 let Some(equality) = &clause.equality else { return false };
                 let Some((left, right)) = clause.sides() else { return false };
@@ -260,6 +260,7 @@ impl LevelPlanner<'_, '_> {
                     matches!(super::equivalence::strip_relabel(expr), Expr::Var(var) if var.rt == range && var.attno == attno)
                 };
                 !equality.families.is_empty()
+                    && self.builder.same_equality(collation, clause.collation())
                     && ((is_column(left) && clause.right.is_subset_of(outer))
                         || (is_column(right) && clause.left.is_subset_of(outer)))
             })
@@ -271,7 +272,7 @@ impl LevelPlanner<'_, '_> {
                 && index.predicate.is_none()
                 && index.columns[..index.key_columns]
                     .iter()
-                    .all(|column| column.attno != 0 && compared(column.attno))
+                    .all(|column| column.attno != 0 && compared(column.attno, column.collation))
         }))
     }
 

@@ -82,7 +82,7 @@ impl LevelPlanner<'_, '_> {
                 let operator =
                     catalog.btree_operator(key.family, strategy, member.type_oid, member.type_oid)?;
                 Ok(SortItem {
-                    expr: member.expr.clone(),
+                    expr: member.expr.clone().under(class.collation),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
                     operator,

@@ -190,6 +190,7 @@ impl LevelPlanner<'_, '_> {
         for (call, operator) in conditions.iter().filter_map(operator_of) {
             if (gives(&call.args[0], &call.args[1]) || gives(&call.args[1], &call.args[0]))
                 && self.builder.ctx.catalog.strategy(operator, column.family)? == Some(EQUAL.into())
+                && self.builder.same_equality(column.collation, call.input_collation)
             {
                 return Ok(true);
             }

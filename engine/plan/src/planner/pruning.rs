@@ -84,7 +84,10 @@ impl LevelPlanner<'_, '_> {
                 _ => comparisons.extend(self.comparison(condition)?),
             }
         }
-        comparisons.retain(|found| found.column == *key && found.family == facts.key.columns[0].family);
+        let column = &facts.key.columns[0];
+        comparisons.retain(|found| {
+            found.column == *key && found.family == column.family && found.order.collator == column.collator
+        });
         sets.extend(search(facts, &comparisons));
         Ok(sets.into_iter().reduce(|a, b| &a & &b))
     }
@@ -117,7 +120,7 @@ fn search(facts: &PartitionFacts, comparisons: &[Comparison]) -> Candidates {
     let locate = |value: &Datum| {
         let mut place = Ordering::Equal;
         for comparison in comparisons {
-            match order_of_datums(column.type_oid, value, &comparison.value) {
+            match order_of_datums(column.order(), value, &comparison.value) {
                 Some(Ordering::Less) if comparison.strategy >= EQUAL => return Ordering::Less,
                 Some(Ordering::Greater) if comparison.strategy <= EQUAL => place = Ordering::Greater,
                 Some(_) => {}

@@ -2,6 +2,7 @@
 //! and sorts. A condition moves only if dropping rows early cannot change the rows that stay.
 
 use super::clause::conjuncts;
+use super::collation::may_split_groups;
 use super::inspect;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -10,8 +11,11 @@ use redoubt_analyze::visit;
 pub(super) fn push_down(query: &mut Query, range: usize, condition: &Expr) -> bool {
     let mut columns = Vec::new();
     inspect::each_var(condition, &mut |var| columns.extend((var.rt == range).then_some(var.attno)));
-    let moves =
-        is_repeatable(condition) && !super::pullup::has_level_up(condition) && accepts(query, &columns);
+    let merges_rows = query.distinct.is_some() || query.set_operation.is_some() || !query.windows.is_empty();
+    let moves = is_repeatable(condition)
+        && !super::pullup::has_level_up(condition)
+        && accepts(query, &columns)
+        && !(merges_rows && may_split_groups(condition));
     if moves {
         insert(query, range, condition);
     }
@@ -29,7 +33,7 @@ pub(super) fn having_to_where(query: &mut Query) {
     for condition in conditions {
         let of_groups =
             visit::any(&condition, &mut |node, _| matches!(node, Expr::Aggregate(_) | Expr::Grouping { .. }));
-        let stays = of_groups || !is_repeatable(&condition);
+        let stays = of_groups || !is_repeatable(&condition) || may_split_groups(&condition);
         add(if stays { &mut query.having } else { &mut query.jointree.quals }, condition);
     }
 }

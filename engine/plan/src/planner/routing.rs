@@ -149,7 +149,7 @@ impl Builder<'_> {
         column: &crate::partition::PartitionColumn,
     ) -> PgResult<(redoubt_functions::ScalarFn, crate::program::SiteId)> {
         let function = self.ctx.catalog.extended_hash(column.family, column.class_type)?;
-        let function = function
+        let (function, proc_oid) = function
             .ok_or_else(|| PgError::unsupported("partitioning by hash codes of a type without them"))?;
         let site = self.site(CallSite {
             arg_types: [column.type_oid, types::INT8].into(),
@@ -157,7 +157,7 @@ impl Builder<'_> {
             result_desc: None,
             collation: column.collation,
             variadic: false,
-            proc_oid: 0,
+            proc_oid,
             name: "".into(),
         });
         Ok((function, site))

@@ -101,7 +101,8 @@ impl LevelPlanner<'_, '_> {
     fn set_keys(&mut self, keys: &[SortGroup], result: usize) -> Vec<(SortGroup, Expr)> {
         keys.iter()
             .map(|key| {
-                let ty = self.builder.ranges[result].columns[key.target];
+                let collation = self.query.target_list[key.target].expr.ty().collation;
+                let ty = self.builder.ranges[result].columns[key.target].under(collation);
                 (*key, crate::builder::column_var(result, key.target as i16 + 1, ty))
             })
             .collect()

@@ -196,7 +196,7 @@ impl Builder<'_> {
             let right = self.compile_with_test(&call.args[1], column)?;
             self.node_mut(root).project.append(right.program);
             let (left_type, right_type) = (call.args[0].ty().type_oid, call.args[1].ty().type_oid);
-            let equality = self.key_equality(oid, left_type, right_type)?;
+            let equality = self.key_equality(oid, left_type, right_type, call.input_collation)?;
             keys.push(HashedKey { left, right: right.slot, equality });
         }
         Ok(keys)

@@ -21,6 +21,8 @@ const FIRST_USER_OID: Oid = 16384;
 enum Place {
     Field(Arc<str>),
     Element(Vec<i32>),
+    /// Subscripts of a `jsonb` or an `hstore`.
+    Keys(Vec<Value>),
     Slice(Vec<(Option<i32>, Option<i32>)>),
 }
 
@@ -31,15 +33,7 @@ impl Machine<'_> {
             return self.set(target.slot, value);
         }
         let ty = self.type_of(target.slot);
-        if let [Step::Subscript { slice: false, upper: Some(key), .. }] = &target.path[..]
-            && let Some(subscript) = self.text_subscript(ty)?
-        {
-            let key = self.value(key)?;
-            let [key, part] = [key, value].map(|value| self.cast(value.datum, value.ty, (types::TEXT, -1)));
-            self.values[target.slot] = (subscript.assign)(&self.values[target.slot], &key?, &part?)?;
-            return Ok(());
-        }
-        let places = self.places(&target.path)?;
+        let places = self.places(&target.path, target.slot)?;
         // Taken out, so that a large array or row need not be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
         let name = self.function.variables[target.slot].name.clone();
@@ -116,7 +110,40 @@ impl Machine<'_> {
             .and_then(|code| code.subscript))
     }
 
-    fn places(&mut self, path: &[Step]) -> PgResult<Vec<Place>> {
+    /// The type of the variable or field that these steps lead to, if they are all fields that exist.
+    fn type_at(&mut self, slot: Slot, places: &[Place]) -> Option<ColumnType> {
+        let mut ty = self.type_of(slot);
+        for (depth, place) in places.iter().enumerate() {
+            let Place::Field(name) = place else { return None };
+            let desc = match self.columns_of(slot).filter(|_| depth == 0) {
+                Some((_, desc)) => desc.clone(),
+                None => self.row_of_nulls(ty.type_oid).ok()?.desc,
+            };
+            ty = column_type(&desc.attrs[desc.position(name)?]);
+        }
+        Some(ty)
+    }
+
+    /// A `jsonb` or an `hstore` with one part replaced.
+    fn with_keyed(&mut self, old: &Datum, ty: ColumnType, keys: &[Value], value: Value) -> PgResult<Datum> {
+        let mut cast = |value: &Value, target| self.cast(value.datum.clone(), value.ty, (target, -1));
+        let new = cast(&value, if ty.type_oid == types::JSONB { types::JSONB } else { types::TEXT })?;
+        let is_index =
+            |key: &Value| ty.type_oid == types::JSONB && matches!(key.datum, Datum::Int2(_) | Datum::Int4(_));
+        let keys: Vec<Datum> = keys
+            .iter()
+            .map(|key| cast(key, if is_index(key) { types::INT4 } else { types::TEXT }))
+            .collect::<PgResult<_>>()?;
+        match (self.text_subscript(ty)?, &keys[..]) {
+            (None, _) => redoubt_exec::store_in_jsonb(old, keys.iter(), &new),
+            (Some(subscript), [key]) => (subscript.assign)(old, key, &new),
+            (Some(_), _) => {
+                Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"))
+            }
+        }
+    }
+
+    fn places(&mut self, path: &[Step], slot: Slot) -> PgResult<Vec<Place>> {
         let mut places = Vec::with_capacity(path.len());
         let mut steps = path.iter().peekable();
         while let Some(step) = steps.next() {
@@ -126,6 +153,19 @@ impl Machine<'_> {
                 }
                 continue;
             };
+            if let Some(ty) = self.type_at(slot, &places)
+                && (ty.type_oid == types::JSONB || self.text_subscript(ty)?.is_some())
+            {
+                let keys = std::iter::once(step).chain(steps).map(|step| match step {
+                    Step::Subscript { slice: false, upper: Some(key), .. } => self.value(key),
+                    _ => Err(PgError::new(
+                        code::DATATYPE_MISMATCH,
+                        "a value with keys has no slices or fields",
+                    )),
+                });
+                places.push(Place::Keys(keys.collect::<PgResult<_>>()?));
+                break;
+            }
             let (mut bounds, mut is_slice) = (Vec::new(), false);
             let mut next = Some(step);
             while let Some(Step::Subscript { slice, lower, upper }) = next {
@@ -169,6 +209,7 @@ impl Machine<'_> {
             return cast.map_err(|error| (error, old));
         };
         match place {
+            Place::Keys(keys) => self.with_keyed(&old, ty, keys, value).map_err(|error| (error, old)),
             Place::Field(field) => self.with_field(old, ty, field, rest, value, name),
             Place::Element(subscripts)
                 if rest.is_empty() && is_in_place(&old, subscripts) && !self.is_domain(ty) =>
@@ -275,7 +316,7 @@ impl Machine<'_> {
                 let part = self.with_part(part, element, rest, value, name).map_err(|(error, _)| error)?;
                 assign_element(&array, subscripts, part)?
             }
-            Place::Field(_) => unreachable!("the caller has met fields"),
+            Place::Field(_) | Place::Keys(_) => unreachable!("the caller has met fields and keys"),
         };
         // A domain looks at the whole.
         let whole = ColumnType { type_oid: base, typmod, collation: ty.collation };

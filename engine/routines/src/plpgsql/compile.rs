@@ -32,6 +32,8 @@ pub(super) struct Source<'a> {
     /// The types of the arguments and of the result in the call at hand.
     pub arguments: &'a [Oid],
     pub result: Oid,
+    /// The collation of the call, 0 for none.
+    pub collation: Oid,
 }
 
 /// The variables that the language gives to trigger functions besides `new` and `old`.
@@ -131,6 +133,13 @@ fn compile_body(
     let rows = compiler.trigger_variables()?;
     let found = compiler.add_value("found", types::BOOL)?;
     let block = compiler.block(&body.block)?;
+    for variable in &mut compiler.variables {
+        if let VariableType::Value(ty) = &mut variable.ty
+            && ty.collation == redoubt_functions::collation::DEFAULT
+        {
+            *ty = ty.under(source.collation);
+        }
+    }
     Ok(Function {
         signature: source.signature.clone(),
         row: source.row.cloned(),

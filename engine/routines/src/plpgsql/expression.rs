@@ -241,8 +241,9 @@ impl Expression {
                 _ => RecordFields::Typed,
             };
             let (qualifier, name) = (input.qualifier.clone(), input.name.clone());
-            names.push(VariableName { qualifier, qualified_only: false, name, fields });
-            oids.push(machine.type_of(input.slot).type_oid);
+            let ColumnType { type_oid, collation, .. } = machine.type_of(input.slot);
+            names.push(VariableName { qualifier, qualified_only: false, name, fields, collation });
+            oids.push(type_oid);
         }
         let mut tables = Vec::new();
         for (name, ty, _) in self.tables(machine) {

@@ -30,7 +30,8 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
     }
     drop(scope);
     deeper(caller.tx, &row, || {
-        let shape = CallShape { function: row.oid, arguments: Vec::new(), result: types::TRIGGER };
+        let shape =
+            CallShape { function: row.oid, arguments: Vec::new(), result: types::TRIGGER, collation: 0 };
         let function = compiled(caller, &row, shape)?;
         let mut machine = Machine::new(caller, function, None, true);
         machine.tables.clone_from(&occasion.tables);
@@ -53,7 +54,7 @@ pub fn call_event_trigger(
     }
     drop(scope);
     deeper(caller.tx, &row, || {
-        let shape = CallShape { function, arguments: Vec::new(), result: types::EVENT_TRIGGER };
+        let shape = CallShape { collation: 0, function, arguments: Vec::new(), result: types::EVENT_TRIGGER };
         let mut machine = Machine::new(caller, compiled(caller, &row, shape)?, None, true);
         if let Some(slots) = machine.function.rows {
             (machine.values[slots.0], machine.values[slots.1]) = (Datum::text(event), Datum::text(tag));

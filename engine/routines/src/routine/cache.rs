@@ -17,6 +17,8 @@ pub(crate) struct CallShape {
     pub function: Oid,
     pub arguments: Vec<Oid>,
     pub result: Oid,
+    /// What parameters and variables take in the place of the default collation; 0 for none.
+    pub collation: Oid,
 }
 
 /// A function in language SQL, and the row that it was made of.

@@ -2,7 +2,7 @@
 //! names are settled then.
 
 use super::result::shape_of_result;
-use super::sql::{argument_names, body_path, check_result, no_rows, statements_of};
+use super::sql::{Action, argument_names, body_path, check_result, no_rows, statements_of};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_types, references_of_query};
 use redoubt_catalog::ddl::ObjectAddress;
 use redoubt_catalog::rows::PgProc;
@@ -60,8 +60,13 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
         return if row.prorettype == types::VOID { Ok(()) } else { Err(in_body(no_rows(&declared))) };
     };
     for (at, statement) in statements.iter().enumerate() {
-        let (mut query, params) =
-            analyze_statement(&statement.dml, context(params.clone())).map_err(in_body)?;
+        let Action::Query(dml) = &statement.action else {
+            if at == last && row.prorettype != types::VOID {
+                return Err(in_body(no_rows(&declared)));
+            }
+            continue;
+        };
+        let (mut query, params) = analyze_statement(dml, context(params.clone())).map_err(in_body)?;
         if at == last {
             check_result(&mut query, &shape, &declared, context(params)).map_err(in_body)?;
         }
@@ -81,8 +86,10 @@ pub fn print_body(
     for statement in &body.statements {
         let tag = statement.kind.tag();
         let dml = statement.kind.as_dml();
-        let dml =
-            dml.ok_or_else(|| PgError::unsupported(format!("{tag} in a SQL-standard function body")))?;
+        let dml = dml.ok_or_else(|| {
+            let message = format!("{tag} is not yet supported in unquoted SQL function body");
+            PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+        })?;
         let context =
             AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
         let (query, _) = analyze_statement(&dml, context)?;

@@ -131,7 +131,12 @@ pub fn find_call(
     let args = (0..found.args.len()).map(|at| evaluator.output(at).clone()).collect();
     let row = scope.catalog().proc_by_oid(found.proc_oid)?;
     let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;
-    let shape = CallShape { function: row.oid, arguments: found.arg_types, result: found.ty.type_oid };
+    let shape = CallShape {
+        function: row.oid,
+        arguments: found.arg_types,
+        result: found.ty.type_oid,
+        collation: found.input_collation,
+    };
     Ok(FoundCall { row, shape, args })
 }
 
@@ -145,7 +150,8 @@ pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<
         return run_procedure(caller, &call.row, call.shape.clone(), &call.args, atomic);
     }
     let env = scope.env();
-    let context = CallContext { function: call.row.oid, ..CallContext::new(&env) };
+    let context =
+        CallContext { function: call.row.oid, collation: call.shape.collation, ..CallContext::new(&env) };
     let context = context.with_types(&call.shape.arguments, call.shape.result);
     sql::call(caller, &env, &context, &call.args)
 }
@@ -153,15 +159,24 @@ pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<
 /// The call without what stands in the places of output parameters: they are no part of finding the procedure.
 fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResult<Cow<'c, FuncCall>> {
     let rows = scope.catalog().procs_by_name(call.name.last().as_str())?;
-    let fits = |modes: &&Vec<char>| modes.len() == call.args.len() && modes.contains(&'o');
-    let mut modes = rows.iter().filter(|row| row.prokind == 'p').filter_map(|row| row.proargmodes.as_ref());
-    let Some(modes) = modes.find(fits).filter(|_| call.args.iter().all(|arg| arg.name.is_none())) else {
-        return Ok(Cow::Borrowed(call));
+    let inputs_for = |row: &Arc<PgProc>| {
+        let modes = row.proargmodes.as_ref().filter(|modes| row.prokind == 'p' && modes.contains(&'o'))?;
+        let mut inputs = Vec::new();
+        for (at, arg) in call.args.iter().enumerate() {
+            let at = match &arg.name {
+                Some(name) => row.proargnames.as_ref()?.iter().position(|known| *known == name.name)?,
+                None if row.provariadic != 0 => at.min(modes.len() - 1),
+                None => at,
+            };
+            inputs.extend((*modes.get(at)? != 'o').then(|| arg.clone()));
+        }
+        let has_all_outputs = call.args.len() - inputs.len() == modes.len() - row.pronargs as usize;
+        (has_all_outputs && inputs.len() >= (row.pronargs - row.pronargdefaults) as usize).then_some(inputs)
     };
-    let mut shorter = call.clone();
-    let mut modes = modes.iter();
-    shorter.args.retain(|_| modes.next() != Some(&'o'));
-    Ok(Cow::Owned(shorter))
+    Ok(rows
+        .iter()
+        .find_map(inputs_for)
+        .map_or(Cow::Borrowed(call), |args| Cow::Owned(FuncCall { args, ..call.clone() })))
 }
 
 /// Columns as clients are told of them.

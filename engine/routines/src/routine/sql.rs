@@ -2,6 +2,7 @@
 //! after the other; the rows of the last are the value.
 
 use super::cache::CallShape;
+use super::procedure::{find_call, run_call};
 use super::result::{Shape, mismatch, shape_of_result};
 use super::{argument_types, called, deeper};
 use crate::caller::Caller;
@@ -13,10 +14,13 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgProc;
+use redoubt_error::code;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{CallContext, Datum, Oid, Rows};
 use redoubt_sql::tree::DmlStatement;
+use redoubt_sql::tree::{StatementKind, UtilityStatement};
+use redoubt_statement::captured::Captured;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::Planned;
@@ -38,9 +42,15 @@ pub(crate) struct SqlFunction {
 /// One statement of a body.
 pub(crate) struct BodyStatement {
     /// What it says.
-    pub dml: DmlStatement,
+    pub action: Action,
     /// Its plan, and the names and types of its columns.
     ready: Mutex<Option<(Arc<CachedPlan>, Columns)>>,
+}
+
+/// A statement that is planned, or one that is carried out.
+pub(crate) enum Action {
+    Query(Box<DmlStatement>),
+    Utility(Box<UtilityStatement>),
 }
 
 type Columns = Arc<[(Arc<str>, Oid)]>;
@@ -60,9 +70,12 @@ pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     let statements = redoubt_sql::parse(&text)?;
     let read = |statement: redoubt_sql::tree::Statement| {
         let tag = statement.kind.tag();
-        let dml = statement.kind.as_dml();
-        let dml = dml.ok_or_else(|| PgError::unsupported(format!("{tag} in a function in language SQL")))?;
-        Ok(BodyStatement { dml, ready: Mutex::new(None) })
+        let action = match (statement.kind.as_dml(), statement.kind) {
+            (Some(dml), _) => Action::Query(dml.into()),
+            (None, StatementKind::Utility(utility)) => Action::Utility(utility),
+            _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
+        };
+        Ok(BodyStatement { action, ready: Mutex::new(None) })
     };
     statements.into_iter().map(read).collect()
 }
@@ -95,7 +108,7 @@ pub fn call(
 ) -> PgResult<Datum> {
     let mut value = None;
     let function = prepare(caller, env, context, args)?;
-    run(env, &function, args, &mut |row| {
+    run(caller, env, &function, args, &mut |row| {
         value = Some(row);
         false
     })?;
@@ -112,7 +125,7 @@ pub fn call_set(
 ) -> PgResult<Rows> {
     let (mut rows, mut kept) = (Vec::new(), Ok(()));
     let function = prepare(caller, env, context, args)?;
-    run(env, &function, args, &mut |row| {
+    run(caller, env, &function, args, &mut |row| {
         kept = redoubt_functions::memory::keep_value(&mut rows, row);
         kept.is_ok()
     })?;
@@ -130,7 +143,7 @@ fn prepare(
     let row = called(env, context)?;
     let arguments = argument_types(&row, context, args);
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
-    let shape = CallShape { function: row.oid, arguments, result };
+    let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
     if let Some(known) = caller.routines.find(&shape, &row) {
         return Ok(known);
     }
@@ -152,9 +165,12 @@ impl SqlFunction {
         let context =
             AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
         let outputs = output_types(row, &call.arguments, context)?;
+        let mut names = argument_names(row);
+        names.names.resize(call.arguments.len(), VariableName::default());
+        names.names.iter_mut().for_each(|name| name.collation = call.collation);
         Ok(SqlFunction {
             statements: statements_of(row)?,
-            params: Params::named(call.arguments.clone(), Arc::new(argument_names(row))),
+            params: Params::named(call.arguments.clone(), Arc::new(names)),
             shape: shape_of_result(&env.catalog, row, call.result, outputs)?,
             declared: env.catalog.format_type(call.result, None, env.path)?,
             row: row.clone(),
@@ -178,7 +194,7 @@ impl SqlFunction {
         &self,
         tx: Transaction<'_>,
         callers: Option<&Snapshot>,
-        statement: &BodyStatement,
+        (dml, statement): (&DmlStatement, &BodyStatement),
         is_last: bool,
     ) -> PgResult<(Planned, Columns)> {
         let look = || self.scope(tx, callers);
@@ -193,7 +209,7 @@ impl SqlFunction {
             let env = scope.env();
             let context =
                 |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-            let (mut query, params) = analyze_statement(&statement.dml, context(self.params.clone()))?;
+            let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
                 check_result(&mut query, &self.shape, &self.declared, context(self.params.clone()))?;
             }
@@ -278,6 +294,7 @@ pub(crate) fn no_rows(declared: &str) -> PgError {
 
 /// Runs the body. `each` takes the function's values, and says whether it wants more.
 fn run(
+    caller: Caller<'_>,
     env: &StatementEnv<'_>,
     function: &SqlFunction,
     args: &[Datum],
@@ -291,7 +308,14 @@ fn run(
             };
         };
         for (at, statement) in function.statements.iter().enumerate() {
-            run_statement(env, function, statement, at == last, args, each).map_err(|error| {
+            let done = match &statement.action {
+                Action::Query(dml) => run_statement(env, function, (dml, statement), at == last, args, each),
+                Action::Utility(_) if at == last && !matches!(function.shape, Shape::Void) => {
+                    Err(no_rows(&function.declared))
+                }
+                Action::Utility(utility) => run_utility(caller, function, utility, args),
+            };
+            done.map_err(|error| {
                 let line = format!("SQL function \"{}\" statement {}", function.row.proname, at + 1);
                 in_body(error, &function.row).context(line)
             })?;
@@ -300,10 +324,35 @@ fn run(
     })
 }
 
+fn run_utility(
+    caller: Caller<'_>,
+    function: &SqlFunction,
+    utility: &UtilityStatement,
+    args: &[Datum],
+) -> PgResult<()> {
+    let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    caller.tx.txn().advance_command()?;
+    match utility {
+        UtilityStatement::Transaction(_) => {
+            refuse(format!("{} is not allowed in an SQL function", utility.tag()))
+        }
+        UtilityStatement::Copy(copy) if copy.filename.is_none() => {
+            refuse("cannot COPY to/from client in an SQL function".into())
+        }
+        _ if function.row.provolatile != 'v' => {
+            refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
+        }
+        UtilityStatement::Call(call) => {
+            run_call(caller, &find_call(caller.tx, call, function.params.clone(), args)?, true).map(drop)
+        }
+        _ => caller.host.run_utility(utility, &function.row.prosrc, &mut Captured::default()).map(drop),
+    }
+}
+
 fn run_statement(
     env: &StatementEnv<'_>,
     function: &SqlFunction,
-    statement: &BodyStatement,
+    statement: (&DmlStatement, &BodyStatement),
     is_last: bool,
     args: &[Datum],
     each: &mut dyn FnMut(Datum) -> bool,
@@ -328,7 +377,7 @@ fn run_statement(
             CommandType::Merge => "MERGE",
         };
         let message = format!("{tag} is not allowed in a non-volatile function");
-        return Err(PgError::new(redoubt_error::code::FEATURE_NOT_SUPPORTED, message));
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
     let scope = function.scope(tx, callers)?;
     let body_env = scope.env();

@@ -63,9 +63,11 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
         let message = format!("transaction ID {number} is in the future");
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    // The first numbers mean no transaction.
-    if number < 3 {
-        return Ok(Datum::Null);
+    match number {
+        // As in PostgreSQL: 1 and 2 stand for what always was, and the making of the cluster has no status.
+        1 | 2 => return Ok(Datum::text("committed")),
+        0 | 3 => return Ok(Datum::Null),
+        _ => {}
     }
     Ok(Datum::text(match txns.state_blocking(xid)? {
         redoubt_txn::XidState::Running(_) => "in progress",

@@ -3,11 +3,14 @@
 
 use super::{Family, session_functions};
 use redoubt_catalog::{BTREE, GIST, Index, IndexMethod, SPGIST};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: Family = session_functions! {
+    "gin_clean_pending_list": |env, _, args| backlog(env, &args[0], redoubt_catalog::GIN, "GIN").map(Datum::Int8);
+    "brin_summarize_new_values": summarize;
+    "brin_summarize_range": summarize;
     "pg_indexam_has_property": of_method;
     "pg_index_has_property": of_index;
     "pg_index_column_has_property": of_column;
@@ -106,4 +109,33 @@ fn gives_back(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult
         }
         _ => Ok(false),
     }
+}
+
+fn summarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    if let Some(Datum::Int8(block)) = args.get(1)
+        && u32::try_from(*block).is_err()
+    {
+        return Err(PgError::new(
+            code::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("block number out of range: {block}"),
+        ));
+    }
+    backlog(env, &args[0], redoubt_catalog::BRIN, "BRIN").map(|ranges| Datum::Int4(ranges as i32))
+}
+
+/// How much work an index has put off. None does: see `docs/decisions/0031-gin-and-brin-on-the-b-tree.md`.
+fn backlog(env: &Env<'_>, index: &Datum, method: Oid, method_name: &str) -> PgResult<i64> {
+    let oid = index.as_oid()?;
+    let missing = || PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"));
+    let relation = env.catalog.relation_by_oid(oid)?.ok_or_else(missing)?;
+    let name = &relation.name;
+    let (code, message) = match env.catalog.index_by_oid(oid)? {
+        None => (code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not an index")),
+        Some(index) if index.method != method => {
+            (code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {method_name} index"))
+        }
+        Some(_) if env.catalog.has_privileges_of(env.facts.user_oid(), relation.owner)? => return Ok(0),
+        Some(_) => (code::INSUFFICIENT_PRIVILEGE, format!("must be owner of index {name}")),
+    };
+    Err(PgError::new(code, message))
 }

@@ -127,10 +127,30 @@ fn satisfies_hash(env: &Env<'_>, context: &Context<'_>, args: &[Datum]) -> PgRes
         ));
     }
     let mut all = 0;
-    for (column, value) in key.columns.iter().zip(values).filter(|(_, value)| !value.is_null()) {
-        let function = facts.extended_hash(column.family, column.class_type)?;
-        let function = function.ok_or_else(|| PgError::internal("a partition key has no hash function"))?;
-        let code = function(context, &[value.clone(), Datum::Int8(HASH_SEED)])?;
+    for (at, (column, value)) in key.columns.iter().zip(values).enumerate() {
+        let (given, quote) = match (context.variadic, &args[3]) {
+            (true, Datum::Array(array)) => (array.elem_type, "\""),
+            _ => (context.arg_type(3 + at)?, ""),
+        };
+        if !env.catalog.is_binary_coercible(given, column.type_oid)? {
+            let [own, given] =
+                [column.type_oid, given].map(|oid| env.catalog.format_type(oid, None, env.path));
+            return invalid(format!(
+                "column {} of the partition key has type {quote}{}{quote}, but supplied value is of type \
+                 {quote}{}{quote}",
+                at + 1,
+                own?,
+                given?
+            ));
+        }
+        if value.is_null() {
+            continue;
+        }
+        let found = facts.extended_hash(column.family, column.class_type)?;
+        let (hash, function) =
+            found.ok_or_else(|| PgError::internal("a partition key has no hash function"))?;
+        let own = CallContext { collation: column.collation, function, ..CallContext::new(env) };
+        let code = hash(&own, &[value.clone(), Datum::Int8(HASH_SEED)])?;
         all = combine_hashes(all, code.as_int8()? as u64);
     }
     Ok(Datum::Bool(all % modulus as u64 == remainder as u64))

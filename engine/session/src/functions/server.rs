@@ -4,7 +4,7 @@
 //! empty: there are none.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
-use redoubt_catalog::rows::{PgCollation, PgDatabase, PgReplicationOrigin};
+use redoubt_catalog::rows::{PgDatabase, PgReplicationOrigin};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Inet, Oid, Rows, SnapshotValue, types};
 use redoubt_sql::keywords::{self, Category};
@@ -31,7 +31,7 @@ pub(super) const BUILTINS: Family = session_functions! {
     "pg_replication_origin_session_progress": origin_must_be_set_up;
     "pg_replication_origin_session_reset": origin_must_be_set_up;
     "pg_collation_actual_version": collation_version;
-    "pg_database_collation_actual_version": no_version;
+    "pg_database_collation_actual_version": database_version;
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
@@ -155,18 +155,20 @@ fn origin_must_be_set_up(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "no replication origin is configured"))
 }
 
-/// Collations compare bytes and have no version.
 fn collation_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let oid = args[0].as_oid()?;
-    if env.catalog.scan::<PgCollation>()?.iter().any(|row| row.oid == oid) {
-        return Ok(Datum::Null);
-    }
-    let message = format!("collation with OID {oid} does not exist");
-    Err(PgError::new(code::UNDEFINED_OBJECT, message))
+    Ok(env.catalog.collation(args[0].as_oid()?)?.version().map_or(Datum::Null, Datum::Text))
 }
 
-fn no_version(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
-    Ok(Datum::Null)
+fn database_version(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let oid = args[0].as_oid()?;
+    let missing = || PgError::new(code::UNDEFINED_OBJECT, format!("database with OID {oid} does not exist"));
+    Ok(env
+        .catalog
+        .database_by_oid(oid)?
+        .ok_or_else(missing)?
+        .collation()?
+        .version()
+        .map_or(Datum::Null, Datum::Text))
 }
 
 /// What is known of how this program was built and where it lies.

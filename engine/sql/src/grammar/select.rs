@@ -461,6 +461,11 @@ impl Cursor<'_> {
         Ok(CteSearch { breadth_first, columns, sequence, pos })
     }
 
+    /// A constant; stored views write it with a cast.
+    fn cycle_mark(&mut self) -> PgResult<Expr> {
+        self.expr_at(Level::UnaryMinus, super::expr::Mode::Full)
+    }
+
     fn cycle_clause(&mut self) -> PgResult<CteCycle> {
         let pos = self.pos();
         self.expect("cycle")?;
@@ -469,9 +474,9 @@ impl Cursor<'_> {
         let mark = self.col_id()?;
         let values = match self.eat("to") {
             true => {
-                let value = self.expr_at(Level::Primary, super::expr::Mode::Full)?;
+                let value = self.cycle_mark()?;
                 self.expect("default")?;
-                let default = self.expr_at(Level::Primary, super::expr::Mode::Full)?;
+                let default = self.cycle_mark()?;
                 Some((value, default))
             }
             false => None,

@@ -99,6 +99,9 @@ pub enum UtilityStatement {
         options: Vec<DefElem>,
     },
     CreateCast(CreateCast),
+    Ordering(Box<super::OrderingStatement>),
+    /// SECURITY LABEL, with its provider.
+    SecurityLabel(Option<String>),
     DropCast {
         source: TypeName,
         target: TypeName,

@@ -18,7 +18,9 @@ impl Cursor<'_> {
     }
 
     /// `(*)`, `(types)`, `(direct ORDER BY types)`; with how many are direct arguments of an ordered-set aggregate.
-    fn aggregate_parameters(&mut self) -> PgResult<(Option<Vec<FunctionParameter>>, Option<usize>)> {
+    pub(super) fn aggregate_parameters(
+        &mut self,
+    ) -> PgResult<(Option<Vec<FunctionParameter>>, Option<usize>)> {
         self.expect_lparen()?;
         if self.eat_token(&Token::Mul) {
             self.expect_rparen()?;

@@ -61,6 +61,10 @@ impl Cursor<'_> {
                 {
                     self.alter_text_search(object, target.name)
                 }
+                None if object == ObjectType::Collation => {
+                    self.expect_seq(&["refresh", "version"])?;
+                    Ok(UtilityStatement::Ordering(OrderingStatement::RefreshCollation(target.name).into()))
+                }
                 None => self.alter_catalog_object(object, target.name, what),
             };
         }
@@ -208,8 +212,8 @@ impl Cursor<'_> {
         if let Some(statement) = self.alter_shared(ObjectType::Database, target)? {
             return Ok(statement);
         }
-        if self.at_seq(&["refresh", "collation"]) {
-            return self.not_yet("ALTER DATABASE REFRESH COLLATION VERSION");
+        if self.eat_phrase(&["refresh", "collation", "version"])? {
+            return Ok(UtilityStatement::Ordering(OrderingStatement::RefreshDatabase(name).into()));
         }
         if self.at_any(&["set", "reset"]) {
             return Ok(UtilityStatement::AlterDatabaseSet { name, setting: self.set_or_reset()? });
@@ -376,11 +380,11 @@ impl Cursor<'_> {
         };
         self.advance();
         let name = self.any_name()?;
-        self.expect("using")?;
-        let of = Some(ObjectName { parts: vec![self.col_id()?] });
-        match self.alter_shared(object, ObjectRef { name, args: None, of })? {
+        let target = self.using_method(name)?;
+        match self.alter_shared(object, target.clone())? {
             Some(statement) => Ok(statement),
-            None => self.not_yet("ALTER OPERATOR FAMILY"),
+            None if object == ObjectType::OperatorClass => self.unexpected(),
+            None => Ok(UtilityStatement::Ordering(self.alter_family(target)?.into())),
         }
     }
 

@@ -44,6 +44,18 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Comment { object, target, text })
     }
 
+    pub(super) fn security_label(&mut self) -> PgResult<UtilityStatement> {
+        self.expect_seq(&["security", "label"])?;
+        let provider = if self.eat("for") { Some(self.boolean_or_string()?) } else { None };
+        self.expect("on")?;
+        self.commented_object()?;
+        self.expect("is")?;
+        if !self.eat("null") {
+            self.string()?;
+        }
+        Ok(UtilityStatement::SecurityLabel(provider))
+    }
+
     pub(super) fn commented_object(&mut self) -> PgResult<(ObjectType, CommentTarget)> {
         use ObjectType as O;
         if let Some(object) = self.object_words(BY_NAME)? {
@@ -101,9 +113,7 @@ impl Cursor<'_> {
         };
         self.advance();
         let name = self.any_name()?;
-        self.expect("using")?;
-        let of = Some(ObjectName { parts: vec![self.col_id()?] });
-        Ok((object, CommentTarget::Object(ObjectRef { name, args: None, of })))
+        Ok((object, CommentTarget::Object(self.using_method(name)?)))
     }
 
     fn commented_constraint(&mut self) -> PgResult<(ObjectType, CommentTarget)> {

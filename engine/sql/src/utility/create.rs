@@ -8,12 +8,9 @@ use sqlparser::tokenizer::Token;
 /// Objects whose CREATE is recognised but not built.
 const NOT_YET: &[(&[&str], &str)] = &[
     (&["access", "method"], "CREATE ACCESS METHOD"),
-    (&["collation"], "CREATE COLLATION"),
     (&["conversion"], "CREATE CONVERSION"),
     (&["default", "conversion"], "CREATE CONVERSION"),
     (&["language"], "CREATE LANGUAGE"),
-    (&["operator", "class"], "CREATE OPERATOR CLASS"),
-    (&["operator", "family"], "CREATE OPERATOR FAMILY"),
     (&["procedural"], "CREATE LANGUAGE"),
     (&["subscription"], "CREATE SUBSCRIPTION"),
     (&["transform"], "CREATE TRANSFORM"),
@@ -59,6 +56,10 @@ impl Cursor<'_> {
             Some("text") => self.create_text_search(),
             Some("cast") => self.create_cast(),
             Some("aggregate") => self.create_aggregate(false),
+            Some("collation") => Ok(UtilityStatement::Ordering(self.create_collation()?.into())),
+            Some("operator") if matches!(self.word_nth(1), Some("class" | "family")) => {
+                Ok(UtilityStatement::Ordering(self.create_class_or_family()?.into()))
+            }
             Some("operator") => self.create_operator(),
             Some("extension") => self.create_extension(),
             Some("tablespace") => self.create_tablespace(),

@@ -128,9 +128,7 @@ impl Cursor<'_> {
             ObjectType::Operator => self.comma_list(Self::operator_with_args)?,
             _ => {
                 let name = self.any_name()?;
-                self.expect("using")?;
-                let of = Some(ObjectName { parts: vec![self.col_id()?] });
-                vec![ObjectRef { name, args: None, of }]
+                vec![self.using_method(name)?]
             }
         };
         let behavior = self.drop_behavior();
@@ -182,19 +180,7 @@ impl Cursor<'_> {
     /// `a(types)`, `a(*)`, `a(direct ORDER BY types)`.
     pub(super) fn aggregate_with_args(&mut self) -> PgResult<ObjectRef> {
         let name = self.function_name()?;
-        self.expect_lparen()?;
-        let mut args = Vec::new();
-        if !self.eat_token(&Token::Mul) {
-            if !self.at("order") {
-                args = self.comma_list(|c| c.function_parameter(false))?;
-            }
-            if self.eat("order") {
-                self.expect("by")?;
-                args.extend(self.comma_list(|c| c.function_parameter(false))?);
-            }
-        }
-        self.expect_rparen()?;
-        Ok(ObjectRef { name, args: Some(args), of: None })
+        Ok(ObjectRef { name, args: self.aggregate_parameters()?.0, of: None })
     }
 
     /// `op (left, right)`, either side perhaps NONE.

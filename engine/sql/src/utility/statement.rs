@@ -47,7 +47,7 @@ const RULES: &[(&str, Rule)] = &[
     ("revoke", |c| c.grant()),
     ("rollback", |c| c.transaction()),
     ("savepoint", |c| c.transaction()),
-    ("security", |c| c.not_yet("SECURITY LABEL")),
+    ("security", |c| c.security_label()),
     ("set", |c| c.set_statement()),
     ("show", |c| c.show()),
     ("start", |c| c.transaction()),

@@ -160,6 +160,8 @@ parameters! {
     HashMemMultiplier "hash_mem_multiplier" Kind::Real(1.0, 1000.0, Unit::None), "2", User, [Explain], "Resource Usage / Memory", "How many times work_mem a hash table may take.";
     HbaFile "hba_file" Kind::Text, "", Internal, [SuperuserOnly], "File Locations", "The server's host-based authentication file.";
     HnswEfSearch "hnsw.ef_search" Kind::Int(1, 1000, Unit::None), "40", User, [], "Customized Options", "Candidates with which a search of an HNSW index begins.";
+    HnswIterativeScan "hnsw.iterative_scan" Kind::Enum(&["off", "relaxed_order", "strict_order"]), "strict_order", User, [], "Customized Options", "Whether a search of an HNSW index widens while more rows are asked for.";
+    HnswMaxScanTuples "hnsw.max_scan_tuples" Kind::Int(1, MAX_INT, Unit::None), "2147483647", User, [], "Customized Options", "Candidates up to which a search of an HNSW index widens.";
     HotStandby "hot_standby" Kind::Bool, "on", Postmaster, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     HotStandbyFeedback "hot_standby_feedback" Kind::Bool, "off", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     HugePageSize "huge_page_size" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
@@ -174,6 +176,8 @@ parameters! {
     IntegerDatetimes "integer_datetimes" Kind::Bool, "on", Internal, [Report NotInSample], "Preset Options", "Times are stored as integers.";
     IntervalStyle "IntervalStyle" Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]), "postgres", User, [Report], "Client Connection Defaults / Locale and Formatting", "Text form of intervals.";
     IsSuperuser "is_superuser" Kind::Bool, "off", Internal, [Report NoShowAll NotInSample], "Ungrouped", "Whether the current user is a superuser.";
+    IvfflatIterativeScan "ivfflat.iterative_scan" Kind::Enum(&["off", "relaxed_order"]), "relaxed_order", User, [], "Customized Options", "Whether a search of an IVFFlat index widens while more rows are asked for.";
+    IvfflatMaxProbes "ivfflat.max_probes" Kind::Int(1, 32768, Unit::None), "32768", User, [], "Customized Options", "Lists up to which a search of an IVFFlat index widens.";
     IvfflatProbes "ivfflat.probes" Kind::Int(1, 32768, Unit::None), "1", User, [], "Customized Options", "Lists with which a search of an IVFFlat index begins.";
     Jit "jit" Kind::Bool, "off", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_JIT;
     JitAboveCost "jit_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "100000", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_JIT;
@@ -444,7 +448,7 @@ parameters! {
     WalWriterFlushAfter "wal_writer_flush_after" Kind::Int(0, MAX_INT, Unit::Pages), "128", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WorkMem "work_mem" Kind::Int(64, MAX_INT, Unit::KB), "4096", User, [Explain], "Resource Usage / Memory", "Memory of one sort or hash before it spills.";
     Xmlbinary "xmlbinary" Kind::Enum(&["base64", "hex"]), "base64", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
-    XmlOption "xmloption" Kind::Enum(&["content", "document"]), "content", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
+    XmlOption "xmloption" Kind::Enum(&["content", "document"]), "content", User, [], "Client Connection Defaults / Statement Behavior", "Whether a text that becomes xml must be a document.";
     ZeroDamagedPages "zero_damaged_pages" Kind::Bool, "off", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     DefaultWithOids "default_with_oids" Kind::Bool, "off", User, [NoShowAll NotInSample], "Ungrouped", "Old dumps turn it off; it cannot be on.";
     Seed "seed" Kind::Real(-1.0, 1.0, Unit::None), "0", User, [NoResetAll NoShowAll NotInSample], "Ungrouped", "Seeds random(), as setseed() does.";

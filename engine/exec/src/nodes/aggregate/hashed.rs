@@ -8,7 +8,7 @@ use super::aggregation;
 use super::spilled::{Part, Spilled};
 use crate::aggregates::{CallState, new_states};
 use crate::exec::Exec;
-use crate::keys::{hash_keys, same_key};
+use crate::keys::{hash_collated, same_key};
 use crate::node::{Node, PlanState};
 use crate::spill::{Reservation, row_bytes};
 use hashbrown::HashTable;
@@ -164,7 +164,7 @@ impl Table {
     ) -> PgResult<Found> {
         let in_set = |at: usize| members.is_none_or(|members| members[at]);
         let keys = || node.keys.iter().enumerate().filter(|(at, _)| in_set(*at)).map(|(_, key)| key);
-        let hash = hash_keys(keys().map(|key| (key.equality.type_oid, x.get(key.slot))));
+        let hash = hash_collated(x, keys().map(|key| (key.equality.order(), x.get(key.slot))))?;
         let mut failure = None;
         let groups = &self.groups;
         let found = self.index.find(hash, |&(known, group)| {

@@ -23,11 +23,19 @@ impl IndexScanState {
                 return Err(PgError::internal("a scan by distance has no value to start from"));
             };
             x.ctx.storage.index_locks(node.scan.relid, &node.index)?.all();
-            let width = x.ctx.env.real_parameter(match method {
-                NearestMethod::Hnsw { .. } => "hnsw.ef_search",
-                NearestMethod::IvfFlat { .. } => "ivfflat.probes",
-            })?;
-            self.nearest = Some(Box::new(NearestSearch::new(*index, x.value(value)?, width as usize)?));
+            let (width, iterative, limit) = match method {
+                NearestMethod::Hnsw { .. } => {
+                    ("hnsw.ef_search", "hnsw.iterative_scan", "hnsw.max_scan_tuples")
+                }
+                NearestMethod::IvfFlat { .. } => {
+                    ("ivfflat.probes", "ivfflat.iterative_scan", "ivfflat.max_probes")
+                }
+            };
+            let env = x.ctx.env;
+            let limit = if &*env.text_parameter(iterative)? == "off" { width } else { limit };
+            let (width, limit) = (env.real_parameter(width)?, env.real_parameter(limit)?);
+            self.nearest =
+                Some(Box::new(NearestSearch::new(*index, x.value(value)?, width as usize, limit as usize)?));
             self.started = true;
         }
         let (search, table) =

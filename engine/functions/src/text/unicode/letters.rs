@@ -3,12 +3,9 @@
 //! Characters newer than Unicode 14.0 are in no class and have one case, so that a newer compiler or library does not
 //! change what an index on `lower(name)` holds.
 
-use crate::{CallContext, Env, Oid};
+use crate::Env;
 use regex_syntax::hir::{Class, ClassUnicode, HirKind};
 use std::sync::LazyLock;
-
-/// `pg_collation.oid` of the database's own collation. All others are forms of `C`.
-const DEFAULT_COLLATION: Oid = 100;
 
 static KNOWN: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Any}"));
 static ALPHANUMERIC: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Alphabetic}\p{Nd}"));
@@ -26,15 +23,18 @@ pub enum Letters {
 impl Letters {
     /// Those of the database.
     pub fn of_database(env: &dyn Env) -> Letters {
-        if env.settings().unicode_letters { Letters::Unicode } else { Letters::Ascii }
+        env.settings().collation.letters
     }
 
-    /// Those that a call needs for these texts: all locales agree on ASCII, and its rules are the cheapest.
-    pub(crate) fn for_call(ctx: &CallContext<'_>, texts: &[&str]) -> Letters {
-        if !matches!(ctx.collation, 0 | DEFAULT_COLLATION) || texts.iter().all(|text| text.is_ascii()) {
-            return Letters::Ascii;
-        }
-        Letters::of_database(ctx.env)
+    /// Changes the case of the runs of characters that Unicode 14.0 has in both cases, or in none.
+    pub(crate) fn map_known(text: &str, map: fn(&str) -> String) -> String {
+        let is_newer =
+            |c: char| !c.is_ascii() && !c.to_lowercase().chain(c.to_uppercase()).all(|c| contains(&KNOWN, c));
+        let runs = text.split_inclusive(is_newer).map(|run| {
+            let known = run.trim_end_matches(is_newer);
+            map(known) + &run[known.len()..]
+        });
+        runs.collect()
     }
 
     pub(crate) fn lower(self, c: char) -> char {

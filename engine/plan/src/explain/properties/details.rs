@@ -182,10 +182,12 @@ impl Explainer<'_> {
     fn sort_key_list(&self, keys: &[SortKey]) -> PgResult<Property> {
         let mut texts = Vec::with_capacity(keys.len());
         for key in keys {
-            let mut text = self.printer().expr(&key.expr, Prefix::ByPlan)?;
-            if !matches!(key.expr, Expr::Var(_)) {
+            let value = if let Expr::Collate { arg, .. } = &key.expr { arg } else { &key.expr };
+            let mut text = self.printer().expr(value, Prefix::ByPlan)?;
+            if !matches!(value, Expr::Var(_)) {
                 text = format!("({text})");
             }
+            text.push_str(&self.printer().collate_clause(key.expr.ty())?);
             if key.descending {
                 text.push_str(" DESC");
             }

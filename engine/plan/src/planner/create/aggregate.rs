@@ -132,12 +132,14 @@ impl Builder<'_> {
                 type_oid: key.expr.ty().type_oid,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
+                collator: self.sort_collator(&key.expr, key.sort_operator)?,
                 less: None,
                 expr: key.expr.clone(),
                 operator: key.sort_operator,
             });
         }
-        let distinct = call.distinct.then(|| self.distinct_order(aggregated, args, &mut order));
+        let distinct =
+            call.distinct.then(|| self.distinct_order(aggregated, args, &mut order)).transpose()?;
         let mut inputs: Vec<Slot> = (0..aggregated.len()).map(|index| args.plus(index + 1)).collect();
         for key in &order {
             if !inputs.contains(&key.slot) {
@@ -162,7 +164,12 @@ impl Builder<'_> {
     }
 
     /// DISTINCT needs its input sorted by all arguments, after the keys asked for.
-    fn distinct_order(&self, args: &[Expr], first: Slot, order: &mut Vec<SortKey>) -> Vec<KeyEquality> {
+    fn distinct_order(
+        &self,
+        args: &[Expr],
+        first: Slot,
+        order: &mut Vec<SortKey>,
+    ) -> PgResult<Vec<KeyEquality>> {
         for (index, arg) in args.iter().enumerate() {
             let slot = first.plus(index + 1);
             if !order.iter().any(|key| key.slot == slot) {
@@ -171,13 +178,14 @@ impl Builder<'_> {
                     type_oid: arg.ty().type_oid,
                     descending: false,
                     nulls_first: false,
+                    collator: self.sort_collator(arg, 0)?,
                     less: None,
                     expr: arg.clone(),
                     operator: 0,
                 });
             }
         }
-        args.iter().map(|arg| KeyEquality { type_oid: arg.ty().type_oid, function: None }).collect()
+        args.iter().map(|arg| self.equality_for(arg)).collect()
     }
 
     fn transition(
@@ -215,6 +223,8 @@ impl Builder<'_> {
             inverse: None,
             distinct: None,
             order: Vec::new(),
+            collated: !self.is_by_code_point(call.input_collation),
+            hypothetical: facts.kind == 'h',
             inputs: Box::default(),
             out,
             result_type: call.ty.type_oid,

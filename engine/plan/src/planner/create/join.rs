@@ -12,6 +12,7 @@ use crate::slot::SlotSet;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::ScalarFn;
+use redoubt_functions::collation;
 use std::rc::Rc;
 
 impl Builder<'_> {
@@ -63,7 +64,7 @@ impl Builder<'_> {
             hash_keys.push(HashKey {
                 outer: self.compile(outer_expr)?,
                 inner: self.compile(inner_expr)?,
-                equality: self.key_equality(operator, outer_type, inner_type)?,
+                equality: self.key_equality(operator, outer_type, inner_type, clause.collation())?,
                 outer_type,
                 inner_type,
             });
@@ -93,10 +94,12 @@ impl Builder<'_> {
         let mut outer = self.create(level, &join.outer)?;
         let mut inner_keys = Vec::with_capacity(keys.len());
         let mut outer_keys = Vec::with_capacity(keys.len());
-        for clause in keys {
+        for (clause, key) in keys.iter().zip(order) {
             let (outer_expr, inner_expr) = key_sides(clause, join)?;
-            outer_keys.push(outer_expr.clone());
-            inner_keys.push(inner_expr.clone());
+            let collation =
+                if collation::is_pattern_family(key.family) { collation::C } else { clause.collation() };
+            outer_keys.push(outer_expr.clone().under(collation));
+            inner_keys.push(inner_expr.clone().under(collation));
         }
         if sort_outer {
             outer = self.sort_by(outer, &outer_keys, order)?;
@@ -113,8 +116,8 @@ impl Builder<'_> {
         let mut merge_keys = Vec::with_capacity(keys.len());
         for ((outer_expr, inner_expr), key) in outer_keys.iter().zip(&inner_keys).zip(order) {
             merge_keys.push(MergeKey {
-                outer: self.compile(outer_expr)?,
-                inner: self.compile(inner_expr)?,
+                outer: self.compile(&self.merge_value(outer_expr)?)?,
+                inner: self.compile(&self.merge_value(inner_expr)?)?,
                 outer_type: outer_expr.ty().type_oid,
                 inner_type: inner_expr.ty().type_oid,
                 descending: key.descending,
@@ -139,7 +142,8 @@ impl Builder<'_> {
         let mut keys: Vec<SortKey> = Vec::with_capacity(exprs.len());
         for (expr, key) in exprs.iter().zip(order) {
             let slot = self.input_slot(child, expr)?;
-            if keys.iter().any(|known| known.slot == slot) {
+            let collator = self.sort_collator(expr, 0)?;
+            if keys.iter().any(|known| known.slot == slot && known.collator == collator) {
                 continue;
             }
             keys.push(SortKey {
@@ -148,6 +152,7 @@ impl Builder<'_> {
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 less: None,
+                collator,
                 expr: expr.clone(),
                 operator: 0,
             });
@@ -166,9 +171,14 @@ impl Builder<'_> {
         operator: redoubt_functions::Oid,
         left: redoubt_functions::Oid,
         right: redoubt_functions::Oid,
+        collation: redoubt_functions::Oid,
     ) -> PgResult<KeyEquality> {
+        if collation == collation::INDETERMINATE {
+            return Err(collation::indeterminate("string hashing"));
+        }
+        let collator = collation::for_equality(self.ctx.env, collation)?;
         if left == right {
-            return Ok(KeyEquality { type_oid: left, function: None });
+            return Ok(KeyEquality { type_oid: left, function: None, collator });
         }
         let function: (ScalarFn, SiteId) = (
             self.operator_function(operator)?,
@@ -176,13 +186,13 @@ impl Builder<'_> {
                 arg_types: [left, right].into(),
                 result_type: redoubt_functions::types::BOOL,
                 result_desc: None,
-                collation: redoubt_functions::builtin_type(left).map_or(0, |info| info.collation),
+                collation,
                 variadic: false,
                 proc_oid: 0,
                 name: "".into(),
             }),
         );
-        Ok(KeyEquality { type_oid: left, function: Some(function) })
+        Ok(KeyEquality { type_oid: left, function: Some(function), collator })
     }
 }
 

@@ -78,7 +78,7 @@ impl LevelPlanner<'_, '_> {
     fn merge_key(&mut self, pair: &Pair<'_>, clause: &Rc<Clause>) -> PgResult<Option<PathKey>> {
         let Some((left, right)) = clause.sides() else { return Ok(None) };
         let Some(equality) = &clause.equality else { return Ok(None) };
-        let collation = clause.operator().map_or(0, |(call, _)| call.input_collation);
+        let collation = clause.collation();
         let family = equality.families[0];
         // Different types of one family are only compared here where they are numbers.
         let (left_type, right_type) = (left.ty().type_oid, right.ty().type_oid);

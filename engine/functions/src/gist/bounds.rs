@@ -2,14 +2,29 @@
 //!
 //! Stored as the length of the lower bound in one byte, then both bounds; a single value leaves out the upper.
 
+use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Env, GistClass, Penalty};
 
 /// Longer strings are cut. That keeps their order, but for making some equal: so all bounds are inclusive.
 const MAX_BOUND_BYTES: usize = 120;
 
+/// SP-GiST's `text_ops`. Strategies from 11 on are those of collations, which the planner uses only where they order
+/// by code point; the last one is `^@`.
+pub(super) static TEXTS: Bounds = Bounds {
+    ordered: |value| Ok(value.as_str()?.into()),
+    search: |value, strategy| {
+        let search = match strategy {
+            11 | 12 => Search::AtMost,
+            14 | 15 => Search::AtLeast,
+            _ => Search::StartingWith,
+        };
+        Ok((search, value.as_str()?.into()))
+    },
+};
+
+/// Such a class.
 #[derive(Debug)]
-pub(crate) struct Bounds {
+pub struct Bounds {
     /// Bytes in the order of the values.
     pub ordered: fn(&Datum) -> PgResult<Vec<u8>>,
     /// What to look for with strategies above the five of B-trees.
@@ -20,7 +35,8 @@ type Sought = (Search, Vec<u8>);
 
 /// How the strings that are looked for relate to a given one.
 #[derive(Clone, Copy)]
-pub(crate) enum Search {
+#[allow(missing_docs)] // The variants say it.
+pub enum Search {
     AtMost,
     Equal,
     AtLeast,

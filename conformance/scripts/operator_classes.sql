@@ -1,0 +1,42 @@
+-- Operator classes and families of users; INCLUDE in GiST; SP-GiST over text.
+\pset format unaligned
+\pset tuples_only on
+create function same_size(int, int) returns bool immutable strict language plpgsql as 'begin return abs($1) = abs($2); end';
+create function smaller(int, int) returns bool immutable strict return abs($1) < abs($2);
+create function size_of(int) returns int immutable strict return abs($1);
+create function size_of(int, bigint) returns bigint immutable strict return abs($1);
+create operator |=| (function = same_size, leftarg = int, rightarg = int);
+create operator |<| (function = smaller, leftarg = int, rightarg = int);
+create operator class size_ops for type int using hash as operator 1 |=|, function 1 size_of(int), function 2 size_of(int, bigint);
+create operator family size_ops using hash;
+create operator family size_ops using btree;
+create function by_size(int, int) returns int immutable strict return abs($1) - abs($2);
+alter operator family size_ops using btree add operator 1 |<| (int, int), operator 3 |=| (int, int), function 1 by_size(int, int);
+alter operator family size_ops using btree add operator 9 < (int, int);
+alter operator family size_ops using btree add function 1 size_of(int);
+select array(select n from unnest('{-3,1,4,-2}'::int[]) n order by n using |<|);
+alter operator family size_ops using btree drop operator 1 (int, int);
+alter operator family size_ops using btree drop operator 1 (int, int);
+create table numbers (n int) partition by hash (n size_ops);
+create table one partition of numbers for values with (modulus 2, remainder 0);
+create table other partition of numbers for values with (modulus 2, remainder 1);
+create index by_size on one using hash (n size_ops);
+insert into numbers select generate_series(-4, 4);
+select array(table one), array(table other);
+set enable_seqscan = off; set enable_bitmapscan = off;
+explain (costs off) select * from one where n |=| 3;
+select * from one where n |=| 3 order by 1;
+alter operator class size_ops using hash rename to magnitude_ops;
+select pg_get_indexdef('by_size'::regclass);
+drop table numbers;
+drop function size_of(int);
+drop operator family size_ops using hash;
+drop operator class magnitude_ops using hash;
+create table places (spot box, name text, note text, unique (name) include (note));
+create index on places using gist (spot) include (name);
+create index on places using spgist (name);
+insert into places select box(point(n, n)), 'p' || n from generate_series(1, 900) n;
+select name from places where spot && '(7,7),(8,8)' order by 1;
+alter table places drop column note;
+select indexdef from pg_indexes where tablename = 'places' order by 1;
+select (select count(*) from places where name ^@ 'p8'), (select count(*) from places where name < 'p2');

@@ -1,0 +1,92 @@
+//! What PostgreSQL cannot be asked about orders: libc's locales, versions, the second executor, refusals, and how far
+//! a search of vectors goes.
+
+use redoubt_conformance::{Server, scratch_dir};
+
+fn in_database(server: &Server, database: &str, sql: &str) -> String {
+    let output = server.psql_command().args(["-qAt", "-d", database, "-c", sql]).output().unwrap();
+    String::from_utf8([output.stderr, output.stdout].concat()).unwrap().trim().into()
+}
+
+#[test]
+fn a_language_orders_alike_in_both_executors_and_after_a_crash() {
+    let server = Server::start(&scratch_dir("language").join("data"));
+    server.psql("CREATE DATABASE shop TEMPLATE template0 LOCALE 'en_US.UTF-8'");
+    let setup = "CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', deterministic = false);
+        CREATE TABLE t (w text PRIMARY KEY); INSERT INTO t VALUES ('Z'), ('é'), ('E'), ('a')";
+    assert_eq!(in_database(&server, "shop", setup), "");
+    let server = Server::start(&server.kill());
+    for (query, expected) in [
+        ("SELECT w FROM t GROUP BY w ORDER BY w", "a\nE\né\nZ"),
+        ("SELECT min(w), max(w) FROM t", "a|Z"),
+        ("SELECT count(*) FROM t WHERE w < 'f' AND w::char(2) < 'f' AND w < ANY ('{b,f}')", "3"),
+        ("SELECT count(*) FROM t WHERE greatest(w, 'f') = 'f'", "3"),
+        ("SELECT count(*) FROM t WHERE w COLLATE blind IN ('e', 'z')", "3"),
+        ("SELECT count(DISTINCT w COLLATE blind) FROM t", "3"),
+        ("SELECT count(*) FROM (SELECT FROM t GROUP BY w COLLATE blind) s", "3"),
+        ("SELECT count(*) FROM t a JOIN t b ON a.w = b.w COLLATE blind", "6"),
+    ] {
+        let under = |setting| in_database(&server, "shop", &format!("SET {setting}; {query}"));
+        assert_eq!(under("enable_seqscan = off"), expected, "{query}");
+        assert_eq!(under("redoubt.datafusion_above_cost = 0"), expected, "{query}");
+        let forced = under("redoubt.executor = datafusion");
+        assert!(forced == expected || forced.contains("in DataFusion is not supported"), "{query}: {forced}");
+    }
+}
+
+#[test]
+fn an_index_of_another_version_is_not_read() {
+    let server = Server::start(&scratch_dir("version").join("data"));
+    server.psql("CREATE COLLATION old (provider = icu, locale = 'de', version = '1')");
+    server.psql("CREATE TABLE t (w text COLLATE old PRIMARY KEY)");
+    let plan = || in_database(&server, "postgres", "EXPLAIN SELECT * FROM t WHERE w = 'a'");
+    assert!(plan().contains("has version mismatch") && plan().contains("Seq Scan"), "{}", plan());
+    server.psql("REINDEX TABLE t; ALTER COLLATION old REFRESH VERSION");
+    assert!(plan().starts_with("Index"), "{}", plan());
+}
+
+#[test]
+fn orders_that_keys_cannot_have_are_refused() {
+    let server = Server::start(&scratch_dir("refused").join("data"));
+    server.psql(
+        "CREATE FUNCTION back(int, int) RETURNS int RETURN $2 - $1;
+        CREATE FUNCTION one(json) RETURNS int RETURN 1;
+        CREATE OPERATOR CLASS back_ops FOR TYPE int USING btree AS OPERATOR 1 >, FUNCTION 1 back;
+        CREATE TYPE two AS (a text, b text COLLATE \"de-x-icu\"); CREATE TABLE t (n int, two two)",
+    );
+    for sql in [
+        "CREATE INDEX ON t (n back_ops)",
+        "CREATE INDEX ON t (two)",
+        "CREATE TABLE p (n int) PARTITION BY RANGE (n back_ops)",
+        "CREATE OPERATOR CLASS one_ops DEFAULT FOR TYPE json USING hash AS FUNCTION 1 one",
+        "CREATE TYPE span AS RANGE (subtype = text, collation = \"de-x-icu\")",
+        "CREATE COLLATION greek_first (provider = icu, locale = 'und-u-kr-grek')",
+    ] {
+        assert!(server.try_psql(sql).is_err_and(|error| error.contains("is not supported")), "{sql}");
+    }
+}
+
+#[test]
+fn a_search_of_vectors_widens_as_far_as_it_may() {
+    let server = Server::start(&scratch_dir("widening").join("data"));
+    server.psql("CREATE EXTENSION vector; CREATE TABLE t AS SELECT array[n]::vector(1) v FROM generate_series(1, 300) n");
+    for (method, options, limit) in
+        [("hnsw", "m = 8", "max_scan_tuples = 100"), ("ivfflat", "lists = 10", "max_probes = 3")]
+    {
+        server.psql(&format!(
+            "DROP INDEX IF EXISTS i; CREATE INDEX i ON t USING {method} (v vector_l2_ops) WITH ({options})"
+        ));
+        let [off, limited, all] =
+            ["iterative_scan = off", limit, "iterative_scan = default"].map(|setting| {
+                let query = "SELECT count(*) FROM (SELECT FROM t ORDER BY v <-> '[0]' LIMIT 250) s";
+                in_database(
+                    &server,
+                    "postgres",
+                    &format!("SET enable_sort = off; SET {method}.{setting}; {query}"),
+                )
+                .parse::<u32>()
+                .unwrap()
+            });
+        assert!(0 < off && off < limited && limited < all && all == 250, "{method}: {off} {limited} {all}");
+    }
+}

@@ -1,0 +1,134 @@
+//! Calls of aggregates: plain, ordered-set and hypothetical-set.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::query::{Aggregate, ColumnType, Expr, OrderKey};
+use redoubt_catalog::rows::{PgAggregate, PgProc};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree as ast;
+
+impl Analyzer<'_> {
+    pub(crate) fn aggregate_call(
+        &mut self,
+        call: &ast::FuncCall,
+        proc: &PgProc,
+        mut args: Vec<Expr>,
+        ty: ColumnType,
+        input_collation: Oid,
+    ) -> PgResult<Expr> {
+        let facts = self
+            .catalog
+            .aggregate(proc.oid)?
+            .ok_or_else(|| PgError::internal(format!("cache lookup failed for aggregate {}", proc.oid)))?;
+        let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
+        self.check_within_group(call, proc, &facts, &arg_types)?;
+        if call.distinct {
+            // Values that are told apart need a type.
+            for (arg, raw) in args.iter_mut().zip(&call.args) {
+                *arg = self.resolve_unknown(arg.clone(), Some(raw.value.location()))?;
+            }
+        }
+        let order_by = if call.within_group {
+            self.within_group(call, facts.aggkind == 'h', &mut args)?
+        } else {
+            self.aggregate_order(call, &args)?
+        };
+        if call.distinct {
+            for (arg, raw) in args.iter().zip(&call.args) {
+                self.sort_group_operators(arg.ty().type_oid, Some(raw.value.location()))?;
+            }
+        }
+        let filter = match &call.filter {
+            Some(filter) => {
+                let position = filter.location();
+                let filter = self.expr(filter, Place::Filter)?;
+                Some(self.coerce_to_boolean(filter, "FILTER", position)?)
+            }
+            None => None,
+        };
+        let mut aggregate = Aggregate {
+            proc_oid: proc.oid,
+            name: proc.proname.clone(),
+            args,
+            direct_args: if call.within_group { call.args.len() } else { 0 },
+            arg_types,
+            star: call.star,
+            distinct: call.distinct,
+            order_by,
+            filter,
+            ty,
+            input_collation,
+            levels_up: 0,
+            position: Some(call.pos),
+        };
+        self.register_aggregate(&mut aggregate, call.pos)?;
+        Ok(Expr::Aggregate(Box::new(aggregate)))
+    }
+
+    /// The look-up saw one list of arguments: WITHIN GROUP has to divide it as the aggregate does.
+    fn check_within_group(
+        &self,
+        call: &ast::FuncCall,
+        proc: &PgProc,
+        facts: &PgAggregate,
+        arg_types: &[Oid],
+    ) -> PgResult<()> {
+        if facts.aggkind == 'n' && !call.within_group {
+            return Ok(());
+        }
+        let name = call.name.dotted();
+        let wrong = |message: String| Err(PgError::new(code::WRONG_OBJECT_TYPE, message).at(Some(call.pos)));
+        if facts.aggkind == 'n' {
+            return wrong(format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP"));
+        }
+        if !call.within_group {
+            return wrong(format!("WITHIN GROUP is required for ordered-set aggregate {name}"));
+        }
+        let (given, sorted, declared) =
+            (call.args.len(), call.order_by.len(), facts.aggnumdirectargs as usize);
+        let is_variadic = proc.provariadic != 0 && declared == proc.pronargs as usize;
+        let hint = if !is_variadic && given != declared {
+            let plural = if declared == 1 { "" } else { "s" };
+            format!(
+                "There is an ordered-set aggregate {name}, but it requires {declared} direct argument{plural}, not {given}."
+            )
+        } else if facts.aggkind == 'h' && (given < sorted || is_variadic && given + 1 != sorted + declared) {
+            format!(
+                "To use the hypothetical-set aggregate {name}, the number of hypothetical direct arguments (here {}) \
+                 must match the number of ordering columns (here {sorted}).",
+                (given + 1).saturating_sub(declared)
+            )
+        } else {
+            return Ok(());
+        };
+        let message = format!("function {} does not exist", self.signature(&name, arg_types, &[])?);
+        Err(PgError::new(code::UNDEFINED_FUNCTION, message).hint(hint).at(Some(call.pos)))
+    }
+
+    /// The keys of WITHIN GROUP, which are the last arguments. A hypothetical value and its key get one type and
+    /// one collation.
+    fn within_group(
+        &mut self,
+        call: &ast::FuncCall,
+        hypothetical: bool,
+        args: &mut [Expr],
+    ) -> PgResult<Vec<OrderKey>> {
+        const CLAUSE: &str = "WITHIN GROUP";
+        let (direct, sorted) = args.split_at_mut(call.args.len());
+        let mut keys = Vec::with_capacity(sorted.len());
+        for (at, (key, sort)) in sorted.iter_mut().zip(&call.order_by).enumerate() {
+            let position = sort.expr.location();
+            if hypothetical {
+                let at = direct.len() - call.order_by.len() + at;
+                let (value, value_at) = (&mut direct[at], call.args[at].value.location());
+                let common = self.select_common_type(&[(key, position), (value, value_at)], CLAUSE)?;
+                *value = self.coerce_to_common(value.clone(), common, CLAUSE, value_at)?;
+                *key = self.coerce_to_common(key.clone(), common, CLAUSE, position)?;
+                *key = key.clone().under(self.common_collation([&*value, &*key])?);
+            }
+            *key = self.resolve_unknown(key.clone(), Some(position))?;
+            keys.push(self.order_key(key.clone(), sort, position)?);
+        }
+        Ok(keys)
+    }
+}

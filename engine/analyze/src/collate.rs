@@ -1,0 +1,116 @@
+//! Which collation an expression has. COLLATE beats a column's collation, which beats the default one. Two different
+//! COLLATEs are an error at once; two different columns leave it indeterminate, an error for whoever needs it.
+//!
+//! A node keeps only the outcome. How it came about is looked up below it, when inputs disagree.
+
+use crate::analyzer::Analyzer;
+use crate::query::{ColumnType, Expr, Position};
+use crate::target::first_position;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_functions::collation::{DEFAULT, INDETERMINATE};
+
+impl ColumnType {
+    /// This type as that of a result computed under a collation.
+    #[must_use]
+    pub fn under(self, collation: Oid) -> ColumnType {
+        if self.collation == 0 || collation == 0 { self } else { ColumnType { collation, ..self } }
+    }
+}
+
+impl Expr {
+    /// The same value with this collation, if its type has one.
+    #[must_use]
+    pub fn under(self, collation: Oid) -> Expr {
+        let ty = self.ty().under(collation);
+        match self {
+            _ if ty == self.ty() => self,
+            Expr::Const { value, .. } => Expr::Const { value, ty },
+            _ => Expr::Collate { arg: Box::new(self), collation, position: Position::default() },
+        }
+    }
+}
+
+impl Analyzer<'_> {
+    /// The collation that these inputs give together; 0 if none has one.
+    pub(crate) fn common_collation<'e>(
+        &self,
+        inputs: impl IntoIterator<Item = &'e Expr> + Clone,
+    ) -> PgResult<Oid> {
+        let all = || inputs.clone().into_iter().map(|input| input.ty().collation).filter(|oid| *oid != 0);
+        let first = all().next().unwrap_or(0);
+        if all().all(|oid| oid == first) {
+            return Ok(first);
+        }
+        let mut written = inputs.clone().into_iter().filter_map(explicit);
+        if let Some((first, _)) = written.next() {
+            return match written.find(|(other, _)| *other != first) {
+                Some((other, position)) => {
+                    Err(self.collation_conflict("explicit", first, other)?.at(position.offset()))
+                }
+                None => Ok(first),
+            };
+        }
+        Ok(all()
+            .filter(|oid| *oid != DEFAULT)
+            .reduce(|a, b| if a == b { a } else { INDETERMINATE })
+            .unwrap_or(DEFAULT))
+    }
+
+    /// What is sorted or grouped by needs a collation.
+    pub(crate) fn check_determinate(&self, expr: &Expr) -> PgResult<()> {
+        if expr.ty().collation == INDETERMINATE { self.check_agreement(&inputs(expr)) } else { Ok(()) }
+    }
+
+    /// Names the inputs that left a collation indeterminate, unless they are inside a subquery.
+    pub(crate) fn check_agreement(&self, inputs: &[&Expr]) -> PgResult<()> {
+        inputs.iter().try_for_each(|input| self.check_determinate(input))?;
+        let mut own =
+            inputs.iter().filter(|input| !matches!(input.ty().collation, 0 | DEFAULT | INDETERMINATE));
+        let first = own.next().map_or(0, |input| input.ty().collation);
+        let Some(other) = own.find(|input| input.ty().collation != first) else { return Ok(()) };
+        Err(self
+            .collation_conflict("implicit", first, other.ty().collation)?
+            .hint("You can choose the collation by applying the COLLATE clause to one or both expressions.")
+            .at(first_position(other, &|node, _| matches!(node, Expr::Var(_)))))
+    }
+
+    pub(crate) fn collation_name(&self, oid: Oid) -> PgResult<String> {
+        Ok(self.catalog.collation_by_oid(oid)?.map_or_else(String::new, |row| row.collname.to_string()))
+    }
+
+    fn collation_conflict(&self, kind: &str, a: Oid, b: Oid) -> PgResult<PgError> {
+        let (a, b) = (self.collation_name(a)?, self.collation_name(b)?);
+        let message = format!("collation mismatch between {kind} collations \"{a}\" and \"{b}\"");
+        Ok(PgError::new(code::COLLATION_MISMATCH, message))
+    }
+}
+
+/// The COLLATE that gave an expression its collation.
+fn explicit(expr: &Expr) -> Option<(Oid, Position)> {
+    match (expr, expr.ty().collation) {
+        (Expr::Collate { position, .. }, own) => Some((own, *position)),
+        (_, 0) => None,
+        (_, own) => inputs(expr).into_iter().filter(|input| input.ty().collation == own).find_map(explicit),
+    }
+}
+
+/// What an expression takes its collation from.
+fn inputs(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::Call(call) | Expr::NullIf { equality: call, .. } => call.args.iter().collect(),
+        Expr::Aggregate(call) => call.args.iter().collect(),
+        Expr::WindowFunc(call) => call.args.iter().collect(),
+        Expr::Coalesce { args, .. } | Expr::MinMax { args, .. } | Expr::Array { elements: args, .. } => {
+            args.iter().collect()
+        }
+        Expr::Relabel { arg, .. }
+        | Expr::CoerceViaIo { arg, .. }
+        | Expr::ArrayCoerce { arg, .. }
+        | Expr::Subscript { arg, .. } => vec![arg],
+        Expr::Case { whens, otherwise, .. } => {
+            whens.iter().map(|(_, result)| result).chain([&**otherwise]).collect()
+        }
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,267 @@
+//! SEARCH and CYCLE of a recursive query. Both terms are wrapped in queries that compute the added columns, so the
+//! planner sees plain recursion.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::coerce::constant;
+use crate::query::*;
+use crate::scope::var;
+use crate::setop::wrap;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, quote_identifier, types};
+use redoubt_sql::tree as ast;
+use std::sync::Arc;
+
+/// A WITH query before SEARCH and CYCLE were worked into it, for printing.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WrittenCte {
+    /// The query without the added columns.
+    pub(crate) plain: Cte,
+    /// The clauses, up to the name of CYCLE's mark.
+    pub(crate) clauses: String,
+    /// CYCLE's TO and DEFAULT, unless they are true and false.
+    pub(crate) marks: Option<(Expr, Expr)>,
+    /// CYCLE's USING.
+    pub(crate) path: Option<Arc<str>>,
+}
+
+/// A column that a clause adds. Its expressions read a term's output, which in the recursive term ends with the added
+/// columns of the row that it comes from.
+struct Added {
+    name: Arc<str>,
+    first: Expr,
+    next: Expr,
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn search_and_cycle(&mut self, raw: &ast::Cte, cte: &mut Cte) -> PgResult<()> {
+        if raw.search.is_none() && raw.cycle.is_none() {
+            return Ok(());
+        }
+        let terms = terms(cte, raw.pos)?;
+        let mut written = WrittenCte { plain: cte.clone(), clauses: clauses(raw), marks: None, path: None };
+        let (mut added, mut goes_on) = (Vec::new(), None);
+        if let Some(search) = &raw.search {
+            let fields = listed(cte, &search.columns, "search", search.pos)?;
+            let (name, at) = (search.sequence.name.clone(), cte.columns.len());
+            added.push(if search.breadth_first {
+                self.depth_column(name, fields, at)?
+            } else {
+                self.path_column(name, fields, at)?
+            });
+        }
+        if let Some(cycle) = &raw.cycle {
+            let (mark, default) = self.marks(cycle)?;
+            if [&mark, &default] != [&boolean(true), &boolean(false)] {
+                written.marks = Some((mark.clone(), default.clone()));
+            }
+            written.path = Some(cycle.path.name.clone());
+            let fields = listed(cte, &cycle.columns, "cycle", cycle.pos)?;
+            let (at, ty, pos) = (cte.columns.len() + added.len(), mark.ty(), cycle.pos);
+            let path = self.path_column(cycle.path.name.clone(), fields.clone(), at + 1)?;
+            let visited = column(at + 1, path.first.ty());
+            let seen =
+                self.make_scalar_array_op(&built_in("="), true, row(fields), visited, pos, (pos, pos))?;
+            goes_on = Some(self.make_implied_op(
+                &ast::OpName::bare("<>"),
+                column(at, ty),
+                mark.clone(),
+                pos,
+                (pos, pos),
+            )?);
+            let next =
+                Expr::Case { arg: None, whens: vec![(seen, mark)], otherwise: Box::new(default.clone()), ty };
+            added.extend([Added { name: cycle.mark.name.clone(), first: default, next }, path]);
+        }
+        check_names(raw, cte)?;
+        extend_term(&mut cte.query.rtable[terms[0]], &added, None, None)?;
+        extend_term(&mut cte.query.rtable[terms[1]], &added, Some(&cte.name), goes_on)?;
+        for Added { name, first, .. } in added {
+            let (at, ty) = (cte.columns.len(), first.ty());
+            if let Some(SetOperation::Node { all, columns, keys, .. }) = &mut cte.query.set_operation {
+                columns.push(ty);
+                keys.extend((!*all).then(|| self.set_key(ty, at, raw.pos)).transpose()?);
+            }
+            cte.query.target_list.push(target(&name, column_of(terms[0], at, ty)));
+            cte.column_names.push(name);
+            cte.columns.push(ty);
+        }
+        cte.written = Some(Box::new(written));
+        Ok(())
+    }
+
+    /// `ROW(depth, fields)`, as column `at`.
+    fn depth_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
+        let number = |value| constant(Datum::Int8(value), types::INT8);
+        let with = |depth| row([depth].into_iter().chain(fields.clone()).collect());
+        let first = with(number(0));
+        let depth = Expr::FieldSelect { arg: Box::new(column(at, first.ty())), field: 1, ty: number(0).ty() };
+        Ok(Added {
+            name,
+            first,
+            next: with(self.make_op(&built_in("+"), Some(depth), number(1), 0, (0, 0))?),
+        })
+    }
+
+    /// The array of `ROW(fields)` of all rows on the way, as column `at`.
+    fn path_column(&mut self, name: Arc<str>, fields: Vec<Expr>, at: usize) -> PgResult<Added> {
+        let ty = self.plain_type(types::RECORD_ARRAY)?;
+        let first =
+            Expr::Array { elements: vec![row(fields)], element_type: types::RECORD, multidim: false, ty };
+        let next = self.make_op(&built_in("||"), Some(column(at, ty)), first.clone(), 0, (0, 0))?;
+        Ok(Added { name, first, next })
+    }
+
+    /// TO and DEFAULT, of one type.
+    fn marks(&mut self, cycle: &ast::CteCycle) -> PgResult<(Expr, Expr)> {
+        let Some((mark, default)) = &cycle.values else { return Ok((boolean(true), boolean(false))) };
+        let (mark_at, default_at) = (mark.location(), default.location());
+        let (mark, default) = (self.expr(mark, Place::Other)?, self.expr(default, Place::Other)?);
+        let common = self.select_common_type(&[(&mark, mark_at), (&default, default_at)], "CYCLE")?;
+        if self.catalog.sort_operators(common)?.equal == 0 {
+            let message =
+                format!("could not identify an equality operator for type {}", self.type_name(common)?);
+            return Err(PgError::new(code::UNDEFINED_FUNCTION, message));
+        }
+        Ok((
+            self.coerce_to_common(mark, common, "CYCLE/SET/TO", mark_at)?,
+            self.coerce_to_common(default, common, "CYCLE/SET/DEFAULT", default_at)?,
+        ))
+    }
+}
+
+/// The range-table entries of the non-recursive and the recursive term.
+fn terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
+    let (true, Some(SetOperation::Node { left, right, .. })) = (cte.recursive, &cte.query.set_operation)
+    else {
+        return Err(PgError::new(code::SYNTAX_ERROR, "WITH query is not recursive").at(Some(position)));
+    };
+    let leaf = |term: &SetOperation, side| match term {
+        SetOperation::Leaf(rt) => Ok(*rt),
+        SetOperation::Node { .. } => Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            format!("with a SEARCH or CYCLE clause, the {side} side of the UNION must be a SELECT"),
+        )),
+    };
+    Ok([leaf(left, "left")?, leaf(right, "right")?])
+}
+
+/// Wraps a term in a query that adds the columns. `recursive` names the query that the term refers to.
+fn extend_term(
+    entry: &mut RangeTblEntry,
+    added: &[Added],
+    recursive: Option<&str>,
+    condition: Option<Expr>,
+) -> PgResult<()> {
+    let RteKind::Subquery(term) = &mut entry.kind else {
+        unreachable!("leaves of set operations are subqueries")
+    };
+    if let Some(name) = recursive {
+        let is_reference = |entry: &RangeTblEntry| {
+            matches!(entry.kind, RteKind::Cte { self_reference: true, levels_up: 2, .. })
+        };
+        let Some(rt) = term.rtable.iter().position(is_reference) else {
+            let message = format!(
+                "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top \
+                 level of its right-hand SELECT"
+            );
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        };
+        for Added { name, first, .. } in added {
+            let reference = &mut term.rtable[rt];
+            term.target_list.push(target(name, column_of(rt, reference.columns.len(), first.ty())));
+            reference.column_names.push(name.clone());
+            reference.columns.push(first.ty());
+        }
+    }
+    **term = wrap((**term).clone());
+    term.target_list.truncate(entry.columns.len());
+    term.jointree.quals = condition;
+    for Added { name, first, next } in added {
+        term.target_list.push(target(name, if recursive.is_some() { next.clone() } else { first.clone() }));
+        entry.column_names.push(name.clone());
+        entry.columns.push(first.ty());
+    }
+    Ok(())
+}
+
+/// The columns that a clause lists.
+fn listed(cte: &Cte, names: &[ast::Ident], clause: &str, position: usize) -> PgResult<Vec<Expr>> {
+    let find = |(index, name): (usize, &ast::Ident)| {
+        let refuse = |code, why| {
+            Err(PgError::new(code, format!("{clause} column \"{}\" {why}", name.name)).at(Some(position)))
+        };
+        match cte.column_names.iter().position(|known| *known == name.name) {
+            None => refuse(code::SYNTAX_ERROR, "not in WITH query column list"),
+            Some(_) if names[..index].contains(name) => {
+                refuse(code::DUPLICATE_COLUMN, "specified more than once")
+            }
+            Some(at) => Ok(column(at, cte.columns[at])),
+        }
+    };
+    names.iter().enumerate().map(find).collect()
+}
+
+/// The added columns need names of their own.
+fn check_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
+    let search = raw.search.iter().map(|search| ("search sequence", &search.sequence.name, search.pos));
+    let cycle = raw.cycle.iter().flat_map(|cycle| {
+        [("cycle mark", &cycle.mark.name, cycle.pos), ("cycle path", &cycle.path.name, cycle.pos)]
+    });
+    let names: Vec<_> = search.chain(cycle).collect();
+    for (at, (what, name, position)) in names.iter().enumerate() {
+        let message = match names[at + 1..].iter().find(|other| other.1 == *name) {
+            _ if cte.column_names.contains(name) => {
+                format!("{what} column name \"{name}\" already used in WITH query column list")
+            }
+            Some((other, ..)) => format!("{what} column name and {other} column name are the same"),
+            None => continue,
+        };
+        return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(*position)));
+    }
+    Ok(())
+}
+
+fn clauses(raw: &ast::Cte) -> String {
+    let list = |names: &[ast::Ident]| {
+        names.iter().map(|name| quote_identifier(&name.name).to_string()).collect::<Vec<_>>().join(", ")
+    };
+    let search = raw.search.iter().map(|search| {
+        let order = if search.breadth_first { "BREADTH" } else { "DEPTH" };
+        format!(
+            " SEARCH {order} FIRST BY {} SET {}",
+            list(&search.columns),
+            quote_identifier(&search.sequence.name)
+        )
+    });
+    let cycle = raw
+        .cycle
+        .iter()
+        .map(|cycle| format!(" CYCLE {} SET {}", list(&cycle.columns), quote_identifier(&cycle.mark.name)));
+    search.chain(cycle).collect()
+}
+
+fn built_in(symbol: &str) -> ast::OpName {
+    let mut name = ast::OpName::bare(symbol);
+    name.schema.push(ast::Ident { name: "pg_catalog".into(), pos: 0 });
+    name
+}
+
+fn boolean(value: bool) -> Expr {
+    constant(Datum::Bool(value), types::BOOL)
+}
+
+fn row(fields: Vec<Expr>) -> Expr {
+    Expr::Row { fields, ty: ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 } }
+}
+
+fn column(at: usize, ty: ColumnType) -> Expr {
+    column_of(0, at, ty)
+}
+
+fn column_of(rt: usize, at: usize, ty: ColumnType) -> Expr {
+    Expr::Var(var(rt, at as i16 + 1, ty, 0, Position::default()))
+}
+
+fn target(name: &Arc<str>, expr: Expr) -> TargetEntry {
+    TargetEntry { expr, name: name.clone(), junk: false, target_attno: 0, origin: (0, 0) }
+}

@@ -1,0 +1,416 @@
+//! Collations: the order of strings, their equality, and their case.
+//!
+//! `compare`, `hash` and `key` know code points only. Under a [`Collator`] they are given a *stand-in*: the value with
+//! each string replaced by its sort key. `C` and `C.UTF-8` have no collator and need no stand-ins.
+
+mod locale;
+pub(crate) mod ops;
+
+pub use ops::{greatest, least, stand_in_call};
+
+use crate::text::bpchar_key;
+use crate::text::unicode::Letters;
+use crate::{ArrayValue, CallContext, Datum, Env, Oid, RecordValue, TupleDesc, compare, key, types};
+use icu_collator::CollatorBorrowed;
+use redoubt_error::{PgError, PgResult, code};
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+/// Names the sort keys that this program makes. Indexes store them: see `docs/decisions/0030-collations.md`.
+pub const VERSION: &str = "icu4x-2.4";
+/// `pg_collation.oid` of the database's collation.
+pub const DEFAULT: Oid = 100;
+/// `pg_collation.oid` of `"C"`.
+pub const C: Oid = 950;
+/// Stands for the collation of an expression whose inputs disagree. It is never stored.
+pub const INDETERMINATE: Oid = Oid::MAX;
+
+/// Whether a collation is known without the catalog: none, the database's, `"C"`, `"POSIX"`, `ucs_basic`.
+pub fn is_basic(oid: Oid) -> bool {
+    matches!(oid, 0 | DEFAULT | C | 951 | 12340)
+}
+
+/// Whether different strings may be equal under a collation. No built-in one allows that.
+pub fn may_be_nondeterministic(oid: Oid) -> bool {
+    const FIRST_USER_OID: Oid = 16384;
+    oid >= FIRST_USER_OID
+}
+
+/// Whether a B-tree operator family orders by code point under every collation: the two `_pattern_ops`.
+pub fn is_pattern_family(family: Oid) -> bool {
+    matches!(family, 2095 | 2097)
+}
+
+/// The error of needing a collation where the inputs disagree.
+#[cold]
+pub fn indeterminate(purpose: &str) -> PgError {
+    let message = format!("could not determine which collation to use for {purpose}");
+    PgError::new(code::INDETERMINATE_COLLATION, message)
+        .hint("Use the COLLATE clause to set the collation explicitly.")
+}
+
+/// What a collation does.
+#[derive(Clone, Copy, Debug)]
+pub struct Collation {
+    /// Its order; none for that of code points.
+    pub collator: Option<&'static Collator>,
+    /// Which characters are letters.
+    pub letters: Letters,
+    /// A change of case may change the length and depend on neighbours: `ß`, final sigma.
+    full_case: bool,
+    /// `I` goes with `ı`, and `İ` with `i`.
+    turkic: bool,
+}
+
+impl Collation {
+    /// `"C"`.
+    pub const C: Collation =
+        Collation { collator: None, letters: Letters::Ascii, full_case: false, turkic: false };
+
+    /// The version of its order; that of code points has none.
+    pub fn version(self) -> Option<std::sync::Arc<str>> {
+        self.collator.map(|_| VERSION.into())
+    }
+
+    /// One of those that are known without the catalog.
+    pub(crate) fn basic(oid: Oid, of_database: Collation) -> PgResult<Collation> {
+        match oid {
+            0 | DEFAULT => Ok(of_database),
+            _ if is_basic(oid) => Ok(Collation::C),
+            _ => Err(PgError::internal(format!("collation {oid} was used outside of a session"))),
+        }
+    }
+
+    pub(crate) fn of_call(ctx: &CallContext<'_>, purpose: &str) -> PgResult<Collation> {
+        if ctx.collation == INDETERMINATE {
+            Err(indeterminate(purpose))
+        } else {
+            ctx.env.collation(ctx.collation)
+        }
+    }
+
+    /// Whether ASCII's rules of case, which are the cheapest, do for this text.
+    pub(crate) fn is_ascii_for(self, text: &str) -> bool {
+        self.letters == Letters::Ascii || !self.turkic && text.is_ascii()
+    }
+
+    pub(crate) fn lower(self, text: &str) -> String {
+        if self.is_ascii_for(text) {
+            return text.to_ascii_lowercase();
+        }
+        let text = if self.turkic { &text.replace('I', "ı").replace('İ', "i") } else { text };
+        if self.full_case {
+            Letters::map_known(text, str::to_lowercase)
+        } else {
+            self.letters.lower_text(text)
+        }
+    }
+
+    pub(crate) fn upper(self, text: &str) -> String {
+        if self.is_ascii_for(text) {
+            return text.to_ascii_uppercase();
+        }
+        let text = if self.turkic { &text.replace('i', "İ") } else { text };
+        if self.full_case {
+            Letters::map_known(text, str::to_uppercase)
+        } else {
+            self.letters.upper_text(text)
+        }
+    }
+
+    /// One character in upper or lower case.
+    pub(crate) fn in_case(self, c: char, upper: bool) -> char {
+        match (c, upper) {
+            ('i', true) if self.turkic => 'İ',
+            ('I', false) if self.turkic => 'ı',
+            (_, true) => self.letters.upper(c),
+            (_, false) => self.letters.lower(c),
+        }
+    }
+}
+
+/// The order of a language. The process has one for each locale that it has met.
+pub struct Collator {
+    rules: CollatorBorrowed<'static>,
+    /// Strings that the rules take for equal are ordered by code point.
+    pub deterministic: bool,
+}
+
+impl std::fmt::Debug for Collator {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Collator").field("deterministic", &self.deterministic).finish_non_exhaustive()
+    }
+}
+
+impl PartialEq for Collator {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl Collator {
+    /// The order of two strings.
+    pub fn compare(&self, a: &str, b: &str) -> Ordering {
+        self.rules.compare(a, b).then_with(|| if self.deterministic { a.cmp(b) } else { Ordering::Equal })
+    }
+
+    /// Bytes that compare as the string does: ICU's key, which has no zero, then a zero and the string to break ties.
+    pub fn sort_key(&self, text: &str) -> Vec<u8> {
+        let mut key = Vec::with_capacity(2 * text.len() + 8);
+        let Ok(()) = self.rules.write_sort_key_to(text, &mut key);
+        if self.deterministic {
+            key.push(0);
+            key.extend_from_slice(text.as_bytes());
+        }
+        key
+    }
+}
+
+/// The collator by which a collation orders.
+///
+/// # Errors
+/// `42P22` for [`INDETERMINATE`]; those of reading the catalog.
+pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
+    match collation {
+        0 | C => Ok(None),
+        INDETERMINATE => Err(indeterminate("string comparison")),
+        _ => Ok(env.collation(collation)?.collator),
+    }
+}
+
+/// The collator that equality has to ask: that of a nondeterministic collation.
+///
+/// # Errors
+/// As [`for_order`].
+#[inline]
+pub fn for_equality(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
+    if !may_be_nondeterministic(collation) {
+        return Ok(None);
+    }
+    Ok(for_order(env, collation)?.filter(|collator| !collator.deterministic))
+}
+
+/// Patterns and substrings have no meaning where different strings are equal.
+#[inline]
+pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgResult<()> {
+    if for_equality(ctx.env, ctx.collation)?.is_none() {
+        return Ok(());
+    }
+    let message = format!("nondeterministic collations are not supported for {purpose}");
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+}
+
+/// How values compare: by their type's default operator class, under a collator.
+///
+/// The methods that take an [`Env`] give each field of a row its own collation. The others use the one collator for
+/// all strings in the value.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ValueOrder {
+    /// The values' type.
+    pub type_oid: Oid,
+    /// None for the order of code points.
+    pub collator: Option<&'static Collator>,
+}
+
+/// Finds the collator of a row's field by the field's collation.
+type OfField<'a, E> = &'a dyn Fn(Oid) -> Result<Option<&'static Collator>, E>;
+
+impl ValueOrder {
+    /// By code point.
+    pub const fn plain(type_oid: Oid) -> ValueOrder {
+        ValueOrder { type_oid, collator: None }
+    }
+
+    /// As [`compare::cmp`].
+    #[inline]
+    pub fn compare(self, a: &Datum, b: &Datum) -> Ordering {
+        match (self.collator, a, b) {
+            (None, ..) => compare::cmp(self.type_oid, a, b),
+            (Some(collator), Datum::Text(a), Datum::Text(b)) => {
+                collator.compare(self.unpadded(a), self.unpadded(b))
+            }
+            _ => compare::cmp(self.type_oid, &self.stand_in(a), &self.stand_in(b)),
+        }
+    }
+
+    /// As [`compare::cmp`].
+    ///
+    /// # Errors
+    /// As [`for_order`]; `42P22` for rows whose fields have different orders.
+    #[inline]
+    pub fn compare_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
+        if !is_nested(a) {
+            return Ok(self.compare(a, b));
+        }
+        self.compare_nested(env, a, b, &|collation| for_order(env, collation))
+    }
+
+    /// As [`compare::eq`].
+    ///
+    /// # Errors
+    /// As [`ValueOrder::compare_in`].
+    #[inline]
+    pub fn equal_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<bool> {
+        if self.collator.is_none() && !is_nested(a) {
+            return Ok(compare::eq(self.type_oid, a, b));
+        }
+        self.compare_nested(env, a, b, &|collation| for_equality(env, collation)).map(Ordering::is_eq)
+    }
+
+    /// What to hash in the place of a value, so that equal values hash alike.
+    ///
+    /// # Errors
+    /// As [`for_order`].
+    #[inline]
+    pub fn hashed_in<'v>(self, env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
+        if self.collator.is_none() && !is_nested(value) {
+            return Ok(Cow::Borrowed(value));
+        }
+        self.replaced(Some(env), value, &|collation| for_equality(env, collation))
+    }
+
+    /// A value whose order by code point is this one's order.
+    #[inline]
+    pub fn stand_in(self, value: &Datum) -> Cow<'_, Datum> {
+        if self.collator.is_none() {
+            return Cow::Borrowed(value);
+        }
+        let Ok(value) = self.replaced::<std::convert::Infallible>(None, value, &|_| Ok(self.collator));
+        value
+    }
+
+    /// As [`key::decode`], for the key of a stand-in under a deterministic collator.
+    ///
+    /// # Errors
+    /// `XX002` for bytes that are no such key.
+    pub fn decode_key(self, descending: bool, bytes: &mut &[u8]) -> PgResult<Datum> {
+        if self.collator.is_none() {
+            return key::decode(self.type_oid, descending, bytes);
+        }
+        let Datum::Bytea(sort_key) = key::decode(types::BYTEA, descending, bytes)? else {
+            return Ok(Datum::Null);
+        };
+        let text = memchr::memrchr(0, &sort_key).and_then(|at| str::from_utf8(&sort_key[at + 1..]).ok());
+        text.map(Datum::text).ok_or_else(key::damaged)
+    }
+
+    fn unpadded(self, text: &str) -> &str {
+        if self.type_oid == types::BPCHAR { bpchar_key(text) } else { text }
+    }
+
+    fn compare_nested(
+        self,
+        env: &dyn Env,
+        a: &Datum,
+        b: &Datum,
+        of_field: OfField<'_, PgError>,
+    ) -> PgResult<Ordering> {
+        match (a, b) {
+            (Datum::Record(a), Datum::Record(b)) => {
+                let (of_a, of_b) = (declared(env, a), declared(env, b));
+                for ((left, x), (right, y)) in live_fields(&of_a, a).zip(live_fields(&of_b, b)) {
+                    let collator = of_fields(left, right, of_field)?;
+                    let order = ValueOrder { type_oid: left.type_oid, collator }
+                        .compare_nested(env, x, y, of_field)?;
+                    if order.is_ne() {
+                        return Ok(order);
+                    }
+                }
+                Ok(live_fields(&of_a, a).count().cmp(&live_fields(&of_b, b).count()))
+            }
+            (Datum::Array(a), Datum::Array(b)) if self.type_oid != types::OIDVECTOR => {
+                for (x, y) in a.elems.iter().zip(&b.elems) {
+                    let order =
+                        ValueOrder { type_oid: a.elem_type, ..self }.compare_nested(env, x, y, of_field)?;
+                    if order.is_ne() {
+                        return Ok(order);
+                    }
+                }
+                Ok(a.elems.len().cmp(&b.elems.len()).then_with(|| compare::cmp_shapes(a, b)))
+            }
+            _ => Ok(self.compare(a, b)),
+        }
+    }
+
+    /// The stand-in; nothing is copied of a value that is its own.
+    fn replaced<'v, E>(
+        self,
+        env: Option<&dyn Env>,
+        value: &'v Datum,
+        of_field: OfField<'_, E>,
+    ) -> Result<Cow<'v, Datum>, E> {
+        let new = match (value, self.collator) {
+            (Datum::Text(text), Some(collator)) => {
+                Some(Datum::Bytea(collator.sort_key(self.unpadded(text)).into()))
+            }
+            (Datum::Array(array), _) => {
+                let mut new = None;
+                for (at, element) in array.elems.iter().enumerate() {
+                    let order = ValueOrder { type_oid: array.elem_type, ..self };
+                    if let Cow::Owned(key) = order.replaced(env, element, of_field)? {
+                        new.get_or_insert_with(|| ArrayValue::clone(array)).elems[at] = key;
+                    }
+                }
+                new.map(|array| Datum::Array(array.into()))
+            }
+            (Datum::Record(record), _) => {
+                let mut new = None;
+                let desc = env.map_or(Cow::Borrowed(&record.desc), |env| declared(env, record));
+                for (at, (attr, field)) in desc.attrs.iter().zip(&record.fields).enumerate() {
+                    let collator = if attr.dropped { None } else { of_field(attr.collation)? };
+                    let order = ValueOrder { type_oid: attr.type_oid, collator };
+                    if let Cow::Owned(key) = order.replaced(env, field, of_field)? {
+                        new.get_or_insert_with(|| RecordValue::clone(record)).fields[at] = key;
+                    }
+                }
+                new.map(|record| Datum::Record(record.into()))
+            }
+            _ => None,
+        };
+        Ok(new.map_or(Cow::Borrowed(value), Cow::Owned))
+    }
+}
+
+/// The collator of two fields that are compared with each other.
+pub(crate) fn of_fields(
+    a: &crate::Attribute,
+    b: &crate::Attribute,
+    find: OfField<'_, PgError>,
+) -> PgResult<Option<&'static Collator>> {
+    match (a.collation, b.collation) {
+        (0 | DEFAULT, other) | (other, 0 | DEFAULT) if other != 0 => find(other),
+        (a, b) if a == b || find(a)? == find(b)? => find(a),
+        _ => Err(indeterminate("string comparison")),
+    }
+}
+
+fn is_nested(value: &Datum) -> bool {
+    matches!(value, Datum::Record(_) | Datum::Array(_))
+}
+
+/// The fields of a row as its type declares them: a stored row does not keep their collations.
+pub(crate) fn declared<'r>(env: &dyn Env, record: &'r RecordValue) -> Cow<'r, TupleDesc> {
+    let of_type =
+        (record.type_oid != types::RECORD).then(|| env.composite_desc(record.type_oid).ok()).flatten();
+    of_type.filter(|desc| desc.len() >= record.fields.len()).map_or(Cow::Borrowed(&record.desc), Cow::Owned)
+}
+
+fn live_fields<'r>(
+    desc: &'r TupleDesc,
+    record: &'r RecordValue,
+) -> impl Iterator<Item = (&'r crate::Attribute, &'r Datum)> {
+    desc.attrs.iter().zip(&record.fields).filter(|(attr, _)| !attr.dropped)
+}
+
+impl CallContext<'_> {
+    /// How the call orders values of a type.
+    pub(crate) fn order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
+        Ok(ValueOrder { type_oid, collator: for_order(self.env, self.collation)? })
+    }
+
+    /// As [`CallContext::order`], where only equality is asked.
+    #[inline]
+    pub(crate) fn equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
+        Ok(ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? })
+    }
+}

@@ -1,0 +1,152 @@
+//! Names of locales: libc's (`de_DE.UTF-8`), BCP 47 (`de-u-co-phonebk`) and ICU's older form (`de@collation=phonebook`).
+
+use super::{Collation, Collator};
+use crate::text::unicode::Letters;
+use icu_collator::CollatorBorrowed;
+use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
+use icu_locale_core::Locale;
+use parking_lot::RwLock;
+use redoubt_error::{PgError, PgResult, code};
+use rustc_hash::FxHashMap;
+use std::sync::LazyLock;
+
+const MAX_NAME_BYTES: usize = 156;
+
+/// Nondeterministic collators, then deterministic ones. Each is a few references into the program's tables.
+static COLLATORS: LazyLock<[RwLock<FxHashMap<String, &'static Collator>>; 2]> =
+    LazyLock::new(Default::default);
+
+impl Collation {
+    /// That of provider `libc`, with these `LC_COLLATE` and `LC_CTYPE`. A language's order is ICU's.
+    ///
+    /// # Errors
+    /// `22023` for what is not the name of a locale of UTF-8.
+    pub fn libc(collate: &str, ctype: &str) -> PgResult<Collation> {
+        Ok(Collation {
+            collator: libc_language(collate)?.map(|name| collator(name, true)).transpose()?,
+            letters: if matches!(ctype, "C" | "POSIX") { Letters::Ascii } else { Letters::Unicode },
+            full_case: false,
+            turkic: libc_language(ctype)?.is_some_and(is_turkic),
+        })
+    }
+
+    /// That of provider `icu`.
+    ///
+    /// # Errors
+    /// `22023` for a wrong value of a keyword, `0A000` for a keyword that the library lacks.
+    pub fn icu(locale: &str, deterministic: bool) -> PgResult<Collation> {
+        let collator = Some(collator(locale, deterministic)?);
+        Ok(Collation { collator, letters: Letters::Unicode, full_case: true, turkic: is_turkic(locale) })
+    }
+}
+
+/// `de_DE` of `de_DE.UTF-8`; nothing for the locales that sort by code point.
+fn libc_language(name: &str) -> PgResult<Option<&str>> {
+    let (base, encoding) = name.split_once('.').unwrap_or((name, "utf8"));
+    let is_language = base.split_once('_').is_some_and(|(language, region)| {
+        matches!(language.as_bytes(), [b'a'..=b'z', b'a'..=b'z'] | [b'a'..=b'z', b'a'..=b'z', b'a'..=b'z'])
+            && matches!(region.as_bytes(), [b'A'..=b'Z', b'A'..=b'Z'])
+    });
+    let is_utf8 = ["utf8", "utf-8"].iter().any(|known| encoding.eq_ignore_ascii_case(known));
+    if is_utf8 && (is_language || matches!(base, "C" | "c" | "POSIX")) {
+        return Ok(is_language.then_some(base));
+    }
+    Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("invalid locale name: \"{name}\"")))
+}
+
+fn is_turkic(name: &str) -> bool {
+    matches!(name.split(['-', '_', '@']).next(), Some("tr" | "az"))
+}
+
+fn collator(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
+    let known = &COLLATORS[usize::from(deterministic)];
+    if let Some(collator) = known.read().get(name) {
+        return Ok(collator);
+    }
+    let locale = parse(name).ok_or_else(|| illegal(name))?;
+    let rules =
+        CollatorBorrowed::try_new((&locale).into(), options(&locale, name)?).map_err(|_| illegal(name))?;
+    Ok(*known
+        .write()
+        .entry(name.into())
+        .or_insert_with(|| Box::leak(Box::new(Collator { rules, deterministic }))))
+}
+
+fn parse(name: &str) -> Option<Locale> {
+    if name.len() > MAX_NAME_BYTES {
+        return None;
+    }
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    let (base, keywords) = name.split_once('@').unwrap_or((&name, ""));
+    let base = base.split('.').next()?;
+    let (language, rest) = base.split_at(base.find('-').unwrap_or(base.len()));
+    // ICU takes the root order for what is no language.
+    let mut tag = format!("{}{rest}", if matches!(language.len(), 2 | 3) { language } else { "und" });
+    for keyword in keywords.split_terminator(';') {
+        let (key, value) = keyword.split_once('=')?;
+        let extension = if tag.contains("-u-") { "" } else { "-u" };
+        tag = format!("{tag}{extension}-{}-{}", modern(key.trim()), modern(value.trim()));
+    }
+    Locale::try_from_str(&tag).ok()
+}
+
+/// BCP 47's word for one of the older form.
+fn modern(word: &str) -> &str {
+    match word {
+        "collation" => "co",
+        "colalternate" => "ka",
+        "colbackwards" => "kb",
+        "colcaselevel" => "kc",
+        "colcasefirst" => "kf",
+        "colnormalization" => "kk",
+        "colnumeric" => "kn",
+        "colreorder" => "kr",
+        "colstrength" => "ks",
+        "maxvariable" => "kv",
+        "primary" => "level1",
+        "secondary" => "level2",
+        "tertiary" => "level3",
+        "quaternary" => "level4",
+        "identical" => "identic",
+        "non-ignorable" => "noignore",
+        "phonebook" => "phonebk",
+        "traditional" => "trad",
+        "dictionary" => "dict",
+        "yes" => "true",
+        "no" => "false",
+        other => other,
+    }
+}
+
+fn options(locale: &Locale, name: &str) -> PgResult<CollatorOptions> {
+    let mut options = CollatorOptions::default();
+    for (key, value) in locale.extensions.unicode.keywords.iter() {
+        match (key.as_str(), value.to_string().as_str()) {
+            ("ks", "level1") => options.strength = Some(Strength::Primary),
+            ("ks", "level2") => options.strength = Some(Strength::Secondary),
+            ("ks", "level3") => options.strength = Some(Strength::Tertiary),
+            ("ks", "level4") => options.strength = Some(Strength::Quaternary),
+            ("ks", "identic") => options.strength = Some(Strength::Identical),
+            ("ka", "shifted") => options.alternate_handling = Some(AlternateHandling::Shifted),
+            ("ka", "noignore") => options.alternate_handling = Some(AlternateHandling::NonIgnorable),
+            ("kc", "" | "true") => options.case_level = Some(CaseLevel::On),
+            ("kc", "false") => options.case_level = Some(CaseLevel::Off),
+            ("kv", "space") => options.max_variable = Some(MaxVariable::Space),
+            ("kv", "punct") => options.max_variable = Some(MaxVariable::Punctuation),
+            ("kv", "symbol") => options.max_variable = Some(MaxVariable::Symbol),
+            ("kv", "currency") => options.max_variable = Some(MaxVariable::Currency),
+            ("kb" | "kr", _) | ("co", "search" | "searchjl") => {
+                return Err(PgError::unsupported(format!("keyword \"{key}\" of locale \"{name}\"")));
+            }
+            // The library reads these from the locale itself, and always normalizes.
+            ("co", _) | ("kn" | "kk", "" | "true" | "false") | ("kf", "upper" | "lower" | "false") => {}
+            _ => return Err(illegal(name)),
+        }
+    }
+    Ok(options)
+}
+
+fn illegal(name: &str) -> PgError {
+    let message = format!("could not open collator for locale \"{name}\": U_ILLEGAL_ARGUMENT_ERROR");
+    PgError::new(code::INVALID_PARAMETER_VALUE, message)
+}

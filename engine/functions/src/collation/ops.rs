@@ -1,0 +1,144 @@
+//! The comparisons of strings that follow the call's collation. `T` tells `char(n)`, whose padding does not count.
+
+use super::{INDETERMINATE, for_order};
+use crate::args::{arg, builtins};
+use crate::types::{BPCHAR, NAME, TEXT, UNKNOWN};
+use crate::{CallContext, Datum, Oid, RegKind};
+use redoubt_error::{PgError, PgResult, code};
+use std::cmp::Ordering;
+
+/// GREATEST under the call's collation.
+///
+/// # Errors
+/// Those of finding the collation.
+pub fn greatest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    extreme(ctx, args, Ordering::Greater)
+}
+
+/// LEAST under the call's collation.
+///
+/// # Errors
+/// Those of finding the collation.
+pub fn least(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    extreme(ctx, args, Ordering::Less)
+}
+
+/// The argument's stand-in under the call's collation.
+///
+/// # Errors
+/// Those of finding the collation.
+pub fn stand_in_call(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    Ok(ctx
+        .order(ctx.result_type)?
+        .replaced(Some(ctx.env), arg(args, 0)?, &|field| for_order(ctx.env, field))?
+        .into_owned())
+}
+
+fn extreme(ctx: &CallContext<'_>, args: &[Datum], better: Ordering) -> PgResult<Datum> {
+    let (order, mut best) = (ctx.order(ctx.result_type)?, &Datum::Null);
+    for value in args.iter().filter(|value| !value.is_null()) {
+        if best.is_null() || order.compare_in(ctx.env, value, best)? == better {
+            best = value;
+        }
+    }
+    Ok(best.clone())
+}
+
+fn eq<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
+    ctx.equality(T)?.equal_in(ctx.env, a, b)
+}
+
+fn ne<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
+    Ok(!eq::<T>(ctx, a, b)?)
+}
+
+fn lt<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
+    Ok(ctx.order(T)?.compare(a, b).is_lt())
+}
+
+fn gt<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
+    lt::<T>(ctx, b, a)
+}
+
+fn le<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
+    Ok(!lt::<T>(ctx, b, a)?)
+}
+
+fn ge<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<bool> {
+    Ok(!lt::<T>(ctx, a, b)?)
+}
+
+fn cmp<const T: Oid>(ctx: &CallContext<'_>, a: &str, b: &str) -> PgResult<i32> {
+    let order = ctx.order(T)?;
+    let (a, b) = (order.unpadded(a), order.unpadded(b));
+    Ok(match order.collator {
+        Some(collator) => collator.compare(a, b) as i32,
+        None if T == NAME => crate::text::ops::name_cmp(a, b),
+        None => crate::text::ops::text_cmp(a, b),
+    })
+}
+
+/// Of equal values `char(n)` keeps the first and `text` the second.
+fn larger<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<Datum> {
+    let order = ctx.order(T)?.compare(a, b);
+    Ok(if order.is_gt() || order.is_eq() && T == BPCHAR { a.clone() } else { b.clone() })
+}
+
+fn smaller<const T: Oid>(ctx: &CallContext<'_>, a: &Datum, b: &Datum) -> PgResult<Datum> {
+    let order = ctx.order(T)?.compare(a, b);
+    Ok(if order.is_lt() || order.is_eq() && T == BPCHAR { a.clone() } else { b.clone() })
+}
+
+fn collation_for(ctx: &CallContext<'_>, _: &[Datum]) -> PgResult<Datum> {
+    match (ctx.collation, ctx.arg_type(0)?) {
+        (INDETERMINATE, _) | (0, UNKNOWN) => Ok(Datum::Null),
+        (0, other) => {
+            let message = format!("collations are not supported by type {}", ctx.env.type_name(other, -1)?);
+            Err(PgError::new(code::DATATYPE_MISMATCH, message))
+        }
+        (oid, _) => Ok(ctx.env.reg_name(RegKind::Collation, oid)?.map_or(Datum::Null, Datum::text)),
+    }
+}
+
+builtins! {
+    "pg_collation_for" = collation_for;
+    "texteq" = eq::<TEXT>: (ctx, 2);
+    "textne" = ne::<TEXT>: (ctx, 2);
+    "text_lt" = lt::<TEXT>: (ctx, 2);
+    "text_le" = le::<TEXT>: (ctx, 2);
+    "text_gt" = gt::<TEXT>: (ctx, 2);
+    "text_ge" = ge::<TEXT>: (ctx, 2);
+    "bttextcmp" = cmp::<TEXT>: (ctx, 2);
+    "text_larger" = larger::<TEXT>: (ctx, 2);
+    "text_smaller" = smaller::<TEXT>: (ctx, 2);
+    "nameeq" = eq::<TEXT>: (ctx, 2);
+    "namene" = ne::<TEXT>: (ctx, 2);
+    "namelt" = lt::<TEXT>: (ctx, 2);
+    "namele" = le::<TEXT>: (ctx, 2);
+    "namegt" = gt::<TEXT>: (ctx, 2);
+    "namege" = ge::<TEXT>: (ctx, 2);
+    "btnamecmp" = cmp::<NAME>: (ctx, 2);
+    "nameeqtext" = eq::<TEXT>: (ctx, 2);
+    "namenetext" = ne::<TEXT>: (ctx, 2);
+    "namelttext" = lt::<TEXT>: (ctx, 2);
+    "nameletext" = le::<TEXT>: (ctx, 2);
+    "namegttext" = gt::<TEXT>: (ctx, 2);
+    "namegetext" = ge::<TEXT>: (ctx, 2);
+    "btnametextcmp" = cmp::<TEXT>: (ctx, 2);
+    "texteqname" = eq::<TEXT>: (ctx, 2);
+    "textnename" = ne::<TEXT>: (ctx, 2);
+    "textltname" = lt::<TEXT>: (ctx, 2);
+    "textlename" = le::<TEXT>: (ctx, 2);
+    "textgtname" = gt::<TEXT>: (ctx, 2);
+    "textgename" = ge::<TEXT>: (ctx, 2);
+    "bttextnamecmp" = cmp::<TEXT>: (ctx, 2);
+    "bpchareq" = eq::<BPCHAR>: (ctx, 2);
+    "bpcharne" = ne::<BPCHAR>: (ctx, 2);
+    "bpcharlt" = lt::<BPCHAR>: (ctx, 2);
+    "bpcharle" = le::<BPCHAR>: (ctx, 2);
+    "bpchargt" = gt::<BPCHAR>: (ctx, 2);
+    "bpcharge" = ge::<BPCHAR>: (ctx, 2);
+    "bpcharcmp" = cmp::<BPCHAR>: (ctx, 2);
+    "bpchar_larger" = larger::<BPCHAR>: (ctx, 2);
+    "bpchar_smaller" = smaller::<BPCHAR>: (ctx, 2);
+}

@@ -1,0 +1,342 @@
+//! Where shapes meet, where they come closest, and how far apart they are. Boxes, paths and polygons are taken
+//! apart into segments.
+
+use super::circles::Circle;
+use super::inside::is_inside;
+use super::points::{Line, Lseg, distance, is_zero, line_through, near, same, slope};
+use super::shapes::{Path, Polygon, Rect, around, box_center, box_contain, box_contain_point, box_overlap};
+use super::{Geometry, Point};
+use crate::args::{IntoDatum, arg};
+use crate::compare::cmp_float;
+use crate::{ScalarFn, interrupts};
+use redoubt_error::{PgError, PgResult, code};
+
+/// A shape's point that is closest to another shape, and the distance.
+#[derive(Clone, Copy)]
+struct Closest(Point, f64);
+
+impl Closest {
+    fn point(self) -> Option<Point> {
+        (!self.1.is_nan()).then_some(self.0)
+    }
+
+    /// The first of the closest; at the distance NaN if there are none.
+    fn among(candidates: impl IntoIterator<Item = PgResult<Closest>>) -> PgResult<Closest> {
+        candidates.into_iter().try_fold(Closest(Point::default(), f64::NAN), |best, next| {
+            next.map(|next| if cmp_float(next.1, best.1).is_lt() { next } else { best })
+        })
+    }
+}
+
+impl Line {
+    fn slope(self) -> f64 {
+        match self.0 {
+            [a, ..] if is_zero(a) => 0.0,
+            [_, b, _] if is_zero(b) => f64::INFINITY,
+            [a, b, _] => a / -b,
+        }
+    }
+
+    fn has(self, point: Point) -> bool {
+        is_zero(self.0[0] * point.x + self.0[1] * point.y + self.0[2])
+    }
+
+    /// By Cramer's rule; `y` comes from a line that is not vertical.
+    fn meets(self, other: Line) -> Option<Point> {
+        let ([a, b, c], [p, q, r]) = if is_zero(self.0[1]) { (other.0, self.0) } else { (self.0, other.0) };
+        if is_zero(b) || near(p, a * (q / b)) {
+            return None;
+        }
+        let x = (b * r - q * c) / (a * q - p * b);
+        // Adding zero turns a negative zero into a plain one.
+        Some(Point { x: x + 0.0, y: -(a * x + c) / b + 0.0 })
+    }
+
+    fn is_perpendicular(self, other: Line) -> bool {
+        let ([a, b, _], [p, q, _]) = (self.0, other.0);
+        let along_axis = [(a, q), (p, b), (b, p), (q, a)].into_iter().find(|(own, _)| is_zero(*own));
+        along_axis.map_or_else(|| near(a * p / (b * q), -1.0), |(_, opposite)| is_zero(opposite))
+    }
+
+    fn distance(self, other: Line) -> f64 {
+        let counts = |number: f64| !is_zero(number) && !number.is_nan();
+        let scale = (0..2)
+            .find(|at| counts(self.0[*at]) && counts(other.0[*at]))
+            .map_or(1.0, |at| self.0[at] / other.0[at]);
+        if self.meets(other).is_some() {
+            0.0
+        } else {
+            (self.0[2] - scale * other.0[2]).abs() / self.0[0].hypot(self.0[1])
+        }
+    }
+
+    fn nearest(self, point: Point) -> PgResult<Closest> {
+        let normal = match self.0 {
+            [a, ..] if is_zero(a) => f64::INFINITY,
+            [_, b, _] if is_zero(b) => 0.0,
+            [a, b, _] => b / a,
+        };
+        match Line(line_through(point, normal)?).meets(self) {
+            Some(foot) => Ok(Closest(foot, distance(foot, point)?)),
+            None => Ok(Closest(point, f64::NAN)),
+        }
+    }
+}
+
+impl Lseg {
+    fn slope(self) -> PgResult<f64> {
+        slope(self.0[0], self.0[1])
+    }
+
+    /// The slope of a perpendicular.
+    fn normal(self) -> f64 {
+        match self.0 {
+            [a, b] if near(a.x, b.x) => 0.0,
+            [a, b] if near(a.y, b.y) => f64::INFINITY,
+            [a, b] => (a.x - b.x) / (b.y - a.y),
+        }
+    }
+
+    fn line(self) -> PgResult<Line> {
+        line_through(self.0[0], self.slope()?).map(Line)
+    }
+
+    fn has(self, point: Point) -> PgResult<bool> {
+        let [a, b] = self.0;
+        Ok(near(distance(point, a)? + distance(point, b)?, distance(a, b)?))
+    }
+
+    /// A crossing within the tolerance of an end is that end.
+    fn meets_line(self, line: Line) -> PgResult<Option<Point>> {
+        Ok(match self.line()?.meets(line) {
+            Some(point) if self.has(point)? => {
+                self.0.into_iter().find(|end| same(*end, point)).or(Some(point))
+            }
+            _ => None,
+        })
+    }
+
+    fn meets(self, other: Lseg) -> PgResult<Option<Point>> {
+        Ok(match self.meets_line(other.line()?)? {
+            Some(point) if other.has(point)? => Some(point),
+            _ => None,
+        })
+    }
+
+    fn nearest_line(self, line: Line) -> PgResult<Closest> {
+        if let Some(point) = self.meets_line(line)? {
+            return Ok(Closest(point, 0.0));
+        }
+        let [a, b] = self.0;
+        let (a, b) = (Closest(a, line.nearest(a)?.1), Closest(b, line.nearest(b)?.1));
+        Ok(if a.1 < b.1 { a } else { b })
+    }
+
+    fn nearest(self, point: Point) -> PgResult<Closest> {
+        let own = self.nearest_line(Line(line_through(point, self.normal())?))?.0;
+        Ok(Closest(own, distance(own, point)?))
+    }
+
+    /// Segments that do not cross are closest at an end of one of them.
+    fn nearest_segment(self, other: Lseg) -> PgResult<Closest> {
+        if let Some(point) = self.meets(other)? {
+            return Ok(Closest(point, 0.0));
+        }
+        let own_ends = self.0.map(|end| Ok(Closest(end, other.nearest(end)?.1)));
+        Closest::among(other.0.map(|end| self.nearest(end)).into_iter().chain(own_ends))
+    }
+}
+
+impl Rect {
+    fn sides(self) -> [Lseg; 4] {
+        let Rect { high, low } = self;
+        let (left, right) = (Point { x: low.x, y: high.y }, Point { x: high.x, y: low.y });
+        [[low, left], [high, left], [low, right], [high, right]].map(Lseg)
+    }
+
+    fn meets(self, segment: Lseg) -> PgResult<bool> {
+        Ok(box_overlap(around(&segment.0), self)
+            && (segment.0.iter().any(|end| box_contain_point(self, *end))
+                || crossing(&self.sides(), &[segment])?.is_some()))
+    }
+
+    fn nearest(self, point: Point) -> PgResult<Closest> {
+        if box_contain_point(self, point) {
+            Ok(Closest(point, 0.0))
+        } else {
+            Closest::among(self.sides().map(|side| side.nearest(point)))
+        }
+    }
+
+    fn nearest_segment(self, segment: Lseg) -> PgResult<Closest> {
+        if self.meets(segment)? {
+            return Ok(Closest(segment.nearest(box_center(self)?)?.0, 0.0));
+        }
+        Closest::among(self.sides().map(|side| side.nearest_segment(segment)))
+    }
+}
+
+impl Path<'_> {
+    fn edges(&self) -> Vec<Lseg> {
+        let closing = self.closed.then(|| Lseg([self.points[self.points.len() - 1], self.points[0]]));
+        closing.into_iter().chain(self.points.windows(2).map(|ends| Lseg([ends[0], ends[1]]))).collect()
+    }
+
+    fn opened(self) -> Self {
+        Path { closed: false, ..self }
+    }
+
+    fn distance(&self, point: Point) -> PgResult<f64> {
+        let edges = self.edges();
+        Ok(if edges.is_empty() {
+            0.0
+        } else {
+            Closest::among(edges.iter().map(|edge| edge.nearest(point)))?.1
+        })
+    }
+
+    fn crosses(&self, other: &Path<'_>) -> PgResult<bool> {
+        Ok(box_overlap(around(self.points), around(other.points))
+            && crossing(&self.edges(), &other.edges())?.is_some())
+    }
+
+    fn gap(&self, other: &Path<'_>) -> PgResult<Option<f64>> {
+        let (own, others) = (self.edges(), other.edges());
+        let closest = Closest::among(own.iter().map(|edge| {
+            interrupts::check()?;
+            Closest::among(others.iter().map(|other| edge.nearest_segment(*other)))
+        }))?;
+        Ok((!own.is_empty() && !others.is_empty()).then_some(closest.1))
+    }
+}
+
+impl Polygon<'_> {
+    fn outline(&self) -> Path<'_> {
+        Path { closed: true, points: self.0 }
+    }
+
+    fn distance(&self, point: Point) -> PgResult<f64> {
+        if is_inside(point, self.0)? { Ok(0.0) } else { self.outline().distance(point) }
+    }
+
+    fn distance_of_circle(&self, circle: Circle) -> PgResult<f64> {
+        Ok((self.distance(circle.center)? - circle.radius).clamp(0.0, f64::INFINITY))
+    }
+
+    fn overlaps(&self, other: &Polygon<'_>) -> PgResult<bool> {
+        Ok(box_overlap(around(self.0), around(other.0))
+            && (self.outline().crosses(&other.outline())?
+                || is_inside(self.0[0], other.0)?
+                || is_inside(other.0[0], self.0)?))
+    }
+
+    /// The outline cuts each edge of the other into pieces, and a piece is inside if its middle is.
+    fn contains(&self, other: &Polygon<'_>) -> PgResult<bool> {
+        let outline = self.outline().edges();
+        let has_edge = |edge: &Lseg| {
+            let mut cuts = edge.0.to_vec();
+            for side in &outline {
+                cuts.extend(edge.meets(*side)?);
+            }
+            let along = |point: &Point| (point.x - edge.0[0].x).abs() + (point.y - edge.0[0].y).abs();
+            cuts.sort_by(|a, b| cmp_float(along(a), along(b)));
+            let middles: Vec<_> = cuts
+                .windows(2)
+                .map(|ends| Point { x: ends[0].x.midpoint(ends[1].x), y: ends[0].y.midpoint(ends[1].y) })
+                .collect();
+            interrupts::all(&middles, |middle| is_inside(*middle, self.0))
+        };
+        Ok(box_contain(around(self.0), around(other.0))
+            && interrupts::all(&other.outline().edges(), has_edge)?)
+    }
+}
+
+/// The first point in which one of these segments meets one of those.
+fn crossing(these: &[Lseg], those: &[Lseg]) -> PgResult<Option<Point>> {
+    for segment in these {
+        interrupts::check()?;
+        if let Some(found) = those.iter().find_map(|other| segment.meets(*other).transpose()) {
+            return found.map(Some);
+        }
+    }
+    Ok(None)
+}
+
+/// A regular polygon, clockwise from the circle's leftmost point.
+fn inscribed(corners: i32, Circle { center, radius }: Circle) -> PgResult<Geometry> {
+    const MAX_CORNERS: i32 = 1 << 20;
+    match corners {
+        _ if is_zero(radius) => Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "cannot convert circle with radius zero to polygon",
+        )),
+        ..2 => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "must request at least 2 points")),
+        2..=MAX_CORNERS => {
+            let angles = (0..corners).map(|at| std::f64::consts::TAU / f64::from(corners) * f64::from(at));
+            Ok(Geometry::Polygon(
+                angles
+                    .map(|angle| Point {
+                        x: center.x - radius * angle.cos(),
+                        y: center.y + radius * angle.sin(),
+                    })
+                    .collect(),
+            ))
+        }
+        _ => Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many points requested")),
+    }
+}
+
+/// Functions of two shapes; a second symbol is that of the same function with its arguments exchanged.
+macro_rules! of_two {
+    ($($($symbol:literal)|+ ($a:ident: $left:ty, $b:ident: $right:ty) $body:expr;)*) => {
+        &[$($(of_two!(@one $symbol, $a: $left, $b: $right, $body),)+)*]
+    };
+    (@one $symbol:literal, $a:ident: $left:ty, $b:ident: $right:ty, $body:expr) => {
+        ($symbol, |_, args| {
+            let first = usize::from(arg::<$left>(args, 0).is_err());
+            let ($a, $b): ($left, $right) = (arg(args, first)?, arg(args, 1 - first)?);
+            IntoDatum::into_datum($body)
+        })
+    };
+}
+
+pub(crate) static BUILTINS: &[(&str, ScalarFn)] = of_two! {
+    "line_interpt" (a: Line, b: Line) a.meets(b);
+    "line_intersect" (a: Line, b: Line) a.meets(b).is_some();
+    "line_parallel" (a: Line, b: Line) a.meets(b).is_none();
+    "line_perp" (a: Line, b: Line) a.is_perpendicular(b);
+    "line_distance" (a: Line, b: Line) a.distance(b);
+    "lseg_interpt" (a: Lseg, b: Lseg) a.meets(b);
+    "lseg_intersect" (a: Lseg, b: Lseg) a.meets(b)?.is_some();
+    "lseg_perp" (a: Lseg, b: Lseg) near(a.slope()?, b.normal());
+    "lseg_distance" (a: Lseg, b: Lseg) a.nearest_segment(b)?.1;
+    "on_pl" (a: Point, b: Line) b.has(a);
+    "on_ps" (a: Point, b: Lseg) b.has(a);
+    "on_sl" (a: Lseg, b: Line) a.0.iter().all(|end| b.has(*end));
+    "on_sb" (a: Lseg, b: Rect) a.0.iter().all(|end| box_contain_point(b, *end));
+    "inter_sl" (a: Lseg, b: Line) a.meets_line(b)?.is_some();
+    "inter_sb" (a: Lseg, b: Rect) b.meets(a);
+    "inter_lb" (a: Line, b: Rect) interrupts::any(&b.sides(), |side| Ok(side.meets_line(a)?.is_some()));
+    "close_pl" (a: Point, b: Line) b.nearest(a)?.point();
+    "close_ps" (a: Point, b: Lseg) b.nearest(a)?.point();
+    "close_pb" (a: Point, b: Rect) b.nearest(a)?.point();
+    "close_sb" (a: Lseg, b: Rect) b.nearest_segment(a)?.point();
+    "close_ls" (a: Line, b: Lseg) if a.slope() == b.slope()? { None } else { b.nearest_line(a)?.point() };
+    "close_lseg" (a: Lseg, b: Lseg) if a.slope()? == b.slope()? { None } else { b.nearest_segment(a)?.point() };
+    "dist_pl" | "dist_lp" (a: Point, b: Line) b.nearest(a)?.1;
+    "dist_ps" | "dist_sp" (a: Point, b: Lseg) b.nearest(a)?.1;
+    "dist_pb" | "dist_bp" (a: Point, b: Rect) b.nearest(a)?.1;
+    "dist_sl" | "dist_ls" (a: Lseg, b: Line) a.nearest_line(b)?.1;
+    "dist_sb" | "dist_bs" (a: Lseg, b: Rect) b.nearest_segment(a)?.1;
+    "dist_ppath" | "dist_pathp" (a: Point, b: Path<'_>) b.distance(a);
+    "dist_ppoly" | "dist_polyp" (a: Point, b: Polygon<'_>) b.distance(a);
+    "dist_cpoly" | "dist_polyc" (a: Circle, b: Polygon<'_>) b.distance_of_circle(a);
+    "path_inter" (a: Path<'_>, b: Path<'_>) a.crosses(&b);
+    "path_distance" (a: Path<'_>, b: Path<'_>) a.gap(&b);
+    "interpt_pp" (a: Path<'_>, b: Path<'_>) crossing(&a.opened().edges(), &b.opened().edges());
+    "poly_overlap" (a: Polygon<'_>, b: Polygon<'_>) a.overlaps(&b);
+    "poly_contain" (a: Polygon<'_>, b: Polygon<'_>) a.contains(&b);
+    "poly_contained" (a: Polygon<'_>, b: Polygon<'_>) b.contains(&a);
+    "poly_distance" (a: Polygon<'_>, b: Polygon<'_>) if a.overlaps(&b)? { Some(0.0) } else { a.outline().gap(&b.outline())? };
+    "circle_poly" (a: i32, b: Circle) inscribed(a, b);
+};

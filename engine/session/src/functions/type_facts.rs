@@ -1,0 +1,79 @@
+//! Functions that tell about types and the catalogs' shape, and those of the suite's library `regress`.
+
+use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
+use redoubt_statement::env::StatementEnv;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "pg_column_size": column_size;
+    "binary_coercible": binary_coercible;
+    "get_columns_length": columns_length;
+    "overpaid": overpaid;
+    "reverse_name": |_, _, args| Ok(Datum::text(args[0].as_str()?.chars().rev().collect::<String>()));
+};
+
+pub(super) const SETS: SetFamily = session_sets! {
+    "pg_get_catalog_foreign_keys": catalog_foreign_keys;
+};
+
+/// The length of a type that has a fixed one, else the bytes of the value in a row here.
+fn column_size(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let len = env.catalog.type_info_must(context.arg_type(0)?)?.len;
+    if len > 0 {
+        return Ok(Datum::Int4(len.into()));
+    }
+    let mut stored = Vec::new();
+    redoubt_access::value::encode(&args[0], &mut stored)?;
+    Ok(Datum::Int4(stored.len() as i32))
+}
+
+fn binary_coercible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    env.catalog.is_binary_coercible(args[0].as_oid()?, args[1].as_oid()?).map(Datum::Bool)
+}
+
+/// The bytes of columns of these types, each aligned as `pg_type` says.
+fn columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Array(array) = &args[0] else { return Err(args[0].mismatch("array")) };
+    let mut bytes = 0_usize;
+    for element in &array.elems {
+        let info = env.catalog.type_info_must(element.as_oid()?)?;
+        let varies =
+            |_| PgError::new(code::DATATYPE_MISMATCH, format!("type {} has no fixed length", info.name));
+        let alignment = 1 << "csid".find(info.align).unwrap_or(0);
+        bytes = bytes.next_multiple_of(alignment) + usize::try_from(info.len).map_err(varies)?;
+    }
+    Ok(Datum::Int4(bytes as i32))
+}
+
+/// Whether a row's `salary` is 700 or more.
+fn overpaid(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Record(record) = &args[0] else { return Err(args[0].mismatch("record")) };
+    match env.catalog.composite_desc(record.type_oid)?.position("salary").and_then(|at| record.fields.get(at))
+    {
+        Some(Datum::Null) => Ok(Datum::Null),
+        Some(salary) => Ok(Datum::Bool(salary.as_int4()? >= 700)),
+        None => Err(PgError::new(code::UNDEFINED_COLUMN, "attribute \"salary\" does not exist")),
+    }
+}
+
+/// The references between catalogs, which are those of PostgreSQL 15.
+fn catalog_foreign_keys(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = columns(&[
+        ("fktable", types::REGCLASS),
+        ("fkcols", types::TEXT_ARRAY),
+        ("pktable", types::REGCLASS),
+        ("pkcols", types::TEXT_ARRAY),
+        ("is_array", types::BOOL),
+        ("is_opt", types::BOOL),
+    ]);
+    let value = |(at, text): (usize, &str)| match desc.attrs[at].type_oid {
+        types::REGCLASS => Datum::Oid(text.parse().expect("the file has OIDs")),
+        types::BOOL => Datum::Bool(text == "t"),
+        _ => Datum::Array(
+            ArrayValue::from_elems(types::TEXT, text.split(',').map(Datum::text).collect()).into(),
+        ),
+    };
+    let lines = include_str!("catalog_foreign_keys.tsv").lines().skip(1);
+    Ok(all_rows(lines.map(|line| row(&desc, line.split('\t').enumerate().map(value).collect())).collect()))
+}
