@@ -36,6 +36,47 @@ fn dump(server: &Server) -> String {
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }
 
+/// Each statement is as `pg_dump` prints it, but for white space.
+const OBJECTS: &[&str] = &[
+    "CREATE EXTENSION IF NOT EXISTS file_fdw WITH SCHEMA public",
+    "CREATE TYPE public.pair AS ( a integer, b text )",
+    "CREATE TABLE public.t OF public.pair ( a NOT NULL )",
+    "ALTER TABLE ONLY public.t ALTER COLUMN b SET STORAGE MAIN",
+    "ALTER TABLE ONLY public.t ALTER COLUMN b SET COMPRESSION lz4",
+    "CREATE RULE r AS ON DELETE TO public.t WHERE (old.a > 0) DO INSTEAD UPDATE public.t SET b = old.b",
+    "ALTER TABLE public.t DISABLE RULE r",
+    "CREATE STATISTICS public.s (ndistinct) ON a, lower(b) FROM public.t",
+    "CREATE PUBLICATION p WITH (publish = 'insert')",
+    "ALTER PUBLICATION p ADD TABLE ONLY public.t (a) WHERE ((a > 0))",
+    "CREATE SERVER files FOREIGN DATA WRAPPER file_fdw",
+    "GRANT ALL ON FOREIGN SERVER files TO pg_monitor",
+    "CREATE USER MAPPING FOR public SERVER files",
+    "CREATE FOREIGN TABLE public.f ( a text ) SERVER files OPTIONS ( filename 'f' )",
+    "SELECT pg_catalog.lo_create('7')",
+    "ALTER LARGE OBJECT 7 OWNER TO pg_monitor",
+    "CREATE FUNCTION public.e() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN END$$",
+    "CREATE EVENT TRIGGER e ON sql_drop WHEN TAG IN ('DROP TABLE') EXECUTE FUNCTION public.e()",
+];
+
+#[test]
+fn foreign_tables_and_other_objects_survive_a_crash_and_a_dump() {
+    let dir = scratch_dir("objects-dump");
+    let server = Server::start(&dir.join("first"));
+    server.psql("CREATE OR REPLACE PROCEDURAL LANGUAGE plpgsql");
+    server.psql(&OBJECTS.join(";"));
+    server.psql("SELECT lo_put(7, 3000, repeat('large', 9000)::bytea)");
+    let content = server.psql("SELECT md5(lo_get(7))");
+    let dumped = dump(&Server::start(&server.kill()));
+    let words = dumped.split_whitespace().collect::<Vec<_>>().join(" ");
+    for statement in OBJECTS {
+        assert!(words.contains(&format!("{statement};")), "the dump lacks {statement}");
+    }
+    let (second, file) = (Server::start(&dir.join("second")), dir.join("dump.sql"));
+    std::fs::write(&file, &dumped).expect("the scratch directory is writable");
+    succeed(second.psql_command().args(["-v", "ON_ERROR_STOP=1", "-f"]).arg(file));
+    assert_eq!((dump(&second), second.psql("SELECT md5(lo_get(7))")), (dumped, content));
+}
+
 #[test]
 fn values_survive_a_crash_a_dump_and_binary_copy() {
     let dir = scratch_dir("extensions-dump");

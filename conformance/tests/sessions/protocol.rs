@@ -176,3 +176,19 @@ fn a_transaction_that_bind_begins_has_the_time_of_that() {
     ask(client, "SELECT set_config('a.before', clock_timestamp()::text, false)");
     assert_eq!(sync(client, &[message(b'B', b"\0p\0\0\0\0\0\0\0"), execute("", 0)].concat()), "t");
 }
+
+#[test]
+fn function_calls_are_answered_and_bad_ones_refused() {
+    let server = start("function-call", &[]);
+    let client = &mut RawClient::session(server.port);
+    // `upper(text)`, whose OID is 871, in text format.
+    let mut call = |arguments: &[u8]| {
+        assert!(client.send(b'F', &[b"\0\0\x03\x67\0\0", arguments, b"\0\0"].concat()));
+        client.until_ready().remove(0)
+    };
+    assert_eq!(call(b"\0\0").field(b'C').as_deref(), Some("08P01"));
+    assert_eq!(call(b"\0\x01\0\0\0\x02ab").body, b"\0\0\0\x02AB");
+    assert_eq!(call(b"\0\x01\xff\xff\xff\xff").body, b"\xff\xff\xff\xff");
+    assert!(client.send(b'F', b"\0\0\x03\x67\0\0\0\x01\x7f\0\0\0"));
+    assert_eq!(client.until_closed()[0].field(b'C').as_deref(), Some("08P01"));
+}

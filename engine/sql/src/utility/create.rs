@@ -10,11 +10,8 @@ const NOT_YET: &[(&[&str], &str)] = &[
     (&["access", "method"], "CREATE ACCESS METHOD"),
     (&["conversion"], "CREATE CONVERSION"),
     (&["default", "conversion"], "CREATE CONVERSION"),
-    (&["language"], "CREATE LANGUAGE"),
-    (&["procedural"], "CREATE LANGUAGE"),
     (&["subscription"], "CREATE SUBSCRIPTION"),
     (&["transform"], "CREATE TRANSFORM"),
-    (&["trusted"], "CREATE LANGUAGE"),
 ];
 
 impl Cursor<'_> {
@@ -23,6 +20,9 @@ impl Cursor<'_> {
         let or_replace = self.eat_phrase(&["or", "replace"])?;
         if let Some((_, what)) = NOT_YET.iter().find(|(words, _)| self.at_seq(words)) {
             return self.not_yet(what);
+        }
+        if self.at_any(&["trusted", "procedural", "language"]) {
+            return self.create_language(or_replace);
         }
         if or_replace {
             return match self.word() {
@@ -242,6 +242,18 @@ impl Cursor<'_> {
             options.push(DefElem { namespace: None, name, value, pos });
         }
         Ok(options)
+    }
+
+    /// Without a handler it is the spelling of CREATE EXTENSION that old dumps have.
+    fn create_language(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+        self.eat("trusted");
+        self.eat("procedural");
+        self.expect("language")?;
+        let name = self.col_id()?;
+        if self.at("handler") {
+            return self.not_yet("CREATE LANGUAGE");
+        }
+        Ok(UtilityStatement::CreateExtension { name, if_not_exists: or_replace, options: Vec::new() })
     }
 
     fn create_extension(&mut self) -> PgResult<UtilityStatement> {
