@@ -81,3 +81,16 @@ fn format_2_is_archived_and_restored() {
         assert_eq!(dump(&Server::start(&new)), expected);
     }
 }
+
+#[test]
+fn sql_that_the_first_release_took_and_postgresql_does_not_still_runs() {
+    let server = Server::start(&scratch_dir("older-sql"));
+    let check = |sql, expect| assert_eq!(server.psql(sql), expect, "{sql}");
+    check("DO 'BEGIN RAISE deadlock_detected; EXCEPTION WHEN t_r_deadlock_detected THEN END'; SELECT 1", "1");
+    check(r#"SELECT 'a' COLLATE "C" < 'b' COLLATE "POSIX""#, "t");
+    server.psql(
+        r#"CREATE TABLE t (a text COLLATE "C", b text COLLATE "POSIX"); INSERT INTO t VALUES ('a', 'b')"#,
+    );
+    check("SELECT a || b FROM t WHERE a < b ORDER BY 1", "ab");
+    check("SELECT a FROM t UNION SELECT b FROM t ORDER BY 1", "a\nb");
+}

@@ -8,7 +8,10 @@ use crate::query::{ColumnType, Expr, Position};
 use crate::target::first_position;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_functions::collation::{DEFAULT, INDETERMINATE};
+use redoubt_functions::collation::{C, DEFAULT, INDETERMINATE};
+
+const POSIX: Oid = 951;
+const UCS_BASIC: Oid = 12340;
 
 impl ColumnType {
     /// This type as that of a result computed under a collation.
@@ -44,7 +47,7 @@ impl Analyzer<'_> {
         }
         let mut written = inputs.clone().into_iter().filter_map(explicit);
         if let Some((first, _)) = written.next() {
-            return match written.find(|(other, _)| *other != first) {
+            return match written.find(|(other, _)| !agree(*other, first)) {
                 Some((other, position)) => {
                     Err(self.collation_conflict("explicit", first, other)?.at(position.offset()))
                 }
@@ -53,7 +56,7 @@ impl Analyzer<'_> {
         }
         Ok(all()
             .filter(|oid| *oid != DEFAULT)
-            .reduce(|a, b| if a == b { a } else { INDETERMINATE })
+            .reduce(|a, b| if agree(a, b) { a } else { INDETERMINATE })
             .unwrap_or(DEFAULT))
     }
 
@@ -68,7 +71,7 @@ impl Analyzer<'_> {
         let mut own =
             inputs.iter().filter(|input| !matches!(input.ty().collation, 0 | DEFAULT | INDETERMINATE));
         let first = own.next().map_or(0, |input| input.ty().collation);
-        let Some(other) = own.find(|input| input.ty().collation != first) else { return Ok(()) };
+        let Some(other) = own.find(|input| !agree(input.ty().collation, first)) else { return Ok(()) };
         Err(self
             .collation_conflict("implicit", first, other.ty().collation)?
             .hint("You can choose the collation by applying the COLLATE clause to one or both expressions.")
@@ -84,6 +87,11 @@ impl Analyzer<'_> {
         let message = format!("collation mismatch between {kind} collations \"{a}\" and \"{b}\"");
         Ok(PgError::new(code::COLLATION_MISMATCH, message))
     }
+}
+
+/// Unlike PostgreSQL, the first release let the three names of one order be mixed.
+fn agree(a: Oid, b: Oid) -> bool {
+    a == b || [a, b].iter().all(|oid| [C, POSIX, UCS_BASIC].contains(oid))
 }
 
 /// The COLLATE that gave an expression its collation.

@@ -3,6 +3,7 @@
 mod assign;
 mod cast;
 mod compile;
+mod conditions;
 mod cursors;
 mod expression;
 mod holds;

@@ -125,8 +125,7 @@ fn condition(text: &str) -> PgResult<SqlState> {
     if is_state {
         return Ok(SqlState::new(text));
     }
-    let named = code::ALL.iter().find(|(_, name)| *name == text).map(|(state, _)| *state);
-    named.ok_or_else(|| {
+    super::conditions::codes_named(text).next().ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{text}\""))
     })
 }

@@ -187,8 +187,8 @@ pub(super) fn conditions_named(condition: &ast::Condition) -> PgResult<Vec<Caugh
     if name.as_str() == "others" {
         return Ok(vec![Caught::Others]);
     }
-    let named = code::ALL.iter().filter(|(_, known)| *known == name.as_str());
-    let found: Vec<Caught> = named.map(|(state, _)| Caught::Code(*state)).collect();
+    let found: Vec<Caught> =
+        crate::plpgsql::conditions::codes_named(name.as_str()).map(Caught::Code).collect();
     if found.is_empty() {
         let message = format!("unrecognized exception condition \"{}\"", name.as_str());
         return Err(PgError::new(code::UNDEFINED_OBJECT, message));
