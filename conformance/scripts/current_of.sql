@@ -52,3 +52,9 @@ SET LOCAL ROLE remover;
 DELETE FROM t WHERE CURRENT OF k;
 COMMIT;
 TABLE t ORDER BY a;
+-- A locking cursor leaves out what its own transaction has changed since.
+BEGIN;
+DECLARE k CURSOR FOR SELECT a FROM t WHERE a > 0 FOR UPDATE;
+UPDATE t SET a = 5 WHERE a = 3;
+FETCH ALL k;
+COMMIT;

@@ -25,3 +25,7 @@ create table rest partition of parts default;
 insert into parts values (1), (2);
 select p, n from (values (0), (100)) v (p), lateral (select * from parts tablesample bernoulli (p)) s order by 2;
 select p from (values (0), (100)) v (p) where exists (select from rest tablesample system (p) where n < p + 2);
+create type span as (low int, high int);
+create domain ordered_span as span check ((value).low <= (value).high);
+create function up_to(int) returns ordered_span language sql as 'select row(0, $1)';
+select *, s from up_to(3) s;

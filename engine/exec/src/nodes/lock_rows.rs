@@ -118,14 +118,13 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, relid: Oid) -> PgResult<Locked> 
             code::LOCK_NOT_AVAILABLE,
             format!("could not obtain lock on row in relation \"{}\"", table.name),
         )),
-        // Changed by this transaction since the statement began: gone, as far as it is concerned.
-        TmResult::SelfModified { .. } => Ok(Locked::Skip),
+        // Changed by this transaction since the statement began or the cursor was opened: gone, as far as it is concerned.
+        TmResult::SelfModified { .. } | TmResult::Invisible => Ok(Locked::Skip),
         TmResult::Updated { .. } | TmResult::Deleted { .. } if repeatable => Err(PgError::new(
             code::T_R_SERIALIZATION_FAILURE,
             "could not serialize access due to concurrent update",
         )),
         TmResult::Updated { .. } | TmResult::Deleted { .. } => Ok(Locked::Skip),
-        TmResult::Invisible => Err(PgError::internal("attempted to lock invisible tuple")),
     }
 }
 

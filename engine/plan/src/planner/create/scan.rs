@@ -240,7 +240,10 @@ impl Builder<'_> {
             let names = &level.rtable[self.local_index[range]].column_names[next_column..];
             next_column += function.columns.len();
             let returned = function.call.ty().type_oid;
-            let info = self.ctx.env.type_info(returned)?;
+            let mut info = self.ctx.env.type_info(returned)?;
+            while let Some(domain) = info.take_if(|info| info.typtype == 'd') {
+                info = self.ctx.env.type_info(domain.basetype)?;
+            }
             let first_site = self.call_sites.len();
             let composite = returned == types::RECORD || info.is_some_and(|info| info.typtype == 'c');
             let call = match &function.call {
