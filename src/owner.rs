@@ -101,7 +101,13 @@ pub(crate) fn start_again() -> Result<(), String> {
 /// Where this program was at the first call. Later the file may have been replaced.
 pub(crate) fn binary() -> Result<PathBuf, String> {
     static BINARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let find = || std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"));
+    // A chroot may have no /proc.
+    let as_called = |error| std::env::args_os().next().map(PathBuf::from).ok_or(error);
+    let find = || {
+        std::env::current_exe()
+            .or_else(as_called)
+            .map_err(|error| format!("this program cannot be found: {error}"))
+    };
     BINARY.get_or_init(find).clone()
 }
 
