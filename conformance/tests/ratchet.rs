@@ -7,6 +7,9 @@ use redoubt_conformance::{
 };
 use std::path::Path;
 
+/// They make tables and types that listed files use, and are run whether they pass or not.
+const PREREQUISITES: [&str; 4] = ["test_setup", "rangetypes", "box", "polygon"];
+
 fn listed(name: &str) -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("passing").join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -42,9 +45,8 @@ fn what_passed_passes() {
     let mut faults = Vec::new();
     let mut regression = start(&suite, "regression");
     let (scheduled, files) = (suite.files().expect("the schedule"), listed("files"));
-    // The schedule's first makes the tables that the others read, and is run whether it passes or not.
-    let run = scheduled.iter().enumerate().filter(|(index, name)| *index == 0 || files.contains(name));
-    for (_, name) in run {
+    for name in scheduled.iter().filter(|name| PREREQUISITES.contains(&name.as_str()) || files.contains(name))
+    {
         let run = regression.file(name).unwrap_or_else(|error| panic!("{name}: {error}"));
         faults.extend(fault(&run).filter(|_| files.contains(name)));
     }
