@@ -96,6 +96,17 @@ struct Slot {
     is_used: AtomicBool,
 }
 
+impl Slot {
+    /// A page that was fetched ahead counts as read for who pins it first.
+    #[inline]
+    fn pin(&self) -> PinnedPage {
+        if self.is_ahead.load(Ordering::Relaxed) && self.is_ahead.swap(false, Ordering::Relaxed) {
+            Count::BlocksRead.note(1);
+        }
+        PinnedPage::new(self.id, self.frame.clone())
+    }
+}
+
 /// A fetch under way; whoever else wants the page waits here instead of fetching it a second time.
 #[derive(Default)]
 struct Loading {
@@ -234,10 +245,7 @@ impl BufferPool {
         let slot = &table.slots[*table.places.get(&id)?];
         slot.touch(access);
         shard.hits.fetch_add(1, Ordering::Relaxed);
-        if slot.is_ahead.load(Ordering::Relaxed) && slot.is_ahead.swap(false, Ordering::Relaxed) {
-            Count::BlocksRead.note(1);
-        }
-        Some(PinnedPage::new(id, slot.frame.clone()))
+        Some(slot.pin())
     }
 
     /// Fetches pages that will be wanted soon, together, but for those that are here or on their way. Whoever pins a page
@@ -264,13 +272,9 @@ impl BufferPool {
         let at = self.begin_read();
         let pages = Wait::PageFetch.blocking(|| self.inner.volume.read_pages(&ids, at));
         self.end_read(at, pages.iter().flatten().count());
-        for (fetching, page) in fetching.into_iter().zip(pages) {
-            let Fetching { shard, id, .. } = fetching;
+        for (mut fetching, page) in fetching.into_iter().zip(pages) {
+            fetching.is_ahead = true;
             let _ = page.and_then(|page| self.take_in(fetching, page, access));
-            let table = shard.table.read();
-            if let Some(place) = table.places.get(&id) {
-                table.slots[*place].is_ahead.store(true, Ordering::Relaxed);
-            }
         }
     }
 
@@ -305,7 +309,7 @@ impl BufferPool {
             return self.pin(id);
         }
         let frame = new_frame(Page::absent(id));
-        self.install(table, id, frame.clone(), Access::Normal);
+        self.install(table, id, frame.clone(), Access::Normal, false);
         Ok(PinnedPage::new(id, frame))
     }
 
@@ -390,7 +394,7 @@ impl BufferPool {
             let waiting_for = {
                 let mut table = self.shard(id).table.write();
                 if let Some(&place) = table.places.get(&id) {
-                    return Ok(PinnedPage::new(id, table.slots[place].frame.clone()));
+                    return Ok(table.slots[place].pin());
                 }
                 let other = table.loading.get(&id).cloned();
                 if other.is_none() {
@@ -428,7 +432,7 @@ impl BufferPool {
             core.begin_fetch(id);
             &self.inner.replay
         });
-        Fetching { shard: self.shard(id), id, replay }
+        Fetching { shard: self.shard(id), id, replay, is_ahead: false }
     }
 
     /// Installs a page that was fetched, and lets those go on who wait for it.
@@ -439,7 +443,7 @@ impl BufferPool {
         let table = shard.table.write();
         assert!(!table.places.contains_key(&id), "only the holder of the loading entry installs a page");
         let frame = new_frame(page);
-        self.install(table, id, frame.clone(), access);
+        self.install(table, id, frame.clone(), access, fetching.is_ahead);
         drop(fetching);
         Ok(frame)
     }
@@ -464,12 +468,19 @@ impl BufferPool {
         self.advance_read_floor();
     }
 
-    fn install(&self, mut table: RwLockWriteGuard<'_, Table>, id: PageId, frame: Frame, access: Access) {
+    fn install(
+        &self,
+        mut table: RwLockWriteGuard<'_, Table>,
+        id: PageId,
+        frame: Frame,
+        access: Access,
+        is_ahead: bool,
+    ) {
         let slot = Slot {
             id,
             frame,
             usage: AtomicU8::new(0),
-            is_ahead: AtomicBool::new(false),
+            is_ahead: AtomicBool::new(is_ahead),
             is_used: AtomicBool::new(false),
         };
         let capacity = self.inner.shard_capacity.load(Ordering::Relaxed);
@@ -537,6 +548,7 @@ struct Fetching<'a> {
     id: PageId,
     /// On a reader: who keeps the page's records meanwhile.
     replay: Option<&'a replay::Replay>,
+    is_ahead: bool,
 }
 
 impl Drop for Fetching<'_> {
