@@ -8,6 +8,7 @@ mod build;
 mod check;
 mod descend;
 mod insert;
+mod neighbours;
 mod node;
 mod scan;
 mod split;

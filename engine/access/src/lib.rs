@@ -46,4 +46,6 @@ pub use heap::{
     RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
 };
 pub use nearest::{Nearest, NearestSearch};
-pub use tuple::{HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, deform, deform_needed, form_tuple, same_columns};
+pub use tuple::{
+    HEADER_BYTES, MAX_COLUMNS, Tid, TupleRef, begin_tuple, deform, deform_needed, form_tuple, same_columns,
+};

@@ -154,16 +154,25 @@ impl<'a> TupleRef<'a> {
 /// `54011` for too many columns; see also [`value::encode`].
 pub fn form_tuple(desc: &TupleDesc, values: &[Datum], out: &mut Vec<u8>) -> PgResult<()> {
     assert_eq!(desc.len(), values.len(), "a row has a value for each column");
-    if values.len() > MAX_COLUMNS {
-        let message = format!("number of columns ({}) exceeds limit ({MAX_COLUMNS})", values.len());
+    begin_tuple(values.len(), out)?;
+    for (attr, value) in desc.attrs.iter().zip(values) {
+        value::encode(if attr.dropped { &Datum::Null } else { value }, out)?;
+    }
+    Ok(())
+}
+
+/// Makes `out` the header of a row whose values, so many, the caller appends.
+///
+/// # Errors
+/// `54011` for more than [`MAX_COLUMNS`].
+pub fn begin_tuple(columns: usize, out: &mut Vec<u8>) -> PgResult<()> {
+    if columns > MAX_COLUMNS {
+        let message = format!("number of columns ({columns}) exceeds limit ({MAX_COLUMNS})");
         return Err(PgError::new(code::TOO_MANY_COLUMNS, message));
     }
     out.clear();
     out.resize(HEADER_BYTES, 0);
-    out[AT_NATTS..AT_NATTS + 2].copy_from_slice(&(values.len() as u16).to_le_bytes());
-    for (attr, value) in desc.attrs.iter().zip(values) {
-        value::encode(if attr.dropped { &Datum::Null } else { value }, out)?;
-    }
+    out[AT_NATTS..AT_NATTS + 2].copy_from_slice(&(columns as u16).to_le_bytes());
     Ok(())
 }
 

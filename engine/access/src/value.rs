@@ -127,8 +127,7 @@ fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
             put(out, ENUM, &value.oid.to_le_bytes());
             out.extend(value.sort.to_le_bytes());
         }
-        Datum::Text(value) if value.len() < 128 => put(out, SHORT_TEXT | value.len() as u8, value.as_bytes()),
-        Datum::Text(value) => put_long(out, TEXT, value.as_bytes()),
+        Datum::Text(value) => put_text(value, 0, out),
         Datum::Bytea(value) => put_long(out, BYTEA, value),
         Datum::Numeric(value) => put_numeric(out, |body| numeric::encode(value, body))?,
         other => {
@@ -209,6 +208,20 @@ fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
         }
         other => Err(PgError::internal(format!("a value of kind {} cannot be stored", other.kind()))),
     }
+}
+
+/// Appends a string with so many blanks behind it.
+#[inline]
+pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
+    match text.len() + blanks {
+        len @ ..128 => out.push(SHORT_TEXT | len as u8),
+        len => {
+            out.push(TEXT);
+            put_varint(out, len as u64);
+        }
+    }
+    out.extend_from_slice(text.as_bytes());
+    out.resize(out.len() + blanks, b' ');
 }
 
 fn put(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {

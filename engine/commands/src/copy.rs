@@ -1,10 +1,12 @@
 //! COPY: rows from and to the client or a file of the server, in PostgreSQL's three forms
 //! (documentation, "COPY").
 
+mod ahead;
 mod binary;
 mod fields;
 mod file_fdw;
 mod files;
+mod former;
 mod from;
 mod input;
 mod lines;

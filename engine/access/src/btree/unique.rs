@@ -267,6 +267,6 @@ fn collect(node: Node<'_>, key: &[u8], places: &mut Vec<Tid>) {
 }
 
 /// Whether the right sibling may have entries with this key, too.
-fn may_go_on(node: Node<'_>, key: &[u8]) -> bool {
+pub(super) fn may_go_on(node: Node<'_>, key: &[u8]) -> bool {
     node.high().is_some_and(|high| high.starts_with(key))
 }

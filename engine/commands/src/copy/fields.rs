@@ -1,6 +1,7 @@
 //! The fields of a line of COPY's text and CSV forms.
 
 use super::lines::{bad_format, invalid_utf8};
+use super::options::{CopyFormat, CopyOptions};
 use redoubt_error::PgResult;
 use std::ops::Range;
 
@@ -36,6 +37,15 @@ impl Fields {
     fn clear(&mut self) {
         self.fields.clear();
         self.unescaped.clear();
+    }
+
+    /// Splits a line of either form.
+    pub(super) fn split(&mut self, line: &str, options: &CopyOptions) -> PgResult<()> {
+        let CopyOptions { delimiter, null, quote, escape, .. } = options;
+        match options.format {
+            CopyFormat::Csv => self.split_csv(line, *delimiter, null, *quote, *escape),
+            _ => self.split_text(line, *delimiter, null),
+        }
     }
 
     /// Splits a line of text.

@@ -1,10 +1,12 @@
 //! COPY FROM: the data's rows become rows of the table.
 //!
 //! What happens to a row is an INSERT of parameters, planned as any other; the executor is fed with
-//! one row of parameters after the other.
+//! one row of parameters after the other. Where it can be, a long COPY gives it stored rows instead (`ahead`).
 
+use super::ahead::Ahead;
 use super::binary::BinaryRows;
 use super::fields::Fields;
+use super::former::Former;
 use super::input::{Input, Source};
 use super::lines::{Lines, bad_format};
 use super::options::{Columns, CopyFormat, CopyOptions, Header};
@@ -13,7 +15,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params, Place, TableShape, analyze_condition, analyze_copied_row};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Feed, RowSource};
-use redoubt_functions::{Attribute, Datum, Env, Oid, io};
+use redoubt_functions::{Attribute, Datum, Env, Oid, io, types};
 use redoubt_plan::node::Plan;
 use redoubt_sql::tree::{self as ast, Copy};
 use redoubt_statement::client::{Client, Format};
@@ -25,6 +27,8 @@ use std::sync::Arc;
 
 /// Longest part of the data that an error's context shows, in bytes.
 const SHOWN_BYTES: usize = 100;
+/// Lines that are read one by one before reading ahead begins: a short COPY starts no threads.
+const SINGLE_LINES: u64 = 1000;
 
 /// Runs COPY FROM into a table and says how many rows there were.
 pub(super) fn copy_from(
@@ -61,9 +65,14 @@ pub(super) fn copy_from(
     }
     let env = scope.env();
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
+    let feed = Feed::new(plan)?;
+    if feed.takes_formed_rows() {
+        rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
+        rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;
+    }
     let storage = scope.storage();
     let context = ExecContext { env: &env, storage: &storage };
-    Feed::new(plan.clone())?.run(&context, &mut rows).map_err(|error| rows.explain(error))
+    feed.run(&context, &mut rows).map_err(|error| rows.explain(error))
 }
 
 fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> PgResult<Arc<Plan>> {
@@ -88,6 +97,7 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
     let types: Vec<Oid> = target.columns.iter().map(|at| target.attribute(*at).type_oid).collect();
     let insert = insert_of_parameters(target);
     let mut query = analyze_copied_row(&insert, analysis(Params::fixed(types)))?;
+    query.target_list.iter_mut().for_each(|entry| skip_length_coercion(&mut entry.expr));
     if env.apply_policies(&mut query)?.applied {
         let message = "COPY FROM not supported with row-level security";
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).hint("Use INSERT statements instead."));
@@ -100,6 +110,17 @@ fn plan_copy_from(scope: &StatementScope<'_>, copy: &Copy, target: &Target) -> P
     scope.tx.check_read_only(&plan)?;
     scope.tx.lock_tables(scope, &plan)?;
     Ok(Arc::new(plan))
+}
+
+/// Input functions have applied the columns' type modifiers already.
+fn skip_length_coercion(value: &mut Expr) {
+    let ty = value.ty();
+    if let Expr::Call(call) = value
+        && let Some(&Expr::Param { number, .. }) = call.args.first()
+        && matches!(ty.type_oid, types::NUMERIC | types::VARCHAR | types::BPCHAR)
+    {
+        *value = Expr::Param { number, ty };
+    }
 }
 
 /// `INSERT INTO table (columns) OVERRIDING SYSTEM VALUE VALUES ($1, ...)`.
@@ -152,6 +173,7 @@ fn check_condition(condition: &Expr, target: &Target) -> PgResult<()> {
 }
 
 /// A column that the data have.
+#[derive(Clone)]
 pub(super) struct ReadColumn {
     pub attribute: Attribute,
     pub force_not_null: bool,
@@ -222,6 +244,10 @@ pub(super) struct CopyRows<'a> {
     env: &'a dyn Env,
     concern: Concern,
     started: bool,
+    /// What reading ahead will begin with, and on how many threads.
+    former: Option<Former>,
+    workers: usize,
+    ahead: Option<Ahead>,
 }
 
 impl<'a> CopyRows<'a> {
@@ -238,14 +264,26 @@ impl<'a> CopyRows<'a> {
                 Data::Lines { lines: Lines::new(input, &options), fields: Fields::default() }
             }
         };
-        CopyRows { data, options, columns, table, env, concern: Concern::Nothing, started: false }
+        CopyRows {
+            data,
+            options,
+            columns,
+            table,
+            env,
+            concern: Concern::Nothing,
+            started: false,
+            former: None,
+            workers: 0,
+            ahead: None,
+        }
     }
 
     /// Adds the CONTEXT line that says where in the data it happened.
     pub(super) fn explain(&self, error: PgError) -> PgError {
-        let number = match &self.data {
-            Data::Lines { lines, .. } => lines.number,
-            Data::Binary { rows, .. } => rows.number,
+        let (number, text) = match (self.ahead.as_ref().and_then(Ahead::line), &self.data) {
+            (Some(line), _) => (line.number, line.text.into()),
+            (None, Data::Lines { lines, .. }) => (lines.number, String::from_utf8_lossy(lines.line())),
+            (None, Data::Binary { rows, .. }) => (rows.number, "".into()),
         };
         let table = &self.table;
         let line = |number: u64| format!("COPY {table}, line {number}");
@@ -254,12 +292,11 @@ impl<'a> CopyRows<'a> {
             (Concern::Nothing, _) => return error,
             (Concern::Line(number), _) => line(*number),
             (Concern::CurrentLine, Data::Binary { .. }) => line(number),
-            (Concern::CurrentLine, Data::Lines { lines, .. }) => {
-                format!("{}: \"{}\"", line(number), shown(&String::from_utf8_lossy(lines.line())))
+            (Concern::CurrentLine, Data::Lines { .. }) => {
+                format!("{}: \"{}\"", line(number), shown(&text))
             }
             (Concern::Column(at), Data::Binary { .. }) => column(*at),
-            (Concern::Column(at), Data::Lines { lines, fields }) => {
-                let text = String::from_utf8_lossy(lines.line());
+            (Concern::Column(at), Data::Lines { fields, .. }) => {
                 match value_of(fields, *at, &text, &self.columns[*at], &self.options) {
                     Some(value) => format!("{}: \"{}\"", column(*at), shown(value)),
                     None => format!("{}: null input", column(*at)),
@@ -270,22 +307,31 @@ impl<'a> CopyRows<'a> {
     }
 
     fn read_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>> {
-        let CopyRows { data, options, columns, env, concern, .. } = self;
+        let CopyRows { data, options, columns, env, concern, former, workers, ahead, .. } = self;
         let (env, options, columns) = (*env, &*options, &*columns);
         match data {
             Data::Lines { lines, fields } => {
-                *concern = Concern::Line(lines.number + 1);
-                let advanced = lines.advance();
+                if let Some(former) = former.take_if(|_| lines.number >= SINGLE_LINES) {
+                    *ahead = Some(Ahead::new(former, *workers));
+                }
+                let advanced = match ahead {
+                    Some(ahead) => ahead.advance(lines),
+                    None => lines.advance(),
+                };
                 *concern = Concern::Line(lines.number);
                 if !advanced? {
                     return Ok(None);
                 }
                 *concern = Concern::CurrentLine;
-                split(lines, fields, options)?;
-                let line = text_of(lines)?;
+                let (number, line) = match ahead.as_ref().and_then(Ahead::line) {
+                    Some(line) if line.tuple.is_some() => return Ok(Some(line.number)),
+                    Some(line) => (line.number, line.text),
+                    None => (lines.number, lines.text()?),
+                };
+                fields.split(line, options)?;
                 if columns.is_empty() {
                     let more = if line.is_empty() { None } else { Some(extra()) };
-                    return more.map_or(Ok(Some(lines.number)), Err);
+                    return more.map_or(Ok(Some(number)), Err);
                 }
                 if fields.len() > columns.len() {
                     return Err(extra());
@@ -304,7 +350,7 @@ impl<'a> CopyRows<'a> {
                     });
                 }
                 *concern = Concern::CurrentLine;
-                Ok(Some(lines.number))
+                Ok(Some(number))
             }
             Data::Binary { rows, bytes } => {
                 *concern = Concern::Line(rows.number + 1);
@@ -338,8 +384,8 @@ impl<'a> CopyRows<'a> {
                     return Ok(());
                 }
                 self.concern = Concern::CurrentLine;
-                split(lines, fields, &self.options)?;
-                match_header(fields, text_of(lines)?, &self.columns, &self.options.null)
+                fields.split(lines.text()?, &self.options)?;
+                match_header(fields, lines.text()?, &self.columns, &self.options.null)
             }
             Data::Lines { .. } => Ok(()),
         }
@@ -352,6 +398,10 @@ impl RowSource for CopyRows<'_> {
             self.start()?;
         }
         self.read_row(params)
+    }
+
+    fn formed_row(&self) -> Option<&[u8]> {
+        self.ahead.as_ref()?.line()?.tuple
     }
 
     fn blame(&mut self, line: u64) {
@@ -367,20 +417,8 @@ fn extra() -> PgError {
     bad_format("extra data after last expected column")
 }
 
-fn text_of<'l>(lines: &'l Lines<'_>) -> PgResult<&'l str> {
-    std::str::from_utf8(lines.line()).map_err(|_| PgError::internal("a line was checked to be UTF-8"))
-}
-
-fn split(lines: &Lines<'_>, fields: &mut Fields, options: &CopyOptions) -> PgResult<()> {
-    let CopyOptions { delimiter, null, quote, escape, .. } = options;
-    match options.format {
-        CopyFormat::Csv => fields.split_csv(text_of(lines)?, *delimiter, null, *quote, *escape),
-        _ => fields.split_text(text_of(lines)?, *delimiter, null),
-    }
-}
-
 /// A field's value, with FORCE_NULL and FORCE_NOT_NULL applied.
-fn value_of<'f>(
+pub(super) fn value_of<'f>(
     fields: &'f Fields,
     at: usize,
     line: &'f str,

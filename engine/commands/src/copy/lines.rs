@@ -51,6 +51,11 @@ impl<'a> Lines<'a> {
         &self.input.window()[..self.length]
     }
 
+    /// The same as text.
+    pub(super) fn text(&self) -> PgResult<&str> {
+        std::str::from_utf8(self.line()).map_err(|_| PgError::internal("a line was checked to be UTF-8"))
+    }
+
     /// Goes to the next line; false when there is none.
     ///
     /// # Errors
@@ -104,6 +109,11 @@ impl<'a> Lines<'a> {
         let escape = (escape != quote).then_some(escape);
         let (mut at, mut quoted, mut escaped) = (0, false, false);
         loop {
+            // The first byte may begin the marker; further on only these matter.
+            if at > 0 && (escape.is_none() || !quoted) {
+                let rest = &self.input.window()[at..];
+                at += memchr::memchr3(quote, b'\n', b'\r', rest).unwrap_or(rest.len());
+            }
             let Some(&byte) = self.input.window().get(at) else {
                 if !self.input.fill()? {
                     return self.end_of_data(at, at);

@@ -247,7 +247,7 @@ parameters! {
     MaxIndexKeys "max_index_keys" Kind::Int(32, 32, Unit::None), "32", Internal, [NotInSample], "Preset Options", "Columns in an index.";
     MaxLocksPerTransaction "max_locks_per_transaction" Kind::Int(10, MAX_INT, Unit::None), "64", Postmaster, [Inert], "Lock Management", NO_SHARED_MEMORY;
     MaxLogicalReplicationWorkers "max_logical_replication_workers" Kind::Int(0, 262_143, Unit::None), "4", Postmaster, [Inert], "Replication / Subscribers", NO_REPLICATION;
-    MaxParallelMaintenanceWorkers "max_parallel_maintenance_workers" Kind::Int(0, 1024, Unit::None), "2", User, [Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
+    MaxParallelMaintenanceWorkers "max_parallel_maintenance_workers" Kind::Int(0, 1024, Unit::None), "2", User, [], "Resource Usage / Asynchronous Behavior", "Threads that form the rows of one COPY FROM.";
     MaxParallelWorkers "max_parallel_workers" Kind::Int(0, 1024, Unit::None), "8", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MaxParallelWorkersPerGather "max_parallel_workers_per_gather" Kind::Int(0, 1024, Unit::None), "2", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MaxPredLocksPerPage "max_pred_locks_per_page" Kind::Int(0, MAX_INT, Unit::None), "2", Sighup, [], "Lock Management", "Rows of a page that a serializable transaction locks singly.";

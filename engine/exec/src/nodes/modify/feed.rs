@@ -6,7 +6,7 @@
 
 use super::routing::place_row;
 use super::{Target, exclusion, index_entries, modify_table};
-use crate::context::ExecContext;
+use crate::context::{ExecContext, OpenIndex};
 use crate::exec::{Exec, Execution};
 use crate::interpret::is_true;
 use crate::node::PlanState;
@@ -14,11 +14,13 @@ use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
 use redoubt_access::{Tid, TupleRef, form_tuple};
+use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
-use redoubt_plan::facts::TriggerEvent;
-use redoubt_plan::modify::ModifyTable;
+use redoubt_plan::facts::{TriggerEvent, TriggerTiming};
+use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
+use redoubt_txn::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -35,6 +37,12 @@ pub trait RowSource {
     /// # Errors
     /// Whatever is wrong with the row.
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>>;
+
+    /// The current row as the table stores it, in place of parameters; only if [`Feed::takes_formed_rows`]. The source
+    /// answers for NOT NULL.
+    fn formed_row(&self) -> Option<&[u8]> {
+        None
+    }
 
     /// An error concerns a line that was read before, whose text is gone.
     fn blame(&mut self, line: u64);
@@ -61,6 +69,17 @@ impl Feed {
         }
     }
 
+    /// Whether rows go into one table as they come: nothing changes them or leaves some out.
+    pub fn takes_formed_rows(&self) -> bool {
+        let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
+        node.rules.relation.kind == 'r'
+            && node.condition.is_none()
+            && node.rules.generated.is_empty()
+            && node.rules.triggers.iter().all(|trigger| {
+                trigger.timing() != TriggerTiming::Before || !trigger.is_for(TriggerEvent::Insert)
+            })
+    }
+
     /// Inserts all rows of the source and says how many.
     ///
     /// # Errors
@@ -73,36 +92,35 @@ impl Feed {
         let mut child = PlanState::new(&plan, node.child);
         x.before_statement(node)?;
         if node.routing.is_some() || node.rules.relation.kind == 'v' {
-            return run_singly(&mut x, &plan, node, &mut child, source);
+            return run_singly(&mut x, node, &mut child, source);
         }
         let mut target = Target::open(&x, node)?;
         let mut batch = Batch::default();
         let mut params = Vec::new();
-        let unchanged = SlotSet::new();
+        let has_checks = !node.checks.is_empty() || node.partition.is_some();
+        let needed = slots_of(node, |at| has_checks || node.indexed[at]);
         loop {
             ctx.check_for_interrupts()?;
             params.clear();
             let Some(line) = source.next_row(&mut params)? else { break };
-            for (slot, value) in plan.params.iter().zip(params.drain(..)) {
-                if let Some(slot) = slot {
-                    x.set(*slot, value);
+            let desc = &target.table.desc;
+            if let Some(tuple) = source.formed_row() {
+                deform_into(version(tuple)?, desc, &needed, &mut x.frame)?;
+                if has_checks {
+                    x.check_row(node, &target.table.table)?;
                 }
+                tuple.clone_into(batch.next_tuple());
+            } else {
+                if !compute_row(&mut x, node, &mut child, &mut params)?
+                    || !x.before_row(node, TriggerEvent::Insert)?
+                {
+                    continue;
+                }
+                x.run(&node.generated)?;
+                x.check_row(node, &target.table.table)?;
+                form_tuple(desc, &x.frame[node.new_row.index()..][..desc.len()], batch.next_tuple())?;
             }
-            child.rescan(&mut x, &unchanged)?;
-            if !child.next(&mut x)? {
-                return Err(PgError::internal("a row of parameters is always one row"));
-            }
-            if let Some(condition) = &node.condition
-                && !is_true(x.value(condition)?)
-            {
-                continue;
-            }
-            if !x.before_row(node, TriggerEvent::Insert)? {
-                continue;
-            }
-            x.run(&node.generated)?;
-            x.check_row(node, &target.table.table)?;
-            batch.push(&mut x, node, &target, line)?;
+            batch.push(&mut x, node, &mut target, line)?;
             // What a trigger reads has to be there.
             if batch.is_full() || x.has_before_row(node, TriggerEvent::Insert) {
                 batch.flush(&mut x, node, &mut target, source)?;
@@ -142,38 +160,65 @@ impl Batch {
         self.rows == BATCH_ROWS || self.bytes >= BATCH_BYTES
     }
 
-    /// Takes the new row, as it is in its slots.
+    fn next_tuple(&mut self) -> &mut Vec<u8> {
+        if self.tuples.len() == self.rows {
+            self.tuples.push(Vec::new());
+        }
+        &mut self.tuples[self.rows]
+    }
+
+    /// Takes the row in [`Batch::next_tuple`], whose indexed columns are in their slots.
     fn push<'a>(
         &mut self,
         x: &mut Exec<'a>,
         node: &'a ModifyTable,
-        target: &Target,
+        target: &mut Target,
         line: u64,
     ) -> PgResult<()> {
-        if self.tuples.len() == self.rows {
-            self.tuples.push(Vec::new());
-        }
-        let tuple = &mut self.tuples[self.rows];
-        let desc = &target.table.desc;
-        let first = node.new_row.index();
-        form_tuple(desc, &x.frame[first..first + desc.len()], tuple)?;
-        self.bytes += tuple.len();
-        let (mut key, mut payload) = (Vec::new(), Vec::new());
+        self.bytes += self.tuples[self.rows].len();
+        let Target { key, payload, .. } = target;
         for index in &node.indexes {
-            let Some(has_null) = index_entries::make_key(x, index, &mut key)? else {
+            let Some(has_null) = index_entries::make_key(x, index, key)? else {
                 self.keys.push(None);
                 continue;
             };
-            index_entries::make_payload(x, index, key.len(), &mut payload)?;
+            index_entries::make_payload(x, index, key.len(), payload)?;
             let start = self.key_bytes.len();
             let end = start + key.len();
-            self.key_bytes.extend_from_slice(&key);
-            self.key_bytes.extend_from_slice(&payload);
+            self.key_bytes.extend_from_slice(key);
+            self.key_bytes.extend_from_slice(payload);
             self.keys.push(Some(Key { key: start..end, payload: end..self.key_bytes.len(), has_null }));
         }
         self.lines.push(line);
         self.rows += 1;
         Ok(())
+    }
+
+    /// Makes entries in a B-tree for as many rows from `first` on as go to one leaf without a doubt, and says how many.
+    fn enter_neighbours(
+        &self,
+        x: &Exec<'_>,
+        index: &IndexMaintenance,
+        target: &Target,
+        at: usize,
+        first: usize,
+    ) -> PgResult<usize> {
+        let facts = &index.index;
+        let (OpenIndex::BTree(tree), true) = (&target.indexes[at], facts.exclusion.is_empty()) else {
+            return Ok(0);
+        };
+        let entries = (first..self.rows).map_while(|row| {
+            let Key { key, payload, .. } = self.keys[row * target.indexes.len() + at].as_ref()?;
+            Some((&self.key_bytes[key.clone()], self.tids[row], &self.key_bytes[payload.clone()]))
+        });
+        let count = tree.insert_neighbours(entries.clone(), facts.unique)?;
+        for (key, ..) in entries.take(count) {
+            x.ctx
+                .storage
+                .txn
+                .note_write(target.table.table.heap.table(), Write::Key(RelNode(facts.storage), key))?;
+        }
+        Ok(count)
     }
 
     /// Puts the rows into heap and indexes.
@@ -189,10 +234,19 @@ impl Batch {
         let rows = &mut self.tuples[..self.rows];
         heap.multi_insert(x.ctx.storage.txn, rows, target.insert_options(), &mut self.tids)?;
         x.count_changes(&heap, Changes::inserted(self.rows as u64));
+        // Per index: the first row that has no entry yet.
+        let mut next = vec![0; node.indexes.len()];
         for row in 0..self.rows {
             for (at, index) in node.indexes.iter().enumerate() {
                 let made = &self.keys[row * node.indexes.len() + at];
                 let Some(Key { key, payload, has_null }) = made else { continue };
+                if next[at] <= row {
+                    let entered = self.enter_neighbours(x, index, target, at, row);
+                    next[at] = row + entered.inspect_err(|_| source.blame(self.lines[row]))?;
+                }
+                if next[at] > row {
+                    continue;
+                }
                 let pair = (&self.key_bytes[key.clone()], &self.key_bytes[payload.clone()]);
                 let entered =
                     index_entries::enter(x, index, target, at, pair, *has_null, self.tids[row], true);
@@ -234,42 +288,57 @@ impl Batch {
 
 /// Puts a row of the batch back into the new row's slots.
 fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &Target, tuple: &[u8]) -> PgResult<()> {
-    let desc = &target.table.desc;
-    let columns: Vec<(i16, Slot)> =
-        (0..desc.len()).map(|at| (at as i16 + 1, node.new_row.plus(at))).collect();
-    let tuple = TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))?;
-    deform_into(tuple, desc, &columns, &mut x.frame)
+    deform_into(version(tuple)?, &target.table.desc, &slots_of(node, |_| true), &mut x.frame)
+}
+
+fn version(tuple: &[u8]) -> PgResult<TupleRef<'_>> {
+    TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))
+}
+
+/// Attribute numbers and slots of some of the new row's columns.
+fn slots_of(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, Slot)> {
+    (0..node.rules.desc.len())
+        .filter(|at| is_wanted(*at))
+        .map(|at| (at as i16 + 1, node.new_row.plus(at)))
+        .collect()
+}
+
+/// Makes the new row of parameters and defaults; false if WHERE leaves it out.
+fn compute_row<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    child: &mut PlanState,
+    params: &mut Vec<Datum>,
+) -> PgResult<bool> {
+    for (slot, value) in x.plan.params.iter().zip(params.drain(..)) {
+        if let Some(slot) = slot {
+            x.set(*slot, value);
+        }
+    }
+    child.rescan(x, &SlotSet::new())?;
+    if !child.next(x)? {
+        return Err(PgError::internal("a row of parameters is always one row"));
+    }
+    node.condition.as_ref().map_or(Ok(true), |condition| x.value(condition).map(is_true))
 }
 
 /// Rows of a partitioned table go to their partitions one by one.
 /// So do the rows for a view's triggers.
 fn run_singly<'a>(
     x: &mut Exec<'a>,
-    plan: &Plan,
     node: &'a ModifyTable,
 
     child: &mut PlanState,
     source: &mut dyn RowSource,
 ) -> PgResult<u64> {
-    let (mut leaves, mut params, unchanged) = (Vec::new(), Vec::new(), SlotSet::new());
+    let (mut leaves, mut params) = (Vec::new(), Vec::new());
     loop {
         x.ctx.check_for_interrupts()?;
         params.clear();
         if source.next_row(&mut params)?.is_none() {
             break;
         }
-        for (slot, value) in plan.params.iter().zip(params.drain(..)) {
-            if let Some(slot) = slot {
-                x.set(*slot, value);
-            }
-        }
-        child.rescan(x, &unchanged)?;
-        if !child.next(x)? {
-            return Err(PgError::internal("a row of parameters is always one row"));
-        }
-        if let Some(condition) = &node.condition
-            && !is_true(x.value(condition)?)
-        {
+        if !compute_row(x, node, child, &mut params)? {
             continue;
         }
         let counts = match &node.routing {

@@ -1,0 +1,62 @@
+//! Insertion of several entries that belong on one leaf, with one descent and one redo record.
+
+use redoubt_error::PgResult;
+use redoubt_page::PAGE_BYTES;
+
+use crate::btree::BTree;
+use crate::btree::insert::{Attempt, Entry};
+use crate::btree::node::Node;
+use crate::btree::unique::may_go_on;
+use crate::tuple::Tid;
+
+impl BTree {
+    /// Inserts leading entries (key, place, payload) and says how many, perhaps none. It stops at the first that belongs
+    /// on another leaf, needs a split, or has the key of another entry in a `unique` index. That one is for
+    /// [`BTree::insert`] or [`BTree::insert_unique`].
+    ///
+    /// # Errors
+    /// `XX002` when the index is damaged, or what the volume says.
+    pub fn insert_neighbours<'e>(
+        &self,
+        entries: impl Iterator<Item = (&'e [u8], Tid, &'e [u8])>,
+        unique: bool,
+    ) -> PgResult<usize> {
+        let mut entries = entries
+            .map_while(|(key, tid, payload)| Some((key, Entry::new(key, tid, payload).ok()?)))
+            .peekable();
+        // A leaf does not know its lower bound, but that is not above what it was found by.
+        let Some(floor) =
+            entries.peek().map(|(key, entry)| if unique { key.to_vec() } else { entry.full.clone() })
+        else {
+            return Ok(0);
+        };
+        let found = self.find(&floor, 0)?;
+        let mut mtr = self.pool().begin_mtr(1, PAGE_BYTES)?;
+        let page = mtr.latch(&found.pin);
+        let (mut count, mut bytes) = (0, 0);
+        for (key, entry) in entries {
+            let Ok(node) = Node::new(mtr.page(page)) else { break };
+            bytes += entry.mtr_bytes();
+            if bytes > PAGE_BYTES
+                || entry.full < floor
+                || node.is_left_of(&entry.full)
+                || unique && may_have(node, key)
+            {
+                break;
+            }
+            // No error may leave the entries so far unlogged; it comes again when this one is inserted alone.
+            let Ok(Attempt::Done) = self.try_insert(&mut mtr, page, &entry) else { break };
+            count += 1;
+        }
+        if count > 0 {
+            mtr.commit();
+        }
+        Ok(count)
+    }
+}
+
+/// Whether this leaf has an entry with the key, or its right sibling may.
+fn may_have(node: Node<'_>, key: &[u8]) -> bool {
+    let slot = node.lower_bound(key);
+    slot < node.end() && node.leaf_key(slot).starts_with(key) || may_go_on(node, key)
+}

@@ -1,0 +1,169 @@
+//! Lines of COPY FROM that are read ahead in chunks, so that other threads form their rows while the session stores
+//! earlier ones. They come back in their order, and what ended the reading comes after them.
+
+use super::fields::Fields;
+use super::former::Former;
+use super::lines::Lines;
+use redoubt_error::{PgError, PgResult, Severity, code};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, LazyLock};
+
+/// A chunk is full with this much text, or this many lines. A longer line goes into none.
+const CHUNK_BYTES: usize = 128 << 10;
+const CHUNK_LINES: usize = 4096;
+/// Rows may be far longer than their lines, as with `char(n)`. Beyond this a chunk's lines are left to the session.
+const FORMED_BYTES: usize = 16 * CHUNK_BYTES;
+/// Chunks that wait for each worker.
+const QUEUED_CHUNKS: usize = 3;
+/// As a session's: `json` is read by recursion.
+const STACK_BYTES: usize = 16 << 20;
+
+/// Workers that may still be started, by all sessions together: one per core.
+static FREE_WORKERS: LazyLock<AtomicUsize> =
+    LazyLock::new(|| AtomicUsize::new(std::thread::available_parallelism().map_or(1, usize::from)));
+
+pub(super) struct Ahead {
+    former: Arc<Former>,
+    workers: Vec<Worker>,
+    /// The workers of the chunks under way, oldest first.
+    under_way: VecDeque<usize>,
+    chunk: Chunk,
+    /// How many of its lines have been handed out.
+    taken: usize,
+    /// What [`Lines::advance`] said behind the last chunk: an error, the end, or a long line.
+    stop: Option<PgResult<bool>>,
+}
+
+/// A line that was read ahead.
+pub(super) struct Line<'a> {
+    pub number: u64,
+    pub text: &'a str,
+    pub tuple: Option<&'a [u8]>,
+}
+
+impl Ahead {
+    /// Starts up to so many workers. Without any, the session forms each chunk itself.
+    pub(super) fn new(former: Former, workers: usize) -> Ahead {
+        let former = Arc::new(former);
+        let workers = (0..workers).map_while(|_| Worker::start(former.clone())).collect();
+        Ahead { former, workers, under_way: VecDeque::new(), chunk: Chunk::default(), taken: 0, stop: None }
+    }
+
+    /// The current line; nothing if it is that of [`Lines`].
+    pub(super) fn line(&self) -> Option<Line<'_>> {
+        let entry = &self.chunk.entries[self.taken.checked_sub(1)?];
+        let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
+        Some(Line { number: entry.number, text: &self.chunk.text[entry.text.clone()], tuple })
+    }
+
+    /// As [`Lines::advance`].
+    pub(super) fn advance(&mut self, lines: &mut Lines<'_>) -> PgResult<bool> {
+        while self.taken == self.chunk.entries.len() {
+            self.taken = 0;
+            self.chunk.entries.clear();
+            if let Some(stop) = self.stop.take_if(|_| self.under_way.is_empty()) {
+                return stop;
+            }
+            self.chunk = self.next_chunk(lines)?;
+        }
+        self.taken += 1;
+        Ok(true)
+    }
+
+    fn next_chunk(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
+        let failed = || PgError::internal("a worker of COPY has failed");
+        while self.stop.is_none() && self.under_way.len() < QUEUED_CHUNKS * self.workers.len() {
+            let worker = self.under_way.back().map_or(0, |last| (last + 1) % self.workers.len());
+            let chunk = self.read(lines)?;
+            self.workers[worker].chunks.send(chunk).map_err(|_| failed())?;
+            self.under_way.push_back(worker);
+        }
+        match self.under_way.pop_front() {
+            Some(worker) => {
+                redoubt_buffer::blocking(|| self.workers[worker].formed.recv()).map_err(|_| failed())
+            }
+            None => Ok(self.read(lines)?.formed(&self.former)),
+        }
+    }
+
+    /// Reads a chunk into the buffers of the one that is used up.
+    fn read(&mut self, lines: &mut Lines<'_>) -> PgResult<Chunk> {
+        let mut chunk = std::mem::take(&mut self.chunk);
+        chunk.text.clear();
+        while self.stop.is_none() && chunk.text.len() < CHUNK_BYTES && chunk.entries.len() < CHUNK_LINES {
+            match lines.advance() {
+                Ok(true) if lines.line().len() <= CHUNK_BYTES => {
+                    let start = chunk.text.len();
+                    chunk.text.push_str(lines.text()?);
+                    chunk.entries.push(Entry {
+                        number: lines.number,
+                        text: start..chunk.text.len(),
+                        tuple: None,
+                    });
+                }
+                // These are not about the data, and must not wait behind rows that may wait for a lock.
+                Err(error)
+                    if error.code() == code::QUERY_CANCELED || error.fields().severity != Severity::Error =>
+                {
+                    return Err(error);
+                }
+                stop => self.stop = Some(stop),
+            }
+        }
+        Ok(chunk)
+    }
+}
+
+#[derive(Default)]
+struct Chunk {
+    entries: Vec<Entry>,
+    text: String,
+    tuples: Vec<u8>,
+}
+
+struct Entry {
+    number: u64,
+    text: Range<usize>,
+    tuple: Option<Range<usize>>,
+}
+
+impl Chunk {
+    fn formed(mut self, former: &Former) -> Chunk {
+        let (env, mut fields, mut tuple) = (former.env(), Fields::default(), Vec::new());
+        self.tuples.clear();
+        for entry in &mut self.entries {
+            let (start, line) = (self.tuples.len(), &self.text[entry.text.clone()]);
+            if start < FORMED_BYTES && former.form(line, &mut fields, &env, &mut tuple).is_some() {
+                self.tuples.extend_from_slice(&tuple);
+                entry.tuple = Some(start..self.tuples.len());
+            }
+        }
+        self
+    }
+}
+
+/// A thread that forms chunks. When this is dropped, it ends after the chunk at hand.
+struct Worker {
+    chunks: Sender<Chunk>,
+    formed: Receiver<Chunk>,
+}
+
+impl Worker {
+    fn start(former: Arc<Former>) -> Option<Worker> {
+        FREE_WORKERS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).ok()?;
+        let ((chunks, given), (done, formed)) = (channel::<Chunk>(), channel());
+        let worker = Worker { chunks, formed };
+        let thread = std::thread::Builder::new().name("redoubt-copy".into()).stack_size(STACK_BYTES);
+        thread.spawn(move || given.iter().all(|chunk| done.send(chunk.formed(&former)).is_ok())).ok()?;
+        Some(worker)
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        FREE_WORKERS.fetch_add(1, Ordering::Relaxed);
+    }
+}

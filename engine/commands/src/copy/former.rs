@@ -1,0 +1,156 @@
+//! Lines of COPY FROM made stored rows without the session, so that any thread can do it.
+//!
+//! Nothing here reports an error. A line that fails is left to the session, which reads it again and says why.
+
+use super::fields::Fields;
+use super::from::{ReadColumn, value_of};
+use super::options::CopyOptions;
+use redoubt_access::{begin_tuple, value};
+use redoubt_functions::{Attribute, Datum, Env, Oid, PlainEnv, Settings, TupleDesc, builtin_type, io, types};
+
+/// What a type modifier counts beside the declared length.
+const TYPMOD_HEADER: i32 = 4;
+/// Decimal digits that always fit 64 bits.
+const MAX_DIGITS: u32 = 18;
+
+pub(super) struct Former {
+    options: CopyOptions,
+    columns: Vec<ReadColumn>,
+    /// Per attribute of the table: its place among the fields; nothing for one that is always NULL.
+    places: Vec<Option<usize>>,
+    settings: Settings,
+    now_us: i64,
+}
+
+impl Former {
+    /// Nothing if a value needs the session: a default, or a type whose input reads the catalogs.
+    pub(super) fn new(
+        desc: &TupleDesc,
+        columns: &[ReadColumn],
+        options: &CopyOptions,
+        env: &dyn Env,
+    ) -> Option<Former> {
+        let place = |attribute: &Attribute| match columns
+            .iter()
+            .position(|read| read.attribute.name == attribute.name)
+        {
+            _ if attribute.dropped => Some(None),
+            _ if !is_self_contained(attribute.type_oid) => None,
+            None if attribute.has_default || attribute.not_null => None,
+            found => Some(found),
+        };
+        Some(Former {
+            places: desc.attrs.iter().map(place).collect::<Option<_>>()?,
+            options: options.clone(),
+            columns: columns.to_vec(),
+            settings: Settings::clone(&env.settings()),
+            now_us: env.transaction_timestamp_us(),
+        })
+    }
+
+    /// The session's formats and its `now`, for one thread.
+    pub(super) fn env(&self) -> PlainEnv {
+        PlainEnv::new(self.settings.clone(), self.now_us)
+    }
+
+    /// Makes `tuple` the line's row. It has no NULL where the table forbids one.
+    pub(super) fn form(
+        &self,
+        line: &str,
+        fields: &mut Fields,
+        env: &PlainEnv,
+        tuple: &mut Vec<u8>,
+    ) -> Option<()> {
+        fields.split(line, &self.options).ok().filter(|()| fields.len() == self.columns.len())?;
+        begin_tuple(self.places.len(), tuple).ok()?;
+        for place in &self.places {
+            let field = place.map(|at| {
+                let column = &self.columns[at];
+                (&column.attribute, value_of(fields, at, line, column, &self.options))
+            });
+            match field {
+                Some((attribute, Some(text))) => store(attribute, text, env, tuple)?,
+                Some((attribute, None)) if attribute.not_null => return None,
+                _ => value::encode(&Datum::Null, tuple).ok()?,
+            }
+        }
+        Some(())
+    }
+}
+
+/// Whether the type's input depends on nothing but [`Former::env`].
+fn is_self_contained(type_oid: Oid) -> bool {
+    use types::*;
+    let known = [
+        BOOL,
+        CHAR,
+        INT2,
+        INT4,
+        INT8,
+        OID,
+        FLOAT4,
+        FLOAT8,
+        NUMERIC,
+        TEXT,
+        VARCHAR,
+        BPCHAR,
+        NAME,
+        BYTEA,
+        UUID,
+        DATE,
+        TIME,
+        TIMETZ,
+        TIMESTAMP,
+        TIMESTAMPTZ,
+        INTERVAL,
+        JSON,
+        JSONB,
+        INET,
+        CIDR,
+        MACADDR,
+        BIT,
+        VARBIT,
+        TSVECTOR,
+    ];
+    known.contains(&type_oid) || builtin_type(type_oid).is_some_and(|info| known.contains(&info.elem))
+}
+
+/// Appends a value. Strings and decimals that need no cutting or rounding go there without an allocation.
+fn store(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec<u8>) -> Option<()> {
+    let Attribute { type_oid, typmod, .. } = *attribute;
+    let declared = usize::try_from(typmod - TYPMOD_HEADER).ok();
+    let fits = declared.is_none_or(|length| text.len() <= length);
+    match type_oid {
+        types::TEXT | types::VARCHAR if fits => value::put_text(text, 0, out),
+        types::BPCHAR if fits && text.is_ascii() => {
+            value::put_text(text, declared.map_or(0, |length| length - text.len()), out);
+        }
+        types::NUMERIC if let Some((units, scale)) = decimal_units(text, declared) => {
+            value::put_numeric_units(units.into(), scale, out);
+        }
+        _ => value::encode(&io::input(type_oid, typmod, text, env).ok()?, out).ok()?,
+    }
+    Some(())
+}
+
+/// A short number such as `-12.5` in units of its column's scale, and that scale. `declared` has the precision above
+/// 16 bits of scale, in which a negative one is large.
+fn decimal_units(text: &str, declared: Option<usize>) -> Option<(i64, u32)> {
+    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    if digits.is_empty() || digits.len() > MAX_DIGITS as usize {
+        return None;
+    }
+    let (mut units, mut decimals) = (0i64, None);
+    for (at, byte) in digits.bytes().enumerate() {
+        match byte {
+            b'0'..=b'9' => units = units * 10 + i64::from(byte - b'0'),
+            b'.' if decimals.is_none() && at > 0 => decimals = Some((digits.len() - at - 1) as u32),
+            _ => return None,
+        }
+    }
+    let decimals = decimals.unwrap_or(0);
+    let (precision, scale) =
+        declared.map_or((MAX_DIGITS, decimals), |both| (both as u32 >> 16, both as u32 & 0xFFFF));
+    let units = units.checked_mul(10i64.checked_pow(scale.checked_sub(decimals)?)?)?;
+    (scale <= MAX_DIGITS && units < 10i64.pow(precision.min(MAX_DIGITS))).then_some((sign * units, scale))
+}
