@@ -218,7 +218,7 @@ fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
             node.children.iter().map(|id| child(*id)).collect(),
         )),
         NodeKind::Append { children, .. } => {
-            Box::new(nodes::append::AppendState::new(children.iter().map(|id| child(*id)).collect()))
+            Box::new(nodes::append::AppendState::new(id, children.iter().map(|id| child(*id)).collect()))
         }
         NodeKind::SetOp(node) => {
             Box::new(nodes::set_operation::SetOperationState::new(id, child(node.child)))

@@ -59,6 +59,8 @@ pub(crate) struct Builder<'a> {
     pub param_numbers: usize,
     /// Subqueries compiled into the expressions of each level under construction, innermost last.
     pub trails: Vec<Vec<SubPlanId>>,
+    /// Set while the scans of a tree's tables are made.
+    pub shared_init_plans: Option<crate::planner::sublink::SharedInitPlans>,
     /// Rows may be checked again after a concurrent update, so that every FROM item must have a node.
     pub rechecks: bool,
     /// Something changes data or locks rows.
@@ -161,6 +163,7 @@ impl<'a> Builder<'a> {
             replanning: false,
             prunable_partitions: Cell::new(0),
             copy_condition: None,
+            shared_init_plans: None,
             proc_costs: RefCell::default(),
             statistics: RefCell::default(),
         }

@@ -18,6 +18,7 @@ mod offload;
 pub mod partition;
 mod planner;
 pub mod program;
+pub mod prune;
 pub mod range;
 mod relabel;
 mod row_program;

@@ -8,6 +8,7 @@ use crate::aggregate::Aggregation;
 use crate::join::{HashJoin, MergeJoin, NestedLoop};
 use crate::modify::{LockRows, ModifyTable};
 use crate::program::{CallSite, Program, SiteId, Value};
+use crate::prune::Pruning;
 use crate::range::PlanRange;
 use crate::scan::{
     BitmapHeapScan, BitmapIndexScan, CteScan, FunctionScan, IndexScan, SeqScan, TidScan, ValuesScan,
@@ -294,6 +295,8 @@ pub enum NodeKind {
         children: Vec<NodeId>,
         /// The range-table entry whose tables they read; none for a set operation.
         range: Option<usize>,
+        /// Leaves partitions out by values that planning does not know.
+        pruning: Option<Box<Pruning>>,
     },
     /// The rows of sorted inputs in their order.
     MergeAppend(MergeAppend),
@@ -325,6 +328,8 @@ pub struct MergeAppend {
     pub keys: Vec<SortKey>,
     /// Where each input has its keys.
     pub slots: Vec<Box<[Slot]>>,
+    /// As that of an Append.
+    pub pruning: Option<Box<Pruning>>,
 }
 
 /// How many sorted rows are wanted.

@@ -246,22 +246,28 @@ impl PartitionTable {
     }
 
     /// The partitions of a list or of ranges that may have rows whose first key column is in an interval, as places in
-    /// [`PartitionTable::in_order`]. `locate` says whether a value is below, in or above the interval; `is_point` that
-    /// the interval is a single value.
-    pub fn candidates(&self, locate: &dyn Fn(&Datum) -> Ordering, is_point: bool) -> Vec<usize> {
-        let end = |end: &[RangeEnd]| match &end[0] {
+    /// [`PartitionTable::in_order`]. `locate` says whether a value, or with its flag what lies just below it, is below,
+    /// in or above the interval; `is_point` that the interval is a single value.
+    pub fn candidates(&self, locate: &dyn Fn(&Datum, bool) -> Ordering, is_point: bool) -> Vec<usize> {
+        let end = |end: &[RangeEnd], just_below| match &end[0] {
             RangeEnd::Min => Ordering::Less,
-            RangeEnd::Value(value) => locate(value),
+            RangeEnd::Value(value) => locate(value, just_below),
             RangeEnd::Max => Ordering::Greater,
         };
-        let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
-        let values = &values[..values.partition_point(|(value, _)| locate(value).is_le())];
-        let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| end(to).is_lt())..];
-        let ranges = &ranges[..ranges.partition_point(|(from, ..)| end(from).is_le())];
-        let in_range = self.types.len() == 1 && ranges.last().is_some_and(|(_, to, _)| end(to).is_gt());
+        let values = &self.values[self.values.partition_point(|(value, _)| locate(value, false).is_lt())..];
+        let values = &values[..values.partition_point(|(value, _)| locate(value, false).is_le())];
+        let ranges = &self.ranges[self.ranges.partition_point(|(_, to, _)| end(to, to.len() == 1).is_lt())..];
+        let ranges = &ranges[..ranges.partition_point(|(from, ..)| end(from, false).is_le())];
+        let in_range =
+            self.types.len() == 1 && ranges.last().is_some_and(|(_, to, _)| end(to, false).is_gt());
         let is_covered = is_point && (in_range || !values.is_empty());
         let found = values.iter().map(|(_, at)| *at).chain(ranges.iter().map(|(.., at)| *at));
         found.chain(self.default.filter(|_| !is_covered)).map(|at| self.ranks[at]).collect()
+    }
+
+    /// A partition's place in [`PartitionTable::in_order`].
+    pub(crate) fn place_of(&self, partition: usize) -> usize {
+        self.ranks[partition]
     }
 
     /// A table of the same key in which one partition takes every row.

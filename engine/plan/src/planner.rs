@@ -23,7 +23,7 @@ mod finish;
 mod fold;
 mod grouping;
 mod hashed_exists;
-mod implied;
+pub(crate) mod implied;
 mod index_bounds;
 mod index_cost;
 mod index_paths;

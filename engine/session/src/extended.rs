@@ -139,6 +139,10 @@ impl Session {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let is_good = match &*known.planned.lock() {
+                // Bind locks the partitions that its values choose.
+                Some(cached) if cached.planned.reads_many_partitions() => {
+                    cached.is_good(&StatementScope::current(self.tx())?)
+                }
                 Some(cached) => self.tx().reuse(cached)?.is_some(),
                 None => false,
             };

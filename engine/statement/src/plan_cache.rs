@@ -249,8 +249,21 @@ impl<'s> Transaction<'s> {
         let statement = statement.kind.as_dml()?;
         let declared = literals.iter().map(declared_type).collect();
         let scope = StatementScope::current(self).ok()?;
-        let planned =
-            self.plan_under(&scope, &statement, &Params::variable(declared), Origin::Client).ok()?;
+        let (env, params) = (scope.env(), Params::variable(declared));
+        let analyzed = |params| {
+            analyze_statement(
+                &statement,
+                AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params },
+            )
+            .ok()
+        };
+        if !self.state.statements.borrow().partitions.is_empty() {
+            // A trial that gives up before it opens thousands of partitions for a plan that would not be kept.
+            let (query, mut settings) = (analyzed(params.clone())?.0, self.planner_settings());
+            settings.max_prunable_partitions = MAX_PARTITIONS;
+            self.with_planner(&scope, &settings, |context| redoubt_plan::plan(query, context)).ok()?;
+        }
+        let planned = self.plan_under(&scope, &statement, &params, Origin::Client).ok()?;
         if planned.needs_values() {
             return None;
         }
@@ -258,10 +271,7 @@ impl<'s> Transaction<'s> {
             return Some(planned);
         }
         // The values may open an index: the prefix of a pattern, the predicate of a partial index.
-        let env = scope.env();
-        let params = Params::fixed(planned.param_types.to_vec());
-        let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-        let (mut query, params) = analyze_statement(&statement, context).ok()?;
+        let (mut query, params) = analyzed(Params::fixed(planned.param_types.to_vec()))?;
         visit::params_to_constants(&mut query, &values(&scope, &planned.param_types, literals.to_vec())?);
         let custom = self.plan_by_rows(&scope, query, &params).ok()?;
         (planned.cost() <= 2.0 * custom.cost() + SMALL_COST).then_some(planned)

@@ -54,6 +54,7 @@ impl<'s> Transaction<'s> {
             cursor_tuple_fraction: settings.real(P::CursorTupleFraction),
             from_collapse_limit: settings.int(P::FromCollapseLimit) as usize,
             join_collapse_limit: settings.int(P::JoinCollapseLimit) as usize,
+            max_prunable_partitions: usize::MAX,
             enable_seqscan: settings.bool(P::EnableSeqscan),
             enable_indexscan: settings.bool(P::EnableIndexscan),
             enable_indexonlyscan: settings.bool(P::EnableIndexonlyscan),

@@ -4,36 +4,77 @@ use crate::exec::Exec;
 use crate::node::{Node, PlanState};
 use crate::table::TableRow;
 use redoubt_error::PgResult;
-use redoubt_plan::SlotSet;
+use redoubt_plan::prune::Pruning;
+use redoubt_plan::{NodeId, NodeKind, SlotSet};
+
+/// The children of an Append or MergeAppend. A scan costs nothing for those that it leaves out.
+pub(super) struct Members {
+    pub states: Vec<PlanState>,
+    /// The places of those that this scan reads.
+    pub chosen: Vec<usize>,
+    /// Of a node that prunes: all slots that have ever changed, for a child may have missed several scans.
+    changed: Option<SlotSet>,
+}
+
+impl Members {
+    pub(super) fn new(states: Vec<PlanState>) -> Self {
+        Members { chosen: (0..states.len()).collect(), states, changed: None }
+    }
+
+    /// Before a scan's first row.
+    pub(super) fn choose<'a>(&mut self, x: &mut Exec<'a>, pruning: Option<&'a Pruning>) -> PgResult<()> {
+        let Some(pruning) = pruning else { return Ok(()) };
+        let values =
+            pruning.operands.iter().map(|operand| x.value(operand).cloned()).collect::<PgResult<Vec<_>>>()?;
+        self.chosen = pruning.choose(&values, x.ctx.env)?;
+        let changed = self.changed.get_or_insert_default();
+        self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
+    }
+
+    pub(super) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        self.changed.iter_mut().for_each(|all| all.union_with(changed));
+        // With pruning too: a scan that was left halfway gives up its page.
+        self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
+    }
+}
 
 pub(crate) struct AppendState {
-    children: Vec<PlanState>,
-    current: usize,
+    id: NodeId,
+    members: Members,
+    /// The place among the chosen; nothing before the first row.
+    current: Option<usize>,
 }
 
 impl AppendState {
-    pub(crate) fn new(children: Vec<PlanState>) -> Self {
-        AppendState { children, current: 0 }
+    pub(crate) fn new(id: NodeId, children: Vec<PlanState>) -> Self {
+        AppendState { id, members: Members::new(children), current: None }
     }
 }
 
 impl Node for AppendState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        while let Some(child) = self.children.get_mut(self.current) {
-            if child.next(x)? {
+        if self.current.is_none() {
+            let NodeKind::Append { pruning, .. } = &x.plan.nodes[self.id.index()].kind else {
+                unreachable!()
+            };
+            self.members.choose(x, pruning.as_deref())?;
+        }
+        let current = self.current.get_or_insert(0);
+        while let Some(&at) = self.members.chosen.get(*current) {
+            if self.members.states[at].next(x)? {
                 return Ok(true);
             }
-            self.current += 1;
+            *current += 1;
         }
         Ok(false)
     }
 
     fn scanned_row(&self) -> Option<TableRow> {
-        self.children.get(self.current)?.scanned_row()
+        self.members.states[*self.members.chosen.get(self.current?)?].scanned_row()
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.current = 0;
-        self.children.iter_mut().try_for_each(|child| child.rescan(x, changed))
+        self.current = None;
+        self.members.rescan(x, changed)
     }
 }

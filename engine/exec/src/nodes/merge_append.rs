@@ -2,6 +2,7 @@
 //!
 //! The children write the same slots, so that the next row of each is kept aside until its turn comes.
 
+use super::append::Members;
 use crate::exec::Exec;
 use crate::keys::compare_key;
 use crate::node::{Node, PlanState};
@@ -13,8 +14,8 @@ use std::cmp::Ordering;
 
 pub(crate) struct MergeAppendState {
     id: NodeId,
-    children: Vec<PlanState>,
-    /// Each child's next row; `None` when it has no more.
+    members: Members,
+    /// Each chosen child's next row; `None` when it has no more.
     rows: Vec<Option<Kept>>,
     started: bool,
     /// The child whose row was delivered last, and whose next one has to be fetched.
@@ -28,12 +29,19 @@ struct Kept {
 
 impl MergeAppendState {
     pub(crate) fn new(id: NodeId, children: Vec<PlanState>) -> Self {
-        MergeAppendState { id, children, rows: Vec::new(), started: false, taken: None }
+        MergeAppendState {
+            id,
+            members: Members::new(children),
+            rows: Vec::new(),
+            started: false,
+            taken: None,
+        }
     }
 
     /// Fetches a child's next row.
     fn fetch(&mut self, x: &mut Exec<'_>, node: &MergeAppend, at: usize) -> PgResult<Option<Kept>> {
-        let child = &mut self.children[at];
+        let at = self.members.chosen[at];
+        let child = &mut self.members.states[at];
         if !child.next(x)? {
             return Ok(None);
         }
@@ -49,7 +57,8 @@ impl Node for MergeAppendState {
         if !self.started {
             self.started = true;
             self.rows.clear();
-            for at in 0..self.children.len() {
+            self.members.choose(x, node.pruning.as_deref())?;
+            for at in 0..self.members.chosen.len() {
                 let row = self.fetch(x, node, at)?;
                 self.rows.push(row);
             }
@@ -71,14 +80,14 @@ impl Node for MergeAppendState {
         }
         let Some(at) = first else { return Ok(false) };
         let row = self.rows[at].take().expect("the first row is there");
-        x.write_live(self.children[at].id(), row.values);
+        x.write_live(self.members.states[self.members.chosen[at]].id(), row.values);
         self.taken = Some(at);
         Ok(true)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         (self.started, self.taken) = (false, None);
-        self.children.iter_mut().try_for_each(|child| child.rescan(x, changed))
+        self.members.rescan(x, changed)
     }
 }
 

@@ -22,6 +22,13 @@ pub struct PartitionCache {
     bounds: RefCell<HashMap<Oid, (Weak<Relation>, PartitionBound)>>,
 }
 
+impl PartitionCache {
+    /// Whether no partitioned table has been planned for.
+    pub fn is_empty(&self) -> bool {
+        self.tables.borrow().is_empty()
+    }
+}
+
 impl CatalogFacts<'_> {
     pub(super) fn cached_partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
         let (tables, state) = (&self.host.partition_cache().tables, self.view.state());

@@ -17,6 +17,8 @@ pub struct PlannerSettings {
     pub cursor_tuple_fraction: f64,
     pub from_collapse_limit: usize,
     pub join_collapse_limit: usize,
+    /// Not a setting: planning fails beyond this [`crate::Plan::prunable_partitions`].
+    pub max_prunable_partitions: usize,
     pub enable_seqscan: bool,
     pub enable_indexscan: bool,
     pub enable_indexonlyscan: bool,
@@ -60,6 +62,7 @@ impl Default for PlannerSettings {
             cursor_tuple_fraction: 0.1,
             from_collapse_limit: 8,
             join_collapse_limit: 8,
+            max_prunable_partitions: usize::MAX,
             enable_seqscan: true,
             enable_indexscan: true,
             enable_indexonlyscan: true,

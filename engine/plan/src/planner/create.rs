@@ -92,7 +92,7 @@ impl Builder<'_> {
             PathKind::Limit { sub, offset, count, ties, with_ties } => {
                 self.create_limit(level, sub, (offset, count), with_ties.then_some(ties))
             }
-            PathKind::Append { children, item, .. } => self.create_append(level, children, *item),
+            PathKind::Append { children, item, tested } => self.create_append(level, children, *item, tested),
             PathKind::MergeAppend { children, item, keys } => {
                 self.create_merge_append(level, children, *item, keys)
             }

@@ -123,7 +123,7 @@ pub(super) fn order_of_values(
 }
 
 /// How two values of one operator family compare, if they are of one kind.
-pub(super) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
+pub(crate) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option<Ordering> {
     let integer = |value: &Datum| match value {
         Datum::Int2(value) => Some(i64::from(*value)),
         Datum::Int4(value) => Some(i64::from(*value)),

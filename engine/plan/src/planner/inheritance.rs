@@ -36,7 +36,7 @@ impl LevelPlanner<'_, '_> {
         };
         let tables = match entry.only {
             true => None,
-            false if relkind == 'p' => Some(self.partitions_for(range, relid, clauses)?),
+            false if relkind == 'p' => Some(self.builder.partitions_for(range, relid, clauses)?),
             false => self.builder.ctx.catalog.inheritance_tree(relid)?,
         };
         match tables {

@@ -37,6 +37,8 @@ pub(crate) struct Level {
     pub from: RelSet,
     /// Ranges of this level.
     pub locals: RelSet,
+    /// The conditions on each item whose rows are in several tables.
+    pub tree_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
 }
 
 /// The joins as FROM and WHERE spell them, after pull-ups.

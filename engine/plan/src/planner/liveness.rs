@@ -366,7 +366,8 @@ impl Pass<'_> {
             NodeKind::Unique { keys, .. } | NodeKind::Memoize { keys, .. } | NodeKind::Group { keys, .. } => {
                 effect.reads.extend(keys.iter().map(|key| key.slot));
             }
-            NodeKind::MergeAppend(node) => effect.reads.extend(node.slots.iter().flatten().copied()),
+            NodeKind::Append { pruning, .. } => self.pruning(pruning.as_deref(), effect),
+            NodeKind::MergeAppend(node) => self.merge_append(node, effect),
             NodeKind::SetOp(node) => {
                 effect.reads.extend(node.keys.iter().map(|key| key.slot));
                 effect.reads.insert(node.flag);
@@ -389,11 +390,19 @@ impl Pass<'_> {
             NodeKind::SubqueryScan { .. }
             | NodeKind::Hash(_)
             | NodeKind::Material(_)
-            | NodeKind::Append { .. }
             | NodeKind::BitmapAnd(_)
             | NodeKind::BitmapOr(_)
             | NodeKind::Offload { .. } => {}
         }
+    }
+
+    fn merge_append(&mut self, node: &MergeAppend, effect: &mut Effect) {
+        effect.reads.extend(node.slots.iter().flatten().copied());
+        self.pruning(node.pruning.as_deref(), effect);
+    }
+
+    fn pruning(&mut self, pruning: Option<&crate::prune::Pruning>, effect: &mut Effect) {
+        pruning.iter().flat_map(|pruning| &pruning.operands).for_each(|value| self.value(value, effect));
     }
 
     fn set_call(&mut self, call: &SetCall, effect: &mut Effect) {

@@ -167,7 +167,10 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
     /// Packs what later steps need of the level.
     pub(crate) fn finish_level(&mut self, paths: Vec<Rc<Path>>) -> PlannedLevel {
         let query = std::mem::replace(&mut self.query, empty_query());
+        let trees =
+            self.bases.values().filter(|base| matches!(base.kind, super::level::BaseKind::Tree { .. }));
         let level = Level {
+            tree_restrictions: trees.map(|base| (base.range, base.restrictions.clone())).collect(),
             rtable: query.rtable,
             targets: query.target_list,
             returning: query.returning,

@@ -14,9 +14,44 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 
+/// The init plans in the conditions on a tree. Each of its tables has a copy of the conditions, but a subquery runs once.
+#[derive(Default)]
+pub(crate) struct SharedInitPlans {
+    /// Those that the current table has not asked for yet, and the others.
+    free: Vec<(SubLink, SubPlanId)>,
+    used: Vec<(SubLink, SubPlanId)>,
+}
+
+impl SharedInitPlans {
+    pub(crate) fn end_table(&mut self) {
+        self.free.splice(0..0, self.used.drain(..));
+    }
+
+    fn take(&mut self, link: &SubLink) -> Option<SubPlanId> {
+        let at = self.free.iter().position(|(known, _)| known == link)?;
+        self.used.push(self.free.remove(at));
+        self.used.last().map(|(_, id)| *id)
+    }
+}
+
 impl Builder<'_> {
     /// Plans a subquery in an expression.
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
+        let mut shared = self.shared_init_plans.take();
+        let known = shared.as_mut().and_then(|shared| shared.take(link));
+        let id = known.map_or_else(|| self.plan_sublink_anew(link), Ok)?;
+        if let Some(shared) = &mut shared
+            && known.is_none()
+            && self.subplans[id.index()].init
+        {
+            shared.used.push((link.clone(), id));
+        }
+        self.shared_init_plans = shared;
+        self.trails.last_mut().expect("there is always a level").push(id);
+        Ok(id)
+    }
+
+    fn plan_sublink_anew(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
         // The expression may be compiled more than once: as a join's key and in its filter, say. Pulling up moves
         // range-table entries, of this plan's copy of the query; the next one starts from what the query says.
         let places = self.places_of(&link.query);
@@ -24,9 +59,7 @@ impl Builder<'_> {
         let planned = self.plan_sublink_level(link);
         self.trails.pop();
         self.restore_places(&places);
-        let id = planned?;
-        self.trails.last_mut().expect("there is always a level").push(id);
-        Ok(id)
+        planned
     }
 
     /// Where each range-table entry of a query, or of one inside it, is in its own level.

@@ -2,8 +2,11 @@
 
 use crate::builder::{Builder, ChildColumns};
 use crate::node::{MergeAppend, NodeId, NodeKind};
+use crate::planner::clause::Clause;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, SortItem};
+use crate::planner::sublink::SharedInitPlans;
+use crate::prune::Pruning;
 use crate::scan::ItemRow;
 use crate::slot::Slot;
 use redoubt_error::PgResult;
@@ -21,6 +24,7 @@ impl Builder<'_> {
         level: &Level,
         children: &[Rc<Path>],
         item: Option<usize>,
+        joins: &[Rc<Clause>],
     ) -> PgResult<NodeId> {
         if let ([only], Some(item)) = (children, item) {
             let child = self.create(level, only)?;
@@ -29,8 +33,30 @@ impl Builder<'_> {
             }
             return Ok(child);
         }
-        let children = children.iter().map(|child| self.create(level, child)).collect::<PgResult<_>>()?;
-        Ok(self.node(NodeKind::Append { children, range: item }))
+        let (children, pruning) = match item {
+            Some(item) => self.create_members(level, children, item, joins)?,
+            None => (children.iter().map(|child| self.create(level, child)).collect::<PgResult<_>>()?, None),
+        };
+        Ok(self.node(NodeKind::Append { children, range: item, pruning }))
+    }
+
+    /// The scans of an item's tables, and how to choose among them.
+    fn create_members(
+        &mut self,
+        level: &Level,
+        scans: &[Rc<Path>],
+        item: usize,
+        joins: &[Rc<Clause>],
+    ) -> PgResult<(Vec<NodeId>, Option<Box<Pruning>>)> {
+        self.shared_init_plans = Some(SharedInitPlans::default());
+        let mut children = Vec::with_capacity(scans.len());
+        for scan in scans {
+            children.push(self.create(level, scan)?);
+            self.shared_init_plans.iter_mut().for_each(SharedInitPlans::end_table);
+        }
+        let pruning = self.pruning(level, item, scans, joins)?;
+        self.shared_init_plans = None;
+        Ok((children, pruning))
     }
 
     /// Sorted inputs merged by these keys over the item that they belong to.
@@ -41,9 +67,9 @@ impl Builder<'_> {
         item: usize,
         keys: &[SortItem],
     ) -> PgResult<NodeId> {
-        let (mut inputs, mut slots, mut order) = (Vec::new(), Vec::new(), Vec::new());
-        for path in children {
-            let child = self.create(level, path)?;
+        let (inputs, pruning) = self.create_members(level, children, item, &[])?;
+        let (mut slots, mut order) = (Vec::new(), Vec::new());
+        for (path, &child) in children.iter().zip(&inputs) {
             let member = path.relids.singleton().filter(|member| self.inherited.contains_key(member));
             let own = keys.iter().map(|key| {
                 let expr = match member {
@@ -58,7 +84,6 @@ impl Builder<'_> {
             if order.is_empty() {
                 order = sorted;
             }
-            inputs.push(child);
         }
         for (key, item) in order.iter_mut().zip(keys) {
             key.expr = item.expr.clone();
@@ -68,6 +93,7 @@ impl Builder<'_> {
             range: item,
             keys: order,
             slots,
+            pruning,
         })))
     }
 
