@@ -215,7 +215,7 @@ impl Analyzer<'_> {
             None => self.path.to_vec(),
         };
         let all = self.catalog.operators_by_name(&name.symbol)?;
-        let mut found: Vec<Arc<PgOperator>> = Vec::new();
+        let mut found: Vec<Arc<PgOperator>> = Vec::with_capacity(all.len());
         for schema in &path {
             if name.schema.is_empty()
                 && all.iter().any(|operator| operator.oprnamespace == *schema)
@@ -223,8 +223,10 @@ impl Analyzer<'_> {
             {
                 continue;
             }
+            // Only those of earlier schemas can hide one.
+            let earlier = found.len();
             for operator in all.iter().filter(|o| o.oprnamespace == *schema && (o.oprleft != 0) == binary) {
-                if !found.iter().any(|f| f.oprleft == operator.oprleft && f.oprright == operator.oprright) {
+                if !found[..earlier].iter().any(|f| f.oprleft == operator.oprleft && f.oprright == operator.oprright) {
                     found.push(operator.clone());
                 }
             }

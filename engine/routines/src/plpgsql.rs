@@ -5,6 +5,7 @@ mod cast;
 mod compile;
 mod conditions;
 mod cursors;
+mod direct;
 mod expression;
 mod holds;
 mod machine;

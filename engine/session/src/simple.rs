@@ -132,8 +132,12 @@ impl Session {
             }
             self.start_statement_timer()?;
             let began = self.begin_counting();
-            let tag = self.run_statement(statement, text, client)?;
-            self.count_statement(began, &text[statement.text_range.clone()], &tag);
+            let own = &text[statement.text_range.clone()];
+            // What a backslash means was settled when the whole text was read; a SET may have changed it since.
+            let may_be_cached = several && statement.notices.is_empty() && !own.contains('\\');
+            let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
+            let tag = cached.map_or_else(|| self.run_statement(statement, text, client), Ok)?;
+            self.count_statement(began, own, &tag);
             // Outside a block the last statement's success is the transaction's.
             if index == last || !several {
                 self.finish_implicit(client)?;

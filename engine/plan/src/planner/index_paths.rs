@@ -69,8 +69,9 @@ impl LevelPlanner<'_, '_> {
         clauses: &[Rc<Clause>],
     ) -> PgResult<Vec<IndexClause>> {
         let mut found = Vec::new();
+        let may_go_first = self.may_go_first(range);
         for column in 0..index.key_columns {
-            for clause in clauses.iter().filter(|clause| !clause.constant && self.may_go_first(range, clause))
+            for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause))
             {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
                     found.push(IndexClause { column, clause: clause.clone(), test });
@@ -192,7 +193,7 @@ impl LevelPlanner<'_, '_> {
                 if known
                     || !clause.relids.contains(range)
                     || clause.relids.len() < 2
-                    || !self.may_go_first(range, &clause)
+                    || !self.may_go_first(range)(&clause)
                 {
                     continue;
                 }

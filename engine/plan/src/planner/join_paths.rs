@@ -171,11 +171,11 @@ impl LevelPlanner<'_, '_> {
     fn clauses_between(&mut self, left: &RelSet, right: &RelSet) -> PgResult<Vec<Rc<Clause>>> {
         let joined = left.union(right);
         let mut clauses: Vec<Rc<Clause>> = Vec::new();
-        for clause in self.outward_clauses(left).into_iter().chain(self.outward_clauses(right)) {
+        for clause in self.outward_clauses(left).chain(self.outward_clauses(right)) {
             if clause.required.is_subset_of(&joined)
                 && !clauses.iter().any(|known| known.serial == clause.serial)
             {
-                clauses.push(clause);
+                clauses.push(clause.clone());
             }
         }
         clauses.extend(self.implied_join_clauses(left, right)?);

@@ -165,19 +165,10 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Join clauses of a set with relations outside of it.
-    pub(crate) fn outward_clauses(&self, set: &RelSet) -> Vec<Rc<Clause>> {
-        let mut found: Vec<Rc<Clause>> = Vec::new();
-        for range in set.iter() {
-            let Some(base) = self.bases.get(&range) else { continue };
-            for clause in &base.join_clauses {
-                let inside = clause.required.is_subset_of(set);
-                if !inside && !found.iter().any(|known| known.serial == clause.serial) {
-                    found.push(clause.clone());
-                }
-            }
-        }
-        found
+    /// Join clauses of a set with relations outside of it; one may come several times.
+    pub(crate) fn outward_clauses(&self, set: &RelSet) -> impl Iterator<Item = &Rc<Clause>> {
+        let clauses = set.iter().filter_map(|range| self.bases.get(&range)).flat_map(|base| &base.join_clauses);
+        clauses.filter(|clause| !clause.required.is_subset_of(set))
     }
 
     fn has_join_clauses(&self, set: &RelSet) -> bool {
@@ -188,12 +179,12 @@ impl LevelPlanner<'_, '_> {
                 && class.relids.overlaps(set)
                 && !class.relids.intersection(&self.from).is_subset_of(set)
         };
-        !self.outward_clauses(set).is_empty() || self.classes.iter().any(by_class)
+        self.outward_clauses(set).next().is_some() || self.classes.iter().any(by_class)
     }
 
     /// Whether a clause joins the two sets, or an outer join or lateral reference forces them together.
     fn are_connected(&self, left: &RelSet, right: &RelSet) -> PgResult<bool> {
-        let by_clause = self.outward_clauses(left).iter().any(|clause| clause.required.overlaps(right));
+        let by_clause = self.outward_clauses(left).any(|clause| clause.required.overlaps(right));
         let by_class = self.classes.iter().any(|class| {
             class.merged_into.is_none()
                 && !class.has_constant
@@ -229,7 +220,7 @@ impl LevelPlanner<'_, '_> {
     fn has_legal_clause_join(&self, set: &RelSet) -> bool {
         self.from.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
-            self.outward_clauses(set).iter().any(|clause| clause.required.overlaps(&other))
+            self.outward_clauses(set).any(|clause| clause.required.overlaps(&other))
                 && self.join_is_legal(set, &other).is_some()
         })
     }

@@ -8,7 +8,7 @@ use crate::builder::Builder;
 use crate::facts::{IndexFacts, RelationSize};
 use crate::join::JoinType;
 use redoubt_analyze::query::*;
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -173,7 +173,7 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     /// Expected fraction of rows fetched: 0 all, below 1 a share, from 1 on a count.
     pub fraction: f64,
     /// Base relations by range number.
-    pub bases: HashMap<usize, BaseRel>,
+    pub bases: FxHashMap<usize, BaseRel>,
     /// Ranges of this level, pulled-up ones included.
     pub locals: RelSet,
     /// Ranges in the join tree.
@@ -194,5 +194,5 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub searched: RelSet,
     pub extreme: Option<super::extremes::Extreme>,
     /// Range-table entries of pulled-up subqueries, behind the query's own.
-    pub join_rels: HashMap<RelSet, JoinRel>,
+    pub join_rels: FxHashMap<RelSet, JoinRel>,
 }

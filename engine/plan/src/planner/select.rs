@@ -9,7 +9,7 @@ use crate::builder::Builder;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 use std::rc::Rc;
 
 impl<'p, 'a> LevelPlanner<'p, 'a> {
@@ -18,7 +18,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             builder,
             query,
             fraction,
-            bases: HashMap::new(),
+            bases: FxHashMap::default(),
             locals: RelSet::new(),
             from: RelSet::new(),
             nullable: RelSet::new(),
@@ -30,7 +30,7 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
             clause_count: 0,
             searched: RelSet::new(),
             extreme: None,
-            join_rels: HashMap::new(),
+            join_rels: FxHashMap::default(),
         }
     }
 

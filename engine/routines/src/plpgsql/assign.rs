@@ -33,11 +33,17 @@ impl Machine<'_> {
             return self.set(target.slot, value);
         }
         let ty = self.type_of(target.slot);
-        let places = self.places(&target.path, target.slot)?;
+        let is_array = matches!(self.values[target.slot], Datum::Array(_));
+        let places = match &target.path[..] {
+            [Step::Subscript { slice: false, upper: Some(index), .. }] if is_array => {
+                &[Place::Element(vec![self.subscript(index)?])][..]
+            }
+            path => &self.places(path, target.slot)?[..],
+        };
         // Taken out, so that a large array or row need not be copied.
         let old = std::mem::replace(&mut self.values[target.slot], Datum::Null);
         let name = self.function.variables[target.slot].name.clone();
-        let (value, result) = match self.with_part(old, ty, &places, value, &name) {
+        let (value, result) = match self.with_part(old, ty, places, value, &name) {
             Ok(new) => (new, Ok(())),
             Err((error, old)) => (old, Err(error)),
         };

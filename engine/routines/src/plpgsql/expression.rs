@@ -2,6 +2,7 @@
 //! plan is good (PostgreSQL's `exec_prepare_plan`). An expression that is nothing but that is computed without an
 //! executor (`exec_eval_simple_expr`).
 
+use super::direct::Direct;
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 use parking_lot::Mutex;
@@ -97,6 +98,7 @@ struct Simple {
     is_immutable: bool,
     /// Functions that not everybody may call.
     guarded: Vec<Oid>,
+    direct: Option<Direct>,
     /// More than one is needed where a function calls itself.
     evaluators: Mutex<Vec<RowEvaluator>>,
     /// Of `array_append(variable, element)`: the variable, and the element by itself.
@@ -316,6 +318,9 @@ impl Expression {
     }
 
     fn compute(&self, simple: &Simple, machine: &mut Machine<'_>) -> PgResult<Value> {
+        if let Some(datum) = simple.direct.as_ref().and_then(|direct| direct.value(&machine.values)) {
+            return Ok(Value { datum: datum.into_owned(), ty: simple.ty });
+        }
         let scope = if simple.is_immutable { machine.kept_access()? } else { machine.new_access()? };
         for function in &simple.guarded {
             check_execute(&scope.catalog(), machine.caller.tx.facts.user_oid(), *function)?;
@@ -375,6 +380,7 @@ impl Expression {
             ty: expr.ty(),
             is_immutable,
             guarded: guarded.clone(),
+            direct: Direct::of(expr, &self.inputs, 0).filter(|_| guarded.is_empty()),
             evaluators: Mutex::default(),
             appends,
         };
