@@ -12,7 +12,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential fuzz clients growth sim bench opening soak faults failover moments bench-archive bench-serverless package test-install test-console advisories
+.PHONY: help run test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments bench-archive bench-serverless package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -22,7 +22,8 @@ help:
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random queries whose answers have to be PostgreSQL's  (SEEDS=a..b, QUERIES=n of each)"
 	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
-	@echo "make clients        real drivers and mappers of five languages against a new server"
+	@echo "make clients        real drivers and mappers of six languages against a new server"
+	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
@@ -95,6 +96,10 @@ fuzz: build
 clients: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) conformance/clients/run
+
+applications: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) conformance/applications/run $(ONLY)
 
 test-console: build
 	@tools/install-client
