@@ -127,6 +127,21 @@ prepare q(int) as select b from p where a = $1;
 -- timed
 select format($$execute q(%1$s)$$, i) from (select 1 + k % {n} as i from generate_series(1, 1000) k) keys \gexec
 
+-- job: objects: look-ups in hash partitions, n = 100
+create table p (a int8, b int) partition by hash (a);
+select format($$create table p%1$s partition of p for values with (modulus {n}, remainder %1$s)$$, i) from
+ generate_series(0, {n} - 1) i \gexec
+insert into p select i, i from generate_series(1, {n}) i;
+-- timed
+select format($$select b from p where a = %1$s$$, i) from generate_series(1, 1000) i \gexec
+
+-- job: objects: partitions chosen by an outer row, n = 100
+create table p (a int, b int) partition by list (a);
+select format($$create table p%1$s partition of p for values in (%1$s)$$, i) from generate_series(1, {n}) i \gexec
+insert into p select i, i from generate_series(1, {n}) i; set jit = off;
+-- timed
+select sum((select b from p where a = k % {n})) from generate_series(1, 20000) k;
+
 -- job: objects: updates in range partitions, n = 100
 create table p (a int, b int) partition by range (a);
 select format($$create table p%1$s partition of p for values from (%1$s) to (%1$s + 1)$$, i) from generate_series(1,

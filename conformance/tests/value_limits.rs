@@ -46,6 +46,8 @@ const GREEDY: &[&str] = &[
     "DO $$ DECLARE s text[]; BEGIN FOR i IN 1..10000 LOOP s[i] := repeat('x', 100000) || i; END LOOP; END $$",
     "SET work_mem = '2GB'; SELECT FROM (SELECT FROM wide ORDER BY pad OFFSET 9999) s",
     "SELECT cardinality(array_agg(pad)) FROM wide",
+    "SELECT jsonb_typeof(jsonb_agg(pad)) FROM wide",
+    "SELECT json_typeof(('[' || repeat('1,', 12000000) || '1]')::json)",
     "DECLARE c CURSOR WITH HOLD FOR TABLE wide",
 ];
 

@@ -226,7 +226,10 @@ impl Analyzer<'_> {
             // Only those of earlier schemas can hide one.
             let earlier = found.len();
             for operator in all.iter().filter(|o| o.oprnamespace == *schema && (o.oprleft != 0) == binary) {
-                if !found[..earlier].iter().any(|f| f.oprleft == operator.oprleft && f.oprright == operator.oprright) {
+                if !found[..earlier]
+                    .iter()
+                    .any(|f| f.oprleft == operator.oprleft && f.oprright == operator.oprright)
+                {
                     found.push(operator.clone());
                 }
             }

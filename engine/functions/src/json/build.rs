@@ -6,10 +6,11 @@ use crate::args::{arg, builtins};
 use crate::datetime::format::{self as format, Style};
 use crate::json::parse::is_number;
 use crate::json::text::write_string;
+use crate::limits::{claim_string, push_text};
 use crate::text::quote::spread;
 use crate::{
     ArrayValue, CallContext, DateFormat, DateOrder, Datum, Env, Jsonb, Oid, RecordValue, TupleDesc,
-    datetime::date, datetime::timestamp, io, types,
+    datetime::date, datetime::timestamp, io, memory, types,
 };
 use redoubt_error::{PgError, PgResult, code};
 
@@ -497,12 +498,16 @@ fn json_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
             written.0.push_str("\n ");
         }
     }
-    written.0.push_str(&item);
-    Ok(())
+    push_text(&mut written.0, &item)
 }
 
 fn json_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    Ok(state.get::<Written>().map_or(Datum::Null, |written| Datum::text(format!("{}]", written.0))))
+    closed(state, "]")
+}
+
+fn closed(state: &AggState, end: &str) -> PgResult<Datum> {
+    let Some(Written(text)) = state.get() else { return Ok(Datum::Null) };
+    claim_string(text.len()).map(|()| Datum::text([text, end].concat()))
 }
 
 fn json_object_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
@@ -518,22 +523,23 @@ fn json_object_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) 
     if written.0.len() > 2 {
         written.0.push_str(", ");
     }
-    written.0.push_str(&member);
-    Ok(())
+    push_text(&mut written.0, &member)
 }
 
 fn json_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
-    Ok(state.get::<Written>().map_or(Datum::Null, |written| Datum::text(format!("{} }}", written.0))))
+    closed(state, " }")
 }
 
 fn jsonb_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let item = to_jsonb(ctx, args)?;
+    memory::keep(item.memory_bytes())?;
     state.get_or_make(|_| Ok(Items(Vec::new())))?.0.push(item);
     Ok(())
 }
 
 fn jsonb_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(items) = state.get::<Items>() else { return Ok(Datum::Null) };
+    memory::claim(items.0.iter().map(Jsonb::memory_bytes).sum())?;
     Jsonb::array(items.0.clone()).map(Jsonb::into_datum)
 }
 
@@ -544,12 +550,14 @@ fn jsonb_object_agg(ctx: &CallContext<'_>, state: &mut AggState, args: &[Datum])
     }
     let key = key_text(key, ctx.arg_type(0)?, ctx.env)?;
     let value = make_jsonb(value, ctx.arg_type(1)?, ctx.env)?;
+    memory::keep(key.len() + value.memory_bytes())?;
     state.get_or_make(|_| Ok(Members(Vec::new())))?.0.push((key.into(), value));
     Ok(())
 }
 
 fn jsonb_object_agg_final(_: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum> {
     let Some(members) = state.get::<Members>() else { return Ok(Datum::Null) };
+    memory::claim(members.0.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum())?;
     Jsonb::object(members.0.clone()).map(Jsonb::into_datum)
 }
 

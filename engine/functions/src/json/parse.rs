@@ -167,6 +167,7 @@ impl<'a> Parser<'a> {
         if depth > MAX_DEPTH {
             return Err(too_deep());
         }
+        crate::memory::keep(size_of::<Node>() + self.string.len())?;
         let start = self.start;
         let kind = match self.token {
             Token::ObjectStart => return self.object(start, depth),
@@ -190,6 +191,7 @@ impl<'a> Parser<'a> {
             items.push(self.value(depth + 1)?);
             while self.token == Token::Comma {
                 self.advance()?;
+                crate::memory::claim_growth(&items, items.capacity(), 1)?;
                 items.push(self.value(depth + 1)?);
             }
         }

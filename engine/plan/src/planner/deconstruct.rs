@@ -406,7 +406,8 @@ impl LevelPlanner<'_, '_> {
         match clause.required.singleton() {
             Some(rel) => {
                 if let Some(base) = self.bases.get_mut(&rel)
-                    && (Rc::strong_count(&clause) == 1 || !base.restrictions.iter().any(|known| Rc::ptr_eq(known, &clause)))
+                    && (Rc::strong_count(&clause) == 1
+                        || !base.restrictions.iter().any(|known| Rc::ptr_eq(known, &clause)))
                 {
                     base.restrictions.push(clause);
                 }

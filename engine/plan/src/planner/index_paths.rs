@@ -71,8 +71,7 @@ impl LevelPlanner<'_, '_> {
         let mut found = Vec::new();
         let may_go_first = self.may_go_first(range);
         for column in 0..index.key_columns {
-            for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause))
-            {
+            for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause)) {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
                     found.push(IndexClause { column, clause: clause.clone(), test });
                 } else if index.is_ordered() && clause.relids.len() == 1 {

@@ -167,7 +167,8 @@ impl LevelPlanner<'_, '_> {
 
     /// Join clauses of a set with relations outside of it; one may come several times.
     pub(crate) fn outward_clauses(&self, set: &RelSet) -> impl Iterator<Item = &Rc<Clause>> {
-        let clauses = set.iter().filter_map(|range| self.bases.get(&range)).flat_map(|base| &base.join_clauses);
+        let clauses =
+            set.iter().filter_map(|range| self.bases.get(&range)).flat_map(|base| &base.join_clauses);
         clauses.filter(|clause| !clause.required.is_subset_of(set))
     }
 

@@ -41,7 +41,9 @@ impl LevelPlanner<'_, '_> {
     pub(super) fn may_go_first(&self, range: usize) -> impl Fn(&Clause) -> bool {
         let table = self.builder.ranges[range].parent.unwrap_or(range);
         let first = self.bases[&table].restrictions.iter().filter_map(|known| known.security_level).min();
-        move |clause| first.is_none() || clause.security_level == first || self.builder.is_leakproof(&clause.expr)
+        move |clause| {
+            first.is_none() || clause.security_level == first || self.builder.is_leakproof(&clause.expr)
+        }
     }
 }
 

@@ -48,7 +48,8 @@ impl Direct {
 
     /// Nothing for an error or anything unusual, which is left to the evaluator.
     pub fn value<'v>(&'v self, variables: &'v [Datum]) -> Option<Cow<'v, Datum>> {
-        let array = |slot: &Slot| if let Datum::Array(array) = &variables[*slot] { Some(array) } else { None };
+        let array =
+            |slot: &Slot| if let Datum::Array(array) = &variables[*slot] { Some(array) } else { None };
         Some(match self {
             Direct::Constant(value) => Cow::Borrowed(value),
             Direct::Variable(slot) => Cow::Borrowed(&variables[*slot]),
