@@ -20,6 +20,7 @@ mod client;
 pub mod fields;
 mod file_cache;
 pub mod kinds;
+mod last_changes;
 mod latch;
 mod memory;
 mod mtr;
@@ -32,6 +33,7 @@ mod wait;
 
 pub use blocking::{BlockingHook, blocking, set_blocking_hook, set_interrupt_check};
 pub use client::report as report_volume_error;
+pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
 pub use mtr::{Latched, Mtr};

@@ -185,7 +185,9 @@ impl<'p> Mtr<'p> {
         let appended = self.pool.volume().append(budget, &mut self.changes[..used], &mut |index, lsn| {
             let latched =
                 pages.iter_mut().find(|page| page.change == Some(index)).expect("each change has a page");
-            finish(&mut latched.latch.as_mut().expect("a changed page is latched").guard, lsn);
+            let page = &mut latched.latch.as_mut().expect("a changed page is latched").guard;
+            finish(page, lsn);
+            self.pool.last_changes().note(page.page_id(), lsn);
             if index + 1 == used {
                 on_cpl.take().expect("the last record is stamped once")(lsn);
             }

@@ -14,6 +14,7 @@ use redoubt_page::{Lsn, Page, PageId};
 use rustc_hash::FxHashMap;
 
 use crate::file_cache::{FileCache, Unwritten};
+use crate::last_changes::LastChanges;
 use crate::latch::{Frame, PinnedPage, assert_no_latch_held};
 use crate::mtr::Mtr;
 use crate::reader::Reader;
@@ -61,6 +62,7 @@ pub(crate) struct PoolInner {
     file_cache: OnceLock<FileCache>,
     touched_pages: AtomicU64,
     replay: replay::Replay,
+    last_changes: LastChanges,
 }
 
 /// The read points of the fetches under way, and the floor announced to the volume.
@@ -134,6 +136,11 @@ pub struct PoolStats {
 }
 
 impl BufferPool {
+    /// When pages were changed.
+    pub fn last_changes(&self) -> &LastChanges {
+        &self.inner.last_changes
+    }
+
     /// A pool that keeps about `shared_buffers_pages` pages of `volume`. It exceeds that rather than fail
     /// when everything is pinned or not durable yet.
     pub fn new(volume: Arc<dyn PageVolume>, shared_buffers_pages: usize) -> Self {
@@ -148,6 +155,7 @@ impl BufferPool {
                 volume,
                 shards,
                 shard_bits,
+                last_changes: LastChanges::default(),
                 shard_capacity: AtomicUsize::new(capacity),
                 read_points: Mutex::default(),
                 pages_fetched: AtomicU64::new(0),

@@ -3,8 +3,8 @@
 //! Each holds one state per group. `update_batch` may be called without arrays, to make groups exist.
 
 use crate::error::to_datafusion;
-use crate::repr::{Collector, Reader, Repr};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, FixedSizeBinaryArray, Int64Array};
+use crate::repr::{Collector, Reader, Repr, widen};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array};
 use arrow::datatypes::Int64Type;
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -29,16 +29,6 @@ pub(crate) fn emit<T>(states: &mut Vec<T>, to: EmitTo) -> Vec<T> {
 #[inline]
 pub(crate) fn passes(filter: Option<&BooleanArray>, row: usize) -> bool {
     filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
-}
-
-/// The integer in a row, of whatever width.
-#[inline]
-fn integers(repr: Repr, array: &ArrayRef) -> Result<Int64Array> {
-    let wide = match repr {
-        Repr::Int8 => array.clone(),
-        _ => arrow::compute::cast(array, &arrow::datatypes::DataType::Int64)?,
-    };
-    Ok(wide.as_primitive::<Int64Type>().clone())
 }
 
 /// `count`.
@@ -109,15 +99,14 @@ pub(crate) fn each_row_alone(
 
 /// `sum` of integers: exact in 128 bits, which no number of rows can overflow.
 pub(crate) struct Summing {
-    arg: Repr,
-    /// int8, or a numeric's stored form.
+    /// int8, or numeric.
     result: Repr,
     sums: Vec<Option<i128>>,
 }
 
 impl Summing {
-    pub(crate) fn new(arg: Repr, result: Repr) -> Self {
-        Summing { arg, result, sums: Vec::new() }
+    pub(crate) fn new(result: Repr) -> Self {
+        Summing { result, sums: Vec::new() }
     }
 
     fn add(&mut self, group: usize, value: i128) {
@@ -137,15 +126,13 @@ impl Summing {
     }
 }
 
-/// 128-bit sums as arrays of 16 bytes.
-pub(crate) fn sums_array(sums: impl ExactSizeIterator<Item = Option<i128>>) -> Result<ArrayRef> {
-    let bytes = sums.map(|sum| sum.map(i128::to_le_bytes));
-    Ok(Arc::new(FixedSizeBinaryArray::try_from_sparse_iter_with_size(bytes, 16)?))
+/// 128-bit sums as an array; its scale means nothing.
+pub(crate) fn sums_array(sums: impl ExactSizeIterator<Item = Option<i128>>) -> ArrayRef {
+    Arc::new(sums.collect::<Decimal128Array>())
 }
 
-pub(crate) fn sum_at(array: &ArrayRef, row: usize) -> Option<i128> {
-    let array = array.as_fixed_size_binary();
-    array.is_valid(row).then(|| i128::from_le_bytes(array.value(row).try_into().expect("16 bytes")))
+pub(crate) fn sum_at(sums: &Decimal128Array, row: usize) -> Option<i128> {
+    sums.is_valid(row).then(|| sums.value(row))
 }
 
 impl GroupsAccumulator for Summing {
@@ -158,7 +145,7 @@ impl GroupsAccumulator for Summing {
     ) -> Result<()> {
         self.sums.resize(total, None);
         let Some(array) = values.first() else { return Ok(()) };
-        let array = integers(self.arg, array)?;
+        let array = widen(array);
         for (row, &group) in groups.iter().enumerate() {
             if array.is_valid(row) && passes(filter, row) {
                 self.add(group, i128::from(array.value(row)));
@@ -170,7 +157,7 @@ impl GroupsAccumulator for Summing {
     fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
         self.sums.resize(total, None);
         for (row, &group) in groups.iter().enumerate() {
-            if let Some(part) = sum_at(&values[0], row) {
+            if let Some(part) = sum_at(values[0].as_primitive(), row) {
                 self.add(group, part);
             }
         }
@@ -188,11 +175,11 @@ impl GroupsAccumulator for Summing {
     }
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(vec![sums_array(emit(&mut self.sums, to).into_iter())?])
+        Ok(vec![sums_array(emit(&mut self.sums, to).into_iter())])
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(Summing::new(self.arg, self.result), values, filter)
+        each_row_alone(Summing::new(self.result), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -202,15 +189,14 @@ impl GroupsAccumulator for Summing {
 
 /// `avg` of integers: the quotient as numeric division gives it.
 pub(crate) struct Average {
-    arg: Repr,
     groups: Vec<(i64, i128)>,
 }
 
 pub(crate) static PLAIN: LazyLock<PlainEnv> = LazyLock::new(PlainEnv::default);
 
 impl Average {
-    pub(crate) fn new(arg: Repr) -> Self {
-        Average { arg, groups: Vec::new() }
+    pub(crate) fn new() -> Self {
+        Average { groups: Vec::new() }
     }
 
     fn result((count, sum): (i64, i128)) -> PgResult<Datum> {
@@ -235,7 +221,7 @@ impl GroupsAccumulator for Average {
     ) -> Result<()> {
         self.groups.resize(total, (0, 0));
         let Some(array) = values.first() else { return Ok(()) };
-        let array = integers(self.arg, array)?;
+        let array = widen(array);
         for (row, &group) in groups.iter().enumerate() {
             if array.is_valid(row) && passes(filter, row) {
                 let (count, sum) = &mut self.groups[group];
@@ -252,14 +238,14 @@ impl GroupsAccumulator for Average {
         for (row, &group) in groups.iter().enumerate() {
             let (count, sum) = &mut self.groups[group];
             *count += counts.value(row);
-            *sum += sum_at(&values[1], row).unwrap_or(0);
+            *sum += sum_at(values[1].as_primitive(), row).unwrap_or(0);
         }
         Ok(())
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let groups = emit(&mut self.groups, to);
-        let mut collector = Collector::new(Repr::Encoded, groups.len());
+        let mut collector = Collector::new(Repr::Numeric, groups.len());
         for group in groups {
             let value = Average::result(group).map_err(to_datafusion)?;
             collector.push(&value).map_err(to_datafusion)?;
@@ -270,11 +256,11 @@ impl GroupsAccumulator for Average {
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
         let groups = emit(&mut self.groups, to);
         let counts: Int64Array = groups.iter().map(|(count, _)| Some(*count)).collect();
-        Ok(vec![Arc::new(counts), sums_array(groups.iter().map(|(_, sum)| Some(*sum)))?])
+        Ok(vec![Arc::new(counts), sums_array(groups.iter().map(|(_, sum)| Some(*sum)))])
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        each_row_alone(Average::new(self.arg), values, filter)
+        each_row_alone(Average::new(), values, filter)
     }
 
     fn size(&self) -> usize {
@@ -296,7 +282,7 @@ impl Extreme {
     }
 
     fn take(&mut self, array: &ArrayRef, groups: &[usize], filter: Option<&BooleanArray>) -> PgResult<()> {
-        if let Some(texts) = array.as_string_opt::<i64>() {
+        if let Some(texts) = array.as_string_view_opt() {
             // A text is only copied when it is better than what the group has.
             for (row, &group) in groups.iter().enumerate() {
                 if texts.is_null(row) || !passes(filter, row) {

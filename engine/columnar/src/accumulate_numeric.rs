@@ -1,21 +1,23 @@
 //! `sum` and `avg` of numerics, exact and in parts.
 //!
-//! A number of usual size is added as a whole number of `10^-scale` in 128 bits, straight from its stored form.
+//! A number of usual size is added as a whole number of `10^-scale` in 128 bits.
 //! What has no such form (NaN, infinities, very large or long numbers, and a sum that would leave 128 bits) is
 //! added as a numeric beside it. Addition of numerics is exact and shows the larger of the scales, so neither the
 //! order nor the division into parts shows in the result.
 
-use crate::accumulate::{PLAIN, each_row_alone, emit, passes, quotient, sum_at, sums_array};
+use crate::accumulate::{each_row_alone, emit, passes, quotient, sum_at, sums_array};
+use crate::decimal;
 use crate::error::to_datafusion;
+use crate::numeric_kernels::aligned;
 use crate::repr::{Collector, Repr};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Int32Array, Int64Array};
 use arrow::datatypes::{Int32Type, Int64Type};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
-use redoubt_access::value::{Values, numeric_units};
+use redoubt_access::value::Values;
 use redoubt_error::PgResult;
+use redoubt_functions::Datum;
 use redoubt_functions::numeric::Numeric;
-use redoubt_functions::{Datum, io, types};
 use std::sync::Arc;
 
 /// One group's sum.
@@ -30,31 +32,21 @@ struct Sum {
 }
 
 impl Sum {
-    fn add_stored(&mut self, stored: &[u8]) -> PgResult<()> {
-        self.count += 1;
-        if let Some((units, scale)) = numeric_units(stored)
-            && self.add_units(units, scale)
-        {
+    fn add(&mut self, numbers: &BinaryViewArray, row: usize) -> PgResult<()> {
+        if decimal::units_at(numbers, row).is_some_and(|(units, scale)| self.add_units(units, scale)) {
             return Ok(());
         }
-        match Values::new(stored).read()? {
-            Datum::Numeric(value) => self.add_rest(&value),
-            other => Err(other.mismatch("numeric")),
-        }
+        self.add_rest(&numeric(decimal::datum_at(numbers, row)?)?)
     }
 
     /// False when the sum would leave its range; then nothing has changed.
+    #[inline]
     fn add_units(&mut self, units: i128, scale: u32) -> bool {
-        let common = self.scale.max(scale);
-        let raise = |units: i128, from: u32| units.checked_mul(10i128.checked_pow(common - from)?);
-        let sum = raise(self.units, self.scale).zip(raise(units, scale)).and_then(|(a, b)| a.checked_add(b));
-        match sum {
-            Some(sum) => {
-                (self.units, self.scale) = (sum, common);
-                true
-            }
-            None => false,
-        }
+        // Zero is the same in every scale.
+        let own = (self.units, if self.units == 0 { self.scale.max(scale) } else { self.scale });
+        let sum = aligned(own, (units, scale))
+            .and_then(|(own, other, scale)| Some((own.checked_add(other)?, scale)));
+        sum.inspect(|sum| (self.units, self.scale) = *sum).is_some()
     }
 
     fn add_rest(&mut self, value: &Numeric) -> PgResult<()> {
@@ -68,15 +60,7 @@ impl Sum {
 
     /// The units as a numeric that shows their scale.
     fn whole(&self) -> PgResult<Numeric> {
-        let units = Numeric::from(self.units);
-        if self.scale == 0 {
-            return Ok(units);
-        }
-        let unit = format!("0.{}1", "0".repeat(self.scale as usize - 1));
-        match io::input(types::NUMERIC, -1, &unit, &*PLAIN)? {
-            Datum::Numeric(unit) => units.times(&unit),
-            other => Err(other.mismatch("numeric")),
-        }
+        numeric(decimal::datum((self.units, self.scale))?)
     }
 
     fn total(&self) -> PgResult<Numeric> {
@@ -95,6 +79,13 @@ impl Sum {
     }
 }
 
+fn numeric(datum: Datum) -> PgResult<Numeric> {
+    match datum {
+        Datum::Numeric(value) => Ok(Numeric::clone(&value)),
+        other => Err(other.mismatch("numeric")),
+    }
+}
+
 /// The sums of all groups.
 pub(crate) struct ExactSums {
     average: bool,
@@ -107,10 +98,16 @@ impl ExactSums {
     }
 
     fn add(&mut self, array: &ArrayRef, groups: &[usize], filter: Option<&BooleanArray>) -> PgResult<()> {
-        let stored = array.as_binary::<i64>();
-        for (row, &group) in groups.iter().enumerate() {
-            if stored.is_valid(row) && passes(filter, row) {
-                self.sums[group].add_stored(stored.value(row))?;
+        let numbers = array.as_binary_view();
+        let all_count = filter.is_none() && numbers.null_count() == 0;
+        for (row, (&group, &view)) in groups.iter().zip(numbers.views().iter()).enumerate() {
+            if all_count || numbers.is_valid(row) && passes(filter, row) {
+                let sum = &mut self.sums[group];
+                sum.count += 1;
+                match sum.units.checked_add(decimal::units_of(view).into()) {
+                    Some(units) if decimal::scale_of(view) == Some(sum.scale) => sum.units = units,
+                    _ => sum.add(numbers, row)?,
+                }
             }
         }
         Ok(())
@@ -118,11 +115,11 @@ impl ExactSums {
 
     fn merge(&mut self, states: &[ArrayRef], groups: &[usize]) -> PgResult<()> {
         let (counts, scales) = (states[0].as_primitive::<Int64Type>(), states[2].as_primitive::<Int32Type>());
-        let rests = states[3].as_binary::<i64>();
+        let (units, rests) = (states[1].as_primitive(), states[3].as_binary::<i64>());
         for (row, &group) in groups.iter().enumerate() {
             let part = Sum {
                 count: counts.value(row),
-                units: sum_at(&states[1], row).unwrap_or(0),
+                units: sum_at(units, row).unwrap_or(0),
                 scale: scales.value(row) as u32,
                 rest: None,
             };
@@ -132,10 +129,7 @@ impl ExactSums {
                 sum.add_rest(&part.whole()?)?;
             }
             if rests.is_valid(row) {
-                match Values::new(rests.value(row)).read()? {
-                    Datum::Numeric(rest) => sum.add_rest(&rest)?,
-                    other => return Err(other.mismatch("numeric")),
-                }
+                sum.add_rest(&numeric(Values::new(rests.value(row)).read()?)?)?;
             }
         }
         Ok(())
@@ -143,8 +137,8 @@ impl ExactSums {
 
     fn states(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
         let sums = emit(&mut self.sums, to);
-        let counts: Int64Array = sums.iter().map(|sum| Some(sum.count)).collect();
-        let scales: Int32Array = sums.iter().map(|sum| Some(sum.scale as i32)).collect();
+        let counts = Int64Array::from_iter_values(sums.iter().map(|sum| sum.count));
+        let scales = Int32Array::from_iter_values(sums.iter().map(|sum| sum.scale as i32));
         let mut rests = Collector::new(Repr::Encoded, sums.len());
         for sum in &sums {
             match &sum.rest {
@@ -152,7 +146,7 @@ impl ExactSums {
                 None => rests.push_null(),
             }
         }
-        let units = sums_array(sums.iter().map(|sum| Some(sum.units)))?;
+        let units = sums_array(sums.iter().map(|sum| Some(sum.units)));
         Ok(vec![Arc::new(counts), units, Arc::new(scales), rests.finish()])
     }
 }
@@ -179,10 +173,17 @@ impl GroupsAccumulator for ExactSums {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let sums = emit(&mut self.sums, to);
-        let mut collector = Collector::new(Repr::Encoded, sums.len());
+        let mut collector = Collector::new(Repr::Numeric, sums.len());
         for sum in &sums {
-            let value = sum.result(self.average).map_err(to_datafusion)?;
-            collector.push(&value).map_err(to_datafusion)?;
+            match (&mut collector, sum) {
+                (Collector::Numeric(to, _), Sum { count: 1.., rest: None, .. }) if !self.average => {
+                    decimal::push_units(to, (sum.units, sum.scale))
+                }
+                _ => sum
+                    .result(self.average)
+                    .and_then(|value| collector.push(&value))
+                    .map_err(to_datafusion)?,
+            }
         }
         Ok(collector.finish())
     }
@@ -203,9 +204,11 @@ impl GroupsAccumulator for ExactSums {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::accumulate::PLAIN;
+    use redoubt_functions::{io, types};
 
     fn stored(texts: &[&str]) -> ArrayRef {
-        let mut collector = Collector::new(Repr::Encoded, texts.len());
+        let mut collector = Collector::new(Repr::Numeric, texts.len());
         for text in texts {
             collector.push(&io::input(types::NUMERIC, -1, text, &*PLAIN).unwrap()).unwrap();
         }

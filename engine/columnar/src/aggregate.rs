@@ -6,13 +6,14 @@
 //! transition functions over the rows in order ([`crate::transition`]).
 
 use crate::accumulate::{Average, Counting, Extreme, First, Summing};
+use crate::accumulate_distinct::DistinctCounts;
 use crate::accumulate_numeric::ExactSums;
 use crate::error::to_datafusion;
 use crate::evaluate::Surroundings;
 use crate::repr::Repr;
 use crate::transition::Transitions;
 use arrow::array::ArrayRef;
-use arrow::datatypes::{DataType, Field, FieldRef};
+use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Field, FieldRef};
 use datafusion_common::{Result, ScalarValue};
 use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
@@ -31,6 +32,8 @@ pub(crate) enum Kind {
     CountRows,
     /// `count(x)`.
     CountValues,
+    /// `count(DISTINCT x)` of integers and texts.
+    CountDistinct,
     /// `sum` of int2 or int4, an int8.
     SumInt8,
     /// `sum` of int8, a numeric.
@@ -57,16 +60,21 @@ impl Kind {
         const COUNT_ROWS: Oid = 2803;
         const COUNT_VALUES: Oid = 2147;
         let plain = call.distinct.is_none() && call.order.is_empty();
+        let is_by_bytes =
+            matches!(call.distinct.as_deref(), Some([equality]) if equality.type_oid != types::BPCHAR);
         match (proc_oid, arg) {
             (COUNT_ROWS, _) if plain => Kind::CountRows,
             (COUNT_VALUES, Some(_)) if plain => Kind::CountValues,
+            (COUNT_VALUES, Some(repr)) if is_by_bytes && (repr.is_integer() || repr == Repr::Text) => {
+                Kind::CountDistinct
+            }
             (2108, Some(Repr::Int4)) | (2109, Some(Repr::Int2)) if plain => Kind::SumInt8,
             (2107, Some(Repr::Int8)) if plain => Kind::SumNumeric,
             (2100, Some(Repr::Int8)) | (2101, Some(Repr::Int4)) | (2102, Some(Repr::Int2)) if plain => {
                 Kind::Average
             }
-            (2114, Some(Repr::Encoded)) if plain => Kind::SumExact,
-            (2103, Some(Repr::Encoded)) if plain => Kind::AverageExact,
+            (2114, Some(Repr::Numeric)) if plain => Kind::SumExact,
+            (2103, Some(Repr::Numeric)) if plain => Kind::AverageExact,
             // DISTINCT makes no difference to the least and the greatest.
             (oid, Some(repr)) if MINIMA.contains(&oid) && has_order(repr) => Kind::Min,
             (oid, Some(repr)) if MAXIMA.contains(&oid) && has_order(repr) => Kind::Max,
@@ -76,7 +84,7 @@ impl Kind {
 
     /// Whether parts of a group may be computed apart and put together.
     pub(crate) fn has_parts(self) -> bool {
-        !matches!(self, Kind::Call(..))
+        !matches!(self, Kind::Call(..) | Kind::CountDistinct)
     }
 }
 
@@ -103,30 +111,31 @@ impl PgAggregate {
         PgAggregate { kind, args, result, around, signature: Signature::variadic_any(Volatility::Immutable) }
     }
 
-    /// The layouts of a part's state.
-    fn state(&self) -> Vec<Repr> {
+    /// The columns of a part's state.
+    fn state(&self) -> Vec<DataType> {
+        let (count, sum, value) = (DataType::Int64, Decimal128Type::DATA_TYPE, self.result.data_type());
         match self.kind {
-            Kind::CountRows | Kind::CountValues => vec![Repr::Int8],
-            // A 128-bit sum as 16 bytes.
-            Kind::SumInt8 | Kind::SumNumeric => vec![Repr::Uuid],
-            Kind::Average => vec![Repr::Int8, Repr::Uuid],
+            Kind::CountRows | Kind::CountValues | Kind::CountDistinct => vec![count],
+            Kind::SumInt8 | Kind::SumNumeric => vec![sum],
+            Kind::Average => vec![count, sum],
             // Rows, a sum of units, their scale, and the sum of what has no units.
-            Kind::SumExact | Kind::AverageExact => vec![Repr::Int8, Repr::Uuid, Repr::Int4, Repr::Encoded],
-            Kind::Min | Kind::Max => vec![self.result],
+            Kind::SumExact | Kind::AverageExact => {
+                vec![count, sum, DataType::Int32, Repr::Encoded.data_type()]
+            }
+            Kind::Min | Kind::Max | Kind::Call(..) => vec![value],
             // The value, and whether there is one: it may be NULL.
-            Kind::First => vec![self.result, Repr::Bool],
-            Kind::Call(..) => vec![self.result],
+            Kind::First => vec![value, DataType::Boolean],
         }
     }
 
     fn groups(&self) -> Result<Box<dyn GroupsAccumulator>> {
-        let arg = self.args.first().copied();
         Ok(match self.kind {
             Kind::CountRows => Box::new(Counting::new(false)),
             Kind::CountValues => Box::new(Counting::new(true)),
-            Kind::SumInt8 => Box::new(Summing::new(arg.unwrap_or(Repr::Int4), Repr::Int8)),
-            Kind::SumNumeric => Box::new(Summing::new(Repr::Int8, Repr::Encoded)),
-            Kind::Average => Box::new(Average::new(arg.unwrap_or(Repr::Int4))),
+            Kind::CountDistinct => Box::new(DistinctCounts::default()),
+            Kind::SumInt8 => Box::new(Summing::new(Repr::Int8)),
+            Kind::SumNumeric => Box::new(Summing::new(Repr::Numeric)),
+            Kind::Average => Box::new(Average::new()),
             Kind::SumExact => Box::new(ExactSums::new(false)),
             Kind::AverageExact => Box::new(ExactSums::new(true)),
             Kind::Min => Box::new(Extreme::new(self.result, false)),
@@ -177,7 +186,7 @@ impl AggregateUDFImpl for PgAggregate {
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
         let fields = self.state().into_iter().enumerate();
         Ok(fields
-            .map(|(at, repr)| Arc::new(Field::new(format!("{}[{at}]", args.name), repr.data_type(), true)))
+            .map(|(at, column)| Arc::new(Field::new(format!("{}[{at}]", args.name), column, true)))
             .collect())
     }
 

@@ -1,18 +1,22 @@
 //! Which parts of a plan DataFusion runs.
 
 use crate::evaluate::Surroundings;
-use crate::translate::{Refusal, Translator, depends_on_order};
+use crate::run::DataFusion;
+use crate::translate::{Refusal, Translator, builds_outer, depends_on_order, is_independent};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
+use redoubt_plan::subplan::SubPlanKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, children};
 use std::sync::Arc;
 
 /// The name that EXPLAIN shows.
 pub const NAME: &str = "DataFusion";
 
-/// What the planner's estimate of a plan is multiplied by when DataFusion runs it, to be compared with a plan
-/// for the row executor. The README has the measurements behind it.
-pub const COST_FACTOR: f64 = 0.5;
+/// What the planner's estimate of a subtree is multiplied by when DataFusion runs it: over cached columns, and over pages.
+const CACHED_FACTOR: f64 = 0.12;
+const UNCACHED_FACTOR: f64 = 0.5;
+/// What handing one row to the row executor costs.
+const ROW_COST: f64 = 0.02;
 
 /// Gives a whole plan to DataFusion.
 ///
@@ -29,19 +33,34 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     Ok(plan)
 }
 
-/// Gives those subtrees of a plan to DataFusion that it can run and that aggregate or join enough: their
-/// estimated cost is at least `min_cost`. What is expected not to fit in `memory_bytes`, and cannot be spilled, is
-/// left to the row executor. Says whether there was one.
-pub fn offload_parts(plan: Plan, min_cost: f64, memory_bytes: usize) -> (Plan, bool) {
+/// Gives those subtrees of a plan to DataFusion that it can run and that are worth it: their estimated cost is at least
+/// `min_cost`. What is expected not to fit in memory, and cannot be spilled, is left to the row executor. Says how much of
+/// the plan's cost that saves.
+pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
-    let limits = Limits { min_cost, memory_bytes: memory_bytes as f64 };
+    let factor = if executor.cache_bytes > 0 { CACHED_FACTOR } else { UNCACHED_FACTOR };
+    let limits = Limits { min_cost, memory_bytes: executor.memory_bytes as f64, factor };
     choose(&plan, plan.root, &limits, &mut chosen);
+    let saved = chosen.iter().map(|node| limits.saved(&plan, *node)).sum();
+    // These are read once, and to their ends.
+    let whole = plan
+        .subplans
+        .iter()
+        .filter(|subplan| matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::HashedAny { .. }));
+    for subplan in whole.filter(|subplan| is_independent(&plan, subplan.root)) {
+        choose(&plan, subplan.root, &limits, &mut chosen);
+    }
     let mut plan = unshared(plan);
     for node in &chosen {
         plan.offload(*node, NAME);
     }
-    (plan, !chosen.is_empty())
+    (plan, saved)
+}
+
+/// Whether a plan runs no subquery again and again. One that does needs its indexes.
+pub fn runs_subqueries_once(plan: &Plan) -> bool {
+    plan.subplans.iter().all(|subplan| is_independent(plan, subplan.root))
 }
 
 /// The plan again, when nobody else has it any more.
@@ -58,6 +77,14 @@ pub(crate) fn unsupported(what: &str) -> PgError {
 struct Limits {
     min_cost: f64,
     memory_bytes: f64,
+    factor: f64,
+}
+
+impl Limits {
+    fn saved(&self, plan: &Plan, node: NodeId) -> f64 {
+        let estimate = plan.nodes[node.index()].estimate;
+        estimate.total * (1.0 - self.factor) - estimate.rows * ROW_COST
+    }
 }
 
 /// The largest subtrees worth giving away, from the top.
@@ -67,7 +94,14 @@ fn choose(plan: &Arc<Plan>, node: NodeId, limits: &Limits, chosen: &mut Vec<Node
         return;
     }
     let fits = held_bytes(plan, node) <= limits.memory_bytes;
-    if fits && pays(plan, node) && translatable(plan, node).is_ok() {
+    // A hash join finds its input below this node.
+    let is_part = matches!(here.kind, NodeKind::Hash(_) | NodeKind::Material(_));
+    if fits
+        && !is_part
+        && pays(plan, node)
+        && limits.saved(plan, node) > 0.0
+        && translatable(plan, node).is_ok()
+    {
         chosen.push(node);
         return;
     }
@@ -86,10 +120,16 @@ fn blocks(plan: &Plan, node: NodeId) -> bool {
     matches!(plan.nodes[node.index()].kind, NodeKind::Sort { .. })
 }
 
-/// Whether a subtree aggregates or joins; a mere scan is no faster for going through Arrow.
+/// Whether a subtree aggregates, joins, filters or keeps its first rows; a mere scan is no faster for going through Arrow.
 fn pays(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
-    matches!(kind, NodeKind::Aggregate(_) | NodeKind::HashJoin(_) | NodeKind::Unique { .. })
+    matches!(
+        kind,
+        NodeKind::Aggregate(_)
+            | NodeKind::HashJoin(_)
+            | NodeKind::Unique { .. }
+            | NodeKind::Sort { bound: Some(_), .. }
+    ) || plan.nodes[node.index()].filter.is_some()
         || children(kind).into_iter().any(|child| pays(plan, child))
 }
 
@@ -106,6 +146,7 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
     };
     let kind = &plan.nodes[node.index()].kind;
     let own = match kind {
+        NodeKind::HashJoin(join) if builds_outer(plan, join) => table(join.outer),
         NodeKind::HashJoin(join) => table(join.inner),
         NodeKind::NestedLoop(join) => table(join.inner),
         NodeKind::Aggregate(aggregation) if depends_on_order(node, aggregation) => {

@@ -1,18 +1,22 @@
 //! Which rows of a batch are where in a program.
 
+use arrow::array::{ArrayRef, BooleanArray, UInt32Array};
+use arrow::buffer::{BooleanBuffer, ScalarBuffer};
+use arrow::compute::take;
+
 /// Which rows of a batch are meant.
 #[derive(Clone, Debug)]
 pub(crate) enum Rows {
     /// All of them.
     All,
     /// These, ascending.
-    Some(Vec<u32>),
+    Some(ScalarBuffer<u32>),
 }
 
 impl Rows {
     /// These of so many rows.
     pub(crate) fn of(rows: Vec<u32>, total: usize) -> Rows {
-        if rows.len() == total { Rows::All } else { Rows::Some(rows) }
+        if rows.len() == total { Rows::All } else { Rows::Some(rows.into()) }
     }
 
     pub(crate) fn is_empty(&self, total: usize) -> bool {
@@ -29,11 +33,48 @@ impl Rows {
         }
     }
 
-    pub(crate) fn iter(&self, total: usize) -> Box<dyn Iterator<Item = usize> + '_> {
-        match self {
-            Rows::All => Box::new(0..total),
-            Rows::Some(rows) => Box::new(rows.iter().map(|row| *row as usize)),
+    pub(crate) fn iter(&self, total: usize) -> impl Iterator<Item = usize> {
+        let (all, some) = match self {
+            Rows::All => (0..total, &[][..]),
+            Rows::Some(rows) => (0..0, &rows[..]),
+        };
+        all.chain(some.iter().map(|row| *row as usize))
+    }
+
+    /// Whether it is a copy of the other.
+    pub(crate) fn is_same(&self, other: &Rows) -> bool {
+        matches!((self, other), (Rows::Some(one), Rows::Some(other)) if one.ptr_eq(other))
+    }
+
+    /// Those whose bits are set; there is one bit for each.
+    pub(crate) fn those(&self, bits: &BooleanBuffer) -> Rows {
+        let count = bits.count_set_bits();
+        if count == bits.len() {
+            return self.clone();
         }
+        let mut places = Vec::with_capacity(count);
+        places.extend(bits.set_indices_u32());
+        if let Rows::Some(rows) = self {
+            places.iter_mut().for_each(|place| *place = rows[*place as usize]);
+        }
+        Rows::Some(places.into())
+    }
+
+    /// Their values.
+    pub(crate) fn of_array(&self, array: &ArrayRef) -> ArrayRef {
+        match self {
+            Rows::All => array.clone(),
+            Rows::Some(rows) => {
+                take(array, &UInt32Array::new(rows.clone(), None), None).expect("rows are in their batch")
+            }
+        }
+    }
+
+    /// For each row of the batch, whether it is among them.
+    pub(crate) fn flags(&self, total: usize) -> BooleanArray {
+        let mut flags = vec![false; total];
+        self.iter(total).for_each(|row| flags[row] = true);
+        BooleanBuffer::collect_bool(total, |row| flags[row]).into()
     }
 }
 
@@ -58,8 +99,14 @@ impl Flow {
         self.active
     }
 
+    /// Those of the active rows whose bits are set go on at a later step.
+    pub(crate) fn jump(&mut self, to: u32, jumping: &BooleanBuffer) {
+        self.wait(to, self.active.those(jumping));
+        self.active = self.active.those(&!jumping);
+    }
+
     /// Sets rows aside until a step.
-    pub(crate) fn wait(&mut self, to: u32, rows: Rows) {
+    fn wait(&mut self, to: u32, rows: Rows) {
         if !rows.is_empty(self.total) {
             self.waiting.push((to, rows.iter(self.total).map(|row| row as u32).collect()));
         }
@@ -70,9 +117,9 @@ impl Flow {
         if self.waiting.iter().all(|(to, _)| *to != at) {
             return;
         }
-        let mut here = match std::mem::replace(&mut self.active, Rows::Some(Vec::new())) {
+        let mut here = match std::mem::replace(&mut self.active, Rows::Some(Vec::new().into())) {
             Rows::All => unreachable!("no row waits while all are active"),
-            Rows::Some(rows) => rows,
+            Rows::Some(rows) => rows.to_vec(),
         };
         self.waiting.retain_mut(|(to, rows)| {
             let stays = *to != at;
@@ -81,7 +128,7 @@ impl Flow {
             }
             stays
         });
-        here.sort_unstable();
+        here.sort();
         self.active = Rows::of(here, self.total);
     }
 }
@@ -98,9 +145,9 @@ mod tests {
     fn rows_wait_until_their_step() {
         let mut flow = Flow::new(Rows::All, 5);
         // Rows 1 and 3 jump to step 4, row 0 to step 2; 2 and 4 go on.
-        flow.active = Rows::Some(vec![2, 4]);
-        flow.wait(4, Rows::Some(vec![1, 3]));
-        flow.wait(2, Rows::Some(vec![0]));
+        flow.active = Rows::Some(vec![2, 4].into());
+        flow.wait(4, Rows::Some(vec![1, 3].into()));
+        flow.wait(2, Rows::Some(vec![0].into()));
         flow.arrive(1);
         assert_eq!(rows(&flow), [2, 4]);
         flow.arrive(2);
@@ -114,8 +161,8 @@ mod tests {
     #[test]
     fn dropped_rows_do_not_come_back() {
         let mut flow = Flow::new(Rows::All, 3);
-        flow.active = Rows::Some(vec![1]);
-        flow.wait(3, Rows::Some(Vec::new()));
+        flow.active = Rows::Some(vec![1].into());
+        flow.wait(3, Rows::Some(Vec::new().into()));
         flow.arrive(3);
         assert_eq!(rows(&flow), [1]);
         assert_eq!(flow.finish().len(3), 1);
@@ -124,8 +171,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "jumps end within the program")]
     fn nobody_is_left_behind() {
-        let mut flow = Flow::new(Rows::Some(vec![0]), 2);
-        flow.wait(7, Rows::Some(vec![1]));
+        let mut flow = Flow::new(Rows::Some(vec![0].into()), 2);
+        flow.wait(7, Rows::Some(vec![1].into()));
         flow.finish();
     }
 }

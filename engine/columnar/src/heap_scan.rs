@@ -1,13 +1,13 @@
-//! Reading a table into record batches.
+//! A table's scan as a node, with its filter and projection: columns are unpacked for the rows that pass.
 //!
-//! Pages are read, and row versions judged, by the same scan as in the row executor, under the statement's
-//! snapshot; only the columns that the plan wants are taken out of a row, straight into Arrow's buffers. Each
-//! partition reads a stretch of the table's blocks.
+//! Each partition reads a run of the table's stretches, under the statement's snapshot.
 
+use crate::cache::{ColumnId, STRETCH_BLOCKS};
 use crate::error::to_datafusion;
-use crate::repr::{Collector, Repr};
-use arrow::array::{RecordBatch, RecordBatchOptions};
-use arrow::datatypes::SchemaRef;
+use crate::evaluate::Batch;
+use crate::program_exec::Runner;
+use crate::stretches::{Piece, Stretches};
+use arrow::array::RecordBatch;
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
@@ -18,10 +18,10 @@ use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use parking_lot::{Condvar, Mutex};
-use redoubt_access::{Direction, Heap, HeapScan};
+use redoubt_access::Heap;
 use redoubt_buffer::{Count, Usage};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::TupleDesc;
+use redoubt_plan::Slot;
 use redoubt_txn::{Backend, Snapshot};
 use std::fmt;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ use std::sync::Arc;
 pub(crate) struct Source {
     pub heap: Arc<Heap>,
     pub snapshot: Snapshot,
-    /// Whose interrupts end the scan.
-    pub backend: Arc<Backend>,
+    /// The size of the column cache; zero to do without.
+    pub cache_bytes: usize,
     /// Behind the snapshot, so that it is let go after it.
     pub hold: Hold,
 }
@@ -89,10 +89,12 @@ impl Drop for Hold {
 pub(crate) struct HeapScanExec {
     /// Absent while it is only asked whether a plan can run here.
     source: Option<Source>,
-    desc: TupleDesc,
-    /// Attribute numbers from 0, ascending, and their columns' layouts.
-    columns: Arc<[(usize, Repr)]>,
+    /// In the order of the attributes.
+    columns: Arc<[ColumnId]>,
+    slots: Vec<Slot>,
+    runner: Runner,
     partitions: usize,
+    in_order: bool,
     /// How long the table was when the statement came to it; all partitions divide the same length.
     blocks: u32,
     properties: Arc<PlanProperties>,
@@ -102,13 +104,14 @@ pub(crate) struct HeapScanExec {
 impl HeapScanExec {
     pub(crate) fn new(
         source: Option<Source>,
-        desc: TupleDesc,
-        columns: Vec<(usize, Repr)>,
-        schema: SchemaRef,
+        columns: Vec<ColumnId>,
+        slots: Vec<Slot>,
+        runner: Runner,
         partitions: usize,
+        in_order: bool,
     ) -> Self {
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(schema),
+            EquivalenceProperties::new(runner.schema.clone()),
             Partitioning::UnknownPartitioning(partitions),
             EmissionType::Incremental,
             Boundedness::Bounded,
@@ -117,9 +120,11 @@ impl HeapScanExec {
         HeapScanExec {
             source,
             blocks,
-            desc,
+            slots,
+            runner,
             columns: columns.into(),
             partitions,
+            in_order,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         }
@@ -170,29 +175,28 @@ impl ExecutionPlan for HeapScanExec {
         Ok(self)
     }
 
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some(source) = &self.source else {
             return Err(to_datafusion(PgError::internal("a plan that was only examined is run")));
         };
-        let bound = |at: usize| (u64::from(self.blocks) * at as u64 / self.partitions as u64) as u32;
-        let mut scan = HeapScan::over(
+        let stretches = self.blocks.div_ceil(STRETCH_BLOCKS) as usize;
+        let bound = |at: usize| {
+            ((stretches * at / self.partitions) as u32).saturating_mul(STRETCH_BLOCKS).min(self.blocks)
+        };
+        let blocks = bound(partition)..bound(partition + 1);
+        let mut stretches = Stretches::new(
             source.heap.clone(),
-            source.snapshot.clone(),
-            bound(partition),
-            bound(partition + 1),
+            &source.snapshot,
+            self.columns.clone(),
+            blocks,
+            source.cache_bytes,
         );
-        if source.heap.is_large(self.blocks) {
-            scan = scan.once();
-        }
+        stretches.in_order = self.in_order;
         source.heap.reads().note(Count::Scans, u64::from(partition == 0));
         let batches = Batches {
-            scan,
-            heap: source.heap.clone(),
-            backend: source.backend.clone(),
-            desc: self.desc.clone(),
-            columns: self.columns.clone(),
-            schema: self.schema(),
-            batch_rows: context.session_config().batch_size(),
+            stretches,
+            slots: self.slots.clone(),
+            runner: self.runner.clone(),
             metrics: BaselineMetrics::new(&self.metrics, partition),
             done: false,
             hold: source.hold.clone(),
@@ -208,65 +212,21 @@ impl ExecutionPlan for HeapScanExec {
 
 /// The batches of one partition.
 struct Batches {
-    scan: HeapScan,
-    heap: Arc<Heap>,
-    backend: Arc<Backend>,
-    desc: TupleDesc,
-    columns: Arc<[(usize, Repr)]>,
-    schema: SchemaRef,
-    batch_rows: usize,
+    stretches: Stretches,
+    slots: Vec<Slot>,
+    runner: Runner,
     metrics: BaselineMetrics,
     done: bool,
     /// Let go after the scan.
     hold: Hold,
 }
 
-/// Batches end before they have this many bytes of long values.
-const MAX_BATCH_BYTES: usize = 8 << 20;
-
 impl Batches {
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
-        check_pending(&self.backend)?;
-        let mut collectors: Vec<Collector> =
-            self.columns.iter().map(|(_, repr)| Collector::new(*repr, self.batch_rows)).collect();
-        let (mut rows, mut bytes) = (0, 0);
-        while rows < self.batch_rows && bytes < MAX_BATCH_BYTES {
-            let Some((_, tuple)) = self.scan.next(Direction::Forward)? else {
-                self.done = true;
-                break;
-            };
-            rows += 1;
-            bytes += tuple.bytes().len();
-            let (mut values, stored, mut next) = (tuple.values(), tuple.natts(), 0);
-            for (collector, &(wanted, _)) in collectors.iter_mut().zip(self.columns.iter()) {
-                while next < wanted.min(stored) {
-                    values.skip()?;
-                    next += 1;
-                }
-                let attr = &self.desc.attrs[wanted];
-                if attr.dropped {
-                    collector.push_null();
-                } else if wanted < stored {
-                    next = wanted + 1;
-                    collector.push_stored(&mut values)?;
-                } else {
-                    match &attr.missing {
-                        Some(value) => collector.push(value)?,
-                        None => collector.push_null(),
-                    }
-                }
-            }
-        }
-        self.heap.reads().note(Count::Returned, rows as u64);
-        if rows == 0 {
-            return Ok(None);
-        }
-        redoubt_functions::memory::keep(bytes)?;
-        let arrays = collectors.into_iter().map(Collector::finish).collect();
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
-            .map(Some)
-            .map_err(|error| PgError::internal(format!("Arrow: {error}")))
+        let Some(Piece { len, rows, columns }) = self.stretches.next()? else { return Ok(None) };
+        let mut batch = Batch::new(&self.runner.around, len);
+        self.slots.iter().zip(columns).for_each(|(slot, column)| batch.set(*slot, column));
+        self.runner.run(batch, rows).map(Some)
     }
 }
 

@@ -2,15 +2,16 @@
 //! much faster than a call per row. Everything else is computed by the row executor's function.
 
 use crate::evaluate::Column;
-use crate::numeric_kernels;
-use crate::repr::{Collector, Reader, Repr, repeat};
-use arrow::array::{Array, ArrayRef, BooleanArray, Datum as ArrowDatum, Float64Array};
+use crate::repr::{Repr, repeat, widen};
+use crate::{numeric_kernels, steps, text_kernels};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::{cmp, numeric};
-use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, compare};
 use redoubt_plan::program::{Comparison, FastOp};
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// An operand as Arrow's kernels want it: an array, or one value for all rows.
@@ -35,6 +36,9 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
         return Ok(Column::Same(Datum::Null));
     }
     match op {
+        FastOp::Int(comparison) if left.repr() == Some(Repr::Int4) && right.repr() == Some(Repr::Int4) => {
+            natively(op, comparison, Repr::Int4, left, right, rows)
+        }
         FastOp::Int(comparison) => match (integers(left)?, integers(right)?) {
             (Some(left), Some(right)) => compared(comparison, &left, &right),
             _ => by_rows(op, left, right, rows),
@@ -44,14 +48,13 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
         FastOp::Date(comparison) => natively(op, comparison, Repr::Date, left, right, rows),
         FastOp::Bool(comparison) => natively(op, comparison, Repr::Bool, left, right, rows),
         FastOp::Timestamp(comparison) => {
-            let repr =
-                if layout(left) == Some(Repr::Timestamp) { Repr::Timestamp } else { Repr::TimestampTz };
+            let repr = if left.repr() == Some(Repr::Timestamp) { Repr::Timestamp } else { Repr::TimestampTz };
             natively(op, comparison, repr, left, right, rows)
         }
         FastOp::Float(comparison) => floats(comparison, left, right, rows)
             .map_or_else(|| by_rows(op, left, right, rows), |array| Ok(Column::Each(Repr::Bool, array))),
         FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => {
-            if layout(left) != Some(Repr::Int4) || layout(right) != Some(Repr::Int4) {
+            if left.repr() != Some(Repr::Int4) || right.repr() != Some(Repr::Int4) {
                 return by_rows(op, left, right, rows);
             }
             let (left, right) = (operand(left, Repr::Int4)?, operand(right, Repr::Int4)?);
@@ -66,9 +69,82 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
     }
 }
 
-/// Calls of two arguments that are computed here; `None` for all others, and when a row needs the function's
-/// own judgement (an overflow, a zero divisor).
-pub(crate) fn call(proc_oid: Oid, operands: &[Column; 2], rows: usize) -> PgResult<Option<Column>> {
+/// Calls that are computed here; `None` for all others, and when a row needs the function's own judgement (an overflow, a
+/// zero divisor).
+pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
+    const DAY_US: i64 = 86_400_000_000;
+    Ok(match (proc_oid, operands) {
+        _ if operands.iter().all(|operand| matches!(operand, Column::Same(_))) => None,
+        (216..=219, _) => float_arithmetic(proc_oid, operands, rows),
+        // A date against midnight, which is what adding an interval to a date gives.
+        (2338..=2343, [dates, Column::Same(Datum::Timestamp(time_us))]) if time_us % DAY_US == 0 => {
+            let date = Column::Same(Datum::Date((time_us / DAY_US) as i32));
+            comparison_of(proc_oid)
+                .map(|comparison| apply(FastOp::Date(comparison), dates, &date, rows))
+                .transpose()?
+        }
+        _ => {
+            numeric_kernels::call(proc_oid, operands, rows).or_else(|| text_kernels::call(proc_oid, operands))
+        }
+    })
+}
+
+/// `x op ANY (constants)` and `ALL` for a short list without NULL, as one comparison after another.
+pub(crate) fn any(proc_oid: Oid, is_any: bool, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
+    const MAX_ELEMENTS: usize = 12;
+    let (Some(op), [values @ Column::Each(_, array), Column::Same(Datum::Array(list))]) =
+        (FastOp::of_function(proc_oid), operands)
+    else {
+        return Ok(None);
+    };
+    if list.elems.len() > MAX_ELEMENTS || list.elems.iter().any(Datum::is_null) {
+        return Ok(None);
+    }
+    let mut all: Option<BooleanBuffer> = None;
+    for element in list.elems.iter() {
+        let truths = apply(op, values, &Column::Same(element.clone()), rows)?.into_array(Repr::Bool, rows)?;
+        let bits = truths.as_boolean().values();
+        all = Some(all.map_or_else(|| bits.clone(), |all| if is_any { &all | bits } else { &all & bits }));
+    }
+    Ok(all.map(|bits| Column::Each(Repr::Bool, Arc::new(BooleanArray::new(bits, array.nulls().cloned())))))
+}
+
+pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
+    match column {
+        Column::Same(datum) => Column::Same(Datum::Bool(datum.is_null() != negated)),
+        Column::Each(_, array) => array.nulls().map_or(Column::Same(Datum::Bool(negated)), |nulls| {
+            let bits = if negated { nulls.inner().clone() } else { !nulls.inner() };
+            Column::Each(Repr::Bool, Arc::new(BooleanArray::from(bits)))
+        }),
+    }
+}
+
+/// The comparisons of `char(n)`, of `numeric`, and of a date with a timestamp.
+pub(crate) fn comparison_of(proc_oid: Oid) -> Option<Comparison> {
+    Some(match proc_oid {
+        1048 | 1718 | 2340 => Comparison::Eq,
+        1053 | 1719 | 2343 => Comparison::Ne,
+        1049 | 1722 | 2338 => Comparison::Lt,
+        1050 | 1723 | 2339 => Comparison::Le,
+        1051 | 1720 | 2341 => Comparison::Gt,
+        1052 | 1721 | 2342 => Comparison::Ge,
+        _ => return None,
+    })
+}
+
+#[inline]
+pub(crate) fn holds(comparison: Comparison, order: Ordering) -> bool {
+    match comparison {
+        Comparison::Eq => order.is_eq(),
+        Comparison::Ne => order.is_ne(),
+        Comparison::Lt => order.is_lt(),
+        Comparison::Le => order.is_le(),
+        Comparison::Gt => order.is_gt(),
+        Comparison::Ge => order.is_ge(),
+    }
+}
+
+fn float_arithmetic(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
     const FLOAT8_MUL: Oid = 216;
     const FLOAT8_DIV: Oid = 217;
     const FLOAT8_PL: Oid = 218;
@@ -81,10 +157,10 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column; 2], rows: usize) -> PgResu
         FLOAT8_DIV => |left, right| left / right,
         FLOAT8_PL => |left, right| left + right,
         FLOAT8_MI => |left, right| left - right,
-        _ => return numeric_kernels::call(proc_oid, operands, rows),
+        _ => return None,
     };
     let scales = matches!(proc_oid, FLOAT8_MUL | FLOAT8_DIV);
-    let (Some(left), Some(right)) = (doubles(&operands[0]), doubles(&operands[1])) else { return Ok(None) };
+    let (left, right) = (doubles(&operands[0])?, doubles(&operands[1])?);
     let mut values = Vec::with_capacity(rows);
     for row in 0..rows {
         values.push(match (left.get(row), right.get(row)) {
@@ -92,21 +168,14 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column; 2], rows: usize) -> PgResu
                 let value = compute(left, right);
                 let underflow = scales && value == 0.0 && left != 0.0;
                 if !ordinary(value, left, right) || underflow || (proc_oid == FLOAT8_DIV && right == 0.0) {
-                    return Ok(None);
+                    return None;
                 }
                 Some(value)
             }
             _ => None,
         });
     }
-    Ok(Some(Column::Each(Repr::Float8, Arc::new(Float64Array::from(values)))))
-}
-
-fn layout(column: &Column) -> Option<Repr> {
-    match column {
-        Column::Same(datum) => Repr::of_datum(datum),
-        Column::Each(repr, _) => Some(*repr),
-    }
+    Some(Column::Each(Repr::Float8, Arc::new(Float64Array::from(values))))
 }
 
 fn operand(column: &Column, repr: Repr) -> PgResult<Operand> {
@@ -118,13 +187,13 @@ fn operand(column: &Column, repr: Repr) -> PgResult<Operand> {
 
 /// An operand as 64-bit integers, if it is one of the integer types.
 fn integers(column: &Column) -> PgResult<Option<Operand>> {
-    let repr = match layout(column) {
+    let repr = match column.repr() {
         Some(repr @ (Repr::Int2 | Repr::Int4 | Repr::Int8)) => repr,
         _ => return Ok(None),
     };
     let mut operand = operand(column, repr)?;
     if repr != Repr::Int8 {
-        operand.array = arrow::compute::cast(&operand.array, &DataType::Int64).map_err(failed)?;
+        operand.array = Arc::new(widen(&operand.array));
     }
     Ok(Some(operand))
 }
@@ -138,7 +207,7 @@ fn natively(
     right: &Column,
     rows: usize,
 ) -> PgResult<Column> {
-    if layout(left) != Some(repr) || layout(right) != Some(repr) {
+    if left.repr() != Some(repr) || right.repr() != Some(repr) {
         return by_rows(op, left, right, rows);
     }
     compared(comparison, &operand(left, repr)?, &operand(right, repr)?)
@@ -196,17 +265,7 @@ fn doubles(column: &Column) -> Option<Doubles<'_>> {
 /// Floats compare as PostgreSQL's do: Arrow would tell the zeros apart.
 fn floats(comparison: Comparison, left: &Column, right: &Column, rows: usize) -> Option<ArrayRef> {
     let (left, right) = (doubles(left)?, doubles(right)?);
-    let holds = |left: f64, right: f64| {
-        let order = compare::cmp_float(left, right);
-        match comparison {
-            Comparison::Eq => order.is_eq(),
-            Comparison::Ne => order.is_ne(),
-            Comparison::Lt => order.is_lt(),
-            Comparison::Le => order.is_le(),
-            Comparison::Gt => order.is_gt(),
-            Comparison::Ge => order.is_ge(),
-        }
-    };
+    let holds = |left: f64, right: f64| holds(comparison, compare::cmp_float(left, right));
     let values: BooleanArray = (0..rows).map(|row| Some(holds(left.get(row)?, right.get(row)?))).collect();
     Some(Arc::new(values))
 }
@@ -218,15 +277,9 @@ fn by_rows(op: FastOp, left: &Column, right: &Column, rows: usize) -> PgResult<C
         FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => Repr::Int8,
         _ => Repr::Bool,
     };
-    let read = |column: &Column, row: usize| match column {
-        Column::Same(datum) => Ok(datum.clone()),
-        Column::Each(repr, array) => Reader::new(*repr, array).get(row),
-    };
-    let mut collector = Collector::new(repr, rows);
-    for row in 0..rows {
-        collector.push(&redoubt_exec::apply_fast(op, &read(left, row)?, &read(right, row)?)?)?;
-    }
-    Ok(Column::Each(repr, collector.finish()))
+    steps::by_rows(repr, &[left.clone(), right.clone()], rows, |pair| {
+        redoubt_exec::apply_fast(op, &pair[0], &pair[1])
+    })
 }
 
 fn failed(error: ArrowError) -> PgError {
@@ -236,6 +289,7 @@ fn failed(error: ArrowError) -> PgError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::repr::{Collector, Reader};
     use std::slice;
 
     fn column(repr: Repr, values: &[Datum]) -> Column {

@@ -5,23 +5,35 @@
 //! [`DataFusion`] runs them when the row executor comes to that node. See `README.md`.
 
 mod accumulate;
+mod accumulate_distinct;
 mod accumulate_numeric;
 mod aggregate;
+mod cache;
 mod choose;
+mod decimal;
+mod decode;
 mod error;
 mod evaluate;
 mod flow;
 mod heap_scan;
 mod kernels;
+mod key_filter;
 mod numeric_kernels;
+mod packed;
 mod predicate;
 mod program_exec;
 mod repr;
 mod run;
 mod spill;
+mod steps;
+mod stretches;
+mod subquery;
+mod text_kernels;
 mod transition;
 mod translate;
 mod verified;
 
-pub use choose::{COST_FACTOR, NAME, offload_all, offload_parts};
+pub use cache::{CachedTable, cached_tables};
+pub use choose::{NAME, offload_all, offload_parts, runs_subqueries_once};
 pub use run::DataFusion;
+pub use stretches::prewarm;

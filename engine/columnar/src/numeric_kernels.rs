@@ -1,142 +1,163 @@
-//! Arithmetic and comparisons of `numeric` columns, straight from their stored form.
+//! Arithmetic and comparisons of `numeric` columns.
 //!
-//! A number of usual size is a whole number of `10^-scale` in 128 bits (`redoubt_access::value::numeric_units`). Sums,
-//! differences and products of such are exact, with the scales that PostgreSQL gives them; quotients choose their scale by
-//! the operands' digits, and are left to the function library.
+//! Sums, differences and products of whole numbers of `10^-scale` are exact, with the scales that PostgreSQL gives them. A
+//! batch of one scale is computed in 64 bits, any other in 128. Quotients choose their scale by the operands' digits, and
+//! are left to the function library.
 
+use crate::decimal::{self, Units};
 use crate::evaluate::Column;
-use crate::repr::Repr;
-use arrow::array::{Array, BooleanArray, LargeBinaryArray, LargeBinaryBuilder};
-use redoubt_access::value::{encode, numeric_units, put_numeric_units};
-use redoubt_error::PgResult;
+use crate::kernels::{comparison_of, holds};
+use crate::repr::{Repr, widen};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray};
+use arrow::buffer::NullBuffer;
 use redoubt_functions::{Datum, Oid};
-use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Units, and how many decimals they have.
-type Units = (i128, u32);
+const ADD: Oid = 1724;
+const SUBTRACT: Oid = 1725;
+const MULTIPLY: Oid = 1726;
 
-enum Operation {
-    Compare(fn(Ordering) -> bool),
-    Compute(fn(Units, Units) -> Option<Units>),
+#[derive(Clone, Copy)]
+enum Operand<'a> {
+    Same(Units),
+    Each(&'a BinaryViewArray),
 }
 
-impl Operation {
-    fn of(proc_oid: Oid) -> Option<Operation> {
-        Some(match proc_oid {
-            1718 => Operation::Compare(Ordering::is_eq),
-            1719 => Operation::Compare(Ordering::is_ne),
-            1720 => Operation::Compare(Ordering::is_gt),
-            1721 => Operation::Compare(Ordering::is_ge),
-            1722 => Operation::Compare(Ordering::is_lt),
-            1723 => Operation::Compare(Ordering::is_le),
-            1724 => Operation::Compute(|left, right| {
-                let (left, right, scale) = aligned(left, right)?;
-                Some((left.checked_add(right)?, scale))
-            }),
-            1725 => Operation::Compute(|left, right| {
-                let (left, right, scale) = aligned(left, right)?;
-                Some((left.checked_sub(right)?, scale))
-            }),
-            1726 => Operation::Compute(|left, right| Some((left.0.checked_mul(right.0)?, left.1 + right.1))),
-            _ => return None,
-        })
+impl<'a> Operand<'a> {
+    fn of(column: &'a Column) -> Option<Operand<'a>> {
+        match column {
+            Column::Same(datum @ Datum::Numeric(_)) => decimal::units_of_datum(datum).map(Operand::Same),
+            Column::Each(Repr::Numeric, array) => Some(Operand::Each(array.as_binary_view())),
+            _ => None,
+        }
     }
+
+    fn nulls(self) -> Option<&'a NullBuffer> {
+        if let Operand::Each(array) = self { array.nulls() } else { None }
+    }
+
+    /// `None` for what has no units.
+    #[inline]
+    fn get(self, row: usize) -> Option<Units> {
+        match self {
+            Operand::Same(units) => Some(units),
+            Operand::Each(array) => decimal::units_at(array, row),
+        }
+    }
+
+    /// The scale of all its numbers, if they have one and fit 64 bits.
+    fn common_scale(self) -> Option<u32> {
+        match self {
+            Operand::Same((units, scale)) => i64::try_from(units).ok().map(|_| scale),
+            Operand::Each(array) => decimal::common_scale(array),
+        }
+    }
+}
+
+/// `None` if a call has no kernel here, or a row needs the function's own judgement (NaN, infinities, very large or long
+/// numbers).
+pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> Option<Column> {
+    let (left, right) = match (proc_oid, operands) {
+        // Casts of integers.
+        (1740 | 1781 | 1782, [Column::Each(repr, array)]) if repr.is_integer() => {
+            let numbers = decimal::array(widen(array).values().iter().copied(), 0, array.nulls().cloned());
+            return Some(Column::Each(Repr::Numeric, Arc::new(numbers)));
+        }
+        (1718..=MULTIPLY, [left, right]) => (Operand::of(left)?, Operand::of(right)?),
+        _ => return None,
+    };
+    let nulls = NullBuffer::union(left.nulls(), right.nulls());
+    let is_valid = |row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+    if let Some(comparison) = comparison_of(proc_oid) {
+        let mut truths = vec![false; rows];
+        for row in (0..rows).filter(|row| is_valid(*row)) {
+            let (left, right, _) = aligned(left.get(row)?, right.get(row)?)?;
+            truths[row] = holds(comparison, left.cmp(&right));
+        }
+        return Some(Column::Each(Repr::Bool, Arc::new(BooleanArray::new(truths.into(), nulls))));
+    }
+    if let Some(numbers) = in_64_bits(proc_oid, left, right, nulls.clone()) {
+        return Some(Column::Each(Repr::Numeric, numbers));
+    }
+    let mut numbers = BinaryViewBuilder::with_capacity(rows);
+    for row in 0..rows {
+        match is_valid(row) {
+            true => {
+                decimal::push_units(&mut numbers, in_128_bits(proc_oid, left.get(row)?, right.get(row)?)?)
+            }
+            false => numbers.append_null(),
+        }
+    }
+    Some(Column::Each(Repr::Numeric, Arc::new(numbers.finish())))
+}
+
+fn in_128_bits(proc_oid: Oid, left: Units, right: Units) -> Option<Units> {
+    if proc_oid == MULTIPLY {
+        return Some((left.0.checked_mul(right.0)?, left.1 + right.1));
+    }
+    let (left, right, scale) = aligned(left, right)?;
+    Some((if proc_oid == ADD { left.checked_add(right)? } else { left.checked_sub(right)? }, scale))
+}
+
+fn in_64_bits(
+    proc_oid: Oid,
+    left: Operand<'_>,
+    right: Operand<'_>,
+    nulls: Option<NullBuffer>,
+) -> Option<ArrayRef> {
+    let (left_scale, right_scale) = (left.common_scale()?, right.common_scale()?);
+    if proc_oid == MULTIPLY {
+        return each_pair(left, right, left_scale + right_scale, nulls, i64::checked_mul);
+    }
+    let (scale, sign) = (left_scale.max(right_scale), if proc_oid == SUBTRACT { -1 } else { 1 });
+    let factors = (10_i64.pow(scale - left_scale), sign * 10_i64.pow(scale - right_scale));
+    each_pair(left, right, scale, nulls, move |left, right| {
+        left.checked_mul(factors.0)?.checked_add(right.checked_mul(factors.1)?)
+    })
+}
+
+/// Nothing if any result does not fit a view.
+fn each_pair(
+    left: Operand<'_>,
+    right: Operand<'_>,
+    scale: u32,
+    nulls: Option<NullBuffer>,
+    compute: impl Fn(i64, i64) -> Option<i64>,
+) -> Option<ArrayRef> {
+    fn all(array: &BinaryViewArray) -> impl Iterator<Item = i64> {
+        array.views().iter().map(|view| decimal::units_of(*view))
+    }
+    let mut fits = scale <= decimal::MAX_SCALE;
+    let mut compute = |left, right| {
+        compute(left, right).unwrap_or_else(|| {
+            fits = false;
+            0
+        })
+    };
+    let numbers = match (left, right) {
+        (Operand::Each(left), Operand::Each(right)) => {
+            decimal::array(all(left).zip(all(right)).map(|(left, right)| compute(left, right)), scale, nulls)
+        }
+        (Operand::Each(left), Operand::Same((right, _))) => {
+            decimal::array(all(left).map(|left| compute(left, right as i64)), scale, nulls)
+        }
+        (Operand::Same((left, _)), Operand::Each(right)) => {
+            decimal::array(all(right).map(|right| compute(left as i64, right)), scale, nulls)
+        }
+        (Operand::Same(_), Operand::Same(_)) => return None,
+    };
+    fits.then(|| Arc::new(numbers) as ArrayRef)
 }
 
 /// Both as units of the finer scale, and that scale.
 #[inline]
-fn aligned(left: Units, right: Units) -> Option<(i128, i128, u32)> {
+pub(crate) fn aligned(left: Units, right: Units) -> Option<(i128, i128, u32)> {
     let scale = left.1.max(right.1);
     let raise = |(units, from): Units| match scale - from {
         0 => Some(units),
         by => units.checked_mul(10i128.checked_pow(by)?),
     };
     Some((raise(left)?, raise(right)?, scale))
-}
-
-enum Operand<'a> {
-    Same(Units),
-    Each(&'a LargeBinaryArray),
-}
-
-impl<'a> Operand<'a> {
-    fn of(column: &'a Column) -> PgResult<Option<Operand<'a>>> {
-        Ok(match column {
-            Column::Same(datum @ Datum::Numeric(_)) => {
-                let mut stored = Vec::new();
-                encode(datum, &mut stored)?;
-                numeric_units(&stored).map(Operand::Same)
-            }
-            Column::Each(Repr::Encoded, array) => array.as_any().downcast_ref().map(Operand::Each),
-            _ => None,
-        })
-    }
-
-    fn is_null(&self, row: usize) -> bool {
-        matches!(self, Operand::Each(array) if array.is_null(row))
-    }
-
-    /// `None` for what has no units.
-    #[inline]
-    fn get(&self, row: usize) -> Option<Units> {
-        match self {
-            Operand::Same(units) => Some(*units),
-            Operand::Each(array) => numeric_units(array.value(row)),
-        }
-    }
-}
-
-/// Calls a strict function of two numerics; `None` if it has no kernel here, or a row needs the function's own judgement
-/// (NaN, infinities, very large or long numbers).
-pub(crate) fn call(proc_oid: Oid, operands: &[Column; 2], rows: usize) -> PgResult<Option<Column>> {
-    let Some(operation) = Operation::of(proc_oid) else { return Ok(None) };
-    let (Some(left), Some(right)) = (Operand::of(&operands[0])?, Operand::of(&operands[1])?) else {
-        return Ok(None);
-    };
-    Ok(match operation {
-        Operation::Compare(holds) => compare(holds, &left, &right, rows),
-        Operation::Compute(compute) => self::compute(compute, &left, &right, rows),
-    })
-}
-
-fn compare(
-    holds: fn(Ordering) -> bool,
-    left: &Operand<'_>,
-    right: &Operand<'_>,
-    rows: usize,
-) -> Option<Column> {
-    let mut values = Vec::with_capacity(rows);
-    for row in 0..rows {
-        values.push(if left.is_null(row) || right.is_null(row) {
-            None
-        } else {
-            let (left, right, _) = aligned(left.get(row)?, right.get(row)?)?;
-            Some(holds(left.cmp(&right)))
-        });
-    }
-    Some(Column::Each(Repr::Bool, Arc::new(BooleanArray::from(values))))
-}
-
-fn compute(
-    compute: fn(Units, Units) -> Option<Units>,
-    left: &Operand<'_>,
-    right: &Operand<'_>,
-    rows: usize,
-) -> Option<Column> {
-    let mut values = LargeBinaryBuilder::with_capacity(rows, rows * 12);
-    let mut stored = Vec::new();
-    for row in 0..rows {
-        if left.is_null(row) || right.is_null(row) {
-            values.append_null();
-            continue;
-        }
-        let (units, scale) = compute(left.get(row)?, right.get(row)?)?;
-        stored.clear();
-        put_numeric_units(units, scale, &mut stored);
-        values.append_value(&stored);
-    }
-    Some(Column::Each(Repr::Encoded, Arc::new(values.finish())))
 }
 
 #[cfg(test)]
@@ -162,16 +183,26 @@ mod tests {
     }
 
     fn column(value: &Datum) -> Column {
-        let mut collector = Collector::new(Repr::Encoded, 1);
+        let mut collector = Collector::new(Repr::Numeric, 1);
         collector.push(value).unwrap();
-        Column::Each(Repr::Encoded, collector.finish())
+        Column::Each(Repr::Numeric, collector.finish())
     }
 
     /// Every function over every pair, each operand once as a column and once as a constant.
     #[test]
     fn kernels_do_what_the_functions_do() {
-        let texts =
-            ["0", "0.00", "1", "-1.5", "0.05", "21168.23", "-99999999999999999999.5", "0.000000000000000001"];
+        let texts = [
+            "0",
+            "0.00",
+            "1",
+            "-1.5",
+            "0.05",
+            "21168.23",
+            "9223372036854775807",
+            "-92233720368547758.08",
+            "-99999999999999999999.5",
+            "0.000000000000000001",
+        ];
         let env = PlainEnv::default();
         for (oid, name) in FUNCTIONS {
             let function = builtin(name).expect("the library has it");
@@ -185,7 +216,7 @@ mod tests {
                     [column(&left), Column::Same(right.clone())],
                 ] {
                     // A product that leaves 128 bits is the library's.
-                    let Some(Column::Each(repr, array)) = call(oid, &operands, 1).unwrap() else { continue };
+                    let Some(Column::Each(repr, array)) = call(oid, &operands, 1) else { continue };
                     let got = Reader::new(repr, &array).get(0).unwrap();
                     assert_eq!(format!("{got:?}"), format!("{expect:?}"), "{name} of {left:?} and {right:?}");
                 }
@@ -195,15 +226,13 @@ mod tests {
 
     #[test]
     fn what_has_no_units_is_left_to_the_functions() {
-        let got = |left: &str, right: &str| {
-            call(1726, &[column(&number(left)), column(&number(right))], 1).unwrap()
-        };
+        let got = |left: &str, right: &str| call(1726, &[column(&number(left)), column(&number(right))], 1);
         assert!(got("21168.23", "0.04").is_some());
         assert!(got("NaN", "1").is_none());
         assert!(got("Infinity", "1").is_none());
         assert!(got("1e30", "1").is_none());
         assert!(got("99999999999999999999.5", "99999999999999999999.5").is_none(), "128 bits are too few");
-        let null = call(1724, &[column(&Datum::Null), column(&number("1"))], 1).unwrap();
-        assert!(matches!(null, Some(Column::Each(Repr::Encoded, array)) if array.is_null(0)));
+        let null = call(1724, &[column(&Datum::Null), column(&number("1"))], 1);
+        assert!(matches!(null, Some(Column::Each(Repr::Numeric, array)) if array.is_null(0)));
     }
 }

@@ -5,7 +5,7 @@ use crate::evaluate::Surroundings;
 use crate::flow::Rows;
 use crate::program_exec::load;
 use crate::repr::Repr;
-use arrow::array::{BooleanArray, RecordBatch};
+use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema};
 use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
@@ -63,9 +63,7 @@ impl PhysicalExpr for Predicate {
     fn evaluate(&self, input: &RecordBatch) -> Result<ColumnarValue> {
         let mut batch = load(&self.around, &self.columns, input);
         let passing = batch.run(&self.program, Rows::All).map_err(to_datafusion)?;
-        let mut flags = vec![false; input.num_rows()];
-        passing.iter(input.num_rows()).for_each(|row| flags[row] = true);
-        Ok(ColumnarValue::Array(Arc::new(BooleanArray::from(flags))))
+        Ok(ColumnarValue::Array(Arc::new(passing.flags(input.num_rows()))))
     }
 
     fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {

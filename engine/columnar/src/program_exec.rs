@@ -5,8 +5,10 @@ use crate::error::to_datafusion;
 use crate::evaluate::{Batch, Column, Surroundings};
 use crate::flow::Rows;
 use crate::heap_scan::check_pending;
-use crate::repr::{Reader, Repr};
-use arrow::array::{Array, ArrayRef, BooleanArray, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
+use crate::key_filter::KeyFilter;
+use crate::packed::Packed;
+use crate::repr::{Reader, Repr, widen};
+use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -32,6 +34,10 @@ use std::sync::Arc;
 pub(crate) enum Work {
     /// Only rows that pass go on.
     Filter(Program),
+    /// Rows are dropped whose key a join above does not have.
+    Probe(Slot, Arc<KeyFilter>),
+    /// Notes the keys of a join's table; in one partition.
+    Collect(Slot, Arc<KeyFilter>),
     /// Computes slots.
     Compute(Program),
     /// Computes an aggregate call's arguments for the rows that its FILTER passes.
@@ -101,7 +107,7 @@ pub(crate) fn schema_of_types(types: impl IntoIterator<Item = DataType>) -> Sche
     Arc::new(Schema::new(fields))
 }
 
-fn schema_of(outputs: &[Output], work: &[Work]) -> SchemaRef {
+pub(crate) fn schema_of(outputs: &[Output], work: &[Work]) -> SchemaRef {
     let mut types = Vec::new();
     for output in outputs {
         match output {
@@ -191,19 +197,28 @@ impl ExecutionPlan for ProgramExec {
         let runner = Runner {
             around: self.around.clone(),
             backend: self.backend.clone(),
-            columns: self.columns.clone(),
             work: self.work.clone(),
             outputs: self.outputs.clone(),
             schema: self.schema(),
         };
         let metrics = BaselineMetrics::new(&self.metrics, partition);
+        let (columns, work) = (self.columns.clone(), self.work.clone());
+        let end = futures_util::stream::poll_fn(move |_| {
+            for work in &work {
+                if let Work::Collect(_, filter) = work {
+                    filter.finish();
+                }
+            }
+            std::task::Poll::Ready(None)
+        });
         let stream = input.map(move |batch| {
             let _timer = metrics.elapsed_compute().timer();
-            let batch = runner.run(&batch?).map_err(to_datafusion)?;
+            let batch =
+                runner.run(load(&runner.around, &columns, &batch?), Rows::All).map_err(to_datafusion)?;
             metrics.record_output(batch.num_rows());
             Ok(batch)
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream)))
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.chain(end))))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -212,50 +227,56 @@ impl ExecutionPlan for ProgramExec {
 }
 
 /// What a partition's stream needs of the node.
-struct Runner {
-    around: Arc<Surroundings>,
-    backend: Option<Arc<Backend>>,
-    columns: Vec<Option<(Slot, Repr)>>,
-    work: Vec<Work>,
-    outputs: Vec<Output>,
-    schema: SchemaRef,
+#[derive(Clone)]
+pub(crate) struct Runner {
+    pub around: Arc<Surroundings>,
+    pub backend: Option<Arc<Backend>>,
+    pub work: Vec<Work>,
+    pub outputs: Vec<Output>,
+    pub schema: SchemaRef,
 }
 
 impl Runner {
-    fn run(&self, input: &RecordBatch) -> PgResult<RecordBatch> {
+    pub(crate) fn run(&self, mut batch: Batch<'_>, mut rows: Rows) -> PgResult<RecordBatch> {
         if let Some(backend) = &self.backend {
             check_pending(backend)?;
         }
-        let mut batch = load(&self.around, &self.columns, input);
-        let mut calls: Vec<Vec<ArrayRef>> = Vec::new();
+        let mut calls = Vec::new();
         for work in &self.work {
             match work {
-                Work::Filter(program) => {
-                    let rows = batch.run(program, Rows::All)?;
-                    if let Rows::Some(rows) = rows {
-                        batch = batch.keep(&rows)?;
-                    }
+                Work::Filter(program) => rows = batch.run(program, rows)?,
+                Work::Probe(slot, filter) if filter.is_worthwhile() => {
+                    rows = rows.those(&filter.passes(&wide(&batch, *slot, &rows)?))
                 }
-                Work::Compute(program) => {
-                    batch.run(program, Rows::All)?;
-                }
+                Work::Probe(..) => {}
+                Work::Collect(slot, filter) => filter.add(&wide(&batch, *slot, &rows)?),
+                Work::Compute(program) => drop(batch.run(program, rows.clone())?),
                 Work::Arguments { filter, program, args } => {
+                    assert!(matches!(rows, Rows::All), "rows are filtered in a node before");
                     calls.push(run_arguments(&mut batch, filter.as_ref(), program, args)?);
                 }
             }
         }
+        let count = rows.len(batch.rows());
         let mut arrays = Vec::with_capacity(self.schema.fields().len());
         for output in &self.outputs {
-            match output {
-                Output::Slot(slot, repr) => arrays.push(batch.array(*slot, *repr, &Rows::All)?),
-                Output::Wide(slot) => arrays.push(wide(&batch, *slot)?),
+            match *output {
+                Output::Slot(slot, repr) => arrays.push(compact(batch.array(slot, repr, &rows)?)),
+                Output::Wide(slot) => arrays.push(wide(&batch, slot, &rows)?),
                 Output::Key { slot, type_oid, descending, nulls_first, keep_null } => {
-                    arrays.push(keys(&batch, *slot, *type_oid, *descending, *nulls_first, *keep_null)?);
+                    arrays.push(keys(
+                        batch.get(slot, &rows)?,
+                        count,
+                        type_oid,
+                        descending,
+                        nulls_first,
+                        keep_null,
+                    )?);
                 }
-                Output::Arguments(call) => arrays.append(&mut calls[*call]),
+                Output::Arguments(call) => arrays.append(&mut calls[call]),
             }
         }
-        let options = RecordBatchOptions::new().with_row_count(Some(batch.rows()));
+        let options = RecordBatchOptions::new().with_row_count(Some(count));
         RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
             .map_err(|error| PgError::internal(format!("Arrow: {error}")))
     }
@@ -270,7 +291,7 @@ pub(crate) fn load<'s>(
     let mut batch = Batch::new(around, input.num_rows());
     for (column, array) in columns.iter().zip(input.columns()) {
         if let Some((slot, repr)) = column {
-            batch.set(*slot, Column::Each(*repr, array.clone()));
+            batch.set(*slot, Packed::plain(*repr, array.clone()));
         }
     }
     batch
@@ -287,7 +308,7 @@ fn run_arguments(
         None => Rows::All,
         Some(filter) => {
             batch.run(&filter.program, Rows::All)?;
-            batch.true_rows(filter.slot)?
+            Rows::All.those(&batch.is(filter.slot, &Rows::All, true)?)
         }
     };
     batch.run(program, passing.clone())?;
@@ -296,37 +317,45 @@ fn run_arguments(
         arrays.push(batch.array(*slot, *repr, &Rows::All)?);
     }
     if filter.is_some() {
-        let mut flags = vec![false; batch.rows()];
-        passing.iter(batch.rows()).for_each(|row| flags[row] = true);
-        arrays.push(Arc::new(BooleanArray::from(flags)));
+        arrays.push(Arc::new(passing.flags(batch.rows())));
     }
     Ok(arrays)
 }
 
-fn wide(batch: &Batch<'_>, slot: Slot) -> PgResult<ArrayRef> {
-    let (repr, array) = batch.whole(slot)?;
-    match repr {
-        Repr::Int8 => Ok(array),
-        // A constant NULL has no layout of its own.
-        Repr::Encoded => Ok(arrow::array::new_null_array(&DataType::Int64, batch.rows())),
-        _ => arrow::compute::cast(&array, &DataType::Int64)
-            .map_err(|error| PgError::internal(format!("Arrow: {error}"))),
+/// Views keep, and are charged for, all of the buffers that they point into. Those that use little of them get their own.
+fn compact(array: ArrayRef) -> ArrayRef {
+    let is_sparse = |used_bytes: &dyn Fn() -> usize| {
+        let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
+        held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
+    };
+    match (array.as_string_view_opt(), array.as_binary_view_opt()) {
+        (Some(views), _) if is_sparse(&|| views.total_buffer_bytes_used()) => Arc::new(views.gc()),
+        (_, Some(views)) if is_sparse(&|| views.total_buffer_bytes_used()) => Arc::new(views.gc()),
+        _ => array,
     }
 }
 
+fn wide(batch: &Batch<'_>, slot: Slot, rows: &Rows) -> PgResult<ArrayRef> {
+    let column = batch.get(slot, rows)?;
+    // A constant NULL has no layout of its own.
+    let repr = column.repr().filter(|repr| repr.is_integer()).unwrap_or(Repr::Int8);
+    Ok(Arc::new(widen(&column.into_array(repr, rows.len(batch.rows()))?)))
+}
+
 fn keys(
-    batch: &Batch<'_>,
-    slot: Slot,
+    column: Column,
+    rows: usize,
     type_oid: Oid,
     descending: bool,
     nulls_first: bool,
     keep_null: bool,
 ) -> PgResult<ArrayRef> {
-    let (repr, array) = batch.whole(slot)?;
+    let repr = column.repr().unwrap_or(Repr::Encoded);
+    let array = column.into_array(repr, rows)?;
     let reader = Reader::new(repr, &array);
-    let mut builder = LargeBinaryBuilder::with_capacity(batch.rows(), batch.rows() * 12);
+    let mut builder = LargeBinaryBuilder::with_capacity(rows, rows * 12);
     let mut bytes = Vec::new();
-    for row in 0..batch.rows() {
+    for row in 0..rows {
         if keep_null && array.is_null(row) {
             builder.append_null();
             continue;

@@ -2,11 +2,12 @@
 //!
 //! Types stay in the plan: an array's Arrow type only says how its values are laid out. What Arrow and
 //! PostgreSQL agree on lies as Arrow has it; a date or timestamp is the number that PostgreSQL stores,
-//! and everything else (`numeric`, `interval`, ...) is the heap's own bytes, taken apart by those who
+//! a `numeric` is in `decimal`, and everything else (`interval`, ...) is the heap's own bytes, taken apart by those who
 //! compute with it.
 
+use crate::decimal;
 use arrow::array::*;
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Int16Type, Int32Type};
 use redoubt_access::value::{self, Values};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
@@ -28,6 +29,7 @@ pub(crate) enum Repr {
     Uuid,
     Text,
     Bytea,
+    Numeric,
     /// Any other value in its stored form, tag included.
     Encoded,
 }
@@ -49,7 +51,8 @@ impl Repr {
             types::UUID => Repr::Uuid,
             types::TEXT | types::VARCHAR | types::BPCHAR | types::NAME => Repr::Text,
             types::BYTEA => Repr::Bytea,
-            types::NUMERIC | types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => Repr::Encoded,
+            types::NUMERIC => Repr::Numeric,
+            types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => Repr::Encoded,
             _ => return None,
         })
     }
@@ -71,6 +74,7 @@ impl Repr {
             Datum::Uuid(_) => Repr::Uuid,
             Datum::Text(_) => Repr::Text,
             Datum::Bytea(_) => Repr::Bytea,
+            Datum::Numeric(_) => Repr::Numeric,
             _ => Repr::Encoded,
         })
     }
@@ -86,15 +90,20 @@ impl Repr {
             Repr::Float8 => DataType::Float64,
             Repr::Oid => DataType::UInt32,
             Repr::Uuid => DataType::FixedSizeBinary(16),
-            Repr::Text => DataType::LargeUtf8,
+            Repr::Text => DataType::Utf8View,
+            Repr::Numeric => DataType::BinaryView,
             Repr::Bytea | Repr::Encoded => DataType::LargeBinary,
         }
+    }
+
+    pub(crate) fn is_integer(self) -> bool {
+        matches!(self, Repr::Int2 | Repr::Int4 | Repr::Int8)
     }
 
     /// Whether equal values are always the same bytes, so that Arrow groups and joins as PostgreSQL does,
     /// and Arrow's order is PostgreSQL's. Not so for floats (zeros, NaN) and stored forms.
     pub(crate) fn is_identity(self) -> bool {
-        !matches!(self, Repr::Float4 | Repr::Float8 | Repr::Encoded)
+        !matches!(self, Repr::Float4 | Repr::Float8 | Repr::Numeric | Repr::Encoded)
     }
 }
 
@@ -108,7 +117,8 @@ pub(crate) enum Collector {
     Float8(Float64Builder),
     Oid(UInt32Builder),
     Uuid(FixedSizeBinaryBuilder),
-    Text(LargeStringBuilder),
+    Text(StringViewBuilder),
+    Numeric(BinaryViewBuilder, Vec<u8>),
     Bytea(LargeBinaryBuilder),
     Encoded(LargeBinaryBuilder, Vec<u8>),
 }
@@ -126,7 +136,8 @@ impl Collector {
             Repr::Float8 => Collector::Float8(Float64Builder::with_capacity(rows)),
             Repr::Oid => Collector::Oid(UInt32Builder::with_capacity(rows)),
             Repr::Uuid => Collector::Uuid(FixedSizeBinaryBuilder::with_capacity(rows, 16)),
-            Repr::Text => Collector::Text(LargeStringBuilder::with_capacity(rows, rows * 8)),
+            Repr::Text => Collector::Text(StringViewBuilder::with_capacity(rows)),
+            Repr::Numeric => Collector::Numeric(BinaryViewBuilder::with_capacity(rows), Vec::new()),
             Repr::Bytea => Collector::Bytea(LargeBinaryBuilder::with_capacity(rows, rows * 8)),
             Repr::Encoded => {
                 Collector::Encoded(LargeBinaryBuilder::with_capacity(rows, rows * 8), Vec::new())
@@ -156,6 +167,11 @@ impl Collector {
             }
             (Collector::Text(to), Datum::Text(value)) => to.append_value(value),
             (Collector::Bytea(to), Datum::Bytea(value)) => to.append_value(value),
+            (Collector::Numeric(to, scratch), Datum::Numeric(_)) => {
+                scratch.clear();
+                value::encode(datum, scratch)?;
+                decimal::push_stored(to, scratch);
+            }
             (Collector::Encoded(to, scratch), datum) => {
                 scratch.clear();
                 value::encode(datum, scratch)?;
@@ -177,6 +193,7 @@ impl Collector {
             Collector::Oid(to) => to.append_null(),
             Collector::Uuid(to) => to.append_null(),
             Collector::Text(to) => to.append_null(),
+            Collector::Numeric(to, _) => to.append_null(),
             Collector::Bytea(to) | Collector::Encoded(to, _) => to.append_null(),
         }
     }
@@ -190,6 +207,10 @@ impl Collector {
         match self {
             Collector::Text(to) => to.append_option(values.read_text()?),
             Collector::Encoded(to, _) => to.append_option(values.read_raw()?),
+            Collector::Numeric(to, _) => match values.read_raw()? {
+                Some(stored) => decimal::push_stored(to, stored),
+                None => to.append_null(),
+            },
             _ => self.push(&values.read()?)?,
         }
         Ok(())
@@ -206,6 +227,7 @@ impl Collector {
             Collector::Oid(mut to) => Arc::new(to.finish()),
             Collector::Uuid(mut to) => Arc::new(to.finish()),
             Collector::Text(mut to) => Arc::new(to.finish()),
+            Collector::Numeric(mut to, _) => Arc::new(to.finish()),
             Collector::Bytea(mut to) | Collector::Encoded(mut to, _) => Arc::new(to.finish()),
         }
     }
@@ -224,7 +246,8 @@ pub(crate) enum Reader<'a> {
     Timestamp(&'a Int64Array),
     TimestampTz(&'a Int64Array),
     Uuid(&'a FixedSizeBinaryArray),
-    Text(&'a LargeStringArray),
+    Text(&'a StringViewArray),
+    Numeric(&'a BinaryViewArray),
     Bytea(&'a LargeBinaryArray),
     Encoded(&'a LargeBinaryArray),
 }
@@ -248,6 +271,7 @@ impl<'a> Reader<'a> {
             Repr::TimestampTz => Reader::TimestampTz(typed(array)),
             Repr::Uuid => Reader::Uuid(typed(array)),
             Repr::Text => Reader::Text(typed(array)),
+            Repr::Numeric => Reader::Numeric(typed(array)),
             Repr::Bytea => Reader::Bytea(typed(array)),
             Repr::Encoded => Reader::Encoded(typed(array)),
         }
@@ -284,6 +308,8 @@ impl<'a> Reader<'a> {
                 Datum::Uuid(value.try_into().expect("a uuid has 16 bytes"))
             }),
             Reader::Text(array) => read!(array, value => Datum::text(value)),
+            Reader::Numeric(array) if array.is_null(row) => Datum::Null,
+            Reader::Numeric(array) => decimal::datum_at(array, row)?,
             Reader::Bytea(array) => read!(array, value => Datum::Bytea(value.into())),
             Reader::Encoded(array) => read!(array, value => Values::new(value).read()?),
         })
@@ -295,9 +321,21 @@ pub(crate) fn repeat(repr: Repr, datum: &Datum, rows: usize) -> PgResult<ArrayRe
     if datum.is_null() {
         return Ok(new_null_array(&repr.data_type(), rows));
     }
-    let mut collector = Collector::new(repr, rows);
-    for _ in 0..rows {
-        collector.push(datum)?;
+    let mut collector = Collector::new(repr, 1);
+    collector.push(datum)?;
+    let one = collector.finish();
+    if rows == 1 {
+        return Ok(one);
     }
-    Ok(collector.finish())
+    arrow::compute::take(&one, &UInt32Array::from(vec![0; rows]), None)
+        .map_err(|error| PgError::internal(error.to_string()))
+}
+
+/// An array of signed integers in 64 bits.
+pub(crate) fn widen(array: &ArrayRef) -> Int64Array {
+    match array.data_type() {
+        DataType::Int16 => array.as_primitive::<Int16Type>().unary(i64::from),
+        DataType::Int32 => array.as_primitive::<Int32Type>().unary(i64::from),
+        _ => array.as_primitive().clone(),
+    }
 }

@@ -10,6 +10,7 @@ use crate::evaluate::Surroundings;
 use crate::heap_scan::{Hold, Holders, Source};
 use crate::repr::{Reader, Repr};
 use crate::spill::SpillFiles;
+use crate::subquery::Answer;
 use crate::translate::{Refusal, Translator};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
@@ -35,7 +36,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 /// Rows per batch.
-const BATCH_ROWS: usize = 8192;
+pub(crate) const BATCH_ROWS: usize = 8192;
 /// Batches that may wait for the session; then the plan waits.
 const WAITING_BATCHES: usize = 2;
 /// How often a waiting session looks at its interrupts.
@@ -47,6 +48,8 @@ pub struct DataFusion {
     /// The most memory that a statement's sorts, hash tables and groups may take, in bytes; what can be
     /// spilled goes to disk beyond it.
     pub memory_bytes: usize,
+    /// The size of the column cache.
+    pub cache_bytes: usize,
     /// Where it spills to.
     pub work: Work,
     /// It must run what it is given: a lack of memory is the statement's error, and not the row executor's to cope with.
@@ -109,7 +112,12 @@ impl Offload for DataFusion {
         let open = |relid| {
             let table = ctx.storage.relations.open(relid)?;
             let snapshot = ctx.storage.snapshot.clone();
-            Ok(Source { heap: table.heap, snapshot, backend: backend.clone(), hold: Hold::new(&holders) })
+            Ok(Source {
+                heap: table.heap,
+                snapshot,
+                cache_bytes: self.cache_bytes,
+                hold: Hold::new(&holders),
+            })
         };
         let mut translator = Translator::new(&around, Some(backend.clone()), Some(&open), threads());
         let built = match translator.translate(node) {
@@ -118,6 +126,17 @@ impl Offload for DataFusion {
                 return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
             }
         };
+        for id in translator.subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
+            let subplan = &plan.subplans[id.index()];
+            let mut rows = self.start(plan, subplan.root, ctx, frame)?;
+            match Answer::of(subplan, &mut *rows, &mut frame.to_vec(), self.memory_bytes) {
+                // What is not about the rows, or the room for them, ends the statement in any case.
+                Err(error) if !matches!(&error.code().as_str()[..2], "21" | "22" | "53") => {
+                    return Err(error);
+                }
+                answer => around.answers[id.index()].get_or_init(|| answer),
+            };
+        }
         let (sender, batches) = mpsc::channel(WAITING_BATCHES);
         let task = runtime()?.spawn(run(built.exec, Arc::new(self.task_context()?), sender));
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);

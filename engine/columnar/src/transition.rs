@@ -15,7 +15,6 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::AggState;
 use redoubt_functions::{CallContext, Datum, key};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Transition};
-use redoubt_plan::program::SiteId;
 use redoubt_plan::{NodeId, NodeKind};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -88,7 +87,7 @@ impl Transitions {
             .zip(&self.args)
             .map(|(array, repr)| Reader::new(*repr, array))
             .collect();
-        let context = context(&around, call.transition_site);
+        let context = around.context(call.transition_site);
         // The state goes before the arguments of an ordinary function.
         let mut args = vec![Datum::Null; count + 1];
         let mut scratch = Vec::new();
@@ -141,17 +140,6 @@ fn call_of(around: &Surroundings, node: NodeId, at: usize) -> PgResult<&AggCall>
     }
 }
 
-fn context(around: &Surroundings, site: SiteId) -> CallContext<'_> {
-    let site = &around.plan.call_sites[site.0 as usize];
-    CallContext {
-        collation: site.collation,
-        arg_types: &site.arg_types,
-        result_type: site.result_type,
-        variadic: site.variadic,
-        ..CallContext::new(&around.env)
-    }
-}
-
 /// One row into a state; strictness as the row executor has it.
 fn take_in(call: &AggCall, context: &CallContext<'_>, state: &mut State, args: &mut [Datum]) -> PgResult<()> {
     if call.strict {
@@ -191,7 +179,7 @@ fn result(around: &Surroundings, call: &AggCall, state: &mut AggState) -> PgResu
         return Ok(Datum::Null);
     }
     let count = usize::from(finalizer.count);
-    let context = context(around, finalizer.site);
+    let context = around.context(finalizer.site);
     match finalizer.function {
         FinalFunction::State(function) => function(&context, state, &vec![Datum::Null; count]),
         FinalFunction::Scalar(function) => {
@@ -239,7 +227,7 @@ impl GroupsAccumulator for Transitions {
 }
 
 /// DataFusion asks for a state's parts here only to spill groups that do not fit in memory.
-fn no_parts() -> datafusion_common::DataFusionError {
+pub(crate) fn no_parts() -> datafusion_common::DataFusionError {
     datafusion_common::DataFusionError::ResourcesExhausted(
         "The groups of an aggregate whose state cannot be spilled do not fit in memory.".into(),
     )

@@ -9,12 +9,16 @@ mod group;
 mod join;
 mod layout;
 mod sort;
+mod subqueries;
 
 pub(crate) use group::depends_on_order;
+pub(crate) use join::builds_outer;
+pub(crate) use subqueries::is_independent;
 
+use crate::cache::{ColumnId, STRETCH_BLOCKS};
 use crate::evaluate::Surroundings;
 use crate::heap_scan::{HeapScanExec, Source};
-use crate::program_exec::{Output, ProgramExec, Work, schema_of_types};
+use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
 use crate::repr::Repr;
 use datafusion_common::DataFusionError;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -25,6 +29,7 @@ use redoubt_functions::Oid;
 use redoubt_plan::join::JoinType;
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::{ScanColumns, SeqScan};
+use redoubt_plan::subplan::SubPlanId;
 use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, Slot};
 use redoubt_txn::Backend;
 use std::collections::HashMap;
@@ -64,6 +69,12 @@ pub(crate) struct Translator<'a> {
     /// Absent while it is only asked whether the subtree can be translated.
     open: Option<OpenSource<'a>>,
     partitions: usize,
+    /// Whether rows have to come in the row executor's order.
+    in_order: bool,
+    /// What joins have asked of scans that are still to be translated.
+    probes: HashMap<NodeId, Vec<Work>>,
+    /// Subqueries that have to run first.
+    pub subqueries: Vec<SubPlanId>,
     /// The layouts of slots written in the subtree.
     layouts: HashMap<Slot, Repr>,
     /// What each node of the plan has become.
@@ -85,6 +96,9 @@ impl<'a> Translator<'a> {
             backend,
             open,
             partitions,
+            in_order: false,
+            probes: HashMap::new(),
+            subqueries: Vec::new(),
             layouts: HashMap::new(),
             built: Vec::new(),
             error: None,
@@ -93,8 +107,8 @@ impl<'a> Translator<'a> {
 
     /// Translates the subtree under a node into a plan of one partition.
     pub(crate) fn translate(&mut self, root: NodeId) -> Translated<Built> {
-        if needs_order(self.plan, root) {
-            self.partitions = 1;
+        if needs_order(self.plan, root) || !reorders(self.plan, root) {
+            (self.in_order, self.partitions) = (true, 1);
         }
         let built = self.node(root)?;
         Ok(one_partition(built))
@@ -108,11 +122,12 @@ impl<'a> Translator<'a> {
         let node = self.plan_node(id);
         let built = match &node.kind {
             // Every part of it is named, so that one that is added does not go unnoticed.
-            NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.scan(scan)?,
+            NodeKind::SeqScan(SeqScan { scan, sample: None }) => self.scan(id, scan)?,
             NodeKind::SeqScan(SeqScan { scan: _, sample: Some(_) }) => return refuse("TABLESAMPLE"),
-            NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) | NodeKind::Material(child) => {
-                self.node(*child)?
-            }
+            NodeKind::SubqueryScan { child, .. }
+            | NodeKind::Offload { child, .. }
+            | NodeKind::Hash(child)
+            | NodeKind::Material(child) => self.node(*child)?,
             NodeKind::Result { child: Some(child), once: None } => self.node(*child)?,
             NodeKind::Result { child: None, .. } => return refuse("a query without tables"),
             NodeKind::Result { .. } => return refuse("a condition that is tested once"),
@@ -127,12 +142,13 @@ impl<'a> Translator<'a> {
             NodeKind::Append { children, .. } => self.append(children)?,
             other => return refuse(name_of(other)),
         };
-        let built = self.finish(node, built)?;
+        let built = if matches!(node.kind, NodeKind::SeqScan(_)) { built } else { self.finish(node, built)? };
         self.built.push((id, built.exec.clone()));
         Ok(built)
     }
 
-    fn scan(&mut self, scan: &ScanColumns) -> Translated<Built> {
+    /// A scan, with the node's filter and projection.
+    fn scan(&mut self, id: NodeId, scan: &ScanColumns) -> Translated<Built> {
         if !scan.system.is_empty() {
             return refuse("system columns");
         }
@@ -147,16 +163,13 @@ impl<'a> Translator<'a> {
         let mut columns = Vec::with_capacity(scan.columns.len());
         let mut slots = Vec::with_capacity(scan.columns.len());
         for &(attno, slot) in &scan.columns {
-            let attr = &desc.attrs[attno as usize - 1];
-            // A dropped column reads as NULL, whatever its type was.
-            let repr = match Repr::of_type(attr.type_oid) {
-                Some(repr) => repr,
-                None if attr.dropped => Repr::Encoded,
-                None => return refuse(format!("columns of {}", layout::type_name(attr.type_oid))),
+            let attribute = attno as usize - 1;
+            let Some(column) = ColumnId::of(desc, attribute) else {
+                return refuse(format!("columns of {}", layout::type_name(desc.attrs[attribute].type_oid)));
             };
-            self.set_layout(slot, repr)?;
-            columns.push((attno as usize - 1, repr));
-            slots.push(Some((slot, repr)));
+            self.set_layout(slot, column.repr)?;
+            columns.push(column);
+            slots.push(slot);
         }
         let source = match self.open {
             None => None,
@@ -168,28 +181,39 @@ impl<'a> Translator<'a> {
                 }
             },
         };
-        let schema = schema_of_types(columns.iter().map(|(_, repr)| repr.data_type()));
-        // A partition should have some pages to read.
-        const MIN_PARTITION_BLOCKS: usize = 64;
-        let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks() as usize);
-        let partitions = self.partitions.min(blocks / MIN_PARTITION_BLOCKS).max(1);
-        let exec = HeapScanExec::new(source, desc.clone(), columns, schema, partitions);
-        Ok(Built { exec: Arc::new(exec), columns: slots })
+        let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
+        let partitions = self.partitions.min((blocks / STRETCH_BLOCKS) as usize).max(1);
+        let (node, probes) = (self.plan_node(id), self.probes.remove(&id).unwrap_or_default());
+        let (work, wanted) = (self.work_of(node, probes)?, self.live(node));
+        let outputs: Vec<_> = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        let schema = schema_of(&outputs, &work);
+        let runner =
+            Runner { around: self.around.clone(), backend: self.backend.clone(), work, outputs, schema };
+        let exec = HeapScanExec::new(source, columns, slots, runner, partitions, self.in_order);
+        Ok(Built { exec: Arc::new(exec), columns: wanted.into_iter().map(Some).collect() })
+    }
+
+    /// A node's filter and projection, around `between`.
+    fn work_of(&mut self, node: &PlanNode, mut between: Vec<Work>) -> Translated<Vec<Work>> {
+        if let Some(filter) = &node.filter {
+            self.learn(&filter.program)?;
+            between.insert(0, Work::Filter(filter.program.clone()));
+        }
+        if !node.project.steps.is_empty() {
+            self.learn(&node.project)?;
+            between.push(Work::Compute(node.project.clone()));
+        }
+        Ok(between)
+    }
+
+    /// What is wanted of a node above it.
+    fn live(&self, node: &PlanNode) -> Vec<(Slot, Repr)> {
+        node.live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect()
     }
 
     /// A node's filter and projection over what the node itself delivers, down to what is wanted above it.
     fn finish(&mut self, node: &PlanNode, built: Built) -> Translated<Built> {
-        let mut work = Vec::new();
-        if let Some(filter) = &node.filter {
-            self.learn(&filter.program)?;
-            work.push(Work::Filter(filter.program.clone()));
-        }
-        if !node.project.steps.is_empty() {
-            self.learn(&node.project)?;
-            work.push(Work::Compute(node.project.clone()));
-        }
-        let wanted: Vec<(Slot, Repr)> =
-            node.live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect();
+        let (work, wanted) = (self.work_of(node, Vec::new())?, self.live(node));
         if work.is_empty() && built.columns.iter().copied().eq(wanted.iter().copied().map(Some)) {
             return Ok(built);
         }
@@ -211,9 +235,7 @@ impl<'a> Translator<'a> {
         let mut columns: Option<Vec<Option<(Slot, Repr)>>> = None;
         for child in children {
             let built = self.node(*child)?;
-            let live = &self.plan_node(*child).live;
-            let wanted: Vec<(Slot, Repr)> =
-                live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect();
+            let wanted = self.live(self.plan_node(*child));
             let outputs = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
             let these: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
             if columns.as_ref().is_some_and(|columns| *columns != these) {
@@ -250,6 +272,13 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
     here || redoubt_plan::children(&node.kind).into_iter().any(|child| needs_order(plan, child))
 }
 
+/// Whether nobody would expect a subtree's rows in the order of its table.
+fn reorders(plan: &Plan, root: NodeId) -> bool {
+    let kind = &plan.nodes[root.index()].kind;
+    matches!(kind, NodeKind::Aggregate(_) | NodeKind::HashJoin(_) | NodeKind::Sort { .. })
+        || redoubt_plan::children(kind).into_iter().any(|child| reorders(plan, child))
+}
+
 /// What a node that has no translation is called in the message.
 fn name_of(kind: &NodeKind) -> &'static str {
     match kind {
@@ -267,7 +296,6 @@ fn name_of(kind: &NodeKind) -> &'static str {
         NodeKind::LockRows(_) => "row locks",
         NodeKind::ModifyTable(_) => "statements that change rows",
         NodeKind::MergeAppend(_) => "tables merged in their order",
-        NodeKind::Offload { .. } => "a part that is run elsewhere already",
         _ => "this kind of plan node",
     }
 }

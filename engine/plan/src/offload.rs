@@ -28,8 +28,9 @@ impl Plan {
         match parent {
             Some(parent) => replace_child(&mut self.nodes[parent].kind, child, offload),
             None => {
-                assert_eq!(self.root, child, "a node without parent is the plan's root");
-                self.root = offload;
+                let mut roots =
+                    self.subplans.iter_mut().map(|subplan| &mut subplan.root).chain([&mut self.root]);
+                *roots.find(|root| **root == child).expect("a node without parent is a root") = offload;
             }
         }
     }

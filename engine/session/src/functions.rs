@@ -15,6 +15,7 @@ use std::sync::{Arc, LazyLock};
 mod activity;
 mod archive;
 mod clock;
+mod column_cache;
 mod definitions;
 mod extensions;
 mod index_properties;
@@ -99,6 +100,7 @@ static FAMILIES: &[Family] = &[
     activity::BUILTINS,
     archive::BUILTINS,
     clock::BUILTINS,
+    column_cache::BUILTINS,
     definitions::BUILTINS,
     extensions::BUILTINS,
     index_properties::BUILTINS,
@@ -126,6 +128,7 @@ static FAMILIES: &[Family] = &[
 
 static SET_FAMILIES: &[SetFamily] = &[
     activity::SETS,
+    column_cache::SETS,
     definitions::SETS,
     extensions::SETS,
     objects::SETS,

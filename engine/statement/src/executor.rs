@@ -2,7 +2,7 @@
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use redoubt_columnar::{COST_FACTOR, DataFusion, offload_all, offload_parts};
+use redoubt_columnar::{DataFusion, offload_all, offload_parts, runs_subqueries_once};
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
@@ -27,6 +27,7 @@ impl Transaction<'_> {
         let memory_kib = self.settings.int(Parameter::RedoubtDatafusionMem);
         DataFusion {
             memory_bytes: memory_kib as usize * 1024,
+            cache_bytes: self.column_cache_bytes(),
             work: self.work(),
             forced: self.datafusion_only(),
         }
@@ -59,14 +60,22 @@ impl Transaction<'_> {
         if by_rows || in_part || !plan.read_only || min_cost < 0.0 || total(&plan) < min_cost {
             return Ok(plan);
         }
+        let executor = self.datafusion();
+        let (plan, saved) = offload_parts(plan, min_cost, &executor);
+        if !runs_subqueries_once(&plan) {
+            return Ok(plan);
+        }
         // Only a costly statement is planned twice.
-        let (other, gives_away) =
-            offload_parts(replan(&self.columnar_settings())?, min_cost, self.datafusion().memory_bytes);
-        let saved: f64 = other
-            .offloaded()
-            .map(|(node, _)| other.nodes[node.index()].estimate.total * (1.0 - COST_FACTOR))
-            .sum();
-        Ok(if gives_away && total(&other) - saved < total(&plan) { other } else { plan })
+        let (other, other_saved) = offload_parts(replan(&self.columnar_settings())?, min_cost, &executor);
+        Ok(if other_saved > 0.0 && total(&other) - other_saved < total(&plan) - saved { other } else { plan })
+    }
+
+    /// The size of the column cache.
+    pub fn column_cache_bytes(self) -> usize {
+        let half_of_pool =
+            || self.settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES / 2;
+        usize::try_from(self.settings.int(Parameter::RedoubtColumnCache))
+            .map_or_else(|_| half_of_pool(), |kib| kib * 1024)
     }
 
     /// Settings under which the planner makes the plans that DataFusion can run: tables read from end to end,
@@ -83,6 +92,7 @@ impl Transaction<'_> {
             enable_hashjoin: true,
             enable_hashagg: true,
             enable_sort: true,
+            work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             ..self.planner_settings()
         }
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use redoubt_buffer::{Access, BlockNo};
 use redoubt_error::PgResult;
-use redoubt_page::{Page, PageId};
-use redoubt_txn::{Read, Snapshot, ViewCache};
+use redoubt_page::{Lsn, Page, PageId};
+use redoubt_txn::{Read, Snapshot, View, ViewCache};
 
 use crate::heap::Heap;
 use crate::heap::ahead::ReadAhead;
@@ -49,6 +49,15 @@ pub struct HeapScan {
 }
 
 impl Heap {
+    /// For each of the blocks, a position that differs after every change of it ([`redoubt_buffer::LastChanges`]).
+    ///
+    /// # Errors
+    /// What the volume says of the map that says where they are.
+    pub fn last_changes(&self, blocks: std::ops::Range<BlockNo>) -> PgResult<Vec<Lsn>> {
+        let changes = self.pool().last_changes();
+        blocks.map(|block| Ok(changes.of(self.space.page_of(&self.main, block)?))).collect()
+    }
+
     /// How many blocks a scan of the whole table has to read. Under SERIALIZABLE the table is locked first, so that a row
     /// in a later block meets the lock.
     pub fn blocks_to_scan(&self, snapshot: &Snapshot) -> BlockNo {
@@ -130,6 +139,27 @@ impl HeapScan {
             tuple = TupleRef::new(&self.whole).expect("completing leaves the header");
         }
         Ok(Some((Tid::new(block, slot), tuple)))
+    }
+
+    /// Goes before the first row of a block. Says how many rows the snapshot sees there, and whether every later snapshot
+    /// sees the same until the block changes.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn enter(&mut self, block: BlockNo) -> PgResult<(usize, bool)> {
+        self.ahead.approach(&self.heap, block, self.end, self.access)?;
+        self.load(block)?;
+        self.at = -1;
+        let (snapshot, mut is_settled) = (&self.snapshot, true);
+        for slot in 1..=self.page.slot_count() {
+            if let Item::Tuple(tuple) = item(&self.page, slot) {
+                let stamps = tuple.stamps();
+                for xid in [stamps.xmin, stamps.xmax].into_iter().filter(|xid| *xid >= snapshot.xmin()) {
+                    is_settled &= self.heap.retry(|| snapshot.view(xid))? == View::Committed;
+                }
+            }
+        }
+        Ok((self.visible.len(), is_settled))
     }
 
     #[inline]

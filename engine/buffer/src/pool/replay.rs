@@ -90,6 +90,7 @@ impl BufferPool {
             self.inner.replay.map_changes.fetch_add(1, Ordering::SeqCst);
         }
         for record in mtr {
+            self.last_changes().note(record.header().page_id, record.header().lsn);
             if let Some(page) =
                 latches.iter_mut().find(|page| page.guard.page_id() == record.header().page_id)
             {

@@ -47,12 +47,22 @@ fn kind_of(node: NodeId, at: usize, call: &AggCall) -> Kind {
 
 /// Whether a grouping's answer may depend on the order of its rows.
 pub(crate) fn depends_on_order(node: NodeId, aggregation: &Aggregation) -> bool {
-    let plain = |key: &GroupKey| {
-        key.equality.type_oid != types::BPCHAR
-            && Repr::of_type(key.equality.type_oid).is_some_and(Repr::is_identity)
-    };
-    !aggregation.keys.iter().all(plain)
-        || aggregation.calls.iter().enumerate().any(|(at, call)| !kind_of(node, at, call).has_parts())
+    !aggregation.keys.iter().all(is_by_bytes)
+        || aggregation
+            .calls
+            .iter()
+            .enumerate()
+            .any(|(at, call)| matches!(kind_of(node, at, call), Kind::Call(..)))
+}
+
+/// Whether equal values of a key are the same bytes. Those of a `char(n)` or `numeric(p,s)` are: one padding, one scale.
+fn is_by_bytes(key: &GroupKey) -> bool {
+    match key.equality.type_oid {
+        types::BPCHAR | types::NUMERIC => {
+            key.expr.ty().type_oid == key.equality.type_oid && key.expr.ty().typmod >= 0
+        }
+        type_oid => Repr::of_type(type_oid).is_some_and(Repr::is_identity),
+    }
 }
 
 /// An aggregate function and where its arguments are in the input.
@@ -84,8 +94,9 @@ impl Grouping {
     }
 
     /// Groups by a slot; `out` gets the value of a group's first row.
-    fn key(&mut self, slot: Slot, repr: Repr, type_oid: Oid, out: Slot) {
-        if repr.is_identity() && type_oid != types::BPCHAR {
+    fn key(&mut self, key: &GroupKey, repr: Repr, out: Slot) {
+        let (slot, type_oid) = (key.slot, key.equality.type_oid);
+        if is_by_bytes(key) {
             let at = self.push(Output::Slot(slot, repr));
             self.keys.push((at, Some((out, repr))));
             return;
@@ -124,7 +135,7 @@ impl Translator<'_> {
             }
             let repr = self.layout_or_any(key.slot);
             self.set_layout(*out, repr)?;
-            grouping.key(key.slot, repr, key.equality.type_oid, *out);
+            grouping.key(key, repr, *out);
         }
         for (from, to) in &aggregation.carried {
             let repr = self.layout_or_any(*from);
@@ -224,7 +235,7 @@ impl Translator<'_> {
             if key.equality.function.is_some() || key.equality.collator.is_some() {
                 return refuse("grouping by an operator of its own");
             }
-            grouping.key(key.slot, self.layout_or_any(key.slot), key.equality.type_oid, key.slot);
+            grouping.key(key, self.layout_or_any(key.slot), key.slot);
         }
         for slot in &self.plan_node(*child).live {
             if !keys.iter().any(|key| key.slot == *slot) {
@@ -273,6 +284,15 @@ impl Translator<'_> {
             AggregateExec::try_new(mode, by, functions.clone(), filters, input, schema.clone())
         };
         let in_parts = calls.iter().all(|call| call.kind.has_parts());
+        if by_keys && !in_parts && self.partitions > 1 {
+            let hash = by.expr().iter().map(|(expr, _)| expr.clone()).collect();
+            let spread =
+                Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(hash, self.partitions))?);
+            return Ok(Built {
+                exec: Arc::new(make(AggregateMode::SinglePartitioned, by, filters, spread)?),
+                columns,
+            });
+        }
         if input.output_partitioning().partition_count() <= 1 || !in_parts {
             let input = one_partition(Built { exec: input, columns: Vec::new() }).exec;
             let exec = make(AggregateMode::Single, by, filters, input)?;

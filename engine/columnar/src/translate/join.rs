@@ -4,6 +4,7 @@ use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::predicate::Predicate;
 use crate::program_exec::{Output, Work, schema_of_types};
 use crate::repr::Repr;
+use crate::steps;
 use datafusion_common::{JoinSide, JoinType as DataFusionJoin, NullEquality};
 use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::Column;
@@ -12,8 +13,8 @@ use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, Partitio
 use redoubt_functions::types;
 use redoubt_plan::join::{HashJoin, HashKey, JoinType, NestedLoop};
 use redoubt_plan::node::Filter;
-use redoubt_plan::program::Value;
-use redoubt_plan::{NodeId, Slot};
+use redoubt_plan::program::{Step, Value};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// One side of a join: its columns, the keys behind them.
@@ -25,8 +26,9 @@ struct Side {
 
 impl Translator<'_> {
     pub(super) fn hash_join(&mut self, id: NodeId, join: &HashJoin) -> Translated<Built> {
-        let outer = self.node(join.outer)?;
-        let inner = one_partition(self.node(join.inner)?);
+        let is_turned = !self.in_order && builds_outer(self.plan, join);
+        let mut collecting = self.ask_scans(join, is_turned);
+        let (mut outer, mut inner) = (self.node(join.outer)?, self.node(join.inner)?);
         let (mut outer_keys, mut inner_keys) = (Vec::new(), Vec::new());
         let (mut outer_work, mut inner_work) = (Vec::new(), Vec::new());
         for key in &join.keys {
@@ -35,27 +37,75 @@ impl Translator<'_> {
             outer_keys.push(key_output(key, &key.outer, outer_repr, inner_repr)?);
             inner_keys.push(key_output(key, &key.inner, inner_repr, outer_repr)?);
         }
-        let outer = self.with_keys(join.outer, outer, outer_work, outer_keys);
+        if is_turned {
+            outer = one_partition(outer);
+            outer_work.append(&mut collecting);
+        } else {
+            inner = one_partition(inner);
+            inner_work.append(&mut collecting);
+        }
+        let mut outer = self.with_keys(join.outer, outer, outer_work, outer_keys);
         let inner = self.with_keys(join.inner, inner, inner_work, inner_keys);
+        let (kind, table, probing) = match is_turned {
+            true => (join_type(join.join).swap(), &outer, &inner),
+            false => (join_type(join.join), &inner, &outer),
+        };
         let column = |at: usize| Arc::new(Column::new(&format!("c{at}"), at)) as Arc<dyn PhysicalExpr>;
         let on = (0..join.keys.len())
-            .map(|key| (column(inner.first_key + key), column(outer.first_key + key)))
+            .map(|key| (column(table.first_key + key), column(probing.first_key + key)))
             .collect();
-        let filter = self.join_filter(join.condition.as_ref(), &inner.built, &outer.built)?;
-        let kind = join_type(join.join);
-        let columns = self.joined_columns(id, kind, &inner.built, &outer.built)?;
-        let exec = HashJoinExec::try_new(
-            inner.built.exec,
-            outer.built.exec,
-            on,
-            filter,
-            &kind,
-            None,
-            PartitionMode::CollectLeft,
-            NullEquality::NullEqualsNothing,
-            false,
-        )?;
+        let filter = self.join_filter(join.condition.as_ref(), &table.built, &probing.built)?;
+        let (table, probing) = (table.built.exec.clone(), probing.built.exec.clone());
+        // Of the row that a semi join has found, the keys are known.
+        for (at, key) in join.keys.iter().enumerate().filter(|_| join.join == JoinType::Semi) {
+            let repr = self.layout_or_any(key.inner.slot);
+            if repr.is_integer() && repr == self.layout_or_any(key.outer.slot) {
+                outer.built.columns[outer.first_key + at] = Some((key.inner.slot, repr));
+            }
+        }
+        let (wanted, all) =
+            (self.read_above(id), self.joined_columns(id, join.join, &inner.built, &outer.built)?);
+        let (projection, columns) = all
+            .into_iter()
+            .enumerate()
+            .filter(|(_, column)| column.is_some_and(|(slot, _)| wanted.contains(slot)))
+            .unzip();
+        let (mode, nulls) = (PartitionMode::CollectLeft, NullEquality::NullEqualsNothing);
+        let exec =
+            HashJoinExec::try_new(table, probing, on, filter, &kind, Some(projection), mode, nulls, false)?;
         Ok(Built { exec: Arc::new(exec), columns })
+    }
+
+    /// Has the scans of the probing side drop rows by the table's keys. Returns what collects those.
+    fn ask_scans(&mut self, join: &HashJoin, is_turned: bool) -> Vec<Work> {
+        let drops_unmatched =
+            is_turned || matches!(join.join, JoinType::Inner | JoinType::Semi | JoinType::Right);
+        let is_integer = |type_oid| Repr::of_type(type_oid).is_some_and(Repr::is_integer);
+        let keys = join
+            .keys
+            .iter()
+            .filter(|key| drops_unmatched && is_integer(key.outer_type) && is_integer(key.inner_type));
+        let ask = |key: &HashKey| {
+            let (side, probing, table) = if is_turned {
+                (join.inner, &key.inner, &key.outer)
+            } else {
+                (join.outer, &key.outer, &key.inner)
+            };
+            let ((scan, slot), filter) = (scan_of(self.plan, side, probing.slot)?, Arc::default());
+            self.probes.entry(scan).or_default().push(Work::Probe(slot, Arc::clone(&filter)));
+            Some(Work::Collect(table.slot, filter))
+        };
+        keys.filter_map(ask).collect()
+    }
+
+    /// The slots that a node's own filter and projection read, and those that are wanted of it.
+    fn read_above(&self, id: NodeId) -> SlotSet {
+        let node = self.plan_node(id);
+        let mut reads = node.live.iter().copied().collect();
+        for program in node.filter.iter().map(|filter| &filter.program).chain([&node.project]) {
+            steps::add_reads(self.plan, program, &mut reads);
+        }
+        reads
     }
 
     pub(super) fn nested_loop(&mut self, id: NodeId, join: &NestedLoop) -> Translated<Built> {
@@ -66,7 +116,7 @@ impl Translator<'_> {
         let inner = one_partition(self.node(join.inner)?);
         let filter = self.join_filter(join.condition.as_ref(), &inner, &outer)?;
         let kind = join_type(join.join);
-        let columns = self.joined_columns(id, kind, &inner, &outer)?;
+        let columns = self.joined_columns(id, join.join, &inner, &outer)?;
         let exec = NestedLoopJoinExec::try_new(inner.exec, outer.exec, filter, &kind, None)?;
         Ok(Built { exec: Arc::new(exec), columns })
     }
@@ -75,11 +125,11 @@ impl Translator<'_> {
     fn joined_columns(
         &self,
         id: NodeId,
-        kind: DataFusionJoin,
+        kind: JoinType,
         inner: &Built,
         outer: &Built,
     ) -> Translated<Vec<Option<(Slot, Repr)>>> {
-        if !matches!(kind, DataFusionJoin::RightSemi | DataFusionJoin::RightAnti) {
+        if !matches!(kind, JoinType::Semi | JoinType::Anti) {
             return Ok(inner.columns.iter().chain(&outer.columns).copied().collect());
         }
         // The row executor leaves the row that it has found in its slots.
@@ -100,8 +150,7 @@ impl Translator<'_> {
 
     /// An input with its keys behind what is wanted of it.
     fn with_keys(&mut self, id: NodeId, built: Built, work: Vec<Work>, keys: Vec<Output>) -> Side {
-        let wanted: Vec<(Slot, Repr)> =
-            self.plan_node(id).live.iter().map(|slot| (*slot, self.layout_or_any(*slot))).collect();
+        let wanted = self.live(self.plan_node(id));
         let first_key = wanted.len();
         let mut columns: Vec<Option<(Slot, Repr)>> = wanted.iter().copied().map(Some).collect();
         columns.extend(keys.iter().map(|_| None));
@@ -114,15 +163,17 @@ impl Translator<'_> {
     fn join_filter(
         &mut self,
         condition: Option<&Filter>,
-        inner: &Built,
-        outer: &Built,
+        left: &Built,
+        right: &Built,
     ) -> Translated<Option<JoinFilter>> {
         let Some(condition) = condition else { return Ok(None) };
         self.learn(&condition.program)?;
+        let mut reads = SlotSet::new();
+        steps::add_reads(self.plan, &condition.program, &mut reads);
         let (mut columns, mut indices) = (Vec::new(), Vec::new());
-        for (side, built) in [(JoinSide::Left, inner), (JoinSide::Right, outer)] {
+        for (side, built) in [(JoinSide::Left, left), (JoinSide::Right, right)] {
             for (index, column) in built.columns.iter().enumerate() {
-                if column.is_some() {
+                if column.is_some_and(|(slot, _)| reads.contains(slot)) {
                     columns.push(*column);
                     indices.push(ColumnIndex { index, side });
                 }
@@ -135,13 +186,47 @@ impl Translator<'_> {
     }
 }
 
+/// Whether a semi or anti join makes its table of the outer side, which the planner cannot choose.
+pub(crate) fn builds_outer(plan: &Plan, join: &HashJoin) -> bool {
+    let rows = |id: NodeId| plan.nodes[id.index()].estimate.rows;
+    matches!(join.join, JoinType::Semi | JoinType::Anti) && rows(join.outer) < rows(join.inner)
+}
+
+/// The scan and the column that a node's slot comes from, if dropping a row there only drops rows with that value here.
+fn scan_of(plan: &Plan, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
+    let node = &plan.nodes[id.index()];
+    let mut writers = node.project.steps.iter().filter(move |step| steps::slots(plan, step).1 == Some(slot));
+    match (writers.next(), writers.next()) {
+        (None, _) => {}
+        (Some(Step::Copy { from, .. }), None) => slot = *from,
+        _ => return None,
+    }
+    match &node.kind {
+        NodeKind::SeqScan(scan) => {
+            scan.scan.columns.iter().any(|(_, own)| *own == slot).then_some((id, slot))
+        }
+        NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) => scan_of(plan, *child, slot),
+        NodeKind::HashJoin(join) => match join.join {
+            JoinType::Inner => scan_of(plan, join.outer, slot).or_else(|| scan_of(plan, join.inner, slot)),
+            JoinType::Left | JoinType::Semi | JoinType::Anti => scan_of(plan, join.outer, slot),
+            JoinType::Right | JoinType::Full => None,
+        },
+        // With calls, a group that has lost some of its rows might fail in an expression.
+        NodeKind::Aggregate(groups) if groups.calls.is_empty() => scan_of(
+            plan,
+            groups.child,
+            groups.keys[groups.key_outs.iter().position(|out| *out == slot)?].slot,
+        ),
+        _ => None,
+    }
+}
+
 /// How a key is compared: as it lies, widened, or by the bytes that order it.
 fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translated<Output> {
     let slot = value.slot;
-    let is_integer = |repr| matches!(repr, Repr::Int2 | Repr::Int4 | Repr::Int8);
     let is_float = |repr| matches!(repr, Repr::Float4 | Repr::Float8);
     let padded = [key.outer_type, key.inner_type, key.equality.type_oid].contains(&types::BPCHAR);
-    if is_integer(mine) && is_integer(other) {
+    if mine.is_integer() && other.is_integer() {
         return Ok(if mine == other { Output::Slot(slot, mine) } else { Output::Wide(slot) });
     }
     // Integers of two widths, and floats, have an equality function of their own that means just that.

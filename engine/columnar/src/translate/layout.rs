@@ -77,7 +77,7 @@ impl Translator<'_> {
                 boolean(&op.out)
             }
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
-            Step::SubPlan { .. } => return refuse("subqueries in expressions"),
+            Step::SubPlan { id, out } => self.learn_subquery(*id)?.map(|repr| (*out, repr)),
             Step::MakeArray { .. } | Step::ArrayCast(_) | Step::Subscript(_) | Step::Store(_) => {
                 return refuse("arrays");
             }

@@ -310,6 +310,7 @@ parameters! {
     ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
+    RedoubtColumnCache "redoubt.column_cache" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Memory", "Memory for decoded columns of tables; -1 is half of shared_buffers.";
     ConsoleAddress "redoubt.console_address" Kind::Text, "", Postmaster, [], "Redoubt", "Address and port of the web console; none if empty.";
     DataApiCallTimeout "redoubt.data_api_call_timeout_s" Kind::Int(1, 86_400, Unit::S), "45", Sighup, [], "Redoubt", "How long a call of the Data API may take.";
     DataApiIdleTimeout "redoubt.data_api_idle_timeout_s" Kind::Int(1, 86_400, Unit::S), "180", Sighup, [], "Redoubt", "How long a transaction of the Data API may go without a call.";

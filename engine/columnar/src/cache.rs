@@ -1,0 +1,175 @@
+//! The column cache: what scans have decoded, by table, stretch of blocks and column. The README has the rules.
+
+use crate::packed::Packed;
+use crate::repr::Repr;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use redoubt_access::{Heap, TableId};
+use redoubt_buffer::{BlockNo, Lsn};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, Weak};
+use std::time::{Duration, Instant};
+
+/// Blocks of a stretch.
+pub(crate) const STRETCH_BLOCKS: BlockNo = 128;
+/// A full cache gives up only what nobody has read for so long: a table that is larger keeps the part that it has.
+const IDLE: Duration = Duration::from_secs(60);
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
+
+/// One for the process. Tables are told apart by their handles, so two engines do not mix.
+pub(crate) static CACHE: LazyLock<Mutex<Cache>> = LazyLock::new(Mutex::default);
+
+/// All that decides what is decoded of a row.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ColumnId {
+    /// From 0; beyond every row for a dropped column.
+    pub attribute: usize,
+    pub repr: Repr,
+    /// The stored value of rows that are older than the column.
+    pub missing: Arc<[u8]>,
+}
+
+/// What a stretch has of one block.
+#[derive(Clone, Copy)]
+pub(crate) struct Block {
+    pub rows: usize,
+    /// The block's last change. Nothing if it had rows that a later snapshot may judge otherwise.
+    pub valid_at: Option<Lsn>,
+}
+
+/// Some columns of the rows of consecutive blocks, in batches.
+#[derive(Clone, Default)]
+pub(crate) struct Stretch {
+    pub blocks: Vec<Block>,
+    /// Snapshots from this one on see exactly these rows in the blocks that are valid.
+    pub seen_from: Lsn,
+    pub batch_rows: Vec<usize>,
+    pub columns: HashMap<ColumnId, Vec<Packed>>,
+    /// Changed blocks that scans have read beside it.
+    pub blocks_patched: Arc<AtomicUsize>,
+}
+
+impl Stretch {
+    pub(crate) fn batch(&self, wanted: &[ColumnId], batch: usize) -> Vec<Packed> {
+        wanted.iter().map(|id| self.columns[id][batch].clone()).collect()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Stretch>()
+            + size_of_val(&self.blocks[..])
+            + self.columns.values().flatten().map(Packed::bytes).sum::<usize>()
+    }
+
+    /// Changed blocks are read from their pages until that has cost about as much as making the stretch anew.
+    pub(crate) fn is_worth_patching(&self, changed: usize) -> bool {
+        self.blocks_patched.fetch_add(changed, Ordering::Relaxed) + changed < 3 * self.blocks.len()
+    }
+}
+
+/// What the cache has of a table.
+#[derive(Clone, Copy, Debug)]
+pub struct CachedTable {
+    /// The table.
+    pub table: TableId,
+    /// Blocks of which it has any column.
+    pub blocks: u64,
+    /// Memory.
+    pub bytes: u64,
+    /// Blocks that scans did not have to read.
+    pub blocks_hit: u64,
+    /// Blocks that they had to.
+    pub blocks_read: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    /// By the address of the handle, which the weak reference keeps from being used again.
+    tables: HashMap<usize, Table>,
+    bytes: usize,
+    swept_at: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Table {
+    heap: Weak<Heap>,
+    stretches: HashMap<BlockNo, Entry>,
+    blocks_hit: u64,
+    blocks_read: u64,
+}
+
+struct Entry {
+    stretch: Arc<Stretch>,
+    bytes: usize,
+    read_at: Instant,
+}
+
+impl Cache {
+    /// The stretch that begins with a block, and whether there is room for more.
+    pub(crate) fn get(
+        &mut self,
+        heap: &Arc<Heap>,
+        first: BlockNo,
+        limit_bytes: usize,
+    ) -> (Option<Arc<Stretch>>, bool) {
+        let found = self.table(heap).stretches.get_mut(&first).map(|entry| {
+            entry.read_at = Instant::now();
+            entry.stretch.clone()
+        });
+        if self.swept_at.is_none_or(|at| at.elapsed() >= SWEEP_EVERY) {
+            self.sweep(found.is_none() && self.bytes >= limit_bytes);
+        }
+        (found, self.bytes < limit_bytes)
+    }
+
+    pub(crate) fn count(&mut self, heap: &Arc<Heap>, blocks_hit: usize, blocks_read: usize) {
+        let table = self.table(heap);
+        table.blocks_hit += blocks_hit as u64;
+        table.blocks_read += blocks_read as u64;
+    }
+
+    /// Replaces a stretch. The last one that finds room may reach beyond the limit.
+    pub(crate) fn put(&mut self, heap: &Arc<Heap>, first: BlockNo, stretch: Stretch, limit_bytes: usize) {
+        self.bytes -= self.table(heap).stretches.remove(&first).map_or(0, |old| old.bytes);
+        if self.bytes < limit_bytes {
+            let entry = Entry { bytes: stretch.bytes(), stretch: Arc::new(stretch), read_at: Instant::now() };
+            self.bytes += entry.bytes;
+            self.table(heap).stretches.insert(first, entry);
+        }
+    }
+
+    fn table(&mut self, heap: &Arc<Heap>) -> &mut Table {
+        let new = || Table { heap: Arc::downgrade(heap), ..Table::default() };
+        self.tables.entry(Arc::as_ptr(heap).addr()).or_insert_with(new)
+    }
+
+    /// Forgets tables that are gone, and when it is full what is idle.
+    fn sweep(&mut self, is_full: bool) {
+        let now = *self.swept_at.insert(Instant::now());
+        self.tables.retain(|_, table| {
+            table.stretches.retain(|_, stretch| !is_full || now - stretch.read_at < IDLE);
+            table.heap.strong_count() > 0
+        });
+        self.bytes = self
+            .tables
+            .values()
+            .flat_map(|table| table.stretches.values())
+            .map(|stretch| stretch.bytes)
+            .sum();
+    }
+}
+
+/// The tables that scans have looked for in the column cache.
+pub fn cached_tables() -> Vec<CachedTable> {
+    let describe = |table: &Table| {
+        Some(CachedTable {
+            table: table.heap.upgrade()?.table(),
+            blocks: table.stretches.values().map(|entry| entry.stretch.blocks.len() as u64).sum(),
+            bytes: table.stretches.values().map(|stretch| stretch.bytes as u64).sum(),
+            blocks_hit: table.blocks_hit,
+            blocks_read: table.blocks_read,
+        })
+    };
+    let mut cache = CACHE.lock();
+    cache.sweep(false);
+    cache.tables.values().filter_map(describe).collect()
+}

@@ -1,0 +1,103 @@
+//! `numeric` in Arrow: binary views, whose 16 bytes hold a number of usual size by themselves.
+//!
+//! ```text
+//!  0  u32  12, the view's length       5  u8   scale
+//!  4  u8   0                           8  i64  the number in units of 10^-scale
+//! ```
+//!
+//! Any other number is a view of its stored form, which never begins with 0. A number with a given scale has one form only.
+
+use arrow::array::{Array, BinaryViewArray, BinaryViewBuilder};
+use arrow::buffer::NullBuffer;
+use redoubt_access::value::{Values, encode, numeric_units, put_numeric_units};
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+
+/// A whole number of `10^-scale`, and that scale.
+pub(crate) type Units = (i128, u32);
+
+/// The most decimals of a number in a view.
+pub(crate) const MAX_SCALE: u32 = 18;
+const MARK: u64 = 12;
+const SCALE_SHIFT: u32 = 40;
+
+#[inline]
+pub(crate) fn view(units: i64, scale: u32) -> u128 {
+    u128::from(units as u64) << 64 | u128::from(u64::from(scale) << SCALE_SHIFT | MARK)
+}
+
+#[inline]
+pub(crate) fn units_of(view: u128) -> i64 {
+    (view >> 64) as i64
+}
+
+/// Nothing if the view is of a stored form.
+#[inline]
+pub(crate) fn scale_of(view: u128) -> Option<u32> {
+    (view as u64 & ((1 << SCALE_SHIFT) - 1) == MARK).then_some((view as u64 >> SCALE_SHIFT) as u32)
+}
+
+/// The scale that all numbers of an array have, if they are all in their views.
+pub(crate) fn common_scale(array: &BinaryViewArray) -> Option<u32> {
+    let views = array.views();
+    let Some(nulls) = array.nulls().filter(|nulls| nulls.null_count() > 0) else {
+        let first = *views.first()?;
+        return scale_of(first)
+            .filter(|_| views.iter().fold(0, |bits, view| bits | (view ^ first) as u64) == 0);
+    };
+    let first = views[nulls.valid_indices().next()?];
+    scale_of(first).filter(|_| nulls.valid_indices().all(|row| views[row] as u64 == first as u64))
+}
+
+pub(crate) fn array(
+    units: impl Iterator<Item = i64>,
+    scale: u32,
+    nulls: Option<NullBuffer>,
+) -> BinaryViewArray {
+    BinaryViewArray::new(units.map(|units| view(units, scale)).collect(), Vec::new(), nulls)
+}
+
+/// Nothing for NaN, infinities and very large or long numbers.
+#[inline]
+pub(crate) fn units_at(array: &BinaryViewArray, row: usize) -> Option<Units> {
+    let view = array.views()[row];
+    scale_of(view).map(|scale| (units_of(view).into(), scale)).or_else(|| numeric_units(array.value(row)))
+}
+
+pub(crate) fn units_of_datum(datum: &Datum) -> Option<Units> {
+    let mut stored = Vec::new();
+    encode(datum, &mut stored).ok().and_then(|()| numeric_units(&stored))
+}
+
+pub(crate) fn datum((units, scale): Units) -> PgResult<Datum> {
+    let mut stored = Vec::with_capacity(32);
+    put_numeric_units(units, scale, &mut stored);
+    Values::new(&stored).read()
+}
+
+/// The number in a row that is not NULL.
+pub(crate) fn datum_at(array: &BinaryViewArray, row: usize) -> PgResult<Datum> {
+    let view = array.views()[row];
+    scale_of(view)
+        .map_or_else(|| Values::new(array.value(row)).read(), |scale| datum((units_of(view).into(), scale)))
+}
+
+#[inline]
+pub(crate) fn push_units(to: &mut BinaryViewBuilder, (units, scale): Units) {
+    match i64::try_from(units) {
+        Ok(units) if scale <= MAX_SCALE => to.append_value(&view(units, scale).to_le_bytes()[4..]),
+        _ => {
+            let mut stored = Vec::with_capacity(32);
+            put_numeric_units(units, scale, &mut stored);
+            to.append_value(stored);
+        }
+    }
+}
+
+#[inline]
+pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
+    match numeric_units(stored) {
+        Some(units) => push_units(to, units),
+        None => to.append_value(stored),
+    }
+}

@@ -1,0 +1,105 @@
+//! From blocks of rows to arrays. Row versions are judged by the row executor's scan.
+
+use crate::cache::ColumnId;
+use crate::repr::{Collector, Repr};
+use crate::run::BATCH_ROWS;
+use arrow::array::ArrayRef;
+use redoubt_access::value::{Values, encode};
+use redoubt_access::{Direction, Heap, HeapScan};
+use redoubt_buffer::BlockNo;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, TupleDesc};
+use redoubt_txn::Snapshot;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Batches end when their rows have this many bytes, with long values.
+const MAX_BATCH_BYTES: usize = 8 << 20;
+
+impl ColumnId {
+    /// Nothing if the column's type has no layout.
+    pub(crate) fn of(desc: &TupleDesc, attribute: usize) -> Option<ColumnId> {
+        let (attr, mut missing) = (&desc.attrs[attribute], Vec::new());
+        encode(attr.missing.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing).ok()?;
+        let (attribute, repr) = if attr.dropped {
+            (usize::MAX, Repr::Encoded)
+        } else {
+            (attribute, Repr::of_type(attr.type_oid)?)
+        };
+        Some(ColumnId { attribute, repr, missing: missing.into() })
+    }
+}
+
+pub(crate) struct Decoder {
+    scan: HeapScan,
+    blocks: std::vec::IntoIter<BlockNo>,
+    rows_left_in_block: usize,
+    met: Vec<(usize, bool)>,
+}
+
+impl Decoder {
+    pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> Decoder {
+        let scan = HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end);
+        let scan = if heap.is_large(heap.nblocks()) { scan.once() } else { scan };
+        Decoder { scan, blocks: Vec::new().into_iter(), rows_left_in_block: 0, met: Vec::new() }
+    }
+
+    /// Batches are of these blocks from now on.
+    pub(crate) fn start(&mut self, blocks: Vec<BlockNo>) {
+        (self.blocks, self.rows_left_in_block) = (blocks.into_iter(), 0);
+        self.met.clear();
+    }
+
+    /// For each block since the start, what [`HeapScan::enter`] has said.
+    pub(crate) fn met(&self) -> &[(usize, bool)] {
+        &self.met
+    }
+
+    #[inline]
+    fn has_row(&mut self) -> PgResult<bool> {
+        while self.rows_left_in_block == 0 {
+            let Some(block) = self.blocks.next() else { return Ok(false) };
+            let met = self.scan.enter(block)?;
+            self.rows_left_in_block = met.0;
+            self.met.push(met);
+        }
+        Ok(true)
+    }
+
+    /// Columns, in the order of their attributes, of the next rows; of `known_rows` where they have to match cached ones.
+    pub(crate) fn batch(
+        &mut self,
+        columns: &[ColumnId],
+        known_rows: Option<usize>,
+    ) -> PgResult<(usize, Vec<ArrayRef>)> {
+        if !self.has_row()? {
+            return Ok((0, Vec::new()));
+        }
+        let (max_rows, max_bytes) =
+            known_rows.map_or((BATCH_ROWS, MAX_BATCH_BYTES), |rows| (rows.max(1), usize::MAX));
+        let expected_rows = max_rows.min((self.blocks.len() + 1) * (self.rows_left_in_block + 4));
+        let mut collectors: Vec<_> =
+            columns.iter().map(|id| Collector::new(id.repr, expected_rows)).collect();
+        let (mut rows, mut bytes) = (0, 0);
+        while rows < max_rows && bytes < max_bytes && self.has_row()? {
+            let (_, tuple) = self.scan.next(Direction::Forward)?.expect("the block has a row left");
+            self.rows_left_in_block -= 1;
+            rows += 1;
+            bytes += tuple.bytes().len();
+            let (mut values, stored, mut next) = (tuple.values(), tuple.natts(), 0);
+            for (collector, id) in collectors.iter_mut().zip(columns) {
+                if id.attribute >= stored {
+                    collector.push_stored(&mut Values::new(&id.missing))?;
+                    continue;
+                }
+                for _ in next..id.attribute {
+                    values.skip()?;
+                }
+                next = id.attribute + 1;
+                collector.push_stored(&mut values)?;
+            }
+        }
+        redoubt_functions::memory::keep(bytes)?;
+        Ok((rows, collectors.into_iter().map(Collector::finish).collect()))
+    }
+}

@@ -1,0 +1,90 @@
+//! What a hash join tells the scan on its probing side: which integer keys its table may have.
+//!
+//! The scan then drops other rows before it unpacks the rest of their columns. Until the table is built it drops none.
+
+use crate::repr::widen;
+use arrow::array::{Array, ArrayRef};
+use arrow::buffer::BooleanBuffer;
+use parking_lot::Mutex;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// Keys that span more values than this share bits.
+const MAX_BITS: u64 = 1 << 24;
+/// A larger table makes no filter.
+const MAX_KEYS: usize = 1 << 21;
+/// After so many rows a filter that passes more than three quarters is given up.
+const TRIAL_ROWS: usize = 1 << 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct KeyFilter {
+    keys: Mutex<Vec<i64>>,
+    bits: OnceLock<Bits>,
+    asked: AtomicUsize,
+    passed: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Bits {
+    least: i64,
+    span: u64,
+    /// A power of two of them.
+    words: Vec<u64>,
+}
+
+impl KeyFilter {
+    pub(crate) fn add(&self, keys: &ArrayRef) {
+        let mut all = self.keys.lock();
+        if all.len() <= MAX_KEYS {
+            all.extend(widen(keys).iter().flatten());
+        }
+    }
+
+    /// All keys have been added.
+    pub(crate) fn finish(&self) {
+        let keys = std::mem::take(&mut *self.keys.lock());
+        if keys.len() > MAX_KEYS {
+            return;
+        }
+        let least = keys.iter().copied().min().unwrap_or(0);
+        let span = keys.iter().map(|key| key.abs_diff(least)).max().unwrap_or(0);
+        let mut bits = Bits {
+            least,
+            span,
+            words: vec![0; (span.min(MAX_BITS - 1) as usize / 64 + 1).next_power_of_two()],
+        };
+        for key in keys {
+            let (word, bit) = bits.place(key.abs_diff(least));
+            bits.words[word] |= bit;
+        }
+        self.bits.get_or_init(|| bits);
+    }
+
+    pub(crate) fn is_worthwhile(&self) -> bool {
+        let asked = self.asked.load(Relaxed);
+        self.bits.get().is_some() && (asked < TRIAL_ROWS || self.passed.load(Relaxed) < asked / 4 * 3)
+    }
+
+    /// Which keys may have a match.
+    pub(crate) fn passes(&self, keys: &ArrayRef) -> BooleanBuffer {
+        let (Some(bits), keys) = (self.bits.get(), widen(keys)) else {
+            return BooleanBuffer::new_set(keys.len());
+        };
+        let keys: &[i64] = keys.values();
+        let passing = BooleanBuffer::collect_bool(keys.len(), |row| {
+            let distance = keys[row].wrapping_sub(bits.least) as u64;
+            let (word, bit) = bits.place(distance);
+            (distance <= bits.span) & (bits.words[word] & bit != 0)
+        });
+        self.asked.fetch_add(keys.len(), Relaxed);
+        self.passed.fetch_add(passing.count_set_bits(), Relaxed);
+        passing
+    }
+}
+
+impl Bits {
+    #[inline]
+    fn place(&self, distance: u64) -> (usize, u64) {
+        ((distance / 64) as usize & self.words.len().wrapping_sub(1), 1 << (distance % 64))
+    }
+}

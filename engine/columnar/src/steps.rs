@@ -1,0 +1,196 @@
+//! What the steps of a program compute from their operands: by a kernel that a test holds against the row executor's
+//! function, or by that function, row by row.
+
+use crate::evaluate::{Column, Surroundings};
+use crate::kernels;
+use crate::repr::{Collector, Reader, Repr};
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{ElementSet, compare_with_elements};
+use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare, io};
+use redoubt_plan::program::{Comparison, FastOp, Program, SiteId, Step};
+use redoubt_plan::subplan::SubPlanKind;
+use redoubt_plan::{Plan, Slot, SlotSet};
+
+/// The slots that a step reads, and the one that it writes. None for a step without a translation.
+pub(crate) fn slots(plan: &Plan, step: &Step) -> (Vec<Slot>, Option<Slot>) {
+    let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
+    match *step {
+        Step::Require(slot)
+        | Step::JumpUnless { condition: slot, .. }
+        | Step::JumpIfNotNull { value: slot, .. } => (vec![slot], None),
+        Step::Copy { from: arg, to: out }
+        | Step::And { arg, out, .. }
+        | Step::Or { arg, out, .. }
+        | Step::Not { arg, out }
+        | Step::IsNull { arg, out, .. }
+        | Step::BooleanTest { arg, out, .. }
+        | Step::ViaText { arg, out, .. } => (vec![arg], Some(out)),
+        Step::Fast { left, right, out, .. } => (vec![left, right], Some(out)),
+        Step::Call { args, count, out, .. } | Step::MinMax { args, count, out, .. } => {
+            (run(args, count), Some(out))
+        }
+        Step::Distinct { args, out, .. } | Step::NullIf { args, out, .. } => (run(args, 2), Some(out)),
+        Step::ArrayOp(ref op) => (vec![op.args, op.array], Some(op.out)),
+        Step::SubPlan { id, out } => match &plan.subplans[id.index()].kind {
+            SubPlanKind::HashedAny { keys, .. } => (keys.iter().map(|key| key.left).collect(), Some(out)),
+            _ => (Vec::new(), Some(out)),
+        },
+        _ => (Vec::new(), None),
+    }
+}
+
+/// Adds the slots that a program reads.
+pub(crate) fn add_reads(plan: &Plan, program: &Program, reads: &mut SlotSet) {
+    for step in &program.steps {
+        reads.extend(slots(plan, step).0);
+        if let Step::SubPlan { id, .. } = step
+            && let SubPlanKind::HashedAny { left, .. } = &plan.subplans[id.index()].kind
+        {
+            add_reads(plan, left, reads);
+        }
+    }
+}
+
+/// Whether a step is `<`, `<=`, `>` or `>=`: what holds for two values against a constant then holds for all between them.
+pub(crate) fn is_inequality(plan: &Plan, step: &Step) -> bool {
+    let comparison = match *step {
+        Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
+        Step::Call { site, .. } => kernels::comparison_of(plan.call_sites[site.0 as usize].proc_oid),
+        _ => None,
+    };
+    !matches!(comparison, None | Some(Comparison::Eq | Comparison::Ne))
+}
+
+/// A step's result for operands of `rows` rows each.
+pub(crate) fn compute(
+    around: &Surroundings,
+    step: &Step,
+    operands: &[Column],
+    rows: usize,
+) -> PgResult<Column> {
+    let truths = |of: &dyn Fn(&[Datum]) -> PgResult<Datum>| by_rows(Repr::Bool, operands, rows, of);
+    let known = |datum: &Datum| if let Datum::Bool(value) = datum { Some(*value) } else { None };
+    match *step {
+        Step::Fast { op, .. } => kernels::apply(op, &operands[0], &operands[1], rows),
+        Step::Call { function, strict, site, .. } => {
+            let (context, site) = (around.context(site), &around.plan.call_sites[site.0 as usize]);
+            if let Some(column) = kernels::call(site.proc_oid, operands, rows)? {
+                return Ok(column);
+            }
+            by_rows(layout(site.result_type)?, operands, rows, |values| {
+                if strict && values.iter().any(Datum::is_null) {
+                    Ok(Datum::Null)
+                } else {
+                    function(&context, values)
+                }
+            })
+        }
+        Step::Not { .. } => kernels::apply(
+            FastOp::Bool(Comparison::Eq),
+            &operands[0],
+            &Column::Same(Datum::Bool(false)),
+            rows,
+        ),
+        Step::IsNull { negated, .. } => Ok(kernels::is_null(&operands[0], negated)),
+        Step::BooleanTest { value, negated, .. } => {
+            truths(&|values| Ok(Datum::Bool((known(&values[0]) == value) != negated)))
+        }
+        Step::Distinct { function, negated, site, .. } => {
+            truths(&|pair| Ok(Datum::Bool(around.equal(function, pair, site)? == negated)))
+        }
+        Step::NullIf { function, site, .. } => {
+            by_rows(operands[0].repr().unwrap_or(Repr::Encoded), operands, rows, |pair| {
+                Ok(if around.equal(function, pair, site)? { Datum::Null } else { pair[0].clone() })
+            })
+        }
+        Step::MinMax { greatest, type_oid, .. } => by_rows(layout(type_oid)?, operands, rows, |values| {
+            let best = values.iter().filter(|value| !value.is_null()).reduce(|best, value| {
+                let order = compare::cmp(type_oid, value, best);
+                if order.is_ne() && order.is_gt() == greatest { value } else { best }
+            });
+            Ok(best.cloned().unwrap_or(Datum::Null))
+        }),
+        Step::ViaText { from, to, typmod, .. } => {
+            by_rows(layout(to)?, operands, rows, |values| match &values[0] {
+                Datum::Null => Ok(Datum::Null),
+                value => io::input(to, typmod, &io::output_string(value, from, &around.env)?, &around.env),
+            })
+        }
+        Step::ArrayOp(ref op) => {
+            if let Some(column) =
+                kernels::any(around.plan.call_sites[op.site.0 as usize].proc_oid, op.any, operands, rows)?
+            {
+                return Ok(column);
+            }
+            let set = match (op.hashed, &operands[1]) {
+                (Some((type_oid, cache)), Column::Same(Datum::Array(array))) => {
+                    around.sets[cache as usize].get_or_init(|| ElementSet::new(type_oid, array)).as_ref()
+                }
+                _ => None,
+            };
+            let context = around.context(op.site);
+            truths(&|pair| compare_with_elements(op, &context, &pair[0], &pair[1], set))
+        }
+        Step::SubPlan { id, .. } => {
+            let answer = around.answers[id.index()].get().expect("subqueries have run before");
+            answer.as_ref().map_err(PgError::clone)?.apply(operands, rows)
+        }
+        _ => Err(not_here(&format!("{step:?}"))),
+    }
+}
+
+/// Computes a row at a time; once, if all operands are constants.
+pub(crate) fn by_rows(
+    repr: Repr,
+    operands: &[Column],
+    rows: usize,
+    compute: impl Fn(&[Datum]) -> PgResult<Datum>,
+) -> PgResult<Column> {
+    let (mut values, mut readers) = (vec![Datum::Null; operands.len()], Vec::new());
+    for (at, operand) in operands.iter().enumerate() {
+        match operand {
+            Column::Same(datum) => values[at] = datum.clone(),
+            Column::Each(repr, array) => readers.push((at, Reader::new(*repr, array))),
+        }
+    }
+    if readers.is_empty() {
+        return compute(&values).map(Column::Same);
+    }
+    let mut collector = Collector::new(repr, rows);
+    for row in 0..rows {
+        for (at, reader) in &readers {
+            values[*at] = reader.get(row)?;
+        }
+        collector.push(&compute(&values)?)?;
+    }
+    Ok(Column::Each(repr, collector.finish()))
+}
+
+impl Surroundings {
+    pub(crate) fn context(&self, site: SiteId) -> CallContext<'_> {
+        let site = &self.plan.call_sites[site.0 as usize];
+        CallContext {
+            collation: site.collation,
+            arg_types: &site.arg_types,
+            result_type: site.result_type,
+            variadic: site.variadic,
+            ..CallContext::new(&self.env)
+        }
+    }
+
+    fn equal(&self, function: ScalarFn, pair: &[Datum], site: SiteId) -> PgResult<bool> {
+        match pair {
+            [Datum::Null, other] | [other, Datum::Null] => Ok(other.is_null()),
+            _ => Ok(matches!(function(&self.context(site), pair)?, Datum::Bool(true))),
+        }
+    }
+}
+
+fn layout(type_oid: Oid) -> PgResult<Repr> {
+    Repr::of_type(type_oid).ok_or_else(|| not_here("a result of this type"))
+}
+
+/// For steps that translation has let pass by mistake: an error, not a wrong answer.
+fn not_here(what: &str) -> PgError {
+    PgError::unsupported(format!("{what} in DataFusion"))
+}

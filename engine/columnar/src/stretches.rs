@@ -1,0 +1,223 @@
+//! A table's columns, stretch by stretch: from the cache, or from the pages and then into the cache.
+
+use crate::cache::{Block, CACHE, ColumnId, STRETCH_BLOCKS, Stretch};
+use crate::decode::Decoder;
+use crate::flow::Rows;
+use crate::packed::Packed;
+use arrow::buffer::BooleanBuffer;
+use redoubt_access::Heap;
+use redoubt_buffer::{BlockNo, Count, Lsn};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::TupleDesc;
+use redoubt_txn::Snapshot;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A stretch whose columns take more than this is not cached.
+const MAX_STRETCH_BYTES: usize = 32 << 20;
+
+/// A batch of a table.
+pub(crate) struct Piece {
+    /// The length of the columns.
+    pub len: usize,
+    /// The rows that count.
+    pub rows: Rows,
+    pub columns: Vec<Packed>,
+}
+
+/// Reads blocks that begin with a stretch.
+pub(crate) struct Stretches {
+    heap: Arc<Heap>,
+    snapshot: Lsn,
+    decoder: Decoder,
+    /// In the order of the attributes.
+    wanted: Arc<[ColumnId]>,
+    /// Those that no stretch has been begun for.
+    blocks: Range<BlockNo>,
+    cache_bytes: usize,
+    /// Whether rows have to come in the order of the table.
+    pub in_order: bool,
+    /// Of the current stretch: what the cache had, last first. The decoder has the rest.
+    cached: Vec<Piece>,
+    filling: Option<Filling>,
+}
+
+/// A stretch that is decoded for the cache.
+struct Filling {
+    first: BlockNo,
+    changed_at: Vec<Lsn>,
+    /// It may start with other columns of the same rows.
+    stretch: Stretch,
+    columns: Vec<ColumnId>,
+    batch: usize,
+}
+
+impl Stretches {
+    pub(crate) fn new(
+        heap: Arc<Heap>,
+        snapshot: &Snapshot,
+        wanted: Arc<[ColumnId]>,
+        blocks: Range<BlockNo>,
+        cache_bytes: usize,
+    ) -> Self {
+        // A serializable transaction has to meet every row version.
+        let cache_bytes = if snapshot.serial_reader(heap.table()).is_some() { 0 } else { cache_bytes };
+        let (decoder, snapshot) = (Decoder::new(&heap, snapshot, &blocks), snapshot.lsn());
+        Stretches {
+            heap,
+            snapshot,
+            decoder,
+            wanted,
+            blocks,
+            cache_bytes,
+            in_order: false,
+            cached: Vec::new(),
+            filling: None,
+        }
+    }
+
+    pub(crate) fn next(&mut self) -> PgResult<Option<Piece>> {
+        loop {
+            let piece = match self.cached.pop() {
+                Some(piece) => Some(piece),
+                None => self.decode()?,
+            };
+            if let Some(piece) = piece {
+                self.heap.reads().note(Count::Returned, piece.rows.len(piece.len) as u64);
+                return Ok(Some(piece));
+            }
+            if self.blocks.is_empty() {
+                return Ok(None);
+            }
+            self.begin()?;
+        }
+    }
+
+    fn begin(&mut self) -> PgResult<()> {
+        let first = self.blocks.start;
+        let blocks = first..self.blocks.end.min(first.saturating_add(STRETCH_BLOCKS));
+        self.blocks.start = blocks.end;
+        let mut to_read: Vec<_> = blocks.clone().collect();
+        if self.cache_bytes > 0 {
+            let changed_at = self.heap.last_changes(blocks.clone())?;
+            let (held, has_room) = CACHE.lock().get(&self.heap, first, self.cache_bytes);
+            let held = held.unwrap_or_default();
+            let is_valid = |at: usize| {
+                held.blocks
+                    .get(at)
+                    .zip(changed_at.get(at))
+                    .is_some_and(|(block, now)| block.valid_at == Some(*now))
+            };
+            let changed = (0..blocks.len().max(held.blocks.len())).filter(|at| !is_valid(*at)).count();
+            let has_columns =
+                !held.blocks.is_empty() && self.wanted.iter().all(|id| held.columns.contains_key(id));
+            if held.seen_from <= self.snapshot {
+                if has_columns && (changed == 0 || !self.in_order && held.is_worth_patching(changed)) {
+                    let valid = held.blocks.iter().enumerate().map(|(at, block)| (block.rows, is_valid(at)));
+                    self.cached = pieces(&held, &self.wanted, (changed > 0).then(|| runs(valid)));
+                    to_read.retain(|block| !is_valid((block - first) as usize));
+                } else if has_room || has_columns {
+                    self.filling = Some(self.fill(first, changed_at, &held, changed == 0));
+                }
+            }
+            CACHE.lock().count(&self.heap, blocks.len() - to_read.len(), to_read.len());
+        }
+        self.decoder.start(to_read);
+        Ok(())
+    }
+
+    /// An unchanged stretch gets more columns; a changed one is made anew, with those that it had too.
+    fn fill(&self, first: BlockNo, changed_at: Vec<Lsn>, held: &Stretch, is_unchanged: bool) -> Filling {
+        let stretch = if is_unchanged {
+            held.clone()
+        } else {
+            Stretch { seen_from: self.snapshot, ..Stretch::default() }
+        };
+        let others =
+            held.columns.keys().filter(|id| self.wanted.iter().all(|own| own.attribute != id.attribute));
+        let mut columns: Vec<_> = self
+            .wanted
+            .iter()
+            .chain(others)
+            .filter(|id| !stretch.columns.contains_key(*id))
+            .cloned()
+            .collect();
+        columns.sort_by_key(|id| id.attribute);
+        columns.dedup_by_key(|id| id.attribute);
+        Filling { first, changed_at, stretch, columns, batch: 0 }
+    }
+
+    fn decode(&mut self) -> PgResult<Option<Piece>> {
+        let Some(mut filling) = self.filling.take() else {
+            let (len, arrays) = self.decoder.batch(&self.wanted, None)?;
+            let columns =
+                self.wanted.iter().zip(arrays).map(|(id, array)| Packed::plain(id.repr, array)).collect();
+            return Ok((len > 0).then_some(Piece { len, rows: Rows::All, columns }));
+        };
+        let Filling { stretch, columns, batch, changed_at, .. } = &mut filling;
+        let is_new = stretch.blocks.is_empty();
+        let known_rows = (!is_new).then(|| stretch.batch_rows.get(*batch).copied().unwrap_or(0));
+        let (len, arrays) = self.decoder.batch(columns, known_rows)?;
+        if known_rows.is_some_and(|known| known != len) {
+            return Err(PgError::internal("the column cache has other rows than the table"));
+        }
+        if len == 0 {
+            if is_new {
+                let block = |(&(rows, is_settled), lsn): (&(usize, bool), Lsn)| Block {
+                    rows,
+                    valid_at: is_settled.then_some(lsn),
+                };
+                stretch.blocks = self.decoder.met().iter().zip(changed_at.iter().copied()).map(block).collect();
+            }
+            CACHE.lock().put(&self.heap, filling.first, filling.stretch, self.cache_bytes);
+            return Ok(None);
+        }
+        stretch.batch_rows.extend(is_new.then_some(len));
+        for (id, array) in columns.iter().zip(arrays) {
+            stretch.columns.entry(id.clone()).or_default().push(Packed::new(id.repr, array));
+        }
+        let piece = Piece { len, rows: Rows::All, columns: stretch.batch(&self.wanted, *batch) };
+        *batch += 1;
+        self.filling = (stretch.bytes() <= MAX_STRETCH_BYTES).then_some(filling);
+        Ok(Some(piece))
+    }
+}
+
+/// A bit for each row, from runs of equal ones.
+fn runs(runs: impl Iterator<Item = (usize, bool)>) -> BooleanBuffer {
+    let mut bits = arrow::array::BooleanBufferBuilder::new(0);
+    runs.for_each(|(rows, bit)| bits.append_n(rows, bit));
+    bits.finish()
+}
+
+/// The batches of a stretch, last first.
+fn pieces(stretch: &Stretch, wanted: &[ColumnId], valid: Option<BooleanBuffer>) -> Vec<Piece> {
+    let mut start: usize = stretch.batch_rows.iter().sum();
+    let piece = |(batch, &len): (usize, &usize)| {
+        start -= len;
+        let rows = valid.as_ref().map_or(Rows::All, |valid| Rows::All.those(&valid.slice(start, len)));
+        Piece { len, rows, columns: stretch.batch(wanted, batch) }
+    };
+    stretch.batch_rows.iter().enumerate().rev().map(piece).collect()
+}
+
+/// Reads all columns of a table that have a layout into the column cache, as far as it has room. Returns the blocks read.
+///
+/// # Errors
+/// Those of reading the table, and cancelling.
+pub fn prewarm(
+    heap: Arc<Heap>,
+    desc: &TupleDesc,
+    snapshot: &Snapshot,
+    cache_bytes: usize,
+) -> PgResult<BlockNo> {
+    let attributes = (0..desc.attrs.len()).filter(|attribute| !desc.attrs[*attribute].dropped);
+    let wanted = attributes.filter_map(|attribute| ColumnId::of(desc, attribute)).collect();
+    let blocks = heap.nblocks();
+    let mut stretches = Stretches::new(heap, snapshot, wanted, 0..blocks, cache_bytes);
+    stretches.in_order = true;
+    while stretches.next()?.is_some() {
+        redoubt_functions::interrupts::check()?;
+    }
+    Ok(blocks)
+}

@@ -1,0 +1,67 @@
+//! Functions of texts over whole arrays.
+
+use crate::evaluate::Column;
+use crate::kernels::{comparison_of, holds};
+use crate::repr::Repr;
+use arrow::array::{AsArray, BooleanArray, Int32Array};
+use memchr::memmem::Finder;
+use redoubt_functions::{Datum, Oid};
+use std::sync::Arc;
+
+/// Nothing for a call that has no kernel.
+pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
+    let [Column::Each(Repr::Text, texts), others @ ..] = operands else { return None };
+    let texts = texts.as_string_view();
+    let truths = match (proc_oid, others) {
+        // length
+        (1257 | 1317 | 1381, []) => {
+            return Some(Column::Each(
+                Repr::Int4,
+                Arc::new(Int32Array::from_unary(texts, |text| text.chars().count() as i32)),
+            ));
+        }
+        // LIKE and NOT LIKE, of text and of char(n)
+        (850 | 851 | 1631 | 1632, [Column::Same(Datum::Text(pattern))]) => {
+            let (pattern, is_like) = (Pattern::of(pattern)?, matches!(proc_oid, 850 | 1631));
+            BooleanArray::from_unary(texts, |text| pattern.matches(text.as_bytes()) == is_like)
+        }
+        // comparisons of char(n)
+        (1048..=1053, [Column::Same(Datum::Text(other))]) => {
+            let (comparison, other) = (comparison_of(proc_oid)?, other.trim_end_matches(' '));
+            BooleanArray::from_unary(texts, |text| holds(comparison, text.trim_end_matches(' ').cmp(other)))
+        }
+        _ => return None,
+    };
+    Some(Column::Each(Repr::Bool, Arc::new(truths)))
+}
+
+/// A pattern of LIKE that has `%` and no other special character.
+struct Pattern<'a> {
+    prefix: &'a [u8],
+    inner: Vec<Finder<'a>>,
+    suffix: &'a [u8],
+}
+
+impl<'a> Pattern<'a> {
+    fn of(pattern: &'a str) -> Option<Self> {
+        let mut parts = pattern.split('%').map(str::as_bytes);
+        let (prefix, suffix) = (parts.next()?, parts.next_back()?);
+        (!pattern.contains(['_', '\\'])).then(|| Pattern {
+            prefix,
+            inner: parts.map(Finder::new).collect(),
+            suffix,
+        })
+    }
+
+    fn matches(&self, text: &[u8]) -> bool {
+        let text = if self.prefix.is_empty() { Some(text) } else { text.strip_prefix(self.prefix) };
+        let text =
+            if self.suffix.is_empty() { text } else { text.and_then(|text| text.strip_suffix(self.suffix)) };
+        text.and_then(|text| {
+            self.inner
+                .iter()
+                .try_fold(text, |rest, part| Some(&rest[part.find(rest)? + part.needle().len()..]))
+        })
+        .is_some()
+    }
+}

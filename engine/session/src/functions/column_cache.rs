@@ -1,0 +1,50 @@
+//! The column cache in SQL: what it holds, and filling it.
+
+use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::types::{INT8, OID};
+use redoubt_functions::{CallContext, Datum, Rows};
+use redoubt_statement::env::StatementEnv;
+use redoubt_txn::LockMode;
+
+pub(super) const BUILTINS: Family = session_functions! { "redoubt_prewarm": prewarm; };
+pub(super) const SETS: SetFamily = session_sets! { "redoubt_column_cache": cached_tables; };
+
+fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let relid = args[0].as_oid()?;
+    env.tx.lock_relation(env.scope, relid, LockMode::AccessShare)?;
+    let Some(relation) = env.catalog.relation_by_oid(relid)? else { return Ok(Datum::Null) };
+    if !matches!(relation.kind, 'r' | 'm') {
+        let message = format!("\"{}\" is not a table or materialized view", relation.name);
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
+    }
+    if !env.tx.may_read(env.scope, relid, &[])? {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied for table {}", relation.name),
+        ));
+    }
+    let heap = env.scope.open(relid)?.heap;
+    let blocks =
+        redoubt_columnar::prewarm(heap, &relation.desc, &env.scope.snapshot, env.tx.column_cache_bytes())?;
+    Ok(Datum::Int8(blocks.into()))
+}
+
+fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let desc = columns(&[
+        ("datid", OID),
+        ("relid", OID),
+        ("blks_cached", INT8),
+        ("bytes", INT8),
+        ("blks_hit", INT8),
+        ("blks_read", INT8),
+    ]);
+    let rows = redoubt_columnar::cached_tables().into_iter().map(|cached| {
+        let table = [cached.table.database, cached.table.relation].map(Datum::Oid);
+        let counts = [cached.blocks, cached.bytes, cached.blocks_hit, cached.blocks_read]
+            .map(|count| Datum::Int8(count as i64));
+        row(&desc, table.into_iter().chain(counts).collect())
+    });
+    Ok(all_rows(rows.collect()))
+}
