@@ -7,6 +7,7 @@
 mod accounting;
 mod cell;
 mod chart;
+mod duckdb;
 mod figures;
 mod idle;
 mod measurement;
@@ -142,7 +143,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         }
     }
     for scale_factor in &arguments.tpch {
-        tpch::run(&suite, &peers, *scale_factor, &mut results)?;
+        tpch::run(&suite, &mut peers, *scale_factor, &mut results)?;
     }
     println!("{}\n{}", report::table(&results), report::tpch_table(&results));
     results.write_charts()?;

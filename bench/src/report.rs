@@ -95,10 +95,13 @@ pub fn tpch_table(results: &Results) -> String {
     let mut out = String::new();
     for (scale_factor, all) in results.tpch() {
         let _written = writeln!(out, "TPC-H at scale factor {scale_factor}, seconds");
+        let mut sums = std::collections::BTreeMap::<String, (u32, f64)>::new();
         for answered in all {
             let executor =
                 answered.executor.as_ref().map_or_else(String::new, |executor| format!(" ({executor})"));
             let median = Spread::of(answered.seconds.clone()).map(|s| s.median);
+            let sum = sums.entry(format!("{}{executor}", answered.peer)).or_default();
+            *sum = median.map_or(*sum, |seconds| (sum.0 + 1, sum.1 + seconds));
             let _written = writeln!(
                 out,
                 "query {:>2} {:<32} {:>9} {}",
@@ -107,6 +110,9 @@ pub fn tpch_table(results: &Results) -> String {
                 median.map_or_else(|| "-".into(), |seconds| format!("{seconds:.3}")),
                 answered.trouble.as_deref().or(answered.refused.as_deref()).unwrap_or_default(),
             );
+        }
+        for (peer, (queries, seconds)) in sums {
+            let _written = writeln!(out, "sum      {peer:<32} {seconds:>9.3} of {queries} queries");
         }
     }
     out

@@ -3,7 +3,7 @@
 //! Data and query texts are those of the crate `tpchgen`; the queries' parameters are the specification's validation
 //! values (TPC-H 3.0.1, clause 2.4).
 
-use crate::peer::{Peer, PeerName};
+use crate::peer::{Peer, PeerName, output_of};
 use crate::results::Results;
 use crate::tpch_queries::query;
 use redoubt_conformance::Suite;
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::io::{BufWriter, Write};
-use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::path::Path;
+use std::process::Stdio;
 use tpchgen::csv;
 use tpchgen::generators as tables;
 
@@ -22,8 +22,13 @@ pub const QUERIES: u32 = 22;
 const LIMIT_SECONDS: u32 = 300;
 /// How DataFusion's refusal of a query that it is forced to run ends; it falls back to nothing.
 const REFUSAL: &str = " in DataFusion is not supported yet";
-/// Times that each query is run on each peer; once from scale factor 1 on, where they take long enough.
+/// Times that each query is run on each peer.
 const ROUNDS: u32 = 3;
+const TABLES: [&str; 8] =
+    ["region", "nation", "part", "supplier", "partsupp", "customer", "orders", "lineitem"];
+/// What goes on beside the last pass, 500 times a second. It changes no answer. A quarter of the keys exist.
+const WRITES: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
+UPDATE orders SET o_clerk = 'another' WHERE o_orderkey = :key;";
 
 /// The tables, by the specification's clause 1.4, with the keys that it allows.
 const SCHEMA: &str = "
@@ -58,11 +63,11 @@ CREATE INDEX ON lineitem (l_partkey, l_suppkey);
 CREATE INDEX ON orders (o_custkey);";
 
 /// A query on a peer.
-#[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
 pub struct Answered {
     /// The peer's name.
     pub peer: String,
-    /// `redoubt.executor`, where there is one.
+    /// `redoubt.executor` where it is forced, or what else is special about the pass.
     pub executor: Option<String>,
     /// 1 to 22.
     pub query: u32,
@@ -78,159 +83,151 @@ pub struct Answered {
 /// Loads the data at a scale factor and runs all queries on all peers, in turn. The first peer is PostgreSQL, whose
 /// answers are held to be right. From scale factor 1 on, those take part that have no copies in other processes: most
 /// of the time would go into loading.
-pub fn run(suite: &Suite, peers: &[Peer], scale_factor: f64, results: &mut Results) -> Result<(), String> {
+pub fn run(
+    suite: &Suite,
+    peers: &mut [Peer],
+    scale_factor: f64,
+    results: &mut Results,
+) -> Result<(), String> {
     let takes_part =
-        |peer: &&Peer| scale_factor < 1.0 || matches!(peer.name, PeerName::PgSingle | PeerName::Embedded);
-    let peers: &[&Peer] = &peers.iter().filter(takes_part).collect::<Vec<_>>();
-    let Some((first, _)) = peers.split_first() else { return Ok(()) };
+        |peer: &Peer| scale_factor < 1.0 || matches!(peer.name, PeerName::PgSingle | PeerName::Embedded);
+    let all: Vec<&Peer> = peers.iter().filter(|peer| takes_part(peer)).collect();
+    let Some(first) = all.first() else { return Ok(()) };
     if first.name != PeerName::PgSingle {
         return Err("the answers of TPC-H are compared with pg-single's, which does not take part".into());
     }
-    let left: Vec<u32> =
-        (1..=QUERIES).filter(|query| !results.has_answers(scale_factor, *query, peers)).collect();
-    if left.is_empty() {
+    if results.has_answers(scale_factor, QUERIES, &all) {
         return Ok(());
     }
-    for peer in peers {
-        // A smaller scale's, unless that was complete before an interruption.
-        forget(suite, peer)?;
-        eprintln!("TPC-H at scale factor {scale_factor}: loading {}", peer.name);
-        load(suite, peer, scale_factor)?;
-    }
-    let mut answers: HashMap<u32, Vec<String>> = HashMap::new();
-    for number in left {
-        let text = query(number, scale_factor)?;
-        let mut all: Vec<Answered> = Vec::new();
-        for round in 0..if scale_factor < 1.0 { ROUNDS } else { 1 } {
-            for peer in peers {
-                for executor in executors(suite, peer) {
-                    eprint!("\r\x1b[KTPC-H query {number}, round {}, {}", round + 1, peer.name);
-                    let at = all.iter().position(|a| a.peer == peer.name.as_str() && a.executor == executor);
-                    let at = at.unwrap_or_else(|| {
-                        all.push(Answered {
-                            peer: peer.name.to_string(),
-                            executor: executor.clone(),
-                            query: number,
-                            seconds: Vec::new(),
-                            trouble: None,
-                            refused: None,
-                        });
-                        all.len() - 1
-                    });
-                    // What fails once is not asked again.
-                    if all[at].trouble.is_none() && all[at].refused.is_none() {
-                        ask(suite, peer, &text, &mut all[at], &mut answers);
-                    }
-                }
-            }
+    let dir = first.home.with_file_name("tpch");
+    generate(&dir, scale_factor).map_err(|error| format!("{}: {error}", dir.display()))?;
+    all.iter().try_for_each(|peer| load(suite, peer, &dir))?;
+    let texts = (1..=QUERIES).map(|number| query(number, scale_factor)).collect::<Result<_, _>>()?;
+    let mut passes = Passes { suite, texts, answers: HashMap::new(), all: Vec::new() };
+    for peer in peers.iter_mut().filter(|peer| takes_part(peer)) {
+        passes.pass(peer, None, ROUNDS);
+        if peer.name.is_redoubt() {
+            passes.pass(peer, Some("row"), 1);
+            passes.pass(peer, Some("datafusion"), 1);
+            peer.kill_and_start()?;
+            peer.wait_until_ready(suite)?;
+            passes.pass(peer, Some("restarted"), 1);
+            passes.beside_writes(peer, &dir, scale_factor)?;
         }
-        results.note_answers(scale_factor, all)?;
     }
-    eprintln!("\r\x1b[K");
-    Ok(())
+    for (seconds, query) in
+        crate::duckdb::measure(&dir, SCHEMA, &TABLES, &passes.texts, ROUNDS)?.into_iter().zip(1..)
+    {
+        passes.all.push(Answered { peer: "duckdb".into(), query, seconds, ..Answered::default() });
+    }
+    std::fs::remove_dir_all(&dir).map_err(|error| error.to_string())?;
+    passes.all.sort_by_key(|answered| answered.query);
+    results.note_answers(scale_factor, passes.all)
 }
 
-/// Drops the tables that are there.
-fn forget(suite: &Suite, peer: &Peer) -> Result<(), String> {
-    peer.sql(
-        suite,
-        "DROP TABLE IF EXISTS region, nation, part, supplier, partsupp, customer, orders, lineitem",
-    )
-    .map(drop)
+/// Passes over all queries.
+struct Passes<'a> {
+    suite: &'a Suite,
+    texts: Vec<String>,
+    /// Those that were first given.
+    answers: HashMap<u32, Vec<String>>,
+    all: Vec<Answered>,
 }
 
-/// Runs a query once, and notes how long it took and whether its answer is the one that was first given.
-fn ask(
-    suite: &Suite,
-    peer: &Peer,
-    text: &str,
-    answered: &mut Answered,
-    answers: &mut HashMap<u32, Vec<String>>,
-) {
-    let mut settings = format!("SET statement_timeout = '{LIMIT_SECONDS}s'; ");
-    if let Some(executor) = &answered.executor {
-        settings.push_str(&format!("SET redoubt.executor = '{executor}'; "));
-    }
-    let started = Instant::now();
-    match peer.sql(suite, &(settings + text)) {
-        Err(error) => {
-            let reason = error.lines().find(|line| line.contains("ERROR")).unwrap_or(&error);
-            let noted = match reason.contains(REFUSAL) {
-                true => &mut answered.refused,
-                false => &mut answered.trouble,
+impl Passes<'_> {
+    fn pass(&mut self, peer: &Peer, kind: Option<&str>, rounds: u32) {
+        eprintln!("TPC-H: {} {}", peer.name, kind.unwrap_or_default());
+        for query in 1..=QUERIES {
+            let mut answered = Answered {
+                peer: peer.name.to_string(),
+                executor: kind.map(Into::into),
+                query,
+                ..Answered::default()
             };
-            let told = reason.find("ERROR").map_or(reason, |at| &reason[at..]);
-            *noted = Some(told.to_string());
-        }
-        Ok(rows) => {
-            answered.seconds.push(started.elapsed().as_secs_f64());
-            // Queries whose ORDER BY leaves ties may give them in any order.
-            let mut rows: Vec<String> = rows.lines().map(str::to_string).collect();
-            rows.sort_unstable();
-            let expected = answers.entry(answered.query).or_insert_with(|| rows.clone());
-            if *expected != rows {
-                answered.trouble = Some("another answer than PostgreSQL's".into());
+            if let Err(error) = (0..rounds).try_for_each(|_| self.ask(peer, &mut answered)) {
+                let reason =
+                    error.lines().find_map(|line| Some(&line[line.find("ERROR:")?..])).unwrap_or(&error);
+                let noted =
+                    if reason.contains(REFUSAL) { &mut answered.refused } else { &mut answered.trouble };
+                *noted = Some(reason.into());
             }
+            self.all.push(answered);
         }
     }
-}
 
-/// The executors to run on a peer: each of ours, and what is chosen by cost, if there are two.
-fn executors(suite: &Suite, peer: &Peer) -> Vec<Option<String>> {
-    match peer.sql(suite, "SHOW redoubt.executor") {
-        Ok(_) => ["row", "datafusion", "auto"].map(|name| Some(name.to_string())).to_vec(),
-        Err(_) => vec![None],
+    fn beside_writes(&mut self, peer: &Peer, dir: &Path, scale_factor: f64) -> Result<(), String> {
+        let mut pgbench = self.suite.program("pgbench");
+        pgbench.args([
+            "-n",
+            "-c4",
+            "-R500",
+            "-T86400",
+            "-Mprepared",
+            "-fwrites.sql",
+            "-h127.0.0.1",
+            "-Upostgres",
+        ]);
+        pgbench.arg(format!("-p{}", peer.port())).arg(format!("-Dorders={:.0}", 1_500_000.0 * scale_factor));
+        let mut writer = pgbench
+            .current_dir(dir)
+            .stdout(Stdio::null())
+            .spawn()
+            .map_err(|error| format!("pgbench: {error}"))?;
+        self.pass(peer, Some("writes"), ROUNDS);
+        if let Ok(Some(status)) = writer.try_wait() {
+            return Err(format!("pgbench has ended early: {status}"));
+        }
+        writer.kill().and_then(|()| writer.wait()).map(drop).map_err(|error| format!("pgbench: {error}"))
+    }
+
+    /// Runs a query once, and notes psql's time of it.
+    fn ask(&mut self, peer: &Peer, answered: &mut Answered) -> Result<(), String> {
+        let mut settings = format!("SET statement_timeout = '{LIMIT_SECONDS}s'; ");
+        if let Some(executor @ ("row" | "datafusion")) = answered.executor.as_deref() {
+            settings.push_str(&format!("SET redoubt.executor = '{executor}'"));
+        }
+        let (mut psql, text) = (self.suite.program("psql"), &self.texts[answered.query as usize - 1]);
+        psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", &settings, "-c", "\\timing", "-c", text])
+            .args(peer.address());
+        let mut rows: Vec<String> = output_of(&mut psql)?.lines().map(str::to_string).collect();
+        let time_ms: Option<f64> = rows.pop().and_then(|line| line.split(' ').nth(1)?.parse().ok());
+        answered.seconds.push(time_ms.ok_or("psql has told no time")? / 1000.0);
+        // Queries whose ORDER BY leaves ties may give them in any order.
+        rows.sort_unstable();
+        let expected = self.answers.entry(answered.query).or_insert_with(|| rows.clone());
+        if *expected == rows { Ok(()) } else { Err("another answer than PostgreSQL's".into()) }
     }
 }
 
-fn load(suite: &Suite, peer: &Peer, sf: f64) -> Result<(), String> {
-    peer.sql(suite, SCHEMA)?;
-    let to = |table: &str| Copying::start(suite, peer, table);
-    to("region")?.all(tables::RegionGenerator::new(sf, 1, 1).iter().map(csv::RegionCsv::new))?;
-    to("nation")?.all(tables::NationGenerator::new(sf, 1, 1).iter().map(csv::NationCsv::new))?;
-    to("part")?.all(tables::PartGenerator::new(sf, 1, 1).iter().map(csv::PartCsv::new))?;
-    to("supplier")?.all(tables::SupplierGenerator::new(sf, 1, 1).iter().map(csv::SupplierCsv::new))?;
-    to("partsupp")?.all(tables::PartSuppGenerator::new(sf, 1, 1).iter().map(csv::PartSuppCsv::new))?;
-    to("customer")?.all(tables::CustomerGenerator::new(sf, 1, 1).iter().map(csv::CustomerCsv::new))?;
-    to("orders")?.all(tables::OrderGenerator::new(sf, 1, 1).iter().map(csv::OrderCsv::new))?;
-    to("lineitem")?.all(tables::LineItemGenerator::new(sf, 1, 1).iter().map(csv::LineItemCsv::new))?;
+fn load(suite: &Suite, peer: &Peer, dir: &Path) -> Result<(), String> {
+    peer.sql(suite, &format!("DROP TABLE IF EXISTS {}; {SCHEMA}", TABLES.join(", ")))?;
+    for table in TABLES {
+        let (mut psql, copy) =
+            (suite.program("psql"), format!("\\copy {table} FROM {table}.csv (FORMAT csv)"));
+        let time = output_of(
+            psql.args(["-Xq", "-c", "\\timing", "-c", &copy]).args(peer.address()).current_dir(dir),
+        )?;
+        eprintln!("TPC-H: {} has loaded {table}. {time}", peer.name);
+    }
     peer.sql(suite, INDEXES)?;
     peer.sql(suite, "VACUUM ANALYZE").map(drop)
 }
 
-/// A COPY FROM STDIN through psql.
-struct Copying {
-    psql: std::process::Child,
-    table: String,
-}
-
-impl Copying {
-    fn start(suite: &Suite, peer: &Peer, table: &str) -> Result<Copying, String> {
-        let mut psql: Command = suite.program("psql");
-        let copy = format!("COPY {table} FROM STDIN (FORMAT csv)");
-        psql.args(["-Xq", "-v", "ON_ERROR_STOP=1", "-c", &copy]).args(peer.address());
-        let psql = psql.stdin(Stdio::piped()).spawn().map_err(|error| format!("psql: {error}"))?;
-        Ok(Copying { psql, table: table.to_string() })
+/// Writes a CSV file for each table.
+fn generate(dir: &Path, sf: f64) -> std::io::Result<()> {
+    fn write(dir: &Path, table: &str, mut rows: impl Iterator<Item = impl Display>) -> std::io::Result<()> {
+        let mut out = BufWriter::new(std::fs::File::create(dir.join(table).with_extension("csv"))?);
+        rows.try_for_each(|row| writeln!(out, "{row}"))?;
+        out.flush()
     }
-
-    fn all<R: Display>(mut self, rows: impl Iterator<Item = R>) -> Result<(), String> {
-        let pipe = self.psql.stdin.take().ok_or("psql has no standard input")?;
-        let mut out = BufWriter::with_capacity(1 << 16, pipe);
-        let mut written = Ok(());
-        for row in rows {
-            written = writeln!(out, "{row}");
-            if written.is_err() {
-                break;
-            }
-        }
-        let flushed = out.flush();
-        // The end of input ends the COPY.
-        drop(out);
-        let status = self.psql.wait().map_err(|error| error.to_string())?;
-        let table = &self.table;
-        if !status.success() {
-            return Err(format!("COPY {table} failed: {status}"));
-        }
-        written.and(flushed).map_err(|error| format!("COPY {table}: {error}"))
-    }
+    std::fs::create_dir_all(dir)?;
+    write(dir, "region", tables::RegionGenerator::new(sf, 1, 1).iter().map(csv::RegionCsv::new))?;
+    write(dir, "nation", tables::NationGenerator::new(sf, 1, 1).iter().map(csv::NationCsv::new))?;
+    write(dir, "part", tables::PartGenerator::new(sf, 1, 1).iter().map(csv::PartCsv::new))?;
+    write(dir, "supplier", tables::SupplierGenerator::new(sf, 1, 1).iter().map(csv::SupplierCsv::new))?;
+    write(dir, "partsupp", tables::PartSuppGenerator::new(sf, 1, 1).iter().map(csv::PartSuppCsv::new))?;
+    write(dir, "customer", tables::CustomerGenerator::new(sf, 1, 1).iter().map(csv::CustomerCsv::new))?;
+    write(dir, "orders", tables::OrderGenerator::new(sf, 1, 1).iter().map(csv::OrderCsv::new))?;
+    write(dir, "lineitem", tables::LineItemGenerator::new(sf, 1, 1).iter().map(csv::LineItemCsv::new))?;
+    std::fs::write(dir.join("writes.sql"), WRITES)
 }

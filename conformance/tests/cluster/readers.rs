@@ -185,3 +185,17 @@ fn a_silent_reader_expires_and_comes_back() {
     cluster.wait_until_whole();
     cluster.instance(2).check("SELECT count(*) FROM t", "0");
 }
+
+#[test]
+fn a_reader_s_column_cache_follows_the_writer() {
+    // The pool holds a part of the table: changes of other pages count too.
+    let cluster = Cluster::start(1, &["shared_buffers=1MB", "redoubt.column_cache=64MB"]);
+    let mut writer = cluster.writer().after(TABLE);
+    let mut reader = cluster.reader().after("SET redoubt.executor = datafusion");
+    for round in 0..10 {
+        writer.check(&format!("BEGIN; UPDATE t SET n = 2 WHERE id % 1000 = {round}"), "");
+        reader.check("SELECT sum(n) FROM t", &(4000 + 4 * round).to_string());
+        writer.check("SET synchronous_commit = remote_apply; COMMIT", "");
+    }
+    reader.check("RESET redoubt.executor; SELECT blks_hit > 0 FROM redoubt_column_cache()", "t");
+}

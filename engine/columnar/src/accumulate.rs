@@ -4,6 +4,7 @@
 
 use crate::error::to_datafusion;
 use crate::repr::{Collector, Reader, Repr, widen};
+use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array};
 use arrow::datatypes::Int64Type;
 use datafusion_common::Result;
@@ -31,6 +32,25 @@ pub(crate) fn passes(filter: Option<&BooleanArray>, row: usize) -> bool {
     filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
 }
 
+/// Calls `add` with groups, counts and sums of the values that count.
+fn add_integers(
+    array: &ArrayRef,
+    groups: &[usize],
+    filter: Option<&BooleanArray>,
+    total: usize,
+    mut add: impl FnMut(usize, i64, i128),
+) {
+    let array = widen(array);
+    if filter.is_none() && array.null_count() == 0 {
+        return batch_sums::add_all(groups, total, array.values().iter().copied(), add);
+    }
+    for (row, &group) in groups.iter().enumerate() {
+        if array.is_valid(row) && passes(filter, row) {
+            add(group, 1, array.value(row).into());
+        }
+    }
+}
+
 /// `count`.
 pub(crate) struct Counting {
     /// Of values, as opposed to rows.
@@ -54,6 +74,10 @@ impl GroupsAccumulator for Counting {
     ) -> Result<()> {
         self.counts.resize(total, 0);
         let nulls = values.first().filter(|_| self.values).and_then(|array| array.nulls());
+        if let ([count], None) = (&mut self.counts[..], filter) {
+            *count += (groups.len() - nulls.map_or(0, |nulls| nulls.null_count())) as i64;
+            return Ok(());
+        }
         for (row, &group) in groups.iter().enumerate() {
             let counts = nulls.is_none_or(|nulls| nulls.is_valid(row)) && passes(filter, row);
             self.counts[group] += i64::from(counts);
@@ -145,12 +169,7 @@ impl GroupsAccumulator for Summing {
     ) -> Result<()> {
         self.sums.resize(total, None);
         let Some(array) = values.first() else { return Ok(()) };
-        let array = widen(array);
-        for (row, &group) in groups.iter().enumerate() {
-            if array.is_valid(row) && passes(filter, row) {
-                self.add(group, i128::from(array.value(row)));
-            }
-        }
+        add_integers(array, groups, filter, total, |group, _, sum| self.add(group, sum));
         Ok(())
     }
 
@@ -221,14 +240,10 @@ impl GroupsAccumulator for Average {
     ) -> Result<()> {
         self.groups.resize(total, (0, 0));
         let Some(array) = values.first() else { return Ok(()) };
-        let array = widen(array);
-        for (row, &group) in groups.iter().enumerate() {
-            if array.is_valid(row) && passes(filter, row) {
-                let (count, sum) = &mut self.groups[group];
-                *count += 1;
-                *sum += i128::from(array.value(row));
-            }
-        }
+        add_integers(array, groups, filter, total, |group, count, sum| {
+            self.groups[group].0 += count;
+            self.groups[group].1 += sum;
+        });
         Ok(())
     }
 
@@ -247,6 +262,12 @@ impl GroupsAccumulator for Average {
         let groups = emit(&mut self.groups, to);
         let mut collector = Collector::new(Repr::Numeric, groups.len());
         for group in groups {
+            if let (Collector::Numeric(to, _), Some(units)) =
+                (&mut collector, decimal::quotient(group.1, group.0))
+            {
+                decimal::push_units(to, units);
+                continue;
+            }
             let value = Average::result(group).map_err(to_datafusion)?;
             collector.push(&value).map_err(to_datafusion)?;
         }
@@ -302,8 +323,14 @@ impl Extreme {
             }
             return Ok(());
         }
-        let reader = Reader::new(self.repr, array);
-        for (row, &group) in groups.iter().enumerate() {
+        let (reader, mut rows) = (Reader::new(self.repr, array), 0..groups.len());
+        if self.best.len() == 1 && filter.is_none() && array.null_count() == 0 && self.repr != Repr::Oid {
+            let numbers = widen(array);
+            let all = numbers.values().iter().copied();
+            let best = if self.greatest { all.clone().max() } else { all.clone().min() };
+            rows = { all }.position(|number| Some(number) == best).map_or(0..0, |row| row..row + 1);
+        }
+        for (row, group) in rows.map(|row| (row, groups[row])) {
             if array.is_null(row) || !passes(filter, row) {
                 continue;
             }

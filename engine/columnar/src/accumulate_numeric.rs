@@ -6,10 +6,10 @@
 //! order nor the division into parts shows in the result.
 
 use crate::accumulate::{each_row_alone, emit, passes, quotient, sum_at, sums_array};
-use crate::decimal;
 use crate::error::to_datafusion;
 use crate::numeric_kernels::aligned;
 use crate::repr::{Collector, Repr};
+use crate::{batch_sums, decimal};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, Int32Array, Int64Array};
 use arrow::datatypes::{Int32Type, Int64Type};
 use datafusion_common::Result;
@@ -43,8 +43,13 @@ impl Sum {
     #[inline]
     fn add_units(&mut self, units: i128, scale: u32) -> bool {
         // Zero is the same in every scale.
-        let own = (self.units, if self.units == 0 { self.scale.max(scale) } else { self.scale });
-        let sum = aligned(own, (units, scale))
+        if (scale == self.scale || self.units == 0 && scale > self.scale)
+            && let Some(sum) = self.units.checked_add(units)
+        {
+            (self.units, self.scale) = (sum, scale);
+            return true;
+        }
+        let sum = aligned((self.units, self.scale), (units, scale))
             .and_then(|(own, other, scale)| Some((own.checked_add(other)?, scale)));
         sum.inspect(|sum| (self.units, self.scale) = *sum).is_some()
     }
@@ -99,15 +104,26 @@ impl ExactSums {
 
     fn add(&mut self, array: &ArrayRef, groups: &[usize], filter: Option<&BooleanArray>) -> PgResult<()> {
         let numbers = array.as_binary_view();
-        let all_count = filter.is_none() && numbers.null_count() == 0;
-        for (row, (&group, &view)) in groups.iter().zip(numbers.views().iter()).enumerate() {
-            if all_count || numbers.is_valid(row) && passes(filter, row) {
-                let sum = &mut self.sums[group];
-                sum.count += 1;
-                match sum.units.checked_add(decimal::units_of(view).into()) {
-                    Some(units) if decimal::scale_of(view) == Some(sum.scale) => sum.units = units,
-                    _ => sum.add(numbers, row)?,
+        if filter.is_none()
+            && numbers.null_count() == 0
+            && let Some(scale) = decimal::common_scale(numbers)
+        {
+            let (all, mut left_over) =
+                (numbers.views().iter().map(|view| decimal::units_of(*view)), Vec::new());
+            batch_sums::add_all(groups, self.sums.len(), all, |group, count, units| {
+                self.sums[group].count += count;
+                if !self.sums[group].add_units(units, scale) {
+                    left_over.push((group, units));
                 }
+            });
+            return left_over.into_iter().try_for_each(|(group, units)| {
+                self.sums[group].add_rest(&numeric(decimal::datum((units, scale))?)?)
+            });
+        }
+        for (row, &group) in groups.iter().enumerate() {
+            if numbers.is_valid(row) && passes(filter, row) {
+                self.sums[group].count += 1;
+                self.sums[group].add(numbers, row)?;
             }
         }
         Ok(())

@@ -2,10 +2,11 @@
 
 use crate::evaluate::Surroundings;
 use crate::run::DataFusion;
-use crate::translate::{Refusal, Translator, builds_outer, depends_on_order, is_independent};
+use crate::translate::{Refusal, Translator, builds_outer, depends_on_order, is_independent, only_copies};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
-use redoubt_plan::subplan::SubPlanKind;
+use redoubt_plan::aggregate::AggStrategy;
+use redoubt_plan::subplan::{SubPlan, SubPlanKind};
 use redoubt_plan::{NodeId, NodeKind, Plan, children};
 use std::sync::Arc;
 
@@ -13,8 +14,10 @@ use std::sync::Arc;
 pub const NAME: &str = "DataFusion";
 
 /// What the planner's estimate of a subtree is multiplied by when DataFusion runs it: over cached columns, and over pages.
-const CACHED_FACTOR: f64 = 0.12;
+const CACHED_FACTOR: f64 = 0.05;
 const UNCACHED_FACTOR: f64 = 0.5;
+/// About what the cache needs for each unit of a scan's cost.
+const BYTES_PER_COST: f64 = 1000.0;
 /// What handing one row to the row executor costs.
 const ROW_COST: f64 = 0.02;
 
@@ -39,18 +42,19 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
 pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
-    let factor = if executor.cache_bytes > 0 { CACHED_FACTOR } else { UNCACHED_FACTOR };
+    let scans = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::SeqScan(_)));
+    let scanned_bytes = scans.map(|scan| scan.estimate.total * BYTES_PER_COST).sum::<f64>();
+    let cached = (executor.cache_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
+    let factor = cached * CACHED_FACTOR + (1.0 - cached) * UNCACHED_FACTOR;
     let limits = Limits { min_cost, memory_bytes: executor.memory_bytes as f64, factor };
-    choose(&plan, plan.root, &limits, &mut chosen);
-    let saved = chosen.iter().map(|node| limits.saved(&plan, *node)).sum();
-    // These are read once, and to their ends.
-    let whole = plan
-        .subplans
-        .iter()
-        .filter(|subplan| matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::HashedAny { .. }));
-    for subplan in whole.filter(|subplan| is_independent(&plan, subplan.root)) {
-        choose(&plan, subplan.root, &limits, &mut chosen);
-    }
+    let saved = run_once(&plan)
+        .map(|(root, is_whole)| {
+            let first = chosen.len();
+            choose(&plan, root, is_whole, &limits, &mut chosen);
+            let saved: f64 = chosen[first..].iter().map(|node| limits.saved(&plan, *node)).sum();
+            saved.min(plan.nodes[root.index()].estimate.total * (1.0 - factor))
+        })
+        .sum();
     let mut plan = unshared(plan);
     for node in &chosen {
         plan.offload(*node, NAME);
@@ -58,9 +62,30 @@ pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion) -> (Plan,
     (plan, saved)
 }
 
+/// The roots of the statement and of its subqueries that run once, and whether each is read to its end.
+fn run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
+    let is_whole = |kind: &SubPlanKind| matches!(kind, SubPlanKind::Scalar | SubPlanKind::HashedAny { .. });
+    let subplans = plan
+        .subplans
+        .iter()
+        .filter(|subplan| is_kept(subplan))
+        .map(move |subplan| (subplan.root, is_whole(&subplan.kind)));
+    let others = subplans.chain(plan.ctes.iter().flatten().map(|cte| (cte.root, false)));
+    others.filter(|(root, _)| is_independent(plan, *root)).chain([(plan.root, true)])
+}
+
+fn is_kept(subplan: &SubPlan) -> bool {
+    subplan.init || matches!(subplan.kind, SubPlanKind::HashedAny { .. })
+}
+
+/// The estimated cost of a plan with its subqueries that run once.
+pub fn total_cost(plan: &Plan) -> f64 {
+    run_once(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total).sum()
+}
+
 /// Whether a plan runs no subquery again and again. One that does needs its indexes.
 pub fn runs_subqueries_once(plan: &Plan) -> bool {
-    plan.subplans.iter().all(|subplan| is_independent(plan, subplan.root))
+    plan.subplans.iter().all(|subplan| is_kept(subplan) && is_independent(plan, subplan.root))
 }
 
 /// The plan again, when nobody else has it any more.
@@ -87,8 +112,9 @@ impl Limits {
     }
 }
 
-/// The largest subtrees worth giving away, from the top.
-fn choose(plan: &Arc<Plan>, node: NodeId, limits: &Limits, chosen: &mut Vec<NodeId>) {
+/// The largest subtrees worth giving away, from the top. Unless a node is read whole, the row executor would compute only
+/// the rows that are asked for.
+fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chosen: &mut Vec<NodeId>) {
     let here = &plan.nodes[node.index()];
     if here.estimate.total < limits.min_cost {
         return;
@@ -97,7 +123,9 @@ fn choose(plan: &Arc<Plan>, node: NodeId, limits: &Limits, chosen: &mut Vec<Node
     // A hash join finds its input below this node.
     let is_part = matches!(here.kind, NodeKind::Hash(_) | NodeKind::Material(_));
     if fits
+        && (is_whole || only_copies(plan, node))
         && !is_part
+        && !prunes(plan, node)
         && pays(plan, node)
         && limits.saved(plan, node) > 0.0
         && translatable(plan, node).is_ok()
@@ -105,19 +133,29 @@ fn choose(plan: &Arc<Plan>, node: NodeId, limits: &Limits, chosen: &mut Vec<Node
         chosen.push(node);
         return;
     }
-    let children = match &here.kind {
+    let (children, is_whole) = match &here.kind {
         // What is started again and again is no place to start another executor.
-        NodeKind::NestedLoop(join) => vec![join.outer],
-        // The row executor would compute only the rows that are asked for.
-        NodeKind::Limit(_) if !blocks(plan, children(&here.kind)[0]) => Vec::new(),
-        kind => children(kind),
+        NodeKind::NestedLoop(join) => (vec![join.outer], is_whole),
+        NodeKind::RecursiveUnion(union) => (vec![union.start], is_whole),
+        NodeKind::Limit(limit) => (vec![limit.child], false),
+        kind => (children(kind), is_whole || blocks(kind)),
     };
-    children.into_iter().for_each(|child| choose(plan, child, limits, chosen));
+    children.into_iter().for_each(|child| choose(plan, child, is_whole, limits, chosen));
+}
+
+/// Whether a subtree leaves partitions out when it runs, which only the row executor does.
+fn prunes(plan: &Plan, node: NodeId) -> bool {
+    let kind = &plan.nodes[node.index()].kind;
+    matches!(kind, NodeKind::Append { pruning: Some(_), .. })
+        || children(kind).into_iter().any(|child| prunes(plan, child))
 }
 
 /// Whether a node takes in all of its input before its first row.
-fn blocks(plan: &Plan, node: NodeId) -> bool {
-    matches!(plan.nodes[node.index()].kind, NodeKind::Sort { .. })
+fn blocks(kind: &NodeKind) -> bool {
+    match kind {
+        NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
+        kind => matches!(kind, NodeKind::Sort { .. } | NodeKind::Hash(_)),
+    }
 }
 
 /// Whether a subtree aggregates, joins, filters or keeps its first rows; a mere scan is no faster for going through Arrow.
@@ -127,6 +165,7 @@ fn pays(plan: &Plan, node: NodeId) -> bool {
         kind,
         NodeKind::Aggregate(_)
             | NodeKind::HashJoin(_)
+            | NodeKind::SetOp(_)
             | NodeKind::Unique { .. }
             | NodeKind::Sort { bound: Some(_), .. }
     ) || plan.nodes[node.index()].filter.is_some()

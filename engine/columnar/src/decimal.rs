@@ -101,3 +101,38 @@ pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
         None => to.append_value(stored),
     }
 }
+
+/// What numeric division makes of two integers: at least 16 significant digits, counted in fours. Nothing for large ones.
+pub(crate) fn quotient(dividend: i128, divisor: i64) -> Option<Units> {
+    let (size, divisor) = (u64::try_from(dividend.unsigned_abs()).ok()?, u64::try_from(divisor).ok()?);
+    let lead = |number: u64| {
+        let weight = number.checked_ilog10().unwrap_or(0) / 4;
+        (weight as i32, number / 10_000_u64.pow(weight))
+    };
+    let (above, below) = (lead(size), lead(divisor));
+    let scale = (16 - 4 * (above.0 - below.0 - i32::from(above.1 <= below.1))).max(0) as u32;
+    let rounded = i128::from(size)
+        .checked_mul(10_i128.pow(scale))?
+        .checked_add((divisor / 2).into())?
+        .checked_div(divisor.into())?;
+    Some((dividend.signum() * rounded, scale))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotients_are_those_of_numeric_division() {
+        let sizes = [0, 1, 2, 3, 7, 9_999, 10_000, 10_001, 29_999, 123_456_789, 1 << 40, i64::MAX];
+        for dividend in sizes.map(i128::from).into_iter().flat_map(|size| [size, -size]) {
+            for &divisor in &sizes[1..] {
+                let Some(units) = quotient(dividend, divisor) else { continue };
+                let expect = crate::accumulate::quotient(dividend.into(), divisor);
+                assert_eq!(format!("{:?}", datum(units)), format!("{expect:?}"), "{dividend} / {divisor}");
+            }
+        }
+        assert_eq!(quotient(3, 2), Some((15 * 10_i128.pow(15), 16)));
+        assert_eq!(quotient(0, 0), None);
+    }
+}

@@ -103,6 +103,10 @@ impl<'s> Batch<'s> {
         self.write(slot, &Rows::All, Written::Whole(column));
     }
 
+    pub(crate) fn set_same(&mut self, slot: Slot, value: Datum) {
+        self.write(slot, &Rows::All, Written::Dense(Column::Same(value)));
+    }
+
     /// A slot's values for some rows; NULL where nothing was written.
     pub(crate) fn get(&self, slot: Slot, rows: &Rows) -> PgResult<Column> {
         self.read(slot, rows).map(|written| written.of(rows))

@@ -52,8 +52,16 @@ impl Rows {
         if count == bits.len() {
             return self.clone();
         }
-        let mut places = Vec::with_capacity(count);
-        places.extend(bits.set_indices_u32());
+        let mut places = vec![0; count];
+        let mut free = &mut places[..];
+        for (mut word, first) in bits.bit_chunks().iter_padded().zip((0_u32..).step_by(64)) {
+            let (own, rest) = free.split_at_mut(word.count_ones() as usize);
+            free = rest;
+            for place in own {
+                *place = first | word.trailing_zeros();
+                word &= word.wrapping_sub(1);
+            }
+        }
         if let Rows::Some(rows) = self {
             places.iter_mut().for_each(|place| *place = rows[*place as usize]);
         }

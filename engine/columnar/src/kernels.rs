@@ -3,12 +3,12 @@
 
 use crate::evaluate::Column;
 use crate::repr::{Repr, repeat, widen};
-use crate::{numeric_kernels, steps, text_kernels};
+use crate::{integer_kernels, numeric_kernels, steps, text_kernels};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
 use arrow::buffer::BooleanBuffer;
-use arrow::compute::kernels::{cmp, numeric};
+use arrow::compute::kernels::cmp;
 use arrow::error::ArrowError;
-use redoubt_error::{PgError, PgResult, code};
+use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, compare};
 use redoubt_plan::program::{Comparison, FastOp};
 use std::cmp::Ordering;
@@ -53,19 +53,7 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
         }
         FastOp::Float(comparison) => floats(comparison, left, right, rows)
             .map_or_else(|| by_rows(op, left, right, rows), |array| Ok(Column::Each(Repr::Bool, array))),
-        FastOp::Int4Add | FastOp::Int4Sub | FastOp::Int4Mul => {
-            if left.repr() != Some(Repr::Int4) || right.repr() != Some(Repr::Int4) {
-                return by_rows(op, left, right, rows);
-            }
-            let (left, right) = (operand(left, Repr::Int4)?, operand(right, Repr::Int4)?);
-            Ok(Column::Each(Repr::Int4, arithmetic(op, &left, &right, "integer")?))
-        }
-        FastOp::Int8Add | FastOp::Int8Sub | FastOp::Int8Mul => match (integers(left)?, integers(right)?) {
-            (Some(left), Some(right)) => {
-                Ok(Column::Each(Repr::Int8, arithmetic(op, &left, &right, "bigint")?))
-            }
-            _ => by_rows(op, left, right, rows),
-        },
+        _ => integer_kernels::apply(op, left, right).map_or_else(|| by_rows(op, left, right, rows), Ok),
     }
 }
 
@@ -83,9 +71,9 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<
                 .map(|comparison| apply(FastOp::Date(comparison), dates, &date, rows))
                 .transpose()?
         }
-        _ => {
-            numeric_kernels::call(proc_oid, operands, rows).or_else(|| text_kernels::call(proc_oid, operands))
-        }
+        _ => numeric_kernels::call(proc_oid, operands, rows)
+            .or_else(|| text_kernels::call(proc_oid, operands))
+            .or_else(|| integer_kernels::call(proc_oid, operands)),
     })
 }
 
@@ -223,20 +211,6 @@ fn compared(comparison: Comparison, left: &Operand, right: &Operand) -> PgResult
         Comparison::Ge => cmp::gt_eq(left, right),
     };
     Ok(Column::Each(Repr::Bool, Arc::new(result.map_err(failed)?)))
-}
-
-fn arithmetic(op: FastOp, left: &Operand, right: &Operand, type_name: &str) -> PgResult<ArrayRef> {
-    let result = match op {
-        FastOp::Int4Add | FastOp::Int8Add => numeric::add(left, right),
-        FastOp::Int4Sub | FastOp::Int8Sub => numeric::sub(left, right),
-        _ => numeric::mul(left, right),
-    };
-    result.map_err(|error| match error {
-        ArrowError::ArithmeticOverflow(_) => {
-            PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("{type_name} out of range"))
-        }
-        other => failed(other),
-    })
 }
 
 enum Doubles<'a> {

@@ -22,7 +22,7 @@ use datafusion_physical_plan::{
 };
 use futures_util::StreamExt;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Oid, key};
+use redoubt_functions::{Datum, Oid, key};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{Program, Value};
 use redoubt_txn::Backend;
@@ -38,6 +38,8 @@ pub(crate) enum Work {
     Probe(Slot, Arc<KeyFilter>),
     /// Notes the keys of a join's table; in one partition.
     Collect(Slot, Arc<KeyFilter>),
+    /// Gives a slot one value.
+    Set(Slot, Datum),
     /// Computes slots.
     Compute(Program),
     /// Computes an aggregate call's arguments for the rows that its FILTER passes.
@@ -250,6 +252,7 @@ impl Runner {
                 }
                 Work::Probe(..) => {}
                 Work::Collect(slot, filter) => filter.add(&wide(&batch, *slot, &rows)?),
+                Work::Set(slot, value) => batch.set_same(*slot, value.clone()),
                 Work::Compute(program) => drop(batch.run(program, rows.clone())?),
                 Work::Arguments { filter, program, args } => {
                     assert!(matches!(rows, Rows::All), "rows are filtered in a node before");
@@ -322,15 +325,20 @@ fn run_arguments(
     Ok(arrays)
 }
 
-/// Views keep, and are charged for, all of the buffers that they point into. Those that use little of them get their own.
+/// Views keep, and are charged for, all of the buffers that they point into. Those that use little of them get their
+/// own, and so do those with many: every join would multiply the list.
 fn compact(array: ArrayRef) -> ArrayRef {
-    let is_sparse = |used_bytes: &dyn Fn() -> usize| {
+    let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
         let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
-        held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
+        buffers > 8 || held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
     };
     match (array.as_string_view_opt(), array.as_binary_view_opt()) {
-        (Some(views), _) if is_sparse(&|| views.total_buffer_bytes_used()) => Arc::new(views.gc()),
-        (_, Some(views)) if is_sparse(&|| views.total_buffer_bytes_used()) => Arc::new(views.gc()),
+        (Some(views), _) if is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()) => {
+            Arc::new(views.gc())
+        }
+        (_, Some(views)) if is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()) => {
+            Arc::new(views.gc())
+        }
         _ => array,
     }
 }

@@ -8,6 +8,7 @@
 use crate::error::from_datafusion;
 use crate::evaluate::Surroundings;
 use crate::heap_scan::{Hold, Holders, Source};
+use crate::memory::Pool;
 use crate::repr::{Reader, Repr};
 use crate::spill::SpillFiles;
 use crate::subquery::Answer;
@@ -17,7 +18,6 @@ use datafusion_common::DataFusionError;
 use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
 use datafusion_execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion_execution::memory_pool::FairSpillPool;
 use datafusion_execution::runtime_env::RuntimeEnvBuilder;
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::metrics::MetricValue;
@@ -81,16 +81,19 @@ impl DataFusion {
         let disk = DiskManagerBuilder::default()
             .with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles(self.work.clone()))));
         let env = RuntimeEnvBuilder::new()
-            .with_memory_pool(Arc::new(FairSpillPool::new(self.memory_bytes)))
+            .with_memory_pool(Arc::new(Pool::new(self.memory_bytes)))
             .with_disk_manager_builder(disk)
             .build_arc()
             .map_err(|error| from_datafusion(&error))?;
         // What a sort keeps back for merging what it has spilled.
         let for_merging = (self.memory_bytes / 16).clamp(64 << 10, 10 << 20);
-        let config = SessionConfig::new()
+        let mut config = SessionConfig::new()
             .with_batch_size(BATCH_ROWS)
             .with_target_partitions(threads())
             .with_sort_spill_reservation_bytes(for_merging);
+        // An array of four bytes a key is still smaller than most tables, and looked up faster.
+        config.options_mut().execution.perfect_hash_join_small_build_threshold =
+            (self.memory_bytes >> 10).min(1 << 18);
         let none = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
         Ok(TaskContext::new(None, String::new(), config, none.0, none.1, none.2, none.3, env))
     }
@@ -126,6 +129,7 @@ impl Offload for DataFusion {
                 return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
             }
         };
+        let mut of_subqueries = Vec::new();
         for id in translator.subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
             let subplan = &plan.subplans[id.index()];
             let mut rows = self.start(plan, subplan.root, ctx, frame)?;
@@ -136,6 +140,7 @@ impl Offload for DataFusion {
                 }
                 answer => around.answers[id.index()].get_or_init(|| answer),
             };
+            rows.measured(&mut |node, stats| of_subqueries.push((node, stats)));
         }
         let (sender, batches) = mpsc::channel(WAITING_BATCHES);
         let task = runtime()?.spawn(run(built.exec, Arc::new(self.task_context()?), sender));
@@ -143,6 +148,7 @@ impl Offload for DataFusion {
         Ok(Box::new(Running {
             columns: built.columns,
             nodes: std::mem::take(&mut translator.built),
+            of_subqueries,
             backend,
             batches,
             task,
@@ -185,6 +191,7 @@ struct Running {
     columns: Vec<Option<(Slot, Repr)>>,
     /// What each node of the plan has become, for measurements.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
+    of_subqueries: Vec<(NodeId, NodeStats)>,
     backend: Arc<Backend>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
     task: JoinHandle<()>,
@@ -256,6 +263,7 @@ impl OffloadedRows for Running {
     }
 
     fn measured(&self, tell: &mut dyn FnMut(NodeId, NodeStats)) {
+        self.of_subqueries.iter().for_each(|(id, stats)| tell(*id, *stats));
         for (id, exec) in &self.nodes {
             let rows = exec.metrics().and_then(|metrics| metrics.output_rows()).unwrap_or(0) as u64;
             let total_ms = compute_ms(exec);

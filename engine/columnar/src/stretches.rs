@@ -167,7 +167,8 @@ impl Stretches {
                     rows,
                     valid_at: is_settled.then_some(lsn),
                 };
-                stretch.blocks = self.decoder.met().iter().zip(changed_at.iter().copied()).map(block).collect();
+                stretch.blocks =
+                    self.decoder.met().iter().zip(changed_at.iter().copied()).map(block).collect();
             }
             CACHE.lock().put(&self.heap, filling.first, filling.stretch, self.cache_bytes);
             return Ok(None);

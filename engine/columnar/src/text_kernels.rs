@@ -3,7 +3,7 @@
 use crate::evaluate::Column;
 use crate::kernels::{comparison_of, holds};
 use crate::repr::Repr;
-use arrow::array::{AsArray, BooleanArray, Int32Array};
+use arrow::array::{AsArray, BooleanArray, Int32Array, StringViewArray};
 use memchr::memmem::Finder;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
@@ -19,6 +19,22 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
                 Repr::Int4,
                 Arc::new(Int32Array::from_unary(texts, |text| text.chars().count() as i32)),
             ));
+        }
+        // substr and substring
+        (877 | 936, &[Column::Same(Datum::Int4(from @ 1..)), Column::Same(Datum::Int4(count @ 0..))]) => {
+            let offset = |text: &str, chars: i32| {
+                text.char_indices().nth(chars as usize).map_or(text.len(), |(at, _)| at)
+            };
+            let rests = texts.iter().map(|text| text.map(|text| &text[offset(text, from - 1)..]));
+            let parts: StringViewArray =
+                rests.map(|rest| rest.map(|rest| &rest[..offset(rest, count)])).collect();
+            return Some(Column::Each(Repr::Text, Arc::new(parts)));
+        }
+        // char(n) as text
+        (401, []) => {
+            let trimmed: StringViewArray =
+                texts.iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect();
+            return Some(Column::Each(Repr::Text, Arc::new(trimmed)));
         }
         // LIKE and NOT LIKE, of text and of char(n)
         (850 | 851 | 1631 | 1632, [Column::Same(Datum::Text(pattern))]) => {

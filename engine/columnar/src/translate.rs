@@ -13,6 +13,7 @@ mod subqueries;
 
 pub(crate) use group::depends_on_order;
 pub(crate) use join::builds_outer;
+pub(crate) use sort::only_copies;
 pub(crate) use subqueries::is_independent;
 
 use crate::cache::{ColumnId, STRETCH_BLOCKS};
@@ -71,6 +72,8 @@ pub(crate) struct Translator<'a> {
     partitions: usize,
     /// Whether rows have to come in the row executor's order.
     in_order: bool,
+    /// Grouping sets so far.
+    sets: usize,
     /// What joins have asked of scans that are still to be translated.
     probes: HashMap<NodeId, Vec<Work>>,
     /// Subqueries that have to run first.
@@ -97,6 +100,7 @@ impl<'a> Translator<'a> {
             open,
             partitions,
             in_order: false,
+            sets: 0,
             probes: HashMap::new(),
             subqueries: Vec::new(),
             layouts: HashMap::new(),
@@ -139,6 +143,7 @@ impl<'a> Translator<'a> {
             }
             NodeKind::Sort { child, keys, bound } => self.sort(*child, keys, bound.as_ref())?,
             NodeKind::Limit(limit) => self.limit(limit)?,
+            NodeKind::SetOp(operation) => self.set_operation(operation)?,
             NodeKind::Append { children, .. } => self.append(children)?,
             other => return refuse(name_of(other)),
         };
@@ -275,8 +280,10 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
 /// Whether nobody would expect a subtree's rows in the order of its table.
 fn reorders(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
-    matches!(kind, NodeKind::Aggregate(_) | NodeKind::HashJoin(_) | NodeKind::Sort { .. })
-        || redoubt_plan::children(kind).into_iter().any(|child| reorders(plan, child))
+    matches!(
+        kind,
+        NodeKind::Aggregate(_) | NodeKind::HashJoin(_) | NodeKind::SetOp(_) | NodeKind::Sort { .. }
+    ) || redoubt_plan::children(kind).into_iter().any(|child| reorders(plan, child))
 }
 
 /// What a node that has no translation is called in the message.
@@ -292,7 +299,6 @@ fn name_of(kind: &NodeKind) -> &'static str {
         NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full join by merging",
         NodeKind::MergeJoin(_) => "a merge join",
         NodeKind::Window(_) => "window functions",
-        NodeKind::SetOp(_) => "INTERSECT and EXCEPT",
         NodeKind::LockRows(_) => "row locks",
         NodeKind::ModifyTable(_) => "statements that change rows",
         NodeKind::MergeAppend(_) => "tables merged in their order",

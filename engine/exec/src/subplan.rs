@@ -21,6 +21,8 @@ pub(crate) struct SubPlanState {
     /// An init plan's value.
     value: Option<Datum>,
     hashed: Option<Hashed>,
+    /// A repeatable one's last outer values, and its answer to them.
+    last: Option<(Vec<Datum>, Datum)>,
 }
 
 /// The rows of a hashed ANY.
@@ -45,10 +47,12 @@ impl<'a> Exec<'a> {
                 used: false,
                 value: None,
                 hashed: None,
+                last: None,
             })
         });
         let result = match &state.value {
             Some(value) => Ok(value.clone()),
+            None if subplan.is_repeatable && plan.read_only => self.repeat_subplan(subplan, &mut state),
             None => self.evaluate_subplan(subplan, &mut state),
         };
         if let (true, Ok(value)) = (subplan.init, &result) {
@@ -56,6 +60,26 @@ impl<'a> Exec<'a> {
         }
         self.subplans[id.index()] = Some(state);
         result
+    }
+
+    /// Rows of a join often come in runs with the same key.
+    fn repeat_subplan(&mut self, subplan: &'a SubPlan, state: &mut SubPlanState) -> PgResult<Datum> {
+        let is_same = |(slot, last): (Slot, &Datum)| match (self.get(slot), last) {
+            (Datum::Int4(now), Datum::Int4(last)) | (Datum::Date(now), Datum::Date(last)) => now == last,
+            (Datum::Int8(now), Datum::Int8(last)) => now == last,
+            (Datum::Uuid(now), Datum::Uuid(last)) => now == last,
+            (Datum::Text(now), Datum::Text(last)) => now == last,
+            _ => false,
+        };
+        if let Some((outer, answer)) = &state.last
+            && subplan.external.iter().zip(outer).all(is_same)
+        {
+            return Ok(answer.clone());
+        }
+        let outer = subplan.external.iter().map(|slot| self.get(slot).clone()).collect();
+        let answer = self.evaluate_subplan(subplan, state)?;
+        state.last = Some((outer, answer.clone()));
+        Ok(answer)
     }
 
     fn evaluate_subplan(&mut self, subplan: &'a SubPlan, state: &mut SubPlanState) -> PgResult<Datum> {

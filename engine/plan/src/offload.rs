@@ -28,8 +28,12 @@ impl Plan {
         match parent {
             Some(parent) => replace_child(&mut self.nodes[parent].kind, child, offload),
             None => {
-                let mut roots =
-                    self.subplans.iter_mut().map(|subplan| &mut subplan.root).chain([&mut self.root]);
+                let mut roots = self
+                    .subplans
+                    .iter_mut()
+                    .map(|subplan| &mut subplan.root)
+                    .chain(self.ctes.iter_mut().flatten().map(|cte| &mut cte.root))
+                    .chain([&mut self.root]);
                 *roots.find(|root| **root == child).expect("a node without parent is a root") = offload;
             }
         }

@@ -28,6 +28,8 @@ pub struct SubPlan {
     pub external: SlotSet,
     /// Evaluated once and remembered until one of `external` changes: an init plan.
     pub init: bool,
+    /// A correlated aggregate without volatile calls: the same outer values give the same answer.
+    pub is_repeatable: bool,
     /// How EXPLAIN names it: `SubPlan 1`, `InitPlan 1`.
     pub number: usize,
     /// The number that EXPLAIN shows an init plan's value by (`$0`).

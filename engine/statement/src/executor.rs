@@ -2,7 +2,7 @@
 
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
-use redoubt_columnar::{DataFusion, offload_all, offload_parts, runs_subqueries_once};
+use redoubt_columnar::{DataFusion, offload_all, offload_parts, runs_subqueries_once, total_cost};
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
@@ -49,7 +49,6 @@ impl Transaction<'_> {
         fraction: f64,
         replan: impl FnOnce(&PlannerSettings) -> PgResult<Plan>,
     ) -> PgResult<Plan> {
-        let total = |plan: &Plan| plan.nodes[plan.root.index()].estimate.total;
         if self.datafusion_only() {
             return offload_all(replan(&self.columnar_settings())?);
         }
@@ -57,7 +56,7 @@ impl Transaction<'_> {
         let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row";
         // Who fetches a part of the rows may never ask for the rest, and batches are computed whole.
         let in_part = fraction > 0.0;
-        if by_rows || in_part || !plan.read_only || min_cost < 0.0 || total(&plan) < min_cost {
+        if by_rows || in_part || !plan.read_only || min_cost < 0.0 || total_cost(&plan) < min_cost {
             return Ok(plan);
         }
         let executor = self.datafusion();
@@ -67,7 +66,11 @@ impl Transaction<'_> {
         }
         // Only a costly statement is planned twice.
         let (other, other_saved) = offload_parts(replan(&self.columnar_settings())?, min_cost, &executor);
-        Ok(if other_saved > 0.0 && total(&other) - other_saved < total(&plan) - saved { other } else { plan })
+        Ok(if other_saved > 0.0 && total_cost(&other) - other_saved < total_cost(&plan) - saved {
+            other
+        } else {
+            plan
+        })
     }
 
     /// The size of the column cache.

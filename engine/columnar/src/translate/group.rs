@@ -7,24 +7,31 @@ use crate::aggregate::{Kind, PgAggregate, result_repr};
 use crate::program_exec::{Output, Work};
 use crate::repr::Repr;
 use datafusion_common::ScalarValue;
-use datafusion_expr::AggregateUDF;
+use datafusion_expr::{AggregateUDF, Operator};
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
-use datafusion_physical_expr::expressions::{Column, Literal};
+use datafusion_physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion_physical_expr::{Partitioning, PhysicalExpr};
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::repartition::RepartitionExec;
+use datafusion_physical_plan::union::UnionExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
-use redoubt_analyze::query::Expr;
-use redoubt_functions::{Oid, types};
-use redoubt_plan::aggregate::{AggCall, AggStrategy, Aggregation};
-use redoubt_plan::node::GroupKey;
+use redoubt_analyze::query::{Expr, SetOp};
+use redoubt_functions::{Datum, Oid, types};
+use redoubt_plan::aggregate::{AggCall, AggStrategy, Aggregation, GroupingSets};
+use redoubt_plan::node::{GroupKey, SetOperationNode};
 use redoubt_plan::{NodeId, NodeKind, Slot};
 use std::sync::Arc;
 
 /// Aggregates whose DISTINCT form does not depend on the order in which values come: `count`, and `sum` and
 /// `avg` of exact numbers.
 const EXACT: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
+
+/// More groups than these are divided among the threads at once, and not first made by each thread for its own rows.
+const MANY_GROUPS: f64 = 30_000.0;
+/// Grouping sets in a subtree.
+const MAX_SETS: usize = 16;
 
 fn proc_oid(call: &AggCall) -> Oid {
     match &call.expr {
@@ -71,7 +78,7 @@ struct Call {
     args: Vec<(usize, Repr)>,
     filter: Option<usize>,
     result: Repr,
-    out: Slot,
+    out: Option<Slot>,
 }
 
 /// What groups are made by, on the way to an AggregateExec.
@@ -84,6 +91,8 @@ struct Grouping {
     calls: Vec<Call>,
     /// Columns of the input so far.
     width: usize,
+    /// See [`MANY_GROUPS`].
+    are_many: bool,
 }
 
 impl Grouping {
@@ -94,48 +103,76 @@ impl Grouping {
     }
 
     /// Groups by a slot; `out` gets the value of a group's first row.
-    fn key(&mut self, key: &GroupKey, repr: Repr, out: Slot) {
+    fn key(&mut self, key: &GroupKey, repr: Repr, out: Slot) -> Translated<()> {
+        if key.equality.function.is_some() || key.equality.collator.is_some() {
+            return refuse("grouping by an operator of its own");
+        }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         if is_by_bytes(key) {
             let at = self.push(Output::Slot(slot, repr));
             self.keys.push((at, Some((out, repr))));
-            return;
+            return Ok(());
         }
         let key = Output::Key { slot, type_oid, descending: false, nulls_first: false, keep_null: false };
         let at = self.push(key);
         self.keys.push((at, None));
         self.first(slot, repr, out);
+        Ok(())
     }
 
     /// The value of a group's first row.
     fn first(&mut self, slot: Slot, repr: Repr, out: Slot) {
         let at = self.push(Output::Slot(slot, repr));
-        self.calls.push(Call { kind: Kind::First, args: vec![(at, repr)], filter: None, result: repr, out });
+        self.calls.push(Call {
+            kind: Kind::First,
+            args: vec![(at, repr)],
+            filter: None,
+            result: repr,
+            out: Some(out),
+        });
     }
 }
 
 impl Translator<'_> {
     pub(super) fn aggregate(&mut self, id: NodeId, aggregation: &Aggregation) -> Translated<Built> {
-        if aggregation.sets.is_some() || aggregation.strategy == AggStrategy::Mixed {
-            return refuse("GROUPING SETS");
-        }
         // A sort below only brings equal keys together; what the order is worth above is restored after.
         let (child, order) = match (&aggregation.strategy, &self.plan_node(aggregation.child).kind) {
-            (AggStrategy::Sorted, NodeKind::Sort { child, keys, bound: None }) => {
+            (AggStrategy::Sorted | AggStrategy::Mixed, NodeKind::Sort { child, keys, bound: None }) => {
                 (*child, keys.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?)
             }
             (AggStrategy::Sorted, _) => return refuse("grouping of rows that come sorted"),
             _ => (aggregation.child, Vec::new()),
         };
+        let grouped = match &aggregation.sets {
+            Some(sets) => self.grouping_sets(id, aggregation, child, sets)?,
+            None => self.group_by(id, aggregation, child, &vec![true; aggregation.keys.len()])?,
+        };
+        let order: Vec<Ordering> = order
+            .into_iter()
+            .map_while(|key| {
+                let at = aggregation.keys.iter().position(|group| group.slot == key.slot)?;
+                Some(Ordering { slot: aggregation.key_outs[at], ..key })
+            })
+            .collect();
+        self.in_order(grouped, &order)
+    }
+
+    /// The groups by those keys that are in `set`.
+    fn group_by(
+        &mut self,
+        id: NodeId,
+        aggregation: &Aggregation,
+        child: NodeId,
+        set: &[bool],
+    ) -> Translated<Built> {
         let built = self.node(child)?;
-        let mut grouping = Grouping::default();
-        for (key, out) in aggregation.keys.iter().zip(&aggregation.key_outs) {
-            if key.equality.function.is_some() || key.equality.collator.is_some() {
-                return refuse("grouping by an operator of its own");
-            }
+        let mut grouping = Grouping { are_many: aggregation.groups > MANY_GROUPS, ..Grouping::default() };
+        for ((key, out), is_in_set) in aggregation.keys.iter().zip(&aggregation.key_outs).zip(set) {
             let repr = self.layout_or_any(key.slot);
             self.set_layout(*out, repr)?;
-            grouping.key(key, repr, *out);
+            if *is_in_set {
+                grouping.key(key, repr, *out)?;
+            }
         }
         for (from, to) in &aggregation.carried {
             let repr = self.layout_or_any(*from);
@@ -145,15 +182,82 @@ impl Translator<'_> {
         for (at, call) in aggregation.calls.iter().enumerate() {
             self.call(id, at, call, &mut grouping)?;
         }
-        let grouped = self.grouped(built, grouping, !aggregation.keys.is_empty())?;
-        let order: Vec<Ordering> = order
-            .into_iter()
-            .map_while(|key| {
-                let at = aggregation.keys.iter().position(|group| group.slot == key.slot)?;
-                Some(Ordering { slot: aggregation.key_outs[at], ..key })
-            })
-            .collect();
-        self.in_order(grouped, &order)
+        if grouping.keys.is_empty() && grouping.calls.is_empty() {
+            // The one row needs a column.
+            grouping.calls.push(Call {
+                kind: Kind::CountRows,
+                args: Vec::new(),
+                filter: None,
+                result: Repr::Int8,
+                out: None,
+            });
+        }
+        self.grouped(built, grouping, set.contains(&true))
+    }
+
+    /// Each set reads the input for itself.
+    fn grouping_sets(
+        &mut self,
+        id: NodeId,
+        aggregation: &Aggregation,
+        child: NodeId,
+        sets: &GroupingSets,
+    ) -> Translated<Built> {
+        self.sets += sets.sets.len();
+        if self.sets > MAX_SETS || self.in_order {
+            return refuse("GROUPING SETS that are many, or depend on the order of rows,");
+        }
+        let mut slots = aggregation.key_outs.clone();
+        slots.extend(
+            aggregation
+                .carried
+                .iter()
+                .map(|(_, to)| *to)
+                .chain(aggregation.calls.iter().map(|call| call.out)),
+        );
+        for (_, slot) in &sets.groupings {
+            self.set_layout(*slot, Repr::Int4)?;
+            slots.push(*slot);
+        }
+        let mut inputs = Vec::new();
+        for set in &sets.sets {
+            let groups = self.group_by(id, aggregation, child, set)?;
+            let absent = aggregation.key_outs.iter().zip(set).filter(|(_, is_in_set)| !**is_in_set);
+            let mask = |keys: &[usize]| keys.iter().fold(0, |mask, key| mask << 1 | i32::from(!set[*key]));
+            let masks = sets.groupings.iter().map(|(keys, slot)| Work::Set(*slot, Datum::Int4(mask(keys))));
+            let work = absent.map(|(slot, _)| Work::Set(*slot, Datum::Null)).chain(masks).collect();
+            let outputs = slots.iter().map(|slot| Output::Slot(*slot, self.layout_or_any(*slot))).collect();
+            inputs.push(self.program(groups, work, outputs));
+        }
+        let columns = slots.iter().map(|slot| Some((*slot, self.layout_or_any(*slot)))).collect();
+        Ok(Built { exec: UnionExec::try_new(inputs)?, columns })
+    }
+
+    /// INTERSECT and EXCEPT: the least and the greatest flag of a group say which inputs have its row.
+    pub(super) fn set_operation(&mut self, node: &SetOperationNode) -> Translated<Built> {
+        if node.all
+            || !node.hashed
+            || self.in_order
+            || node.keys.is_empty()
+            || !node.keys.iter().all(is_by_bytes)
+        {
+            return refuse("this form of INTERSECT and EXCEPT");
+        }
+        let (built, mut grouping) = (self.node(node.child)?, Grouping::default());
+        for key in &node.keys {
+            grouping.key(key, self.layout_or_any(key.slot), key.slot)?;
+        }
+        let flag = grouping.push(Output::Wide(node.flag));
+        let extreme =
+            |kind| Call { kind, args: vec![(flag, Repr::Int8)], filter: None, result: Repr::Int8, out: None };
+        grouping.calls.extend([Kind::Min, Kind::Max].map(extreme));
+        let Built { exec, columns } = self.grouped(built, grouping, true)?;
+        let (least, greatest) = (Arc::new(Column::new("a0", flag)), Arc::new(Column::new("a1", flag + 1)));
+        let test = match node.op {
+            SetOp::Intersect => BinaryExpr::new(greatest, Operator::NotEq, least),
+            _ => BinaryExpr::new(greatest, Operator::Eq, Arc::new(Literal::new(ScalarValue::Int64(Some(0))))),
+        };
+        Ok(Built { exec: Arc::new(FilterExec::try_new(Arc::new(test), exec)?), columns })
     }
 
     /// One aggregate call: checked, and its arguments added to the input.
@@ -214,7 +318,7 @@ impl Translator<'_> {
             filter: call.filter.as_ref().map(|_| first + args.len()),
             args: args.into_iter().enumerate().map(|(index, (_, repr))| (first + index, repr)).collect(),
             result,
-            out: call.out,
+            out: Some(call.out),
         });
         Ok(())
     }
@@ -232,10 +336,7 @@ impl Translator<'_> {
         let built = self.node(*child)?;
         let mut grouping = Grouping::default();
         for key in keys {
-            if key.equality.function.is_some() || key.equality.collator.is_some() {
-                return refuse("grouping by an operator of its own");
-            }
-            grouping.key(key, self.layout_or_any(key.slot), key.slot);
+            grouping.key(key, self.layout_or_any(key.slot), key.slot)?;
         }
         for slot in &self.plan_node(*child).live {
             if !keys.iter().any(|key| key.slot == *slot) {
@@ -255,7 +356,7 @@ impl Translator<'_> {
     }
 
     fn grouped(&mut self, built: Built, grouping: Grouping, by_keys: bool) -> Translated<Built> {
-        let Grouping { work, outputs, keys, calls, .. } = grouping;
+        let Grouping { work, outputs, keys, calls, are_many, .. } = grouping;
         let input = self.program(built, work, outputs);
         let schema = input.schema();
         let column = |at: usize| Arc::new(Column::new(&format!("c{at}"), at)) as Arc<dyn PhysicalExpr>;
@@ -277,14 +378,14 @@ impl Translator<'_> {
             filters.push(call.filter.map(column));
         }
         let mut columns: Vec<Option<(Slot, Repr)>> = keys.iter().map(|(_, out)| *out).collect();
-        columns.extend(calls.iter().map(|call| Some((call.out, call.result))));
+        columns.extend(calls.iter().map(|call| Some((call.out?, call.result))));
         let by = keys.iter().enumerate().map(|(number, (at, _))| (column(*at), format!("g{number}")));
         let by = PhysicalGroupBy::new_single(by.collect());
         let make = |mode, by: PhysicalGroupBy, filters, input: Arc<dyn ExecutionPlan>| {
             AggregateExec::try_new(mode, by, functions.clone(), filters, input, schema.clone())
         };
         let in_parts = calls.iter().all(|call| call.kind.has_parts());
-        if by_keys && !in_parts && self.partitions > 1 {
+        if by_keys && (are_many || !in_parts) && self.partitions > 1 {
             let hash = by.expr().iter().map(|(expr, _)| expr.clone()).collect();
             let spread =
                 Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(hash, self.partitions))?);

@@ -212,7 +212,7 @@ fn scan_of(plan: &Plan, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
             JoinType::Right | JoinType::Full => None,
         },
         // With calls, a group that has lost some of its rows might fail in an expression.
-        NodeKind::Aggregate(groups) if groups.calls.is_empty() => scan_of(
+        NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.sets.is_none() => scan_of(
             plan,
             groups.child,
             groups.keys[groups.key_outs.iter().position(|out| *out == slot)?].slot,

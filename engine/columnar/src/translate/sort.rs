@@ -10,9 +10,10 @@ use datafusion_physical_plan::limit::GlobalLimitExec;
 use datafusion_physical_plan::sorts::sort::SortExec;
 use redoubt_error::{PgError, SqlState, code};
 use redoubt_functions::{Datum, types};
+use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::node::{Bound, Limit, SortKey};
-use redoubt_plan::program::Value;
-use redoubt_plan::{NodeId, NodeKind, Slot};
+use redoubt_plan::program::{Step, Value};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
 use std::sync::Arc;
 
 /// A key to sort by: a slot and how it orders.
@@ -108,8 +109,8 @@ impl Translator<'_> {
         // Batches are computed whole: rows beyond the limit might fail that the row executor never computes.
         // A sort that knows the limit delivers no more than it.
         let child = &self.plan_node(limit.child).kind;
-        if !matches!(child, NodeKind::Sort { bound: Some(_), .. }) {
-            return refuse("LIMIT without ORDER BY");
+        if !matches!(child, NodeKind::Sort { bound: Some(_), .. }) && !only_copies(self.plan, limit.child) {
+            return refuse("LIMIT without ORDER BY over computed rows");
         }
         let built = one_partition(self.node(limit.child)?);
         let offset =
@@ -144,4 +145,16 @@ impl Translator<'_> {
             other => refuse(format!("a LIMIT of kind {}", other.kind())),
         }
     }
+}
+
+/// Whether a node computes nothing after its first row, so that none of its later rows can fail.
+pub(crate) fn only_copies(plan: &Plan, id: NodeId) -> bool {
+    let node = &plan.nodes[id.index()];
+    let has_rows = match &node.kind {
+        NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
+        kind => matches!(kind, NodeKind::SeqScan(_) | NodeKind::Sort { .. }),
+    };
+    has_rows
+        && node.filter.is_none()
+        && node.project.steps.iter().all(|step| matches!(step, Step::Copy { .. }))
 }

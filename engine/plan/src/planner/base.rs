@@ -206,6 +206,7 @@ impl LevelPlanner<'_, '_> {
             let members = members.clone();
             return self.plan_tree(range, &members);
         }
+        self.restrict_by_ors(range)?;
         let clauses = self.bases[&range].restrictions.clone();
         let by_itself = self.builder.ranges[range].parent.is_none();
         if by_itself

@@ -103,11 +103,19 @@ impl Builder<'_> {
         let param = self.param_numbers;
         self.param_numbers += usize::from(!correlated);
         let simple = matches!(link.kind, SubLinkKind::Exists | SubLinkKind::Expr | SubLinkKind::Array);
+        let is_repeatable = correlated
+            && link.kind == SubLinkKind::Expr
+            && link.query.target_list.iter().any(|entry| super::inspect::has_aggregate(&entry.expr))
+            && self.ranges.iter().all(|range| range.sample.is_none())
+            && !visit::any_in_query(&link.query, &mut |node, _| {
+                visit::own_calls(node).any(|call| call.volatility == 'v')
+            });
         self.subplans.push(SubPlan {
             root,
             kind,
             external: SlotSet::new(),
             init: simple && !correlated,
+            is_repeatable,
             number,
             param,
             columns,

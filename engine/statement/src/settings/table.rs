@@ -315,7 +315,7 @@ parameters! {
     DataApiCallTimeout "redoubt.data_api_call_timeout_s" Kind::Int(1, 86_400, Unit::S), "45", Sighup, [], "Redoubt", "How long a call of the Data API may take.";
     DataApiIdleTimeout "redoubt.data_api_idle_timeout_s" Kind::Int(1, 86_400, Unit::S), "180", Sighup, [], "Redoubt", "How long a transaction of the Data API may go without a call.";
     DataApiPort "redoubt.data_api_port" Kind::Int(0, 65_535, Unit::None), "0", Postmaster, [], "Redoubt", "Port of the Data API at listen_addresses; 0 is none.";
-    RedoubtDatafusionAboveCost "redoubt.datafusion_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "10000", User, [], "Query Tuning / Planner Cost Constants", "Estimated cost from which a query may run in DataFusion; -1 is never.";
+    RedoubtDatafusionAboveCost "redoubt.datafusion_above_cost" Kind::Real(-1.0, f64::MAX, Unit::None), "5000", User, [], "Query Tuning / Planner Cost Constants", "Estimated cost from which a query may run in DataFusion; -1 is never.";
     RedoubtDatafusionMem "redoubt.datafusion_mem" Kind::Int(1024, MAX_INT, Unit::KB), "262144", User, [], "Resource Usage / Memory", "The most memory that a query may take in DataFusion.";
     RedoubtExecutor "redoubt.executor" Kind::Enum(&["auto", "row", "datafusion"]), "auto", User, [], "Query Tuning / Other Planner Options", "Who runs queries: the row executor, DataFusion, or whichever the planner expects to be faster.";
     FailoverWait "redoubt.failover_wait_s" Kind::Int(1, 3600, Unit::S), "30", Postmaster, [], "Redoubt", "How long a client is held while no instance can serve it.";

@@ -3,6 +3,8 @@
 //! `conformance/analytics/tables.sql` makes the same tables on every server by arithmetic; `queries.out` and
 //! `errors.out` are what PostgreSQL 15.18 answered (`psql -X -q -At`, C collation) to the scripts of those names.
 
+mod cache;
+
 use redoubt_conformance::{Server, metrics, plain_number, scratch_dir, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -146,12 +148,12 @@ fn what_datafusion_cannot_run_is_refused() {
         ("SELECT c FROM t", "columns of type integer[]"),
         ("SELECT ctid FROM t", "system columns"),
         ("SELECT t FROM t", "whole-row references"),
-        ("SELECT (SELECT max(a) FROM t) + a FROM t", "subqueries in expressions"),
+        ("SELECT (SELECT max(a) FROM t WHERE a < o.a) FROM t o", "correlated subqueries in expressions"),
         ("SELECT * FROM generate_series(1, 3)", "functions in FROM"),
-        ("SELECT a FROM t LIMIT 1", "LIMIT without ORDER BY"),
-        ("SELECT a, count(*) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
+        ("SELECT a FROM t WHERE 1 / a > 0 LIMIT 1", "LIMIT without ORDER BY"),
+        ("SELECT a, sum(a::float8) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
         ("SELECT string_agg(b, ',' ORDER BY a) FROM t", "ORDER BY in an aggregate's arguments"),
-        ("SELECT a FROM t INTERSECT SELECT a FROM t", "INTERSECT and EXCEPT"),
+        ("SELECT a FROM t INTERSECT ALL SELECT a FROM t", "INTERSECT and EXCEPT"),
         (
             "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 3) SELECT * FROM r",
             "WITH",

@@ -1,0 +1,36 @@
+//! DuckDB as a yardstick for TPC-H: in memory, in a Python process.
+
+use crate::peer::output_of;
+use std::path::Path;
+use std::process::Command;
+
+const PACKAGE: &str = "duckdb==2.0.1";
+const PROGRAM: &str = "
+import duckdb, json, sys, time
+schema, tables, queries, rounds = json.loads(sys.argv[1])
+db = duckdb.connect()
+db.execute('SET enable_progress_bar = false;' + schema)
+for table in tables:
+    db.execute(f\"COPY {table} FROM '{table}.csv' (HEADER false)\")
+def seconds(query):
+    started = time.perf_counter()
+    for statement in filter(str.strip, query.split(';')):
+        db.execute(statement).fetchall()
+    return time.perf_counter() - started
+print(json.dumps([[seconds(query) for _ in range(rounds)] for query in queries]))
+";
+
+/// For each query, the seconds of each round. `dir` has a CSV file for each table.
+pub fn measure(
+    dir: &Path,
+    schema: &str,
+    tables: &[&str],
+    queries: &[String],
+    rounds: u32,
+) -> Result<Vec<Vec<f64>>, String> {
+    let python = |arguments: &[&str]| output_of(Command::new("python3").args(arguments).current_dir(dir));
+    python(&["-m", "pip", "install", "--quiet", "--target", ".", PACKAGE])?;
+    let seconds =
+        python(&["-c", PROGRAM, &serde_json::json!([schema, tables, queries, rounds]).to_string()])?;
+    serde_json::from_str(&seconds).map_err(|error| format!("DuckDB's times: {error}"))
+}

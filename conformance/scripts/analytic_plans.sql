@@ -1,0 +1,19 @@
+-- Estimates and rewrites that queries over many rows depend on.
+CREATE TABLE words AS SELECT g AS id, g % 20 AS kind, CASE WHEN g % 4 = 0 THEN 'dark green' ELSE 'red' END AS colour
+FROM generate_series(1, 2000) g;
+ANALYZE words;
+CREATE FUNCTION plan_of(query text) RETURNS SETOF text LANGUAGE plpgsql AS $$BEGIN RETURN QUERY EXECUTE 'EXPLAIN ' || query; END$$;
+SELECT substring(line, 'rows=\d+') FROM plan_of($$SELECT FROM words WHERE colour LIKE '%green%'$$) line LIMIT 1;
+SELECT substring(line, 'rows=\d+') FROM plan_of($$SELECT FROM words WHERE colour NOT ILIKE 'DARK%'$$) line LIMIT 1;
+-- An OR over two tables restricts each, but not across an outer join.
+SELECT trim(line) FROM plan_of('SELECT FROM words a JOIN words b USING (id) WHERE a.kind = 1 AND b.kind = 2 OR a.kind = 3 AND b.kind = 4') line
+WHERE line LIKE '%  Filter%' ORDER BY 1;
+SELECT count(*), count(b.id) FROM words a LEFT JOIN words b ON a.id = b.id + 1 AND (a.kind = 2 AND b.kind = 1 OR a.kind = 4 AND b.kind = 3);
+SELECT count(*), count(b.id) FROM words a LEFT JOIN words b ON a.id = b.id + 1 WHERE a.kind = 1 AND b.kind IS NULL OR a.kind = 4 AND b.kind = 3;
+SELECT count(*) FROM words a FULL JOIN words b ON a.id = b.id + 1 WHERE a.kind = 1 AND b.kind IS NULL OR a.kind IS NULL AND b.kind = 0;
+SELECT count(*) FROM words a WHERE NOT EXISTS (SELECT FROM words b WHERE a.id = b.id + 1 AND (a.kind = 2 AND b.kind = 1 OR a.kind = 4 AND b.kind = 3));
+-- A correlated aggregate follows all of its outer values, and a volatile one runs for every row.
+CREATE SEQUENCE calls;
+SELECT (SELECT sum(id) FROM words WHERE kind = k AND id < n), (SELECT max(nextval('calls')) FROM words WHERE id = k),
+       (SELECT max(id * x) FROM words), (WITH w AS MATERIALIZED (SELECT n) SELECT (SELECT max(w.n + k) FROM w))
+FROM (VALUES (1, 50, 1.0), (1, 50, 1.00), (1, 99, 1), (2, 99, 2), (NULL, 99, 2)) v (k, n, x);

@@ -1,0 +1,180 @@
+//! The column cache: it is used, it stays within its size, and no snapshot sees other rows through it.
+
+use crate::{Random, answers};
+use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
+
+/// Three stretches. Each form of packing, with and without NULL.
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, price numeric(12,2), mixed numeric, day date,
+        kind char(6), word text, note text) WITH (autovacuum_enabled = off);
+    INSERT INTO t SELECT g, nullif(g % 7, 3), g::int8 * g * g, nullif(g % 5000, 17) * 1.01, round(g / 7.0, g % 3),
+        date '2000-01-01' + g / 20, 'k' || nullif(g % 5, 0), (g % 11)::text, 'né ' || md5(g::text) || md5(g || '')
+    FROM generate_series(1, 20000) g; ANALYZE t";
+const COLUMNS: &str = "SET redoubt.executor = datafusion;";
+
+fn start(arguments: &[&str]) -> Server {
+    let server = Server::start_with(&scratch_dir("column-cache").join("data"), unused_port(), arguments);
+    server.psql(TABLE);
+    server
+}
+
+fn ask(session: &mut OpenSession, sql: &str) -> String {
+    assert_eq!(session.run(sql), "00000", "{sql}");
+    session.printed.join("\n")
+}
+
+fn cached(server: &Server, column: &str) -> u64 {
+    let sql =
+        format!("SELECT coalesce(sum({column}), 0) FROM redoubt_column_cache() WHERE relid = 't'::regclass");
+    server.psql(&sql).parse().expect("a number")
+}
+
+#[test]
+fn only_changed_blocks_are_read_again() {
+    let server = start(&[]);
+    let check = |change: &str, expect: &str, blocks_read: u64| {
+        server.psql(change);
+        let before = cached(&server, "blks_read");
+        assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(*), max(id) FROM t")), expect, "{change}");
+        assert_eq!(cached(&server, "blks_read") - before, blocks_read, "{change}");
+    };
+    check("SELECT redoubt_prewarm('t')", "20000|20000", 0);
+    check("DELETE FROM t WHERE id IN (1, 20000)", "19998|19999", 2);
+    check("SELECT redoubt_prewarm('t')", "19998|19999", 0);
+    check("TRUNCATE t; INSERT INTO t VALUES (5)", "1|5", 1);
+    let error = server.try_psql("CREATE ROLE plain; SET ROLE plain; SELECT redoubt_prewarm('t')");
+    assert!(error.is_err_and(|error| error.contains("permission denied for table t")));
+}
+
+#[test]
+fn a_full_cache_keeps_a_part() {
+    let server = start(&["-credoubt.column_cache=100kB"]);
+    server.psql("SELECT redoubt_prewarm('t')");
+    assert_eq!(cached(&server, "blks_cached"), 128);
+    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note) FROM t")), "20000");
+    assert_eq!(cached(&server, "blks_hit"), 128);
+}
+
+#[test]
+fn serializable_scans_meet_concurrent_writes() {
+    let server = start(&[]);
+    server.psql("SELECT redoubt_prewarm('t')");
+    let mut sessions = [1, 2].map(|id| (id, OpenSession::start(&server)));
+    for (id, session) in &mut sessions {
+        ask(session, &format!("BEGIN ISOLATION LEVEL SERIALIZABLE; DELETE FROM t WHERE id = {id};"));
+    }
+    for (_, session) in &mut sessions {
+        assert_eq!(ask(session, &format!("{COLUMNS} SELECT count(*) FROM t;")), "19999");
+    }
+    assert_eq!(cached(&server, "blks_hit"), 0);
+}
+
+/// Sessions with old snapshots and open changes fill the cache for each other.
+#[test]
+fn every_snapshot_sees_its_own_rows() {
+    let server = start(&[]);
+    let mut sessions = [(); 3].map(|()| OpenSession::start(&server));
+    let mut random = Random(1);
+    for step in 0..400 {
+        let who = random.below(3);
+        // Each changes rows of its own, and so never waits.
+        let own = format!("id % 3 = {who} AND id / 6 % {} = {step}", 400 + random.below(3000));
+        let change = match random.below(12) {
+            0 => "COMMIT; BEGIN ISOLATION LEVEL REPEATABLE READ".into(),
+            1 => "COMMIT; BEGIN".into(),
+            2 => "ROLLBACK; VACUUM (TRUNCATE off) t".into(),
+            3 => format!("UPDATE t SET price = price + 1, big = -big, word = 'new' WHERE {own}"),
+            4 => format!("DELETE FROM t WHERE {own}"),
+            5 => format!(
+                "INSERT INTO t (id, big) SELECT 30000 + {step} * 900 + g * 3 + {who}, g FROM generate_series(1, 200) g"
+            ),
+            6 | 7 => "SELECT redoubt_prewarm('t')".into(),
+            _ => String::new(),
+        };
+        let session = &mut sessions[who];
+        ask(session, &format!("SET client_min_messages = error; SET redoubt.executor = row; {change};"));
+        let total = random.pick(&["sum(price)", "sum(big)", "sum(length(word))", "sum(big::float8)"]);
+        let query = format!("SELECT count(*), sum(id), {total} FROM t;");
+        let by_rows = ask(session, &format!("SET redoubt.executor = row; {query}"));
+        assert_eq!(ask(session, &format!("{COLUMNS} {query}")), by_rows, "step {step}: {change}");
+    }
+    assert!(cached(&server, "blks_hit") > 0);
+}
+
+#[test]
+fn columns_follow_the_table_s_definition() {
+    let server = start(&[]);
+    for (change, expect) in [
+        ("ALTER TABLE t ADD extra int DEFAULT 1", "20000"),
+        ("ALTER TABLE t ADD extra int DEFAULT 2", "40000"),
+        ("ALTER TABLE t ADD extra int8", ""),
+        ("ALTER TABLE t ALTER small TYPE int8 USING 3; ALTER TABLE t RENAME small TO extra", "60000"),
+    ] {
+        assert_eq!(
+            server.psql(&format!("BEGIN; {change}; {COLUMNS} SELECT sum(extra) FROM t; ROLLBACK")),
+            expect
+        );
+    }
+}
+
+const QUERIES: &[&str] = &[
+    "SELECT * FROM t WHERE id % 997 = 17",
+    "SELECT kind, sum(price * (1 - small)), avg(mixed), avg(big), avg(small), count(DISTINCT word) FROM t GROUP BY 1",
+    "SELECT id / 3, avg(id - 9000), sum(mixed) FROM t GROUP BY 1",
+    "SELECT min(day), max(big), min(small), count(price), sum(small + 1), sum(big / 7 % 5) FROM t",
+    "SELECT count(*) FROM t WHERE day >= '2001-01-01' AND day < date '2001-01-01' + interval '13 months' AND price > 17.17",
+    "SELECT count(*) FROM t WHERE kind IN ('k1', 'k2 ') OR word NOT IN ('1', '2') AND note LIKE 'n%ab%1'",
+    "SELECT substr(note, 2, 3), kind::text || '.', max(length(note)) FROM t WHERE note NOT LIKE '%00%' GROUP BY 1, 2",
+    // A dictionary has values of rows that the condition has left out.
+    "SELECT sum(100 / word::int) FROM t WHERE word <> '0'",
+    "SELECT sum(100 / word::int) FROM t",
+    "SELECT sum(id * id * small) FROM t",
+    "SELECT sum(big::int) FROM t",
+    "SELECT count(*), sum(b.price) FROM t a JOIN t b ON a.id = b.big WHERE a.small = 1",
+    "SELECT count(*), count(b.id) FROM t a LEFT JOIN t b ON a.small = b.id AND b.id < 3",
+    "SELECT id FROM t a WHERE id < 99 AND EXISTS (SELECT FROM t b WHERE b.big = a.id AND b.word <> a.word)",
+    "SELECT id FROM t a WHERE id < 99 AND NOT EXISTS (SELECT FROM t b WHERE b.big = a.small)",
+    "SELECT count(*) FROM t WHERE price > (SELECT avg(price) FROM t)",
+    "SELECT id IN (SELECT small::int FROM t), word NOT IN (SELECT word FROM t WHERE id < 3), count(*) FROM t GROUP BY 1, 2",
+    "SELECT sum(CASE WHEN id < 0 THEN (SELECT id FROM t) END) FROM t",
+    "SELECT sum((SELECT id FROM t)) FROM t",
+    "SELECT kind, small, grouping(small, kind), sum(price) FROM t GROUP BY CUBE (kind, small)",
+    "SELECT small + 1, count(DISTINCT word) FROM t GROUP BY GROUPING SETS (small + 1, small + 1, word, ())",
+    "SELECT small FROM t WHERE id < 0 GROUP BY ROLLUP (small)",
+    "SELECT small, word FROM t EXCEPT SELECT small, word FROM t WHERE id < 60",
+    "SELECT small, word FROM t INTERSECT SELECT small, word FROM t WHERE id < 60",
+    "SELECT id FROM t LIMIT 3 OFFSET 9000",
+];
+
+#[test]
+fn packed_columns_give_the_row_executor_s_answers() {
+    let server = start(&[]);
+    let queries: Vec<_> = QUERIES.iter().map(ToString::to_string).collect();
+    for change in ["SELECT", "UPDATE t SET price = 'NaN', mixed = 1e40 WHERE id % 9000 = 1"] {
+        server.psql(change);
+        let [by_rows, by_columns] =
+            ["row", "datafusion"].map(|executor| answers(&server, executor, &queries));
+        for ((query, rows), columns) in queries.iter().zip(by_rows).zip(by_columns) {
+            assert_eq!(rows, columns, "{query}");
+        }
+    }
+}
+
+#[test]
+fn parts_below_the_row_executor_run_by_columns() {
+    let server = start(&["-credoubt.datafusion_above_cost=0"]);
+    for (query, is_by_columns, expect) in [
+        (
+            "WITH w AS (SELECT word, count(*) n FROM t GROUP BY 1) SELECT sum(a.n) FROM w a JOIN w USING (word)",
+            true,
+            "20000",
+        ),
+        ("SELECT (SELECT count(small) FROM t)", true, "17143"),
+        ("SELECT sum(count(*)) OVER () FROM t GROUP BY word LIMIT 1", true, "20000"),
+        // Rows that nobody asks for would fail.
+        ("SELECT id FROM t WHERE 9 / (9 - id) > 0 LIMIT 1", false, "1"),
+        ("SELECT EXISTS (SELECT FROM t WHERE 9 / (9 - id) > 0)", false, "t"),
+    ] {
+        assert_eq!(server.psql(&format!("EXPLAIN {query}")).contains("DataFusion"), is_by_columns, "{query}");
+        assert_eq!(server.psql(query), expect, "{query}");
+    }
+}

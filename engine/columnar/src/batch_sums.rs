@@ -1,0 +1,28 @@
+//! Counts and sums of a batch's integers by group. Adding row after row to one sum in memory waits for each addition.
+
+/// Consecutive rows add to different sums.
+const LANES: usize = 4;
+
+/// Calls `add` with groups, counts and sums, so that each row is in one call. There are `total` groups.
+#[inline]
+pub(crate) fn add_all(
+    groups: &[usize],
+    total: usize,
+    values: impl Iterator<Item = i64>,
+    mut add: impl FnMut(usize, i64, i128),
+) {
+    if total == 1 && !groups.is_empty() {
+        add(0, groups.len() as i64, values.fold(0, |sum: i128, value| sum.wrapping_add(value.into())));
+    } else if total * LANES * 8 > groups.len() {
+        groups.iter().zip(values).for_each(|(group, value)| add(*group, 1, value.into()));
+    } else {
+        let mut parts = vec![[(0_i64, 0_i128); LANES]; total];
+        for ((group, value), row) in groups.iter().zip(values).zip(0..groups.len()) {
+            let (count, sum) = &mut parts[*group][row % LANES];
+            (*count, *sum) = (count.wrapping_add(1), sum.wrapping_add(value.into()));
+        }
+        for (group, lanes) in parts.iter().enumerate() {
+            lanes.iter().filter(|(count, _)| *count > 0).for_each(|&(count, sum)| add(group, count, sum));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Arithmetic and casts of integers over whole arrays. Where a row overflows or divides by zero, the function judges.
+
+use crate::evaluate::Column;
+use crate::repr::{Repr, widen};
+use arrow::array::{Array, ArrayRef, PrimitiveArray};
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::{ArrowPrimitiveType, Int32Type, Int64Type};
+use redoubt_functions::{Datum, Oid};
+use redoubt_plan::program::FastOp;
+use std::sync::Arc;
+
+pub(crate) fn apply(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
+    match op {
+        FastOp::Int4Add => int4(left, right, |left, right| Some(left.wrapping_add(right))),
+        FastOp::Int4Sub => int4(left, right, |left, right| Some(left.wrapping_sub(right))),
+        FastOp::Int4Mul => int4(left, right, |left, right| Some(left.wrapping_mul(right))),
+        FastOp::Int8Add => int8(left, right, i64::checked_add),
+        FastOp::Int8Sub => int8(left, right, i64::checked_sub),
+        FastOp::Int8Mul => int8(left, right, i64::checked_mul),
+        _ => None,
+    }
+}
+
+pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
+    let zero = &Column::Same(Datum::Int4(0));
+    match (proc_oid, operands) {
+        // smallint with integer
+        (178 | 179, [left, right]) => apply(FastOp::Int4Add, left, right),
+        (182 | 183, [left, right]) => apply(FastOp::Int4Sub, left, right),
+        (170 | 171, [left, right]) => apply(FastOp::Int4Mul, left, right),
+        // `/` and `%`
+        (154 | 172 | 173, [left, right]) => int4(left, right, i64::checked_div),
+        (156, [left, right]) => int4(left, right, i64::checked_rem),
+        (466 | 1277 | 1281, [left, right]) => int8(left, right, i64::checked_div),
+        (945, [left, right]) => int8(left, right, i64::checked_rem),
+        // casts
+        (313 | 480, [value]) => apply(FastOp::Int4Add, value, zero),
+        (481 | 754, [value]) => apply(FastOp::Int8Add, value, zero),
+        _ => None,
+    }
+}
+
+fn int4(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
+    let narrow = move |left, right| i32::try_from(compute(left, right)?).ok();
+    Some(Column::Each(Repr::Int4, each_pair::<Int32Type>(left, right, narrow)?))
+}
+
+fn int8(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {
+    Some(Column::Each(Repr::Int8, each_pair::<Int64Type>(left, right, compute)?))
+}
+
+fn each_pair<T: ArrowPrimitiveType>(
+    left: &Column,
+    right: &Column,
+    compute: impl Fn(i64, i64) -> Option<T::Native>,
+) -> Option<ArrayRef> {
+    let wide = |column: &Column| {
+        Some(widen(&column.clone().into_array(column.repr().filter(|repr| repr.is_integer())?, 1).ok()?))
+    };
+    let (left, right) = (wide(left)?, wide(right)?);
+    let (lefts, rights, len): (&[i64], &[i64], _) =
+        (left.values(), right.values(), left.len().max(right.len()));
+    let results = match (lefts, rights) {
+        (_, &[right]) => all(lefts.iter().map(|left| compute(*left, right)), len),
+        (&[left], _) => all(rights.iter().map(|right| compute(left, *right)), len),
+        _ => all(lefts.iter().zip(rights).map(|(left, right)| compute(*left, *right)), len),
+    };
+    Some(Arc::new(PrimitiveArray::<T>::new(results?.into(), NullBuffer::union(left.nulls(), right.nulls()))))
+}
+
+/// Without a branch for each.
+#[inline]
+fn all<T: Copy + Default>(results: impl Iterator<Item = Option<T>>, len: usize) -> Option<Vec<T>> {
+    let (mut values, mut are_all) = (vec![T::default(); len], true);
+    for (value, result) in values.iter_mut().zip(results) {
+        are_all &= result.is_some();
+        *value = result.unwrap_or_default();
+    }
+    are_all.then_some(values)
+}
