@@ -7,6 +7,8 @@ use redoubt_error::PgResult;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
 
+pub use redoubt_columnar::{cached_tables, prewarm};
+
 /// Where a statement that is planned comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {

@@ -26,8 +26,12 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
         ));
     }
     let heap = env.scope.open(relid)?.heap;
-    let blocks =
-        redoubt_columnar::prewarm(heap, &relation.desc, &env.scope.snapshot, env.tx.column_cache_bytes())?;
+    let blocks = redoubt_statement::executor::prewarm(
+        heap,
+        &relation.desc,
+        &env.scope.snapshot,
+        env.tx.column_cache_bytes(),
+    )?;
     Ok(Datum::Int8(blocks.into()))
 }
 
@@ -40,7 +44,7 @@ fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRe
         ("blks_hit", INT8),
         ("blks_read", INT8),
     ]);
-    let rows = redoubt_columnar::cached_tables().into_iter().map(|cached| {
+    let rows = redoubt_statement::executor::cached_tables().into_iter().map(|cached| {
         let table = [cached.table.database, cached.table.relation].map(Datum::Oid);
         let counts = [cached.blocks, cached.bytes, cached.blocks_hit, cached.blocks_read]
             .map(|count| Datum::Int8(count as i64));
