@@ -80,6 +80,7 @@ impl Analyzer<'_> {
         let (from, to) = (self.type_info(input)?, self.type_info(target)?);
         Ok((input == types::RECORD && matches!(to.typtype, 'c' | 'd') && self.is_composite(target)?)
             || (target == types::RECORD && from.typtype == 'c')
+            || (from.typtype == 'c' && to.typtype == 'c' && self.row_descends_from(input, target)?)
             || (target == types::RECORD_ARRAY
                 && from.is_array()
                 && self.type_info(from.elem)?.typtype == 'c'))
@@ -396,6 +397,9 @@ impl Analyzer<'_> {
         position: Option<usize>,
     ) -> PgResult<Expr> {
         let source = expr.ty().type_oid;
+        if self.row_descends_from(source, target)? {
+            return self.as_parent_row(expr, target);
+        }
         let Expr::Row { fields, .. } = expr else {
             if source == types::RECORD {
                 let message = format!("cannot cast type record to {}", self.type_name(target)?);

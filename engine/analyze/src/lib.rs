@@ -38,6 +38,7 @@ mod locking;
 mod merge;
 mod oper;
 mod params;
+mod parent_row;
 pub mod query;
 mod query_expr;
 mod record;

@@ -149,6 +149,8 @@ pub struct RangeTblEntry {
     pub selected_columns: Vec<i16>,
     /// Attribute numbers inserted or updated.
     pub modified_columns: Vec<i16>,
+    /// Of a statement that inserts and updates, those updated; `modified_columns` then has those inserted.
+    pub also_updated: Vec<i16>,
     /// The relation whose privileges count: the relation itself, the view that a subquery
     /// stands for, or 0 when nothing is to be checked.
     pub perms_relid: Oid,

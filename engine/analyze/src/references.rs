@@ -59,8 +59,12 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
                 continue;
             }
             found.push(ObjectAddress::relation(entry.perms_relid));
-            let columns =
-                entry.selected_columns.iter().chain(&entry.modified_columns).filter(|attnum| **attnum > 0);
+            let columns = entry
+                .selected_columns
+                .iter()
+                .chain(&entry.modified_columns)
+                .chain(&entry.also_updated)
+                .filter(|attnum| **attnum > 0);
             found.extend(columns.map(|attnum| ObjectAddress::column(entry.perms_relid, *attnum)));
             if matches!(entry.kind, RteKind::Subquery(_)) {
                 // The parent walks on after this: there is nothing left to walk into.

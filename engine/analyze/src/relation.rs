@@ -145,6 +145,7 @@ impl Analyzer<'_> {
             required_perms: Perms::default(),
             selected_columns: Vec::new(),
             modified_columns: Vec::new(),
+            also_updated: Vec::new(),
             perms_relid: 0,
             check_as_user: 0,
             for_invoker: false,

@@ -409,6 +409,7 @@ pub(crate) fn wrap(query: Query) -> Query {
         required_perms: Default::default(),
         selected_columns: Vec::new(),
         modified_columns: Vec::new(),
+        also_updated: Vec::new(),
         perms_relid: 0,
         check_as_user: 0,
         for_invoker: false,

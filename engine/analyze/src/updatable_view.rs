@@ -254,12 +254,13 @@ impl Step {
 /// The view's owner needs on what is under it what the statement needs on the view, and may read what the view reads.
 fn move_privileges(query: &mut Query, view_rt: usize, step: &Step) {
     let view = &query.rtable[view_rt];
-    let changed = view.modified_columns.iter().filter_map(|attno| step.below(*attno).ok()).collect();
+    let changed = [&view.modified_columns, &view.also_updated]
+        .map(|columns| columns.iter().filter_map(|attno| step.below(*attno).ok()).collect());
     let required = view.required_perms;
     let below = &mut query.rtable[step.rt];
     below.required_perms = required;
     below.selected_columns = step.read.clone();
-    below.modified_columns = changed;
+    [below.modified_columns, below.also_updated] = changed;
 }
 
 /// If a node is a column of a view, or its whole row, puts in what that is.

@@ -79,8 +79,10 @@ impl Analyzer<'_> {
             let old = var(rt, column.attno, column_type(attribute), 0, Position::default());
             let value = self.store(Expr::Var(old), &column.path, value)?;
             let entry = &mut self.level().rtable[rt];
-            if !entry.modified_columns.contains(&column.attno) {
-                entry.modified_columns.push(column.attno);
+            let inserts = entry.required_perms.has(Perms::INSERT);
+            let updated = if inserts { &mut entry.also_updated } else { &mut entry.modified_columns };
+            if !updated.contains(&column.attno) {
+                updated.push(column.attno);
             }
             assignments.push(assignment(&column, value));
         }

@@ -75,6 +75,7 @@ pub const SEQUENCE_SEQRELID: Oid = 5002;
 pub const SHDEPEND_DEPENDER: Oid = 1232;
 pub const SHDEPEND_REFERENCE: Oid = 1233;
 pub const SHDESCRIPTION_OBJECT: Oid = 2397;
+pub const STATISTIC_EXT_DATA: Oid = 3433;
 pub const STATISTIC_EXT_OID: Oid = 3380;
 pub const STATISTIC_EXT_RELID: Oid = 3379;
 pub const STATISTIC_RELID: Oid = 2696;

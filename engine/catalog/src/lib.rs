@@ -16,6 +16,7 @@
 pub mod acl;
 mod bootstrap;
 mod cache;
+pub mod common_combinations;
 mod database_storage;
 pub mod ddl;
 mod facts;

@@ -317,6 +317,16 @@ impl WriteStore for PageStore<'_> {
 
     fn lock_for_drop(&self, object: ObjectAddress) -> PgResult<()> {
         let database = self.session.database();
+        if object.class == class::STATISTIC_EXT {
+            // ANALYZE must not write its data meanwhile.
+            for row in self.view().probe::<crate::rows::PgStatisticExt>(
+                index::STATISTIC_EXT_OID,
+                &[Datum::Oid(object.object)],
+            )? {
+                let tag = LockTag::Relation { database, relation: row.stxrelid };
+                self.txn.lock(tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
+            }
+        }
         if let Some(table) = self.table_of(object)? {
             let tag = LockTag::Relation { database, relation: table };
             self.txn.lock(tag, LockMode::AccessExclusive, LockWait::Block)?;

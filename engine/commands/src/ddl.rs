@@ -88,7 +88,7 @@ mod schema;
 mod sequence;
 mod sequence_options;
 mod serial;
-mod statistics;
+pub(crate) mod statistics;
 mod storage_options;
 mod tablespace;
 mod temporary;

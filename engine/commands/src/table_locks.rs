@@ -90,12 +90,12 @@ fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) 
     };
     let (mut query, _) =
         analyze_statement(&select.ok_or_else(lost)?, context).map_err(redoubt_analyze::without_position)?;
-    let mut read: Vec<(Oid, Oid)> = Vec::new();
+    let mut read: Vec<(Oid, Oid, bool)> = Vec::new();
     visit::each_query(&mut query, 0, &mut |query, _| {
         let entries = query.rtable.iter().filter(|entry| entry.perms_relid != 0);
-        read.extend(entries.map(|entry| (entry.perms_relid, entry.check_as_user)));
+        read.extend(entries.map(|entry| (entry.perms_relid, entry.check_as_user, entry.only)));
     });
-    for (relid, reads_as) in read {
+    for (relid, reads_as, only) in read {
         if relid == view.oid {
             continue;
         }
@@ -103,6 +103,9 @@ fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) 
         if matches!(relation.kind, 'r' | 'p' | 'v') {
             let role = if reads_as == 0 { scope.facts().user_oid() } else { reads_as };
             lock_one(scope, &relation, role, wanted)?;
+            if !only {
+                lock_inheriting(scope, &relation, wanted)?;
+            }
         }
     }
     Ok(())

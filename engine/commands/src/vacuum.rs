@@ -5,6 +5,7 @@
 //! asks for what holds anyway.
 
 pub(crate) mod cluster;
+mod extended;
 mod full;
 mod sample;
 mod tree;

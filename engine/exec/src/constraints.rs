@@ -114,7 +114,10 @@ impl<'a> Exec<'a> {
         }
         let may_read_all = relations.may_read(rules.relid, &[])?;
         let own = self.plan.permissions.iter().filter(|permission| permission.relid == rules.relid);
-        let written: Vec<i16> = own.flat_map(|permission| &permission.modified).copied().collect();
+        let written: Vec<i16> = own
+            .flat_map(|permission| permission.modified.iter().chain(&permission.also_updated))
+            .copied()
+            .collect();
         let columns = rules.desc.attrs.iter().enumerate().filter(|(_, column)| !column.dropped);
         let (mut names, mut values): (Vec<&str>, Vec<String>) = Default::default();
         for (live, (at, column)) in columns.enumerate() {

@@ -75,6 +75,8 @@ pub(crate) struct Builder<'a> {
     pub proc_costs: RefCell<BTreeMap<redoubt_functions::Oid, f64>>,
     /// Statistics that were looked up.
     pub statistics: RefCell<StatisticsByColumn>,
+    /// Statistics objects that were looked up, by range.
+    pub joint_stats: RefCell<BTreeMap<usize, std::rc::Rc<[crate::joint_stats::JointStats]>>>,
 }
 
 /// The columns of a table in an inheritance tree, seen from the item of FROM that reads the tree.
@@ -166,6 +168,7 @@ impl<'a> Builder<'a> {
             shared_init_plans: None,
             proc_costs: RefCell::default(),
             statistics: RefCell::default(),
+            joint_stats: RefCell::default(),
         }
     }
 

@@ -527,6 +527,10 @@ impl PlanCatalog for CatalogFacts<'_> {
         self.stored_stats(relid, attno, true)
     }
 
+    fn joint_stats(&self, relid: Oid, inherited: bool) -> PgResult<Vec<crate::joint_stats::JointStats>> {
+        self.stored_joint_stats(relid, inherited)
+    }
+
     fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
         // Nothing is gathered before the first ANALYZE, which also counts the rows.
         let relation = self.relation(relid)?;

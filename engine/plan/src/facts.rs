@@ -508,6 +508,11 @@ pub trait PlanCatalog {
     }
     /// Statistics of a column, if ANALYZE has gathered any.
     fn column_stats(&self, relid: Oid, attno: i16) -> PgResult<Option<Arc<ColumnStats>>>;
+    /// What a table's statistics objects say about sets of its columns.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    fn joint_stats(&self, relid: Oid, inherited: bool) -> PgResult<Vec<crate::joint_stats::JointStats>>;
 }
 
 /// What one run of the planner works with.

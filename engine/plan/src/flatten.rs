@@ -254,6 +254,7 @@ impl Builder<'_> {
                 perms: entry.required_perms,
                 selected: entry.selected_columns.clone(),
                 modified: entry.modified_columns.clone(),
+                also_updated: entry.also_updated.clone(),
             });
         }
         let kind = match &entry.kind {

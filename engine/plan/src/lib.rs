@@ -12,6 +12,7 @@ pub mod explain;
 pub mod facts;
 mod flatten;
 pub mod join;
+pub mod joint_stats;
 pub mod modify;
 pub mod node;
 mod offload;

@@ -105,6 +105,8 @@ pub struct Permission {
     pub selected: Vec<i16>,
     /// Columns that must be writable.
     pub modified: Vec<i16>,
+    /// Columns updated by a statement that inserts the `modified` ones.
+    pub also_updated: Vec<i16>,
 }
 
 /// One node.

@@ -33,6 +33,7 @@ mod join_cost;
 mod join_paths;
 mod join_size;
 mod joining;
+mod joint;
 pub(crate) mod level;
 mod liveness;
 mod modify;

@@ -77,14 +77,15 @@ impl Session {
             let message = "invalid cursor name: must not be empty";
             return Err(PgError::new(code::INVALID_CURSOR_NAME, message));
         }
-        if !declare.hold && !matches!(self.block.state(), State::Block | State::Implicit) {
-            let message = "DECLARE CURSOR can only be used in transaction blocks";
-            return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
-        }
+
         self.tx().ensure_transaction()?;
         let statement = DmlStatement::Select(declare.query.clone());
         let fraction = self.settings.real(Parameter::CursorTupleFraction);
         let planned = self.tx().plan_part(&statement, &bound.params(), fraction)?;
+        if !declare.hold && !matches!(self.block.state(), State::Block | State::Implicit) {
+            let message = "DECLARE CURSOR can only be used in transaction blocks";
+            return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
         if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {

@@ -235,7 +235,10 @@ fn check_permission(catalog: &CatalogView<'_>, role: Oid, permission: &Permissio
     for (privilege, columns) in [
         (Privileges::SELECT, &permission.selected),
         (Privileges::INSERT, &permission.modified),
-        (Privileges::UPDATE, &permission.modified),
+        (
+            Privileges::UPDATE,
+            if wanted.contains(Privileges::INSERT) { &permission.also_updated } else { &permission.modified },
+        ),
     ] {
         if allowed && missing.contains(privilege) {
             allowed = on_columns(catalog, role, &relation, privilege, columns)?;

@@ -109,8 +109,10 @@ fn write_entry(out: &mut String, index: usize, entry: &RangeTblEntry, depth: usi
     if !entry.selected_columns.is_empty() {
         write!(text, " reads {:?}", entry.selected_columns).unwrap();
     }
-    if !entry.modified_columns.is_empty() {
-        write!(text, " writes {:?}", entry.modified_columns).unwrap();
+    let updated = entry.also_updated.iter().filter(|attno| !entry.modified_columns.contains(attno));
+    let written: Vec<_> = entry.modified_columns.iter().chain(updated).collect();
+    if !written.is_empty() {
+        write!(text, " writes {written:?}").unwrap();
     }
     if entry.lateral {
         text.push_str(" lateral");

@@ -299,6 +299,7 @@ impl Ddl<'_> {
         })?;
         let address = ObjectAddress::column(relation, attnum);
         self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::TYPE))?;
+        self.forget_statistics(address)?;
         self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::COLLATION))?;
         self.record_dependency(address, ObjectAddress::type_(column.type_oid), DependencyKind::Normal)?;
         let collation = ObjectAddress::new(class::COLLATION, column.collation);

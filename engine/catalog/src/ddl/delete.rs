@@ -322,6 +322,13 @@ impl Ddl<'_> {
                 self.remove_all::<PgTsConfigMap>(index::TS_CONFIG_MAP, &key)?;
                 self.remove_object_row(object)?;
             }
+            class::STATISTIC_EXT => {
+                self.remove_all::<PgStatisticExtData>(
+                    index::STATISTIC_EXT_DATA,
+                    &[Datum::Oid(object.object)],
+                )?;
+                self.remove_object_row(object)?;
+            }
             class::LARGE_OBJECT => {
                 self.remove_pieces(object.object, 0)?;
                 self.remove_object_row(object)?;

@@ -3,12 +3,26 @@
 use super::Ddl;
 use crate::index_oids as index;
 use crate::pages::PageStore;
+use crate::rows::PgStatisticExtData;
 use crate::rows::{CatalogRow, PgClass, PgStatistic};
 use crate::store::{WriteStore, catalog_of, probe_rows};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
 impl Ddl<'_> {
+    /// Removes what ANALYZE has found about a column, alone and in statistics objects.
+    pub(super) fn forget_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
+        self.remove_all::<PgStatistic>(
+            index::STATISTIC_RELID,
+            &[Datum::Oid(column.object), Datum::Int2(column.sub as i16)],
+        )?;
+        for row in self.dependents_of(column)?.iter().filter(|row| row.classid == super::class::STATISTIC_EXT)
+        {
+            self.remove_all::<PgStatisticExtData>(index::STATISTIC_EXT_DATA, &[Datum::Oid(row.objid)])?;
+        }
+        Ok(())
+    }
+
     /// Puts a column's statistics in the place of its old ones.
     ///
     /// # Errors

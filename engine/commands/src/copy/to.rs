@@ -169,8 +169,7 @@ fn query_of(statement: &ast::Statement) -> PgResult<DmlStatement> {
         return refuse("COPY (SELECT INTO) is not supported");
     };
     if let DmlStatement::Select(query) = &dml
-        && let ast::QueryBody::Select(select) = &query.body
-        && select.into.is_some()
+        && query.has_into()
     {
         return refuse("COPY (SELECT INTO) is not supported");
     }

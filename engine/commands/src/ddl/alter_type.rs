@@ -222,9 +222,14 @@ fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
 
 /// Whether the column's values stay as they are stored.
 fn is_same_bytes(transform: &Analyzed, attnum: i16) -> bool {
+    const VARCHAR_LENGTH: Oid = 669;
     match transform {
         Analyzed::Var(var) => var.attno == attnum,
         Analyzed::Relabel { arg, .. } => is_same_bytes(arg, attnum),
+        // A `varchar` that only gets more room.
+        Analyzed::Call(call) if call.proc_oid == VARCHAR_LENGTH => {
+            (0..=call.ty.typmod).contains(&call.args[0].ty().typmod) && is_same_bytes(&call.args[0], attnum)
+        }
         _ => false,
     }
 }

@@ -105,7 +105,7 @@ fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef)
         O::AccessMethod => commented_by_name(scope, class::ACCESS_METHOD, name)?,
         O::Conversion => commented_by_name(scope, class::CONVERSION, name)?,
         O::Extension => commented_by_name(scope, class::EXTENSION, name)?,
-        O::Language => commented_by_name(scope, class::LANGUAGE, name)?,
+
         O::TextSearchParser => commented_by_name(scope, class::TS_PARSER, name)?,
         O::TextSearchTemplate => commented_by_name(scope, class::TS_TEMPLATE, name)?,
         other => find_object(scope, other, target)?,

@@ -103,12 +103,18 @@ pub(super) fn make_table(
         join_parent(tx, table, &place.name, partition)?;
     }
     place_rows(tx, table, create, kind)?;
-    add_parts(tx, table, &place.name, constraints)?;
+    add_parts(tx, table, &place.name, constraints, &after)?;
     finish_like(tx, table, after)
 }
 
 /// Gives a new, empty table what its definition says beyond its columns.
-fn add_parts(tx: Transaction<'_>, table: Oid, name: &str, constraints: Constraints) -> PgResult<()> {
+fn add_parts(
+    tx: Transaction<'_>,
+    table: Oid,
+    name: &str,
+    constraints: Constraints,
+    like: &AfterLike,
+) -> PgResult<()> {
     add_serials(tx, table, &constraints.serials)?;
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
@@ -119,6 +125,7 @@ fn add_parts(tx: Transaction<'_>, table: Oid, name: &str, constraints: Constrain
     for exclusion in &constraints.exclusions {
         add_exclusion(tx, table, exclusion, false)?;
     }
+    super::like::add_like_keys(tx, table, like)?;
     for key in &constraints.foreign_keys {
         add_foreign_key(tx, table, key, false)?;
     }

@@ -324,6 +324,7 @@ fn steps(
                 before.push(step);
                 last.push(("ALTER SEQUENCE".into(), address));
             }
+            "index" if scope.relation(address.object)?.class.relispartition => {}
             "index" | "table" | "view" | "sequence" if creates => after.push(step),
             _ => {}
         }

@@ -31,7 +31,9 @@ pub(super) struct AfterLike {
     /// The tables whose statistics objects are copied, and whether with their comments.
     statistics: Vec<(Arc<Relation>, bool)>,
     indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
-    column_comments: Vec<(i16, Arc<str>)>,
+    column_comments: Vec<(Arc<str>, Arc<str>)>,
+    /// Constraints that have indexes, with the indexes' comments.
+    keys: Vec<(redoubt_sql::tree::TableConstraint, Option<Arc<str>>)>,
     constraint_comments: Vec<(Arc<str>, Arc<str>)>,
 }
 
@@ -73,7 +75,7 @@ pub(super) fn take_like(
         if including.contains(&LikeOption::Comments)
             && let Some(text) = comment_on(&scope, ObjectAddress::column(source.oid, row.attnum))?
         {
-            after.column_comments.push((at as i16 + 1, text));
+            after.column_comments.push((row.attname.clone(), text));
         }
         columns.push(new);
     }
@@ -84,7 +86,7 @@ pub(super) fn take_like(
         after.statistics.push((source.clone(), including.contains(&LikeOption::Comments)));
     }
     if including.contains(&LikeOption::Indexes) {
-        take_indexes(&scope, &source, &including, constraints, after)?;
+        take_indexes(&scope, &source, &including, after)?;
     }
     Ok(())
 }
@@ -142,7 +144,6 @@ fn take_indexes(
     scope: &StatementScope<'_>,
     source: &Relation,
     including: &[LikeOption],
-    constraints: &mut Constraints,
     after: &mut AfterLike,
 ) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -159,7 +160,7 @@ fn take_indexes(
             Some(row) => {
                 let mut constraint = parsed_constraint(scope, &row)?;
                 constraint.name = None;
-                constraints.take(&constraint)?;
+                after.keys.push((constraint, comment));
             }
             None => {
                 let mut create = parsed_index(scope, &index)?;
@@ -185,7 +186,9 @@ pub(super) fn finish_like(tx: Transaction<'_>, table: Oid, after: AfterLike) -> 
     for (source, with_comments) in after.statistics {
         super::statistics::copy_all(tx, &source, &relation, with_comments)?;
     }
-    for (attnum, text) in after.column_comments {
+    // Inherited columns may have come before them.
+    for (name, text) in after.column_comments {
+        let attnum = super::index_columns::column_number(&relation, &name)?;
         self::comment(tx, ObjectAddress::column(table, attnum), &text)?;
     }
     let relation = current(tx, table)?;
@@ -239,4 +242,16 @@ fn sequence_options(sequence: &Relation) -> Vec<SequenceOption> {
         Kind::Start(of.seqstart.to_string()),
     ];
     kinds.into_iter().map(|kind| SequenceOption { kind, pos: 0 }).collect()
+}
+
+/// Copies the keys. They come after the table's own, and before foreign keys that may refer to them.
+pub(super) fn add_like_keys(tx: Transaction<'_>, table: Oid, after: &AfterLike) -> PgResult<()> {
+    for (key, text) in &after.keys {
+        super::add_constraint::add_constraint(tx, table, key, false)
+            .map_err(redoubt_analyze::without_position)?;
+        if let Some((index, text)) = current(tx, table)?.indexes.last().zip(text.as_ref()) {
+            comment(tx, ObjectAddress::relation(*index), text)?;
+        }
+    }
+    Ok(())
 }

@@ -132,13 +132,7 @@ fn check_concurrent_refresh(tx: Transaction<'_>, view: &Relation, with_data: boo
             "CONCURRENTLY and WITH NO DATA options cannot be used together",
         ));
     }
-    let has_key = StatementScope::current(tx)?.catalog().indexes_of(view)?.iter().any(|index| {
-        index.row.indisunique
-            && index.row.indisvalid
-            && index.predicate.is_none()
-            && index.row.indexprs.is_none()
-    });
-    if has_key {
+    if has_key(tx, view)? {
         return Ok(());
     }
     let message = format!("cannot refresh materialized view \"{}\" concurrently", qualified(tx, view)?);
@@ -164,7 +158,42 @@ fn replace_rows(tx: Transaction<'_>, view: &Relation) -> PgResult<()> {
     fill_from(tx, view.oid, &planned, &[], None)?;
     txn.advance_command()?;
     tx.count_changes(view.oid, Changes::deleted(deleted));
-    current(tx, view.oid)?.indexes.iter().try_for_each(|index| fill_gaps_of_index(tx, view.oid, *index))
+    // The query may have dropped it.
+    let view = current(tx, view.oid)?;
+    if !has_key(tx, &view)? {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "could not find suitable unique index on materialized view",
+        ));
+    }
+    match view.indexes.iter().try_for_each(|index| fill_gaps_of_index(tx, view.oid, *index)) {
+        Err(error) if error.code() == code::UNIQUE_VIOLATION => {
+            Err(duplicate_row(tx, &view)?.unwrap_or(error))
+        }
+        result => result,
+    }
+}
+
+fn duplicate_row(tx: Transaction<'_>, view: &Relation) -> PgResult<Option<PgError>> {
+    let text = format!(
+        "SELECT (v.*)::text FROM {} v WHERE v.* IS NOT NULL GROUP BY 1 HAVING count(*) > 1",
+        qualified(tx, view)?
+    );
+    let Some(row) = super::row_check::query_latest(tx, &text, 1)?.pop() else { return Ok(None) };
+    let message = format!(
+        "new data for materialized view \"{}\" contains duplicate rows without any null columns",
+        view.name
+    );
+    Ok(Some(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {}", row[0].as_str()?))))
+}
+
+fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
+    Ok(StatementScope::current(tx)?.catalog().indexes_of(view)?.iter().any(|index| {
+        index.row.indisunique
+            && index.row.indisvalid
+            && index.predicate.is_none()
+            && index.row.indexprs.is_none()
+    }))
 }
 
 fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<Planned> {

@@ -60,6 +60,7 @@ const KINDS: &[(ObjectType, Oid)] = &[
     (ObjectType::EventTrigger, class::EVENT_TRIGGER),
     (ObjectType::ForeignDataWrapper, class::FOREIGN_DATA_WRAPPER),
     (ObjectType::ForeignServer, class::FOREIGN_SERVER),
+    (ObjectType::Language, class::LANGUAGE),
     (ObjectType::LargeObject, class::LARGE_OBJECT),
     (ObjectType::Publication, class::PUBLICATION),
     (ObjectType::Statistics, class::STATISTIC_EXT),

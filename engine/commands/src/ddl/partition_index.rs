@@ -63,7 +63,11 @@ pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<In
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(partition)?;
     if table.kind == 'f' {
-        let name = &scope.relation(parent.table)?.name;
+        let mut top = scope.relation(parent.table)?;
+        while let Some(above) = top.parents.first() {
+            top = scope.relation(*above)?;
+        }
+        let name = &top.name;
         let error = PgError::new(
             code::WRONG_OBJECT_TYPE,
             format!("cannot create unique index on partitioned table \"{name}\""),

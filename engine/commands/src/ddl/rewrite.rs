@@ -28,7 +28,11 @@ pub(super) fn evaluate(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Datu
     Ok(evaluator.output(0).clone())
 }
 
-fn evaluator(scope: &StatementScope<'_>, exprs: &[Expr], desc: &TupleDesc) -> PgResult<RowEvaluator> {
+pub(crate) fn evaluator(
+    scope: &StatementScope<'_>,
+    exprs: &[Expr],
+    desc: &TupleDesc,
+) -> PgResult<RowEvaluator> {
     let env = scope.env();
     let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: scope };
     let settings = PlannerSettings::default();

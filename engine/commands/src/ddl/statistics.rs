@@ -142,7 +142,7 @@ pub(super) fn check_expressions(tx: Transaction<'_>, table: Oid) -> PgResult<()>
     Ok(())
 }
 
-fn objects_on(scope: &StatementScope<'_>, table: Oid) -> PgResult<Vec<PgStatisticExt>> {
+pub(crate) fn objects_on(scope: &StatementScope<'_>, table: Oid) -> PgResult<Vec<PgStatisticExt>> {
     scope.catalog().probe(index::STATISTIC_EXT_RELID, &[Datum::Oid(table)])
 }
 

@@ -403,7 +403,15 @@ fn condition(
     }
     let mut error = None;
     visit::visit(&expr, 0, &mut |node, _| {
-        let Expr::Param { number, .. } = node else { return true };
+        let (number, columns) = match node {
+            _ if error.is_some() => return false,
+            Expr::Param { number, .. } => (number, &table.desc.attrs[..]),
+            Expr::FieldSelect { arg, field, .. } => match &**arg {
+                Expr::Param { number, .. } => (number, &table.desc.attrs[*field as usize - 1..][..1]),
+                _ => return true,
+            },
+            _ => return true,
+        };
         let is_new = *number == 2;
         let written = create.rows.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
         let refuse = |message: &str| Some(invalid(message).at(written));
@@ -415,9 +423,23 @@ fn condition(
             (true, false) if tgtype & Event::Insert as i16 != 0 => {
                 refuse("INSERT trigger's WHEN condition cannot reference OLD values")
             }
+            (true, true) if create.timing == TriggerTiming::Before => {
+                columns.iter().find(|column| column.generated != 0).and_then(|column| {
+                    let detail = match node {
+                        Expr::Param { .. } => {
+                            "A whole-row reference is used and the table contains generated columns.".into()
+                        }
+                        _ => format!("Column \"{}\" is a generated column.", column.name),
+                    };
+                    Some(
+                        refuse("BEFORE trigger's WHEN condition cannot reference NEW generated columns")?
+                            .detail(detail),
+                    )
+                })
+            }
             _ => None,
         };
-        error.is_none()
+        false
     });
     if let Some(error) = error {
         return Err(error);

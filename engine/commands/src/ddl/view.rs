@@ -24,6 +24,9 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         let message = "views cannot be unlogged because they do not have storage";
         return Err(PgError::new(code::SYNTAX_ERROR, message));
     }
+    if create.query.has_into() {
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "views must not contain SELECT INTO"));
+    }
     tx.ensure_transaction()?;
     let raw = if create.recursive { recursive_query(create)? } else { create.query.clone() };
     let query = loop {

@@ -43,8 +43,8 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         scope.store().set_relation_size(relation.oid, -1, rows as f32, 0)?;
         return tx.txn().advance_command();
     }
-    let most = columns.iter().map(|column| column.target).max().unwrap_or(0);
-    let rows = redoubt_buffer::blocking(|| tx.sample(&scope, &relation, most.max(100) * ROWS_PER_TARGET))?;
+    let most = super::extended::highest_target(&scope, &relation, &columns)?;
+    let rows = redoubt_buffer::blocking(|| tx.sample(&scope, &relation, most * ROWS_PER_TARGET))?;
     if options.verbose {
         let place = format!("{}.{}", scope.open(relation.oid)?.schema, relation.name);
         inform(tx, format!("analyzing \"{place}\""));
@@ -61,9 +61,10 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
     }
     // What no row says is not known.
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
-        let statistics = tx.column_statistics(&scope, &relation, column, &rows)?;
+        let statistics = tx.column_statistics(&scope, &relation.desc, column, &rows)?;
         store_statistics(&scope, &relation, column.attno, &statistics, false)?;
     }
+    super::extended::analyze_objects(&scope, &relation, &columns, &rows, false)?;
     let visible = scope.open(relation.oid)?.heap.all_visible_blocks()?;
     let store = scope.store();
     store.set_relation_size(relation.oid, rows.pages as i32, rows.table_rows as f32, visible as i32)?;
@@ -102,19 +103,7 @@ pub(super) fn store_statistics(
     inherited: bool,
 ) -> PgResult<()> {
     let attribute = &relation.desc.attrs[attno as usize - 1];
-    let operators = scope.catalog().sort_operators(attribute.type_oid)?;
-    let mut slots = Slots::default();
-    if !statistics.common.is_empty() {
-        let (values, fractions) = statistics.common.iter().cloned().unzip::<_, _, Vec<_>, Vec<f64>>();
-        slots.add(KIND_COMMON, operators.equal, Some(fractions), Some(values));
-    }
-    if !statistics.histogram.is_empty() {
-        slots.add(KIND_HISTOGRAM, operators.less, None, Some(statistics.histogram.clone()));
-    }
-    if let Some(correlation) = statistics.correlation {
-        slots.add(KIND_CORRELATION, operators.less, Some(vec![correlation]), None);
-    }
-    let mut row = slots.row(relation.oid, attno, statistics, attribute.type_oid, attribute.collation);
+    let mut row = statistics_row(scope, (relation.oid, attno), attribute, statistics)?;
     row.stainherit = inherited;
     // What the column's options say counts instead of the estimate, unless it is 0.
     let option = if inherited { "n_distinct_inherited=" } else { "n_distinct=" };
@@ -195,4 +184,25 @@ impl Slots {
             stavalues5: values(five.values),
         }
     }
+}
+
+pub(super) fn statistics_row(
+    scope: &StatementScope<'_>,
+    (table, attno): (Oid, i16),
+    attribute: &redoubt_functions::Attribute,
+    statistics: &ColumnStatistics,
+) -> PgResult<PgStatistic> {
+    let operators = scope.catalog().sort_operators(attribute.type_oid)?;
+    let mut slots = Slots::default();
+    if !statistics.common.is_empty() {
+        let (values, fractions) = statistics.common.iter().cloned().unzip::<_, _, Vec<_>, Vec<f64>>();
+        slots.add(KIND_COMMON, operators.equal, Some(fractions), Some(values));
+    }
+    if !statistics.histogram.is_empty() {
+        slots.add(KIND_HISTOGRAM, operators.less, None, Some(statistics.histogram.clone()));
+    }
+    if let Some(correlation) = statistics.correlation {
+        slots.add(KIND_CORRELATION, operators.less, Some(vec![correlation]), None);
+    }
+    Ok(slots.row(table, attno, statistics, attribute.type_oid, attribute.collation))
 }

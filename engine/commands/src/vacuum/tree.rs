@@ -55,9 +55,10 @@ pub(super) fn analyze_tree(
     }
     let rows = redoubt_buffer::blocking(|| sample_tree(scope, root, &tables, columns))?;
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
-        let statistics = scope.tx.column_statistics(scope, root, column, &rows)?;
+        let statistics = scope.tx.column_statistics(scope, &root.desc, column, &rows)?;
         store_statistics(scope, root, column.attno, &statistics, true)?;
     }
+    super::extended::analyze_objects(scope, root, columns, &rows, true)?;
     Ok(rows.table_rows)
 }
 
@@ -68,7 +69,7 @@ fn sample_tree(
     tables: &[Arc<Relation>],
     columns: &[Column],
 ) -> PgResult<Rows> {
-    let most = columns.iter().map(|column| column.target).max().unwrap_or(0).max(100) * ROWS_PER_TARGET;
+    let most = super::extended::highest_target(scope, root, columns)? * ROWS_PER_TARGET;
     let mut sizes = Vec::with_capacity(tables.len());
     for table in tables {
         sizes.push(scope.open(table.oid)?.heap.nblocks());

@@ -360,7 +360,7 @@ impl CatalogFacts<'_> {
     }
 }
 
-fn table_column(table: &Relation, attno: i16) -> Expr {
+pub(super) fn table_column(table: &Relation, attno: i16) -> Expr {
     let ty = column_type(&table.desc, attno);
     Expr::Var(Var {
         rt: 0,

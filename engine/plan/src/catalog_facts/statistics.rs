@@ -2,8 +2,11 @@
 
 use super::CatalogFacts;
 use crate::facts::ColumnStats;
+use crate::joint_stats::JointStats;
+use redoubt_catalog::common_combinations::CommonCombinations;
 use redoubt_catalog::index_oids;
-use redoubt_catalog::rows::PgStatistic;
+use redoubt_catalog::rows::{CatalogRow, PgStatistic, PgStatisticExt, PgStatisticExtData};
+use redoubt_catalog::split_expressions;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
@@ -35,7 +38,10 @@ impl CatalogFacts<'_> {
     ) -> PgResult<Option<Arc<ColumnStats>>> {
         let key = [Datum::Oid(relid), Datum::Int2(attno), Datum::Bool(inherited)];
         let rows = self.view.probe::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
-        let Some(row) = rows.into_iter().next() else { return Ok(None) };
+        Ok(rows.into_iter().next().map(Self::stats_in))
+    }
+
+    fn stats_in(row: PgStatistic) -> Arc<ColumnStats> {
         let mut stats = ColumnStats {
             null_fraction: f64::from(row.stanullfrac),
             width: row.stawidth,
@@ -64,6 +70,60 @@ impl CatalogFacts<'_> {
                 _ => {}
             }
         }
-        Ok(Some(Arc::new(stats)))
+        Arc::new(stats)
     }
+
+    pub(super) fn stored_joint_stats(&self, relid: Oid, inherited: bool) -> PgResult<Vec<JointStats>> {
+        let (table, mut found) = (self.relation(relid)?, Vec::new());
+        for object in
+            self.view.probe::<PgStatisticExt>(index_oids::STATISTIC_EXT_RELID, &[Datum::Oid(relid)])?
+        {
+            let key = [Datum::Oid(object.oid), Datum::Bool(inherited)];
+            let Some(data) =
+                self.view.probe::<PgStatisticExtData>(index_oids::STATISTIC_EXT_DATA, &key)?.pop()
+            else {
+                continue;
+            };
+            let mut keys: Vec<_> =
+                object.stxkeys.iter().map(|attno| super::partitions::table_column(&table, *attno)).collect();
+            let mut of_keys = vec![None; keys.len()];
+            let rows = if let Datum::Array(rows) = &data.stxdexpr { &rows.elems[..] } else { &[] };
+            for (text, row) in
+                split_expressions(object.stxexprs.as_deref().unwrap_or_default()).iter().zip(rows)
+            {
+                let Datum::Record(row) = row else { return Err(row.mismatch("record")) };
+                let (raw, place) =
+                    (redoubt_sql::parse_expression(text)?, redoubt_analyze::Place::IndexExpression);
+                keys.push(redoubt_analyze::analyze_expression(
+                    &raw,
+                    place,
+                    Some(&self.shape(&table)),
+                    self.analysis(),
+                )?);
+                of_keys.push(Some(Self::stats_in(PgStatistic::from_datums(&row.fields)?)));
+            }
+            let numbers: Vec<i16> =
+                object.stxkeys.iter().copied().chain((1..).map(|n| -n)).take(keys.len()).collect();
+            let [distinct, dependencies] = [&data.stxdndistinct, &data.stxddependencies].map(|list| {
+                let items = list.as_str().unwrap_or_default().trim_matches(['{', '"', '}']).split(", \"");
+                items.filter_map(|item| finding(item, &numbers)).collect()
+            });
+            found.push(JointStats {
+                keys,
+                of_keys,
+                distinct,
+                dependencies,
+                common: CommonCombinations::from_datum(&data.stxdmcv)?.items,
+            });
+        }
+        Ok(found)
+    }
+}
+
+/// Reads `1, 2": 40` or `1, 2 => 3": 0.5`.
+fn finding(text: &str, keys: &[i16]) -> Option<(Vec<usize>, f64)> {
+    let (list, value) = text.split_once("\": ")?;
+    let numbers = list.split(" => ").flat_map(|part| part.split(", "));
+    let places = numbers.map(|number| keys.iter().position(|key| number.parse() == Ok(*key)));
+    Some((places.collect::<Option<_>>()?, value.parse().ok()?))
 }

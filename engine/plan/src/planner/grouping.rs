@@ -382,33 +382,26 @@ impl LevelPlanner<'_, '_> {
 
     /// How many groups these expressions form over `rows` rows (`estimate_num_groups`).
     pub(crate) fn estimate_groups(&self, exprs: &[Expr], rows: f64) -> PgResult<f64> {
-        let mut columns: Vec<Var> = Vec::new();
+        let mut columns: Vec<(usize, Expr)> = Vec::new();
         let mut factor: f64 = 1.0;
         for expr in exprs {
             if expr.ty().type_oid == redoubt_functions::types::BOOL && !matches!(expr, Expr::Var(_)) {
                 factor *= 2.0;
                 continue;
             }
-            let expr = self.underlying(expr);
-            inspect::each_var(&expr, &mut |var| {
-                if !columns.iter().any(|known| known.rt == var.rt && known.attno == var.attno) {
-                    columns.push(*var);
-                }
-            });
+            self.add_group_keys(&self.underlying(expr), &mut columns)?;
         }
         if columns.is_empty() {
             return Ok(clamp_rows(factor.min(rows.max(1.0))));
         }
         let mut total = factor;
-        let relations: RelSet = columns.iter().map(|var| var.rt).collect();
+        let relations: RelSet = columns.iter().map(|(range, _)| *range).collect();
         for relation in relations.iter() {
-            let of_relation: Vec<&Var> = columns.iter().filter(|var| var.rt == relation).collect();
-            let mut distinct = 1.0;
-            for var in &of_relation {
-                distinct *= self.distinct_values(&Expr::Var(**var))?.0;
-            }
+            let keys = columns.iter().filter(|(range, _)| *range == relation).map(|(_, key)| key);
+            let estimates = self.combinations(relation, keys.collect())?;
+            let mut distinct = estimates.iter().product();
             if let Some(base) = self.bases.get(&relation) {
-                distinct = restrict_distinct(distinct, of_relation.len(), base.tuples, base.rows);
+                distinct = restrict_distinct(distinct, &estimates, base.tuples, base.rows);
             }
             total *= distinct;
         }
@@ -436,15 +429,12 @@ impl LevelPlanner<'_, '_> {
 }
 
 /// Distinct combinations left when `rows` of `tuples` rows pass the restrictions.
-fn restrict_distinct(mut distinct: f64, columns: usize, tuples: f64, rows: f64) -> f64 {
+fn restrict_distinct(mut distinct: f64, estimates: &[f64], tuples: f64, rows: f64) -> f64 {
     if tuples <= 0.0 {
         return distinct;
     }
-    let ceiling = if columns > 1 { (tuples * 0.1).max(1.0) } else { tuples };
-    if columns > 1 && distinct > ceiling {
-        distinct = ceiling;
-    }
-    distinct = distinct.min(tuples);
+    let ceiling = estimates.iter().copied().fold(tuples * 0.1, f64::max);
+    distinct = distinct.min(ceiling).min(tuples);
     if distinct > 0.0 && rows < tuples {
         distinct *= 1.0 - ((tuples - rows) / tuples).powf(tuples / distinct);
     }

@@ -215,12 +215,16 @@ impl Builder<'_> {
     fn connect_source(&mut self, node: &mut ModifyTable, target: &Target, level: &Level) -> PgResult<()> {
         let child = node.child;
         if node.operation == CommandType::Insert {
-            let outputs: Vec<(Expr, Slot)> = level
+            let mut outputs: Vec<(Expr, Slot)> = level
                 .targets
                 .iter()
                 .filter(|entry| entry.target_attno > 0)
                 .map(|entry| (entry.expr.clone(), target.new_row.plus(entry.target_attno as usize - 1)))
                 .collect();
+            // A literal that the plan cache has made a parameter must still fail before a sequence is advanced.
+            outputs.sort_by_key(|(expr, _)| {
+                super::inspect::is_volatile(expr) || !redoubt_analyze::is_immutable(expr)
+            });
             return self.project_row(child, outputs);
         }
         let view_row = level.targets.iter().rfind(|entry| entry.junk && target.rules.relation.kind == 'v');

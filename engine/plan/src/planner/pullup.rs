@@ -192,6 +192,7 @@ impl LevelPlanner<'_, '_> {
             required_perms: Perms(0),
             selected_columns: Vec::new(),
             modified_columns: Vec::new(),
+            also_updated: Vec::new(),
             perms_relid: 0,
             check_as_user: 0,
             for_invoker: false,

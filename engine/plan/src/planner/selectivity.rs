@@ -50,11 +50,24 @@ pub(crate) struct ColumnFacts {
 impl LevelPlanner<'_, '_> {
     /// The selectivity of a list of conjuncts, ranges over one column paired up.
     pub(crate) fn clauses_selectivity(&self, clauses: &[Rc<Clause>]) -> PgResult<f64> {
+        match self.joint_selectivity(clauses)? {
+            Some(share) => Ok(share),
+            None => self.independent_selectivity(
+                clauses.iter().map(|clause| (&clause.expr, self.clause_selectivity(clause))),
+            ),
+        }
+    }
+
+    /// The same, from each conjunct's own selectivity.
+    pub(super) fn independent_selectivity<'e>(
+        &self,
+        conjuncts: impl Iterator<Item = (&'e Expr, PgResult<f64>)>,
+    ) -> PgResult<f64> {
         let mut product = 1.0;
         let mut ranges: Vec<(Expr, Option<f64>, Option<f64>)> = Vec::new();
-        for clause in clauses {
-            let selectivity = self.clause_selectivity(clause)?;
-            match self.range_end(&clause.expr)? {
+        for (expr, selectivity) in conjuncts {
+            let selectivity = selectivity?;
+            match self.range_end(expr)? {
                 Some((column, lower)) => {
                     let slot =
                         match ranges.iter_mut().find(|(known, _, _)| crate::equal::same(known, &column)) {
@@ -319,7 +332,7 @@ impl LevelPlanner<'_, '_> {
 
     /// Statistics of a plain column of this level.
     pub(crate) fn column_facts(&self, expr: &Expr) -> PgResult<Option<ColumnFacts>> {
-        let Expr::Var(var) = strip_casts(expr) else { return Ok(None) };
+        let Expr::Var(var) = strip_casts(expr) else { return self.expression_facts(expr) };
         let Some(base) = self.bases.get(&var.rt) else { return Ok(None) };
         let is_bool = var.type_oid == types::BOOL;
         let mut facts =

@@ -44,7 +44,7 @@ pub(super) const BUILTINS: Family = session_functions! {
 
 pub(super) const SETS: SetFamily = session_sets! {
     "pg_options_to_table": options;
-    "pg_stats_ext_mcvlist_items": common_values;
+
 };
 
 type Env<'a> = StatementEnv<'a>;
@@ -345,11 +345,6 @@ fn statistics_expressions(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgR
     let shown = shown.iter().map(|text| printer.stored_expression(text, Some(&table)).map(Datum::text));
     let shown = shown.collect::<PgResult<Vec<Datum>>>()?;
     Ok(Datum::Array(Arc::new(ArrayValue::from_elems(types::TEXT, shown))))
-}
-
-/// ANALYZE collects no lists of most common combinations, so that there is none to show.
-fn common_values(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    Err(PgError::unsupported("a list of most common combinations of values"))
 }
 
 /// The sequence that belongs to a column: the one that depends on it, automatically or internally.

@@ -1,6 +1,7 @@
 //! Functions about objects of any kind: their identities, what event triggers are told, what publications contain.
 
 use super::{Family, SetFamily, all_rows, row, session_functions, session_sets, text_or_null};
+use redoubt_catalog::common_combinations::CommonCombinations;
 use redoubt_catalog::ddl::Identity;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
@@ -8,6 +9,7 @@ use redoubt_catalog::rows::{CatalogRow, PgClass, PgProc};
 use redoubt_commands::ddl::event_trigger::{DROP, END, REWRITE, text_array};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
+use redoubt_functions::{ArrayValue, io, types};
 use redoubt_functions::{Attribute, CallContext, Rows, TupleDesc};
 use redoubt_statement::env::StatementEnv;
 
@@ -30,6 +32,7 @@ pub(super) const SETS: SetFamily = session_sets! {
     "pg_event_trigger_dropped_objects": |env, context, _| results(env, context, event_rows(env, context, DROP)?);
     "pg_event_trigger_ddl_commands": |env, context, _| results(env, context, event_rows(env, context, END)?);
     "pg_get_publication_tables": published_tables;
+    "pg_stats_ext_mcvlist_items": common_combinations;
 };
 
 /// The output parameters of the function that is being called.
@@ -139,4 +142,25 @@ fn validate_connection(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]
     };
     redoubt_commands::options::check_foreign_names(&texts(&args[0])?, known, code::SYNTAX_ERROR)
         .map(|()| Datum::Bool(true))
+}
+
+fn common_combinations(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let list = CommonCombinations::from_datum(&args[0])?;
+    let array = |element, values| Datum::Array(ArrayValue::from_elems(element, values).into());
+    let mut rows = Vec::new();
+    for (index, item) in (0..).zip(&list.items) {
+        let texts = item.values.iter().zip(&list.types).map(|(value, type_oid)| match value {
+            Datum::Null => Ok(Datum::Null),
+            _ => io::output_string(value, *type_oid, env).map(Datum::text),
+        });
+        let nulls = item.values.iter().map(|value| Datum::Bool(value.is_null()));
+        rows.push(vec![
+            Datum::Int4(index),
+            array(types::TEXT, texts.collect::<PgResult<_>>()?),
+            array(types::BOOL, nulls.collect()),
+            Datum::Float8(item.frequency),
+            Datum::Float8(item.base_frequency),
+        ]);
+    }
+    results(env, context, rows)
 }

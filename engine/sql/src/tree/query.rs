@@ -421,3 +421,14 @@ pub struct Delete {
     pub returning: Vec<Target>,
     pub pos: usize,
 }
+
+impl Query {
+    /// Whether its first SELECT has INTO.
+    pub fn has_into(&self) -> bool {
+        match &self.body {
+            QueryBody::Select(select) => select.into.is_some(),
+            QueryBody::SetOp(op) => op.left.has_into(),
+            QueryBody::Values { .. } => false,
+        }
+    }
+}

@@ -56,7 +56,7 @@ impl StatementScope<'_> {
             }
             let found = self.tx.column_statistics(
                 self,
-                relation,
+                &relation.desc,
                 &Column { attno: at as i16 + 1, target: TARGET },
                 &rows,
             )?;

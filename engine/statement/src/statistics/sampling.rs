@@ -8,6 +8,7 @@ use redoubt_catalog::Relation;
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::Datum;
+use redoubt_functions::TupleDesc;
 use redoubt_functions::random::Prng;
 use std::collections::BTreeSet;
 
@@ -82,11 +83,11 @@ impl Transaction<'_> {
     pub fn column_statistics(
         self,
         scope: &StatementScope<'_>,
-        relation: &Relation,
+        desc: &TupleDesc,
         column: &Column,
         rows: &Rows,
     ) -> PgResult<ColumnStatistics> {
-        let type_oid = relation.desc.attrs[column.attno as usize - 1].type_oid;
+        let type_oid = desc.attrs[column.attno as usize - 1].type_oid;
         let mut bytes = Vec::new();
         let mut values = Vec::with_capacity(rows.rows.len());
         for row in &rows.rows {

@@ -1,0 +1,46 @@
+//! A table's row as one of a table that it inherits from, or of the type that it is a table of.
+
+use crate::analyzer::Analyzer;
+use crate::assign::column_type;
+use crate::query::Expr;
+use crate::visit;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid, types};
+
+impl Analyzer<'_> {
+    /// Whether the rows of one composite type are rows of another too.
+    pub(crate) fn row_descends_from(&self, child: Oid, parent: Oid) -> PgResult<bool> {
+        let mut tables = vec![self.catalog.type_must(child)?.typrelid];
+        let mut seen = std::collections::HashSet::new();
+        while let Some(oid) = tables.pop() {
+            let Some(table) = self.catalog.relation_by_oid(oid)?.filter(|_| seen.insert(oid)) else {
+                continue;
+            };
+            if [table.class.reltype, table.class.reloftype].contains(&parent) {
+                return Ok(true);
+            }
+            tables.extend(&table.parents);
+        }
+        Ok(false)
+    }
+
+    /// Takes the parent's columns by name. The row is computed once for each.
+    pub(crate) fn as_parent_row(&self, row: Expr, parent: Oid) -> PgResult<Expr> {
+        if visit::any(&row, &mut |node, _| visit::own_calls(node).any(|call| call.volatility == 'v')) {
+            return Err(PgError::unsupported("converting a volatile row to the type of its parent"));
+        }
+        let (own, ty) = (self.catalog.composite_desc(row.ty().type_oid)?, self.plain_type(parent)?);
+        let (arg, wanted) = (Box::new(row), self.catalog.composite_desc(parent)?);
+        let fields =
+            wanted.attrs.iter().map(|column| match own.position(&column.name).filter(|_| !column.dropped) {
+                Some(at) => {
+                    Expr::FieldSelect { arg: arg.clone(), field: at as i16 + 1, ty: column_type(column) }
+                }
+                None => crate::coerce::constant(Datum::Null, types::INT4),
+            });
+        let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty });
+        let absent =
+            (Expr::IsNull { arg, negated: false, row: false }, Expr::Const { value: Datum::Null, ty });
+        Ok(Expr::Case { arg: None, whens: vec![absent], otherwise, ty })
+    }
+}

@@ -1,0 +1,289 @@
+//! ANALYZE for statistics objects: how many combinations their columns have, which are the most common, and how
+//! far some determine another. A key is a column, by its number, or an expression: -1 for the first, and so on.
+
+use crate::ddl::statistics::objects_on;
+use redoubt_catalog::Relation;
+use redoubt_catalog::common_combinations::{Combination, CommonCombinations};
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{CatalogRow, PgStatistic};
+use redoubt_catalog::rows::{PgStatisticExt, PgStatisticExtData};
+use redoubt_catalog::split_expressions;
+use redoubt_error::PgResult;
+use redoubt_error::code;
+use redoubt_functions::{ArrayValue, Attribute, Datum, RecordValue, TupleDesc, compare};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::statistics::sampling::{Column, Rows};
+use redoubt_statement::stored_text::read_expression;
+use std::collections::HashMap;
+use std::hash::Hash;
+
+/// Longer values are in no list of common combinations.
+const WIDE_BYTES: usize = 1024;
+
+/// The statistics target that decides how large the sample is.
+pub(super) fn highest_target(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    columns: &[Column],
+) -> PgResult<usize> {
+    let targets = objects_on(scope, table.oid)?
+        .into_iter()
+        .filter_map(|object| usize::try_from(object.stxstattarget).ok());
+    Ok(columns.iter().map(|column| column.target).chain(targets).fold(100, usize::max))
+}
+
+/// Writes the rows of `pg_statistic_ext_data` for a table's own rows, or for those of its whole tree.
+pub(super) fn analyze_objects(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    columns: &[Column],
+    sample: &Rows,
+    inherited: bool,
+) -> PgResult<()> {
+    for object in objects_on(scope, table.oid)?.iter().filter(|_| !sample.rows.is_empty()) {
+        let targets =
+            object.stxkeys.iter().map(|key| Some(columns.iter().find(|column| column.attno == *key)?.target));
+        let Some(targets) = targets.collect::<Option<Vec<_>>>() else {
+            let schema = scope
+                .catalog()
+                .row_by_oid::<redoubt_catalog::rows::PgNamespace>(object.stxnamespace)?
+                .nspname;
+            let place = format!("{}.{}", super::tree::schema_of(scope, table)?, table.name);
+            let message = format!(
+                "statistics object \"{schema}.{}\" could not be computed for relation \"{place}\"",
+                object.stxname
+            );
+            scope.tx.warn(code::WARNING, message);
+            continue;
+        };
+        let default = scope.tx.settings.int(Parameter::DefaultStatisticsTarget) as usize;
+        let target =
+            usize::try_from(object.stxstattarget).ok().or(targets.into_iter().max()).unwrap_or(default);
+        if target == 0 {
+            continue;
+        }
+        let (desc, keys) = scope.tx.as_owner(table.owner, || keys_of(scope, table, object, sample))?;
+        let data =
+            PgStatisticExtData { stxdinherit: inherited, ..compute(scope, object, &desc, &keys, target)? };
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        ddl.remove_all::<PgStatisticExtData>(
+            index::STATISTIC_EXT_DATA,
+            &[Datum::Oid(object.oid), Datum::Bool(inherited)],
+        )?;
+        ddl.insert(&data)?;
+    }
+    Ok(())
+}
+
+/// The sample with a column for each of an object's keys.
+fn keys_of(
+    scope: &StatementScope<'_>,
+    table: &Relation,
+    object: &PgStatisticExt,
+    sample: &Rows,
+) -> PgResult<(TupleDesc, Rows)> {
+    let texts = split_expressions(object.stxexprs.as_deref().unwrap_or_default());
+    let exprs = texts.iter().map(|text| read_expression(scope, text, table)).collect::<PgResult<Vec<_>>>()?;
+    let mut evaluator = crate::ddl::rewrite::evaluator(scope, &exprs, &table.desc)?;
+    let places = || object.stxkeys.iter().map(|attno| *attno as usize - 1);
+    let mut rows = Vec::with_capacity(sample.rows.len());
+    for row in &sample.rows {
+        scope.facts().backend.check_for_interrupts()?;
+        scope.with_executor(|context| evaluator.evaluate(context, row))?;
+        rows.push(
+            places()
+                .map(|at| &row[at])
+                .chain((0..exprs.len()).map(|at| evaluator.output(at)))
+                .cloned()
+                .collect(),
+        );
+    }
+    let computed = exprs.iter().map(|expr| Attribute::new("expr", expr.ty().type_oid));
+    let attrs: Vec<_> = places().map(|at| table.desc.attrs[at].clone()).chain(computed).collect();
+    Ok((TupleDesc::new(attrs), Rows { rows, ..*sample }))
+}
+
+fn compute(
+    scope: &StatementScope<'_>,
+    object: &PgStatisticExt,
+    desc: &TupleDesc,
+    sample: &Rows,
+    target: usize,
+) -> PgResult<PgStatisticExtData> {
+    let mut columns = Vec::new();
+    for (at, attno) in object.stxkeys.iter().copied().chain((1..).map(|n| -n)).take(desc.len()).enumerate() {
+        let encoded = sample.rows.iter().map(|row| {
+            let (value, mut bytes) = (&row[at], Vec::new());
+            if value.is_null() {
+                Ok(None)
+            } else {
+                redoubt_access::value::encode(value, &mut bytes).map(|_| Some(bytes))
+            }
+        });
+        columns.push((attno, Groups::by(encoded.collect::<PgResult<Vec<_>>>()?)));
+    }
+    let mut survey = Survey {
+        scope,
+        columns: &columns,
+        table_rows: sample.table_rows,
+        distinct: Vec::new(),
+        dependencies: Vec::new(),
+    };
+    survey.extend(&[], &Groups::by(sample.rows.iter().map(|_| ())))?;
+    let kept = |kind, mut items: Vec<Item>| {
+        items.sort_by_key(|(set, _)| set.len());
+        let texts: Vec<_> =
+            items.into_iter().map(|(_, text)| text).filter(|_| object.stxkind.contains(&kind)).collect();
+        if texts.is_empty() { Datum::Null } else { Datum::text(format!("{{{}}}", texts.join(", "))) }
+    };
+    Ok(PgStatisticExtData {
+        stxoid: object.oid,
+        stxdinherit: false,
+        stxdndistinct: kept('d', survey.distinct),
+        stxddependencies: kept('f', survey.dependencies),
+        stxdmcv: if object.stxkind.contains(&'m') {
+            most_common(desc, sample, &columns, target).to_datum()?
+        } else {
+            Datum::Null
+        },
+        stxdexpr: of_expressions(scope, desc, sample, object.stxkeys.len(), target)?,
+    })
+}
+
+/// An array of rows of `pg_statistic`, for the keys from `first` on.
+fn of_expressions(
+    scope: &StatementScope<'_>,
+    desc: &TupleDesc,
+    sample: &Rows,
+    first: usize,
+    target: usize,
+) -> PgResult<Datum> {
+    let catalog = scope.relation(PgStatistic::CATALOG.oid)?;
+    let (type_oid, mut rows) = (catalog.class.reltype, Vec::new());
+    for (attno, key) in (1..).zip(desc.attrs.iter()).skip(first) {
+        let statistics = scope.tx.column_statistics(scope, desc, &Column { attno, target }, sample)?;
+        let fields = super::sample::statistics_row(scope, (0, 0), key, &statistics)?.to_datums().into();
+        rows.push(Datum::Record(RecordValue { type_oid, desc: catalog.desc.clone(), fields }.into()));
+    }
+    Ok(if rows.is_empty() {
+        Datum::Null
+    } else {
+        Datum::Array(ArrayValue::from_elems(type_oid, rows).into())
+    })
+}
+
+fn most_common(
+    desc: &TupleDesc,
+    sample: &Rows,
+    columns: &[(i16, Groups)],
+    target: usize,
+) -> CommonCombinations {
+    let types: Vec<_> = desc.attrs.iter().map(|key| key.type_oid).collect();
+    let mut groups = Groups::by(
+        (0..sample.rows.len()).map(|row| columns.iter().map(|(_, key)| key.of_row[row]).collect::<Vec<_>>()),
+    );
+    // A count says something once its standard error, in a sample without replacement, is under a fifth of it.
+    let (seen, all) = (sample.rows.len() as f64, sample.table_rows);
+    let enough =
+        if all > seen { seen * (all - seen) / (all - seen + 0.04 * seen * (all - 1.0)) } else { 0.0 };
+    let is_narrow = |value: &Datum| {
+        let mut bytes = Vec::new();
+        redoubt_access::value::encode(value, &mut bytes).is_ok() && bytes.len() <= WIDE_BYTES
+    };
+    let mut items = Vec::new();
+    for (row, values) in sample.rows.iter().enumerate() {
+        let count = std::mem::take(&mut groups.sizes[groups.of_row[row]]) as f64;
+        if count >= enough.max(1.0) && values.iter().all(is_narrow) {
+            let base_frequency =
+                columns.iter().map(|(_, key)| key.sizes[key.of_row[row]] as f64 / seen).product();
+            items.push(Combination { frequency: count / seen, base_frequency, values: values.clone() });
+        }
+    }
+    items.sort_by(|a, b| {
+        let keys = types.iter().zip(a.values.iter().zip(&b.values));
+        keys.fold(b.frequency.total_cmp(&a.frequency), |order, (type_oid, (a, b))| {
+            order.then_with(|| match (a.is_null(), b.is_null()) {
+                (false, false) => compare::cmp(*type_oid, a, b),
+                (a, b) => a.cmp(&b),
+            })
+        })
+    });
+    items.truncate(target);
+    CommonCombinations { types, items }
+}
+
+/// A set of columns, and what is said about it.
+type Item = (Vec<i16>, String);
+
+struct Survey<'a> {
+    scope: &'a StatementScope<'a>,
+    columns: &'a [(i16, Groups)],
+    table_rows: f64,
+    distinct: Vec<Item>,
+    dependencies: Vec<Item>,
+}
+
+impl Survey<'_> {
+    /// Looks at every set that is `set` and later columns. There are at most eight columns.
+    fn extend(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
+        let later =
+            self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);
+        for (attno, column) in &self.columns[later..] {
+            self.scope.facts().backend.check_for_interrupts()?;
+            let (set, groups) =
+                ([set, &[*attno]].concat(), Groups::by(groups.of_row.iter().zip(&column.of_row)));
+            let list = set.iter().map(i16::to_string).collect::<Vec<_>>().join(", ");
+            if set.len() > 1 {
+                self.distinct
+                    .push((set.clone(), format!("\"{list}\": {:.0}", groups.in_table(self.table_rows))));
+            }
+            for (implied, other) in self.columns.iter().filter(|(other, _)| !set.contains(other)) {
+                let degree = groups.determine(other);
+                if degree > 0.0 {
+                    self.dependencies.push((set.clone(), format!("\"{list} => {implied}\": {degree:.6}")));
+                }
+            }
+            self.extend(&set, &groups)?;
+        }
+        Ok(())
+    }
+}
+
+/// The rows of the sample, grouped.
+struct Groups {
+    of_row: Vec<usize>,
+    sizes: Vec<usize>,
+}
+
+impl Groups {
+    fn by<K: Hash + Eq>(keys: impl IntoIterator<Item = K>) -> Groups {
+        let (mut numbers, mut groups) = (HashMap::new(), Groups { of_row: Vec::new(), sizes: Vec::new() });
+        for key in keys {
+            let number = *numbers.entry(key).or_insert(groups.sizes.len());
+            groups.sizes.resize(numbers.len(), 0);
+            groups.sizes[number] += 1;
+            groups.of_row.push(number);
+        }
+        groups
+    }
+
+    /// How many groups the whole table has, by the estimator of Haas and Stokes.
+    fn in_table(&self, table_rows: f64) -> f64 {
+        let (rows, seen) = (self.of_row.len() as f64, self.sizes.len() as f64);
+        let once = self.sizes.iter().filter(|size| **size == 1).count() as f64;
+        (rows * seen / (rows - once + once * rows / table_rows)).min(table_rows).max(seen)
+    }
+
+    /// The share of rows whose group has a single value in another column.
+    fn determine(&self, other: &Groups) -> f64 {
+        let (mut values, mut agreeing) = (vec![None; self.sizes.len()], self.sizes.clone());
+        for (&group, &value) in self.of_row.iter().zip(&other.of_row) {
+            if *values[group].get_or_insert(value) != value {
+                agreeing[group] = 0;
+            }
+        }
+        agreeing.iter().sum::<usize>() as f64 / self.of_row.len() as f64
+    }
+}
