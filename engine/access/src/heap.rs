@@ -25,6 +25,7 @@ pub use insert::InsertOptions;
 pub use liveness::Liveness;
 pub use lock::LockedRow;
 pub use modify::TmResult;
+pub use overflow::LongValues;
 pub use redoubt_txn::TableId;
 pub use scan::{Direction, HeapScan};
 pub use update::{UpdateOptions, Updated};

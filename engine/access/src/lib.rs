@@ -23,6 +23,7 @@
 mod access_method;
 mod brin;
 mod btree;
+pub mod compression;
 mod engine;
 mod free_blocks;
 mod gin;
@@ -42,8 +43,8 @@ pub use engine::Engine;
 pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
 pub use gist::{Gist, GistColumns, GistCondition, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES, gist_key};
 pub use heap::{
-    Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, MAX_TUPLE_BYTES, RowChain,
-    RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
+    Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues, MAX_TUPLE_BYTES,
+    RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
 };
 pub use nearest::{Nearest, NearestSearch};
 pub use tuple::{

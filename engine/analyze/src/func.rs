@@ -337,6 +337,7 @@ impl Analyzer<'_> {
         let collation =
             if call.within_group && call.order_by.len() > 1 { 0 } else { self.common_collation(&args)? };
         let ty = self.plain_type(result)?.under(collation);
+        self.add_stored_place(proc.oid, &mut args);
         let arg_types: Vec<Oid> = args.iter().map(|arg| arg.ty().type_oid).collect();
         if call.over.is_some() {
             return self.window_call(call, &proc, args, arg_types, ty, collation);

@@ -56,6 +56,7 @@ mod select;
 mod setop;
 mod statement;
 mod store;
+mod stored_place;
 mod suggest;
 mod target;
 mod text;

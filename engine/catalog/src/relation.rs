@@ -36,6 +36,8 @@ pub struct Relation {
     pub desc: TupleDesc,
     /// The columns' whole rows, in step with `desc`.
     pub attributes: Vec<PgAttribute>,
+    /// `attstorage` and `attcompression` of each column.
+    pub column_storage: Arc<[(char, char)]>,
     /// Its indexes, in order of OID; ask the view for each.
     pub indexes: Vec<Oid>,
     /// The primary key's index.
@@ -98,6 +100,7 @@ impl Relation {
             node: node_of(&class, database),
             persistence: class.relpersistence,
             desc: TupleDesc::new(attributes.iter().map(descriptor_of).collect::<Vec<Attribute>>()),
+            column_storage: attributes.iter().map(|row| (row.attstorage, row.attcompression)).collect(),
             attributes,
             primary_key: indexes.iter().find(|row| row.indisprimary).map(|row| row.indexrelid),
             indexes: indexes.iter().map(|row| row.indexrelid).collect(),

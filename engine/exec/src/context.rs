@@ -6,6 +6,7 @@ use crate::row_evaluator::RowEvaluator;
 use crate::spill::Work;
 use crate::triggers::Fired;
 use redoubt_access::{BTree, Brin, Engine, Gist, GistColumns, Heap, Nearest};
+use redoubt_access::{InsertOptions, LongValues};
 use redoubt_analyze::query::Expr;
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -187,6 +188,15 @@ pub struct OpenTable {
     pub schema: Arc<str>,
     /// How full insertions make a page, in percent.
     pub fillfactor: u8,
+    /// How its long values are stored.
+    pub long_values: LongValues,
+}
+
+impl OpenTable {
+    /// How rows are put into it.
+    pub fn insert_options(&self) -> InsertOptions<'_> {
+        InsertOptions { fillfactor: self.fillfactor, long_values: Some(&self.long_values) }
+    }
 }
 
 impl ExecContext<'_> {

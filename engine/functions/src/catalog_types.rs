@@ -43,6 +43,12 @@ pub(crate) static NODE_TREE_IO: TypeIo = stored_text!("pg_node_tree");
 pub(crate) static NDISTINCT_IO: TypeIo = stored_text!("pg_ndistinct");
 /// `pg_dependencies`
 pub(crate) static DEPENDENCIES_IO: TypeIo = stored_text!("pg_dependencies");
+/// `pg_mcv_list`
+pub(crate) static MCV_LIST_IO: TypeIo = TypeIo {
+    output: crate::bytea::BYTEA_IO.output,
+    send: crate::bytea::BYTEA_IO.send,
+    ..stored_text!("pg_mcv_list")
+};
 
 #[cold]
 fn no_binary(direction: &str, name: &str) -> PgError {

@@ -74,6 +74,7 @@ pub(crate) fn base_io(type_oid: Oid) -> Option<&'static TypeIo> {
         types::XID8 => &integer::XID8_IO,
         types::ACLITEM => &catalog_types::ACLITEM_IO,
         types::PG_NODE_TREE => &catalog_types::NODE_TREE_IO,
+        types::PG_MCV_LIST => &catalog_types::MCV_LIST_IO,
         types::PG_NDISTINCT => &catalog_types::NDISTINCT_IO,
         types::PG_DEPENDENCIES => &catalog_types::DEPENDENCIES_IO,
         types::PG_SNAPSHOT | types::TXID_SNAPSHOT => &snapshot_values::SNAPSHOT_IO,

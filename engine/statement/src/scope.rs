@@ -395,6 +395,15 @@ impl Relations for StatementScope<'_> {
             name: relation.name.clone(),
             schema,
             fillfactor,
+            long_values: redoubt_access::LongValues {
+                columns: relation.column_storage.clone(),
+                default_method: if &*self.tx.settings.text(Parameter::DefaultToastCompression) == "lz4" {
+                    'l'
+                } else {
+                    'p'
+                },
+                target_bytes: relation.option("toast_tuple_target").and_then(|text| text.parse().ok()),
+            },
         })
     }
 

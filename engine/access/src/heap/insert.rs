@@ -12,20 +12,25 @@ use crate::tuple::{Tid, detach, stamp_new};
 
 /// How to insert.
 #[derive(Clone, Copy, Debug)]
-pub struct InsertOptions {
+pub struct InsertOptions<'a> {
+    /// Without it long values are not compressed.
+    pub long_values: Option<&'a super::LongValues>,
     /// How full insertions make a page, in percent; the rest is kept for updates.
     pub fillfactor: u8,
 }
 
-impl Default for InsertOptions {
+impl Default for InsertOptions<'_> {
     fn default() -> Self {
-        Self { fillfactor: 100 }
+        Self { fillfactor: 100, long_values: None }
     }
 }
 
-impl InsertOptions {
-    fn reserve_bytes(self) -> usize {
-        PAGE_BYTES * (100 - usize::from(self.fillfactor.clamp(10, 100))) / 100
+impl InsertOptions<'_> {
+    fn reserve_bytes(self, row_bytes: usize) -> usize {
+        // A row that is longer than the fill factor allows is content with a page that is nearly empty.
+        const NEARLY_EMPTY_BYTES: usize = MAX_TUPLE_BYTES - PAGE_BYTES / 64;
+        let reserve = PAGE_BYTES * (100 - usize::from(self.fillfactor.clamp(10, 100))) / 100;
+        reserve.min(NEARLY_EMPTY_BYTES.saturating_sub(row_bytes))
     }
 }
 
@@ -76,7 +81,7 @@ impl Heap {
     }
 
     fn insert_stamped(&self, txn: &Txn, tuple: &mut [u8], options: InsertOptions) -> PgResult<Tid> {
-        let shortened = self.shorten(txn, tuple, None)?;
+        let shortened = self.shorten(txn, tuple, None, options.long_values)?;
         let stored = shortened.row.as_deref().unwrap_or(tuple);
         check_size(stored)?;
         let mut roomy = self.page_with_room(txn, stored.len(), options, 1)?;
@@ -99,19 +104,20 @@ impl Heap {
         let (xid, command) = (txn.xid()?, txn.command_for_write());
         for tuple in tuples.iter_mut() {
             stamp_new(tuple, xid, command, 0);
-            if let Some(short) = self.shorten(txn, tuple, None)?.row {
+            if let Some(short) = self.shorten(txn, tuple, None, options.long_values)?.row {
                 *tuple = short;
             }
             check_size(tuple)?;
         }
-        let reserve = options.reserve_bytes();
         let mut rest = &*tuples;
         while let Some(first) = rest.first() {
             let mut roomy = self.page_with_room(txn, first.len(), options, rest.len())?;
             let mut bytes_left = MULTI_INSERT_BYTES;
             while let Some((tuple, behind)) = rest.split_first() {
                 let page = roomy.mtr.page(roomy.page);
-                if !has_room(page, tuple.len(), reserve) || bytes_left < tuple.len() + OP_BYTES {
+                if !has_room(page, tuple.len(), options.reserve_bytes(tuple.len()))
+                    || bytes_left < tuple.len() + OP_BYTES
+                {
                     break;
                 }
                 bytes_left -= tuple.len() + OP_BYTES;
@@ -132,7 +138,7 @@ impl Heap {
         options: InsertOptions,
         rows: usize,
     ) -> PgResult<Roomy<'_>> {
-        let reserve = options.reserve_bytes();
+        let reserve = options.reserve_bytes(len);
         let mut tried = None;
         loop {
             let block = self.candidate(txn, len, options, tried)?;
@@ -162,7 +168,7 @@ impl Heap {
             let block = self.candidate(txn, len, options, tried)?;
             let pin = self.pin(block)?;
             let page = pin.read();
-            if block != except && has_room(&page, len, options.reserve_bytes()) {
+            if block != except && has_room(&page, len, options.reserve_bytes(len)) {
                 return Ok(block);
             }
             // The old version's own block is known to be full.
@@ -182,7 +188,7 @@ impl Heap {
         tried: Option<(BlockNo, usize)>,
     ) -> PgResult<BlockNo> {
         let backend = txn.backend().id().get();
-        let wanted = len + SLOT_BYTES + options.reserve_bytes();
+        let wanted = len + SLOT_BYTES + options.reserve_bytes(len);
         let known = match tried {
             None => {
                 let target = match self.target(backend) {

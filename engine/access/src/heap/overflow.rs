@@ -12,6 +12,8 @@
 //! piece       a row version without columns: u32 block and u16 slot of the next (slot 0: none), then bytes
 //! ```
 
+use crate::compression;
+use crate::heap::FetchBuf;
 use std::sync::Arc;
 
 use redoubt_buffer::fields::{u16_at, u32_at};
@@ -35,6 +37,31 @@ const NEXT_BYTES: usize = 6;
 /// A piece fills a page but for one step of the free-space map, which rounds down: else it would never find an empty
 /// page again.
 const PIECE_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_BYTES - STEP_BYTES;
+
+/// How a table wants its long values stored.
+#[derive(Clone, Debug)]
+pub struct LongValues {
+    /// `attstorage` and `attcompression` of each column.
+    pub columns: Arc<[(char, char)]>,
+    /// The compression method of columns that name none.
+    pub default_method: char,
+    /// `toast_tuple_target`: how short a long row is to become.
+    pub target_bytes: Option<usize>,
+}
+
+impl LongValues {
+    /// The length of row above which a column's value leaves it, and the method that compresses it then.
+    fn rule(&self, column: usize) -> (usize, Option<char>) {
+        let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
+        let target = if matches!(storage, 'p' | 'm') {
+            MAX_TUPLE_BYTES
+        } else {
+            self.target_bytes.unwrap_or(INLINE_BYTES)
+        };
+        let method = if method == '\0' { self.default_method } else { method };
+        (target.min(MAX_TUPLE_BYTES), matches!(storage, 'x' | 'm').then_some(method))
+    }
+}
 
 /// Where a value's pieces are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,25 +100,55 @@ pub(super) struct Shortened {
 }
 
 impl Heap {
+    /// The method that a value of a row version is compressed by. Columns are counted from 0.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn compression_of(&self, tid: Tid, column: usize) -> PgResult<Option<&'static str>> {
+        let mut row = FetchBuf::default();
+        if !self.fetch_short(tid, &mut row)? {
+            return Ok(None);
+        }
+        let found = references(row.bytes())?.into_iter().find(|(at, _)| *at == column);
+        found.map_or(Ok(None), |(_, reference)| Ok(compression::method_of(&self.load(reference)?)))
+    }
+
+    /// How many blocks the long values take.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn overflow_blocks(&self) -> PgResult<u32> {
+        Ok(self.overflow()?.map_or(0, |overflow| overflow.nblocks()))
+    }
+
     /// Moves the longest values of a row elsewhere until it is short enough. `old` is the version that it replaces,
     /// whose stored values are used again where they are the same.
-    pub(super) fn shorten(&self, txn: &Txn, row: &[u8], old: Option<&[u8]>) -> PgResult<Shortened> {
+    pub(super) fn shorten(
+        &self,
+        txn: &Txn,
+        row: &[u8],
+        old: Option<&[u8]>,
+        wanted: Option<&LongValues>,
+    ) -> PgResult<Shortened> {
         let mut result = Shortened { row: None, made: Vec::new(), left_behind: Vec::new() };
         let old_references = old.map(references).transpose()?.unwrap_or_default();
         if row.len() > INLINE_BYTES && !self.is_overflow {
             let values = raw_values(row)?;
             let mut len = row.len();
             let mut by_length: Vec<usize> = (0..values.len()).collect();
-            by_length.sort_by_key(|&at| std::cmp::Reverse(values[at].len()));
+            let rule = |at| wanted.map_or((INLINE_BYTES, None), |wanted| wanted.rule(at));
+            by_length.sort_by_key(|&at| (rule(at).0, std::cmp::Reverse(values[at].len())));
             let mut replaced: Vec<Option<Reference>> = vec![None; values.len()];
             for at in by_length {
-                if len <= INLINE_BYTES || values[at].len() < MIN_EXTERNAL_BYTES {
-                    break;
+                let (target, method) = rule(at);
+                if len <= target || values[at].len() < MIN_EXTERNAL_BYTES {
+                    continue;
                 }
                 let reference = match self.same_value(&old_references, at, values[at])? {
                     Some(reference) => reference,
                     None => {
-                        let made = self.store(txn, values[at])?;
+                        let compressed = method.and_then(|method| compression::compress(values[at], method));
+                        let made = self.store(txn, compressed.as_deref().unwrap_or(values[at]))?;
                         result.made.push(made);
                         made
                     }
@@ -112,7 +169,7 @@ impl Heap {
     /// The reference of the old version's column `at`, if what it refers to is `value`.
     fn same_value(&self, old: &[(usize, Reference)], at: usize, value: &[u8]) -> PgResult<Option<Reference>> {
         let Some(&(_, reference)) = old.iter().find(|(column, _)| *column == at) else { return Ok(None) };
-        let is_same = reference.len == value.len() && self.load(reference)? == value;
+        let is_same = reference.len <= value.len() && compression::expand(self.load(reference)?)? == value;
         Ok(is_same.then_some(reference))
     }
 
@@ -125,7 +182,7 @@ impl Heap {
         let mut whole = row[..HEADER_BYTES].to_vec();
         for value in raw_values(row)? {
             match Reference::decode(value) {
-                Some(reference) => whole.extend(self.load(reference)?),
+                Some(reference) => whole.extend(compression::expand(self.load(reference)?)?),
                 None => whole.extend_from_slice(value),
             }
         }

@@ -19,14 +19,14 @@ use crate::tuple::{AT_XMAX, Tid, encode_end, mask, stamp_new};
 
 /// What the caller knows about an update.
 #[derive(Clone, Copy, Debug)]
-pub struct UpdateOptions {
+pub struct UpdateOptions<'a> {
     /// A column that other tables may refer to changes: a column of a unique index that is neither partial nor on
     /// expressions. Then the update excludes FOR KEY SHARE.
     pub key_changed: bool,
     /// A column that some index needs changes, so that index entries for the new version must be made.
     pub indexed_changed: bool,
     /// How to find room on another page.
-    pub insert: InsertOptions,
+    pub insert: InsertOptions<'a>,
 }
 
 /// What came of an update.
@@ -72,7 +72,7 @@ impl Heap {
         let mut old = FetchBuf::default();
         let has_old =
             (row.len() > INLINE_BYTES || self.has_external(tid)?) && self.fetch_short(tid, &mut old)?;
-        let shortened = self.shorten(txn, row, has_old.then(|| old.bytes()))?;
+        let shortened = self.shorten(txn, row, has_old.then(|| old.bytes()), options.insert.long_values)?;
         let mut short = shortened.row;
         let row = short.as_deref_mut().unwrap_or(row);
         check_size(row)?;
@@ -124,7 +124,7 @@ struct Update<'a> {
     tid: Tid,
     xid: Xid,
     mode: RowLockMode,
-    options: UpdateOptions,
+    options: UpdateOptions<'a>,
     infomask: u16,
 }
 

@@ -15,8 +15,11 @@ pub const TABLE: TableId = TableId { database: 5, relation: 16_384 };
 pub const NODE: RelNode = RelNode(20_000);
 
 /// An update that leaves keys and indexes alone.
-pub const HOT: UpdateOptions =
-    UpdateOptions { key_changed: false, indexed_changed: false, insert: InsertOptions { fillfactor: 100 } };
+pub const HOT: UpdateOptions = UpdateOptions {
+    key_changed: false,
+    indexed_changed: false,
+    insert: InsertOptions { long_values: None, fillfactor: 100 },
+};
 /// An update that changes a key.
 pub const KEY: UpdateOptions = UpdateOptions { key_changed: true, indexed_changed: true, ..HOT };
 

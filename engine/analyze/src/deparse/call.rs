@@ -44,7 +44,7 @@ impl Printer<'_> {
         let name = self.proc_name(&proc)?;
         self.text(&name);
         self.text("(");
-        self.arguments(&call.args, if call.variadic { proc.provariadic } else { 0 })?;
+        self.arguments(call.written_args(), if call.variadic { proc.provariadic } else { 0 })?;
         self.text(")");
         Ok(())
     }

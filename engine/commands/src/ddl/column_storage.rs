@@ -1,4 +1,4 @@
-//! STORAGE and COMPRESSION of columns. The catalogs keep them for dumps; the heap stores all long values in one way.
+//! STORAGE and COMPRESSION of columns. They apply to values that are stored from then on.
 
 use super::alter_column::column_number;
 use redoubt_catalog::ddl::Ddl;

@@ -7,7 +7,7 @@
 use super::materialized_view::create_materialized_view;
 use super::place_for;
 use super::storage_options::table_options;
-use redoubt_access::{InsertOptions, form_tuple};
+use redoubt_access::form_tuple;
 use redoubt_analyze::query::ColumnType;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
@@ -115,7 +115,7 @@ pub(super) fn fill_from(
     let context = ExecContext { env: &env, storage: &storage };
     let desc = scope.relation(table)?.desc.clone();
     let target = scope.open(table)?;
-    let options = InsertOptions { fillfactor: target.fillfactor };
+    let options = target.insert_options();
     let execution = match explained {
         Some(Explained { timing, execution }) => {
             execution.insert(Execution::measured(planned.plan.clone(), params, *timing))

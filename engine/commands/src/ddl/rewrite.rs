@@ -5,7 +5,7 @@ use super::alter_table::current;
 use super::index_build::build_index;
 use super::row_check::schema_of;
 use super::row_type::check_rows_stored_nowhere_else;
-use redoubt_access::{Direction, HeapScan, InsertOptions, deform, form_tuple};
+use redoubt_access::{Direction, HeapScan, deform, form_tuple};
 use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -70,7 +70,7 @@ fn rewrite_rows(tx: Transaction<'_>, table: Oid, values: &[(i16, Expr)], desc: &
     let storage = scope.storage();
     let context = ExecContext { env: &env, storage: &storage };
     let old = scope.open(table)?;
-    let options = InsertOptions { fillfactor: old.fillfactor };
+    let options = old.insert_options();
     let ddl = Ddl::new(scope.store(), &scope.path);
     let node = ddl.new_storage(table)?;
     let heap = scope.engine().heap(node, relation.table_id())?;

@@ -29,7 +29,7 @@ const CLEANUP: Kind = Kind::OneOf(&["auto", "on", "off", "true", "false", "yes",
 
 const TABLE: &[(&str, Kind)] = &[
     ("fillfactor", Kind::Int(10, 100)),
-    ("toast_tuple_target", Kind::Only(&Kind::Int(128, 8160), &[])),
+    ("toast_tuple_target", Kind::Int(128, 8160)),
     ("parallel_workers", Kind::Int(0, 1024)),
     ("user_catalog_table", Kind::Only(&Kind::Bool, OFF)),
     ("vacuum_index_cleanup", Kind::Only(&CLEANUP, &["auto", "on", "true", "yes", "1"])),

@@ -5,7 +5,7 @@ use super::{Options, Target, inform, lock_target};
 use crate::ddl::index_build::with_sorted_keys;
 use crate::ddl::rewrite::rebuild_indexes;
 use crate::ddl::truncate::check_not_in_use;
-use redoubt_access::{InsertOptions, RowChain, RowVersions};
+use redoubt_access::{RowChain, RowVersions};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
@@ -75,7 +75,7 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
 
 fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<Oid>) -> PgResult<Moved> {
     let old = scope.open(relation.oid)?;
-    let options = InsertOptions { fillfactor: old.fillfactor };
+    let options = old.insert_options();
     let ddl = Ddl::new(scope.store(), &scope.path);
     let node = ddl.new_storage(relation.oid)?;
     let heap = scope.engine().heap(node, relation.table_id())?;

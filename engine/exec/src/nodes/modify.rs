@@ -76,8 +76,8 @@ impl Target {
         })
     }
 
-    fn insert_options(&self) -> InsertOptions {
-        InsertOptions { fillfactor: self.table.table.fillfactor }
+    fn insert_options(&self) -> InsertOptions<'_> {
+        self.table.table.insert_options()
     }
 }
 

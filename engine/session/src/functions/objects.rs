@@ -14,18 +14,16 @@ use redoubt_functions::{Attribute, CallContext, Rows, TupleDesc};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: Family = session_functions! {
-    "pg_identify_object": identify;
-    "pg_identify_object_as_address": identify_as_address;
-    "pg_get_object_address": address;
-    "pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][0].clone());
-    "pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][1].clone());
-    "postgresql_fdw_validator": validate_connection;
-    "file_fdw:file_fdw_validator(text[],oid)": |env, _, args| {
-        redoubt_commands::copy::validate_file_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
-    };
-    "test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
-    // No value is stored compressed.
-    "pg_column_compression": |_, _, _| Ok(Datum::Null);
+"pg_identify_object": identify;
+"pg_identify_object_as_address": identify_as_address;
+"pg_get_object_address": address;
+"pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][0].clone());
+"pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][1].clone());
+"postgresql_fdw_validator": validate_connection;
+"file_fdw:file_fdw_validator(text[],oid)": |env, _, args| {
+    redoubt_commands::copy::validate_file_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
+};
+"test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
 };
 
 pub(super) const SETS: SetFamily = session_sets! {

@@ -36,7 +36,7 @@ const DEFAULT_TABLESPACE: Oid = 1663;
 const GLOBAL_TABLESPACE: Oid = 1664;
 
 /// Pages of a relation's main fork; a view has none.
-fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
+fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if !has_storage(relation.kind) {
         return Ok(0);
     }
@@ -49,6 +49,16 @@ fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     Ok(i64::from(env.scope.open(relation.oid)?.heap.nblocks()))
 }
 
+/// With the long values.
+fn pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
+    let long = if matches!(relation.kind, 'r' | 'm') {
+        env.scope.open(relation.oid)?.heap.overflow_blocks()?
+    } else {
+        0
+    };
+    Ok(main_pages(env, relation)? + i64::from(long))
+}
+
 fn relation(env: &Env<'_>, args: &[Datum]) -> PgResult<Option<Arc<Relation>>> {
     env.catalog.relation_by_oid(args[0].as_oid()?)
 }
@@ -57,7 +67,7 @@ fn relation_size(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
     let fork = args[1].as_str()?;
     let Some(relation) = relation(env, args)? else { return Ok(Datum::Null) };
     match fork {
-        "main" => Ok(Datum::Int8(pages(env, &relation)? * PAGE_BYTES)),
+        "main" => Ok(Datum::Int8(main_pages(env, &relation)? * PAGE_BYTES)),
         // Free space and visibility are kept in the main fork's own pages; nothing is unlogged.
         "fsm" | "vm" | "init" => Ok(Datum::Int8(0)),
         _ => Err(PgError::new(code::INVALID_PARAMETER_VALUE, "invalid fork name")

@@ -1,12 +1,17 @@
 //! Functions that tell about types and the catalogs' shape, and those of the suite's library `regress`.
 
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
+use redoubt_access::compression::{pglz_compress, pglz_decompress};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
 use redoubt_functions::{ArrayValue, CallContext, Datum, Rows, types};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: Family = session_functions! {
     "pg_column_size": column_size;
+    "pg_column_compression": column_compression;
+    "test_pglz_compress": |_, _, args| Ok(pglz_compress(args[0].as_bytes()?).map_or(Datum::Null, |bytes| Datum::Bytea(bytes.into())));
+    "test_pglz_decompress": decompress;
     "binary_coercible": binary_coercible;
     "get_columns_length": columns_length;
     "overpaid": overpaid;
@@ -76,4 +81,22 @@ fn catalog_foreign_keys(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) 
     };
     let lines = include_str!("catalog_foreign_keys.tsv").lines().skip(1);
     Ok(all_rows(lines.map(|line| row(&desc, line.split('\t').enumerate().map(value).collect())).collect()))
+}
+
+/// The analyzer adds where the value is stored, if it is a table's column.
+fn column_compression(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let [_, Datum::Oid(table), Datum::Tid(row), Datum::Text(column)] = args else { return Ok(Datum::Null) };
+    let Some(at) = env.scope.relation(*table)?.desc.position(column) else { return Ok(Datum::Null) };
+    env.scope
+        .open(*table)?
+        .heap
+        .compression_of(redoubt_access::Tid::new(row.block, row.slot), at)
+        .map(super::text_or_null)
+}
+
+fn decompress(_: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let bytes = pglz_decompress(args[0].as_bytes()?, args[1].as_int4()?.max(0) as usize, args[2].as_bool()?);
+    bytes
+        .map(|bytes| Datum::Bytea(bytes.into()))
+        .ok_or_else(|| PgError::new(code::DATA_CORRUPTED, "pglz_decompress failed"))
 }

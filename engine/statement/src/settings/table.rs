@@ -110,7 +110,7 @@ parameters! {
     DefaultTableAccessMethod "default_table_access_method" Kind::Only(&Kind::Text, &["heap"]), "heap", User, [], "Client Connection Defaults / Statement Behavior", "Table access method of new tables.";
     DefaultTablespace "default_tablespace" Kind::Text, "", User, [], "Client Connection Defaults / Statement Behavior", "Tablespace of new tables and indexes.";
     DefaultTextSearchConfig "default_text_search_config" Kind::Text, "pg_catalog.english", User, [], "Client Connection Defaults / Locale and Formatting", "Text search configuration of functions that are given none.";
-    DefaultToastCompression "default_toast_compression" Kind::Enum(&["pglz", "lz4"]), "pglz", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
+    DefaultToastCompression "default_toast_compression" Kind::Enum(&["pglz", "lz4"]), "pglz", User, [], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
     DefaultTransactionDeferrable "default_transaction_deferrable" Kind::Bool, "off", User, [], "Client Connection Defaults / Statement Behavior", "Whether new transactions are deferrable.";
     DefaultTransactionIsolation "default_transaction_isolation" Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]), "read committed", User, [], "Client Connection Defaults / Statement Behavior", "Isolation level of new transactions.";
     DefaultTransactionReadOnly "default_transaction_read_only" Kind::Bool, "off", User, [Report], "Client Connection Defaults / Statement Behavior", "Whether new transactions may only read.";

@@ -210,7 +210,7 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     let options = UpdateOptions {
         key_changed: differs(&node.referable)?,
         indexed_changed: differs(&node.indexed)?,
-        insert: target.insert_options(),
+        insert: target.table.table.insert_options(),
     };
     let heap = target.table.table.heap.clone();
     let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;

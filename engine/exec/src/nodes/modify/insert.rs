@@ -33,7 +33,7 @@ pub(super) fn store(x: &mut Exec<'_>, node: &ModifyTable, target: &mut Target) -
     let first = node.new_row.index();
     form_tuple(desc, &x.frame[first..first + desc.len()], &mut target.tuple)?;
     x.count_changes(&target.table.table.heap, Changes::inserted(1));
-    let options = target.insert_options();
+    let options = target.table.table.insert_options();
     target.table.table.heap.insert(x.ctx.storage.txn, &mut target.tuple, options)
 }
 

@@ -1,0 +1,118 @@
+//! Compression of long values.
+//!
+//! ```text
+//! compressed value   51, the method's letter, u32 length before compression, the method's bytes
+//! ```
+//!
+//! No value has the tag 51, so the first byte tells whether stored bytes are compressed.
+
+use redoubt_buffer::fields::u32_at;
+use redoubt_error::{PgError, PgResult, code};
+
+const TAG: u8 = 0x51;
+const HEADER_BYTES: usize = 6;
+/// Neither method makes more bytes than this out of one.
+const MAX_RATIO: usize = 255;
+
+/// A value compressed by `method`, a letter of `attcompression`, if that saves a quarter.
+pub(crate) fn compress(value: &[u8], method: char) -> Option<Vec<u8>> {
+    let len = u32::try_from(value.len()).ok()?;
+    let bytes = if method == 'l' { lz4_flex::block::compress(value) } else { pglz_compress(value)? };
+    (HEADER_BYTES + bytes.len() <= value.len() / 4 * 3)
+        .then(|| [&[TAG, method as u8][..], &len.to_le_bytes(), &bytes].concat())
+}
+
+/// The name of the method that stored bytes are compressed by.
+pub(crate) fn method_of(stored: &[u8]) -> Option<&'static str> {
+    match stored {
+        [TAG, b'l', ..] => Some("lz4"),
+        [TAG, ..] => Some("pglz"),
+        _ => None,
+    }
+}
+
+/// The value in stored bytes, compressed or not.
+pub(crate) fn expand(stored: Vec<u8>) -> PgResult<Vec<u8>> {
+    let Some((header @ [TAG, method, ..], bytes)) = stored.split_first_chunk::<HEADER_BYTES>() else {
+        return Ok(stored);
+    };
+    let len = u32_at(header, 2) as usize;
+    let value = match method {
+        _ if len > bytes.len() * MAX_RATIO => None,
+        b'l' => lz4_flex::block::decompress(bytes, len).ok(),
+        _ => pglz_decompress(bytes, len, true),
+    };
+    value
+        .filter(|value| value.len() == len)
+        .ok_or_else(|| PgError::new(code::DATA_CORRUPTED, "compressed data is corrupt"))
+}
+
+// In pglz a byte of flags, lowest first, precedes every eight items. An item is a literal byte, or a copy: 12 bits of
+// distance around 4 of length, and a further byte of length if those 4 are all set.
+const MAX_DISTANCE: usize = 0xfff;
+const MIN_COPY: usize = 3;
+const LONG_COPY: usize = MIN_COPY + 0xf;
+const MAX_COPY: usize = LONG_COPY + 0xff;
+
+/// Compresses in the format pglz. Gives up on bytes whose beginning does not get shorter.
+pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
+    const TRIAL_BYTES: usize = 2048;
+    const HASH_BITS: u32 = 12;
+    let (mut latest, mut out, mut at) = ([0_u32; 1 << HASH_BITS], Vec::with_capacity(input.len() / 2), 0);
+    while at < input.len() {
+        let flags = out.len();
+        if at > TRIAL_BYTES && flags > at {
+            return None;
+        }
+        out.push(0);
+        for bit in 0..8 {
+            let (rest, mut from) = (&input[at..], at);
+            if let Some(word) = rest.first_chunk() {
+                let hash = u32::from_le_bytes(*word).wrapping_mul(0x9e37_79b1) >> (32 - HASH_BITS);
+                from = std::mem::replace(&mut latest[hash as usize], at as u32) as usize;
+            }
+            let distance = at - from;
+            let most = if (1..=MAX_DISTANCE).contains(&distance) { MAX_COPY } else { 0 };
+            let len = rest.iter().zip(&input[from..]).take(most).take_while(|(a, b)| a == b).count();
+            if len < MIN_COPY {
+                let Some(byte) = rest.first() else { break };
+                out.push(*byte);
+                at += 1;
+                continue;
+            }
+            out[flags] |= 1 << bit;
+            out.extend([((distance >> 8 << 4) | (len.min(LONG_COPY) - MIN_COPY)) as u8, distance as u8]);
+            out.extend(len.checked_sub(LONG_COPY).map(|more| more as u8));
+            at += len;
+        }
+    }
+    Some(out)
+}
+
+/// Up to `len` bytes out of pglz; with `whole`, exactly so many out of all the input. Nothing if it is damaged.
+pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(len.min(input.len() * MAX_RATIO));
+    let mut input = input.iter().map(|byte| usize::from(*byte));
+    while out.len() < len
+        && let Some(flags) = input.next()
+    {
+        for bit in 0..8 {
+            if out.len() == len {
+                break;
+            }
+            let Some(first) = input.next() else { break };
+            if flags & (1 << bit) == 0 {
+                out.push(first as u8);
+                continue;
+            }
+            let distance = (first >> 4 << 8) | input.next()?;
+            let short = (first & 0xf) + MIN_COPY;
+            let end = len.min(out.len() + short + if short == LONG_COPY { input.next()? } else { 0 });
+            let from = out.len().checked_sub(distance).filter(|_| distance > 0)?;
+            while out.len() < end {
+                out.extend_from_within(from..out.len().min(from + end - out.len()));
+            }
+        }
+    }
+    (!whole || out.len() == len && input.next().is_none()).then_some(out)
+}

@@ -1,0 +1,33 @@
+//! `pg_column_compression`. Values are expanded as they are read, so the function is also told where its argument is stored.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::query::{Call, Expr, RteKind, Var};
+use redoubt_functions::{Datum, Oid, types};
+
+const COLUMN_COMPRESSION: Oid = 2121;
+
+impl Call {
+    /// The arguments without those that the analyzer has added.
+    pub fn written_args(&self) -> &[Expr] {
+        if self.proc_oid == COLUMN_COMPRESSION { &self.args[..1] } else { &self.args }
+    }
+}
+
+impl Analyzer<'_> {
+    /// Adds `tableoid`, `ctid` and the column's name.
+    pub(crate) fn add_stored_place(&self, function: Oid, args: &mut Vec<Expr>) {
+        if let (COLUMN_COMPRESSION, &[Expr::Var(var @ Var { attno: 1.., .. })]) = (function, &args[..])
+            && matches!(self.place(), Place::SelectTarget | Place::Where | Place::GroupBy | Place::OrderBy)
+            && let RteKind::Relation { relkind: 'r' | 'm' | 'p', desc, .. } =
+                &self.level_up(var.levels_up).rtable[var.rt].kind
+        {
+            args.extend([(-6, types::OID), (-1, types::TID)].map(|(attno, type_oid)| {
+                Expr::Var(Var { attno, type_oid, typmod: -1, collation: 0, ..var })
+            }));
+            args.push(crate::coerce::constant(
+                Datum::Text(desc.attrs[var.attno as usize - 1].name.clone()),
+                types::TEXT,
+            ));
+        }
+    }
+}
