@@ -6,12 +6,13 @@
 //! of `pg_catalog` alone, and read back with the same path: it then means the same whatever the
 //! session's search path is.
 
+mod body;
 mod call;
 mod constant;
 mod definition;
 mod expr;
 mod from;
-mod joins;
+pub(crate) mod joins;
 mod names;
 mod parens;
 mod query;
@@ -110,6 +111,8 @@ struct Printer<'a> {
     in_group_by: bool,
     /// What parameters are called that are rows.
     rows: &'static [&'static str],
+    /// The function whose body this is, and the names of its parameters.
+    parameters: Option<&'a crate::VariableNames>,
 }
 
 impl<'a> Printer<'a> {
@@ -122,6 +125,7 @@ impl<'a> Printer<'a> {
             prefix: false,
             in_group_by: false,
             rows: &[],
+            parameters: None,
         }
     }
 

@@ -9,6 +9,7 @@ mod agg;
 mod agg_call;
 mod analyzer;
 mod assign;
+mod body;
 mod candidate;
 mod coerce;
 mod collate;
@@ -78,9 +79,10 @@ pub use default_expr::{
 pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_over_rows, deparse_query};
 pub use domain::domain_shape;
 
+pub use body::RoutineBody;
 pub use params::Params;
 pub use references::{References, references_of, references_of_policy, references_of_query};
-pub use renamed::rename_in_query;
+pub use renamed::{relies_on_layout, rename_in_query};
 pub use routine::{analyze_call, call_parameter_types, coerce_results, output_types};
 pub use row_security::{RowSecurity, is_under_policies};
 pub use rule::{NO_CONDITION, Rule};

@@ -79,10 +79,6 @@ fn lock_all(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
 /// A table's rows are locked; a subquery's clause goes to all of its tables.
 fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
     let entry = &mut query.rtable[rt];
-    if let RteKind::Relation { relkind: 'm', .. } = entry.kind {
-        let message = format!("cannot lock rows in materialized view \"{}\"", entry.alias);
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
-    }
     if entry.perms_relid != 0 {
         entry.required_perms = entry.required_perms.with(Perms::UPDATE);
     }

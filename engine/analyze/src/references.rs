@@ -55,6 +55,18 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
         let constraints = query.constraint_deps.iter().chain(arbiter.map(|target| &target.constraint));
         found.extend(constraints.map(|oid| ObjectAddress::new(class::CONSTRAINT, *oid)));
         for entry in &mut query.rtable {
+            if let RteKind::Function { functions, .. } = &entry.kind {
+                let fields = functions.iter().flat_map(|function| {
+                    (1..=function.columns.len() as i16)
+                        .map(|field| field_of(function.call.ty().type_oid, field))
+                });
+                found.extend(
+                    fields
+                        .zip(1..)
+                        .filter(|(_, attno)| entry.selected_columns.contains(attno))
+                        .filter_map(|(field, _)| field),
+                );
+            }
             if entry.perms_relid == 0 {
                 continue;
             }
@@ -116,6 +128,7 @@ fn note(node: &Expr, found: &mut Vec<ObjectAddress>) {
         | Expr::ArrayCoerce { ty, .. }
         | Expr::Array { ty, .. }
         | Expr::Row { ty, .. } => found.push(ObjectAddress::type_(ty.type_oid)),
+        Expr::FieldSelect { arg, field, .. } => found.extend(field_of(arg.ty().type_oid, *field)),
         Expr::Store(store) => found.push(ObjectAddress::type_(store.ty.type_oid)),
         Expr::Collate { .. } => found.push(ObjectAddress::new(class::COLLATION, node.ty().collation)),
         _ => {}
@@ -141,4 +154,10 @@ fn called(form: &CallForm, function: Oid) -> ObjectAddress {
         CallForm::Operator { oid, .. } => ObjectAddress::new(class::OPERATOR, *oid),
         _ => ObjectAddress::new(class::PROC, function),
     }
+}
+
+/// A field of a user's type. The catalog records it as the column of the type's relation.
+fn field_of(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
+    Some(ObjectAddress { sub: field.into(), ..ObjectAddress::type_(type_oid) })
+        .filter(|_| type_oid >= redoubt_catalog::FIRST_NORMAL_OID)
 }

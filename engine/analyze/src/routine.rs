@@ -98,7 +98,9 @@ fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> P
                         type casts.";
             PgError::new(code::UNDEFINED_FUNCTION, format!("procedure {rest}")).hint(hint).at(Some(call.pos))
         }
-        _ => error,
+        None if error.code() == code::GROUPING_ERROR && error.fields().position == Some(call.pos) => {
+let types = call.args.iter().map(|arg| Ok(analyzer.in_level(|analyzer| analyzer.expr(&arg.value, Place::CallArgument))?.ty().type_oid));
+types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure(analyzer, call, &types)) } _ => error,
     })?;
     let found = match value {
         Expr::Call(found) => Some(*found),
@@ -113,10 +115,7 @@ fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> P
             Some(proc) => proc.proargtypes.clone(),
             None => Vec::new(),
         };
-        let signature = analyzer.signature(&call.name.dotted(), &actual, &[])?;
-        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{signature} is not a procedure"))
-            .hint("To call a function, use SELECT.")
-            .at(Some(call.pos)));
+        return Err(not_a_procedure(analyzer, call, &actual));
     };
     let mut nested = None;
     for arg in &found.args {
@@ -137,4 +136,13 @@ fn procedure_call(analyzer: &mut crate::Analyzer<'_>, call: &ast::FuncCall) -> P
         }
     }
     Ok(found)
+}
+
+fn not_a_procedure(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: &[Oid]) -> PgError {
+    match analyzer.signature(&call.name.dotted(), types, &[]) {
+        Ok(signature) => PgError::new(code::WRONG_OBJECT_TYPE, format!("{signature} is not a procedure"))
+            .hint("To call a function, use SELECT.")
+            .at(Some(call.pos)),
+        Err(error) => error,
+    }
 }

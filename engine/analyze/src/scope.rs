@@ -469,9 +469,11 @@ impl Analyzer<'_> {
         let entry = &mut level.rtable[rt];
         if entry.perms_relid != 0 {
             entry.required_perms = entry.required_perms.with(Perms::SELECT);
-            if !entry.selected_columns.contains(&attno) {
-                entry.selected_columns.push(attno);
-            }
+        }
+        // A stored query depends on the fields that it takes from a function.
+        let has_fields = matches!(&entry.kind, RteKind::Function { functions, .. } if functions.iter().any(|one| one.call.ty().type_oid >= redoubt_catalog::FIRST_NORMAL_OID));
+        if (entry.perms_relid != 0 || has_fields) && !entry.selected_columns.contains(&attno) {
+            entry.selected_columns.push(attno);
         }
     }
 }

@@ -79,6 +79,7 @@ mod referenced_partition;
 mod reindex;
 mod rename;
 mod replica_identity;
+mod reshape;
 pub(crate) mod rewrite;
 mod role;
 mod row_check;

@@ -156,6 +156,8 @@ pub struct FunctionScan {
     pub functions: Vec<ScanFunction>,
     /// WITH ORDINALITY: where the row number goes.
     pub ordinality: Option<Slot>,
+    /// Whether a second call might give other rows, or have effects.
+    pub volatile: bool,
 }
 
 /// One function of a FunctionScan.

@@ -10,7 +10,7 @@ pub mod sql;
 
 pub(crate) use cache::CallShape;
 pub use cache::Routines;
-pub use check::{check_sql_body, print_body};
+pub use check::check_sql_body;
 pub use procedure::{
     FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
 };

@@ -20,7 +20,32 @@ use redoubt_statement::scope::{StatementScope, analysis};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The types of a statement's parameters, and its columns.
+type Description = (Arc<[Oid]>, Arc<[OutputColumn]>);
+
 impl Session {
+    pub(crate) fn describe_unplanned(
+        &self,
+        dml: &ast::DmlStatement,
+        params: redoubt_analyze::Params,
+    ) -> PgResult<Description> {
+        let scope = StatementScope::current(self.tx())?;
+        let env = scope.env();
+        let (query, params) =
+            analyze_statement(dml, redoubt_analyze::AnalyzeContext { params, ..analysis(&scope, &env) })?;
+        let shown = query.outputs().iter().filter(|target| !target.junk);
+        let attrs: Vec<_> = shown
+            .map(|target| {
+                Attribute::new(target.name.clone(), target.expr.ty().type_oid)
+                    .with_typmod(target.expr.ty().typmod)
+            })
+            .collect();
+        Ok((
+            params.types().into(),
+            redoubt_routines::routine::output_columns(&scope, &redoubt_functions::TupleDesc::new(attrs))?,
+        ))
+    }
+
     /// PREPARE.
     pub(crate) fn prepare_named(
         &self,

@@ -463,7 +463,7 @@ impl Session {
         }
         if let Some(read_only) = modes.read_only {
             self.check_access_mode(read_only)?;
-            self.settings.set_fact(Parameter::TransactionReadOnly, if read_only { "on" } else { "off" });
+            self.tx().set_access_mode(read_only)?;
         }
         if let Some(deferrable) = modes.deferrable {
             if self.txn.get().is_some_and(|txn| txn.isolation() == Isolation::Serializable && txn.has_read())

@@ -124,6 +124,11 @@ impl Transaction<'_> {
         {
             return Ok(());
         }
+        if !self.txn().is_bound_to_read_only()
+            && changes_only_temporary(&StatementScope::current(self)?, plan)?
+        {
+            return Ok(());
+        }
         let verb = match plan.command {
             CommandType::Insert => "INSERT",
             CommandType::Update => "UPDATE",
@@ -383,4 +388,14 @@ impl StatementScope<'_> {
             format!("must be superuser or have privileges of pg_read_all_settings to examine \"{name}\"");
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
     }
+}
+
+fn changes_only_temporary(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<bool> {
+    let mut changed = plan
+        .permissions
+        .iter()
+        .filter(|used| !Privileges(used.perms.0).intersection(CHANGES).is_empty())
+        .peekable();
+    let is_plain = changed.peek().is_some() && plan.others().is_empty();
+    changed.try_fold(is_plain, |all, used| Ok(all && scope.relation(used.relid)?.persistence == 't'))
 }

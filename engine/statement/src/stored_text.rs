@@ -126,3 +126,14 @@ pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResul
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
     context.index_definition(index)
 }
+
+/// The text of a routine's body.
+///
+/// # Errors
+/// Those of reading the catalogs.
+pub fn canonical_body(scope: &StatementScope<'_>, body: &redoubt_analyze::RoutineBody) -> PgResult<Arc<str>> {
+    let env = printing(scope);
+    Ok(DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false }
+        .routine_body(body, None)?
+        .into())
+}

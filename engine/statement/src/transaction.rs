@@ -100,6 +100,19 @@ impl StatementState {
 }
 
 impl<'s> Transaction<'s> {
+    /// SET TRANSACTION READ ONLY or READ WRITE. A rollback to an earlier savepoint undoes it.
+    ///
+    /// # Errors
+    /// Those of SET.
+    pub fn set_access_mode(self, read_only: bool) -> PgResult<()> {
+        let text = if read_only { "on" } else { "off" };
+        if self.subtransactions() > 0 {
+            return self.settings.set("transaction_read_only", Some(text), true, self.setting_level(), true);
+        }
+        self.settings.set_fact(Parameter::TransactionReadOnly, text);
+        Ok(())
+    }
+
     /// The transaction, started now if none runs.
     pub fn ensure_transaction(self) -> PgResult<()> {
         if self.txn.get().is_some() {

@@ -19,7 +19,7 @@ impl Printer<'_> {
             Expr::Param { number, .. } => {
                 match self.rows.get(number - 1) {
                     Some(row) => self.text(&format!("{row}.*")),
-                    None => self.text(&format!("${number}")),
+                    None => self.parameter(*number),
                 }
                 Ok(())
             }
@@ -364,7 +364,7 @@ impl Printer<'_> {
     }
 
     /// The name of a composite value's field.
-    fn field_name(&self, arg: &Expr, field: i16) -> PgResult<String> {
+    fn field_name(&mut self, arg: &Expr, field: i16) -> PgResult<String> {
         let index = usize::try_from(field - 1).unwrap_or(usize::MAX);
         let type_oid = self.context.catalog.base_type(arg.ty().type_oid, -1)?.0;
         if type_oid != types::RECORD {
@@ -373,11 +373,7 @@ impl Printer<'_> {
                 return Ok(attribute.name.to_string());
             }
         }
-        if let Expr::Var(var) = arg
-            && let Some(scope) = self.scopes.len().checked_sub(1 + var.levels_up)
-            && let Some((_, columns)) = self.scopes[scope].entries.get(var.rt)
-            && let Some(name) = columns.get(index)
-        {
+        if let Some(name) = self.record_field(arg, index) {
             return Ok(name.to_string());
         }
         Ok(format!("f{field}"))

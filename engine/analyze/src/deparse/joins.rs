@@ -10,7 +10,7 @@ use std::sync::Arc;
 type Entries = [(Option<String>, Vec<Arc<str>>)];
 
 /// The columns of a FROM item as the text has them: name and value.
-pub(super) fn join_columns(item: &FromItem, query: &Query) -> Vec<(Arc<str>, Expr)> {
+pub(crate) fn join_columns(item: &FromItem, query: &Query) -> Vec<(Arc<str>, Expr)> {
     match item {
         FromItem::Rte(rt) => {
             let entry = &query.rtable[*rt];
@@ -26,6 +26,12 @@ pub(super) fn join_columns(item: &FromItem, query: &Query) -> Vec<(Arc<str>, Exp
             for (index, name) in using.iter().enumerate() {
                 let (Some(l), Some(r)) = (take(&mut left, name), take(&mut right, name)) else { continue };
                 let value = match kind {
+                    JoinKind::Inner
+                        if l.ty().type_oid != types[index].type_oid
+                            && r.ty().type_oid == types[index].type_oid =>
+                    {
+                        r
+                    }
                     JoinKind::Inner | JoinKind::Left => l,
                     JoinKind::Right => r,
                     JoinKind::Full => Expr::Coalesce { args: vec![l, r], ty: types[index] },
@@ -79,7 +85,7 @@ pub(super) fn visible(item: &FromItem, query: &Query, entries: &Entries) -> Vec<
     let mut columns = visible(left, query, entries);
     columns.extend(visible(right, query, entries));
     for (name, value) in join_columns(item, query).into_iter().take(using.len()) {
-        if !matches!(value, Expr::Var(_)) {
+        if !matches!(value, Expr::Var(_)) && is_only_one_named(&name, &value, query) {
             columns.push(JoinColumn { value, relation: None, name });
         }
     }
@@ -148,4 +154,10 @@ fn uncast(expr: &Expr) -> &Expr {
         Expr::Call(call) if call.form == CallForm::ImplicitCast => uncast(&call.args[0]),
         expr => expr,
     }
+}
+
+/// Whether a bare name finds this merged column. If not, it is printed as the COALESCE that it is.
+fn is_only_one_named(name: &str, value: &Expr, query: &Query) -> bool {
+    let mut all = query.jointree.items.iter().flat_map(|item| named_columns(item, query));
+    all.all(|(other, column)| *other != *name || same_value(&column, value, 0))
 }

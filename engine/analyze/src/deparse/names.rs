@@ -24,6 +24,10 @@ pub(super) struct Scope {
     pub targets: Vec<TargetEntry>,
     /// Values that go by a join's column.
     pub join_columns: Vec<JoinColumn>,
+    /// The queries behind those entries that have columns of type `record`.
+    pub sources: Vec<(usize, Query)>,
+    /// The same for the WITH queries.
+    pub cte_sources: Vec<(usize, Query)>,
 }
 
 /// A column of a join that hides what it is made of: the join has an alias, or the column is both
@@ -47,6 +51,8 @@ impl Scope {
             group_by: Vec::new(),
             targets: Vec::new(),
             join_columns: Vec::new(),
+            sources: Vec::new(),
+            cte_sources: Vec::new(),
         }
     }
 }
@@ -70,13 +76,67 @@ impl Printer<'_> {
         let join_columns =
             query.jointree.items.iter().flat_map(|item| visible(item, query, &entries)).collect();
         let needs_targets = !query.windows.is_empty() || !query.group_by.is_empty();
+        let has_record = |query: &Query| {
+            query.outputs().iter().any(|target| target.expr.ty().type_oid == redoubt_functions::types::RECORD)
+        };
+        let cte_sources: Vec<_> = query
+            .ctes
+            .iter()
+            .enumerate()
+            .filter(|(_, cte)| has_record(&cte.query))
+            .map(|(at, cte)| (at, Query::clone(&cte.query)))
+            .collect();
+        let source = |kind: &RteKind| match kind {
+            RteKind::Subquery(inner) => has_record(inner).then(|| Query::clone(inner)),
+            RteKind::Cte { levels_up, index, self_reference: false, .. } => {
+                let ctes = match levels_up.checked_sub(1) {
+                    None => &cte_sources,
+                    Some(up) => &self.scopes.iter().rev().nth(up)?.cte_sources,
+                };
+                ctes.iter().find(|(at, _)| at == index).map(|(_, query)| query.clone())
+            }
+            _ => None,
+        };
         Scope {
+            sources: query
+                .rtable
+                .iter()
+                .enumerate()
+                .filter_map(|(rt, entry)| Some((rt, source(&entry.kind)?)))
+                .collect(),
+            cte_sources,
             entries,
             ctes: query.ctes.iter().map(|cte| (cte.name.clone(), cte.column_names.clone())).collect(),
             windows: query.windows.clone(),
             group_by: query.group_by.clone(),
             targets: if needs_targets { query.target_list.clone() } else { Vec::new() },
             join_columns,
+        }
+    }
+
+    /// The name of a field of a value of type `record`, which only what makes the value knows.
+    pub(super) fn record_field(&mut self, record: &Expr, index: usize) -> Option<Arc<str>> {
+        match record {
+            Expr::Call(call) => {
+                let proc = self.proc(call.proc_oid).ok()?;
+                let outputs =
+                    self.context.reading(&[]).analyzer().output_columns(&proc, &call.arg_types).ok()??;
+                outputs.0.get(index).cloned()
+            }
+            Expr::Var(var) => {
+                let level = self.scopes.len().checked_sub(1 + var.levels_up)?;
+                if var.attno == 0 {
+                    return self.scopes[level].entries.get(var.rt)?.1.get(index).cloned();
+                }
+                let (_, query) = self.scopes[level].sources.iter().find(|(rt, _)| *rt == var.rt)?.clone();
+                let target = query.outputs().get(usize::try_from(var.attno - 1).ok()?)?;
+                let inner = self.scopes.split_off(level + 1);
+                self.scopes.push(self.scope_of(&query));
+                let name = self.record_field(&target.expr, index);
+                self.scopes.splice(level + 1.., inner);
+                name
+            }
+            _ => None,
         }
     }
 

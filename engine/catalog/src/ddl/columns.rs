@@ -294,8 +294,8 @@ impl Ddl<'_> {
             row.attalign = fresh.attalign;
             row.attstorage = fresh.attstorage;
             row.attcompression = '\0';
-            row.atthasmissing = false;
-            row.attmissingval = Datum::Null;
+            row.atthasmissing = fresh.atthasmissing;
+            row.attmissingval = fresh.attmissingval;
         })?;
         let address = ObjectAddress::column(relation, attnum);
         self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class::TYPE))?;

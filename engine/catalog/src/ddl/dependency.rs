@@ -26,6 +26,15 @@ impl Ddl<'_> {
         if referenced.is_pinned() || referenced.object == 0 {
             return Ok(());
         }
+        // A field of a type is a column of the type's relation.
+        if referenced.class == class::TYPE && referenced.sub != 0 {
+            let base = self.view().base_type(referenced.object, -1)?.0;
+            return self.record_dependency(
+                dependent,
+                ObjectAddress::column(self.view().type_must(base)?.typrelid, referenced.sub as i16),
+                kind,
+            );
+        }
         if kind == DependencyKind::Normal && referenced.class != class::RELATION {
             self.hold(referenced)?;
         }

@@ -17,6 +17,8 @@ const HEAP: Oid = 2;
 /// A relation to be made; its indexes, constraints and defaults follow.
 #[derive(Clone, Debug)]
 pub struct NewRelation {
+    /// Its OID, if one was set aside for it.
+    pub oid: Option<Oid>,
     /// Its name.
     pub name: Arc<str>,
     /// Its schema.
@@ -47,6 +49,7 @@ impl NewRelation {
     /// A permanent relation of a kind, with no columns.
     pub fn new(kind: char, namespace: Oid, name: impl Into<Arc<str>>, owner: Oid) -> Self {
         NewRelation {
+            oid: None,
             name: name.into(),
             namespace,
             kind,
@@ -80,7 +83,7 @@ impl Ddl<'_> {
         if has_row_type(new.kind) {
             self.check_row_type_name(new.namespace, &new.name)?;
         }
-        let oid = self.allocate_oid()?;
+        let oid = new.oid.map_or_else(|| self.allocate_oid(), Ok)?;
         let (array, row_type) =
             if has_row_type(new.kind) { (self.allocate_oid()?, self.allocate_oid()?) } else { (0, 0) };
         if has_storage(new.kind) {

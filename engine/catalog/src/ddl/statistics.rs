@@ -11,7 +11,10 @@ use redoubt_functions::{Datum, Oid};
 
 impl Ddl<'_> {
     /// Removes what ANALYZE has found about a column, alone and in statistics objects.
-    pub(super) fn forget_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
+    ///
+    /// # Errors
+    /// Those of changing the catalogs.
+    pub fn forget_statistics(&self, column: super::ObjectAddress) -> PgResult<()> {
         self.remove_all::<PgStatistic>(
             index::STATISTIC_RELID,
             &[Datum::Oid(column.object), Datum::Int2(column.sub as i16)],

@@ -29,7 +29,9 @@ pub(crate) fn add_constraint(
         let scope = StatementScope::current(tx)?;
         Ddl::new(scope.store(), &scope.path).check_constraint_name(table, 0, name.as_str())?;
     }
-    add_checks(tx, table, &constraints.checks, true)?;
+    add_checks(tx, table, &constraints.checks, true).map_err(|error| {
+        if error.fields().position.is_some() { redoubt_analyze::without_position(error) } else { error }
+    })?;
     for key in &constraints.keys {
         add_key(tx, table, key, !only || current(tx, table)?.kind != 'p')?;
     }

@@ -53,6 +53,13 @@ pub(crate) fn lock_of(command: &C) -> LockMode {
             LockMode::ShareRowExclusive
         }
         C::Trigger { .. } => LockMode::ShareRowExclusive,
+        C::SetOptions(options) | C::ResetOptions(options)
+            if options.iter().any(|option| {
+                matches!(option.name.as_str(), "security_barrier" | "security_invoker" | "check_option")
+            }) =>
+        {
+            LockMode::AccessExclusive
+        }
         C::SetStatistics { .. }
         | C::SetOptions(_)
         | C::ResetOptions(_)
@@ -77,6 +84,21 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
             _ if relation.class.reloftype != 0 => super::typed_table::check_command(command),
             _ => Ok(()),
         };
+    }
+    match (command, relation.kind) {
+        (C::AttachPartition { .. } | C::DetachPartition { .. }, 'r') => {
+            return Err(PgError::new(
+                code::INVALID_OBJECT_DEFINITION,
+                format!("table \"{}\" is not partitioned", relation.name),
+            ));
+        }
+        (C::Inherit(_), 'p') => {
+            return Err(PgError::new(
+                code::WRONG_OBJECT_TYPE,
+                "cannot change inheritance of partitioned table",
+            ));
+        }
+        _ => {}
     }
     let message = format!("ALTER action {name} cannot be performed on relation \"{}\"", relation.name);
     Err(PgError::new(code::WRONG_OBJECT_TYPE, message).detail(not_for(relation.kind)))

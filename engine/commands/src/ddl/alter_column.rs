@@ -59,9 +59,11 @@ pub(crate) fn add_table_column(
         }
     }
     check_no_member_of_itself(&scope, &relation, new.type_oid)?;
-    let attnum = Ddl::new(scope.store(), &scope.path).add_column(table, &new)?;
+    let attnum = super::reshape::reshaping(tx, &[table], || {
+        Ddl::new(scope.store(), &scope.path).add_column(table, &new)
+    })?;
     drop(scope);
-    add_serials(tx, table, &constraints.serials)?;
+    add_serials(tx, table, &constraints.serials, &[])?;
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
     if has_rows && computed {
@@ -92,7 +94,7 @@ fn fill_column(tx: Transaction<'_>, table: Oid, attnum: i16) -> PgResult<()> {
     let value = value.ok_or_else(|| PgError::internal("a column that is computed has no expression"))?;
     drop(scope);
     super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::NewColumn)?;
-    rewrite_table(tx, table, &[(attnum, value)], &relation.desc)?;
+    rewrite_table(tx, table, &[(attnum, value)], [&relation.desc; 2])?;
     rebuild_indexes(tx, table)
 }
 
@@ -206,6 +208,21 @@ pub(crate) fn set_column_not_null(
     if not_null {
         check_no_nulls(tx, &relation, name.as_str())?;
     } else {
+        // The first release lets an ordinary partition do it.
+        if let Some(parent) =
+            relation.parents.first().filter(|_| relation.kind == 'f' && relation.class.relispartition)
+            && scope
+                .relation(*parent)?
+                .desc
+                .attrs
+                .iter()
+                .any(|column| column.name == name.name && column.not_null)
+        {
+            return Err(PgError::new(
+                code::INVALID_TABLE_DEFINITION,
+                format!("column \"{}\" is marked NOT NULL in parent table", name.name),
+            ));
+        }
         for index in scope.catalog().indexes_of(&relation)? {
             let purpose = match &index.row {
                 row if row.indisprimary => "a primary key",

@@ -1,16 +1,18 @@
 //! ALTER TABLE, and what ALTER INDEX, VIEW, SEQUENCE and MATERIALIZED VIEW share with it.
 
+use super::alter_actions::Pass;
 use super::alter_actions::{check_kind, described, lock_of, pass_of};
 use super::alter_column::{drop_column, drop_constraint, set_column_default, set_column_not_null};
 use super::alter_settings::{
     drop_expression, set_column_options, set_persistence, set_relation_options, set_statistics_target,
 };
+use super::alter_type::TypeChanges;
 use super::attach_partition::{attach_partition, detach_partition};
 use super::concurrent_detach::{self, check_no_pending_detach, finalize_detach};
 use super::foreign_key::alter_constraint;
 use super::identity::{add_identity, drop_identity, set_identity};
 use super::inheritance::{add_parent, locked_tree, remove_parent};
-use super::inherited_columns::{add_column_to_tree, alter_type_in_tree};
+use super::inherited_columns::add_column_to_tree;
 use super::inherited_constraints::{add_constraint_to_tree, validate_in_tree};
 use super::move_object::change_owner;
 use super::partition_index::attach_named_index;
@@ -42,19 +44,26 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     check_not_in_use(tx, &relation, "ALTER TABLE")?;
     check_no_pending_detach(tx, &relation)?;
     alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
-    // A stored value has the attributes that its type had when it was written.
-    if relation.kind == 'c' {
-        super::row_type::check_rows_stored_nowhere_else(&StatementScope::current(tx)?, &relation)?;
-    }
+
     let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
     commands.sort_by_key(|command| pass_of(command));
     let typed =
         if relation.kind == 'c' { typed_table::tables_of(tx, &relation, alter.cascade)? } else { Vec::new() };
+    let (only, roots) = (!alter.relation.inherit, [&[relation.oid][..], &typed].concat());
+    let (mut types, mut others) = (TypeChanges::default(), Vec::new());
     for command in commands {
-        alter_one(tx, &relation, command, !alter.relation.inherit)?;
-        typed.iter().try_for_each(|table| alter_one(tx, &*current(tx, *table)?, command, false))?;
+        if !types.add(tx, &roots, command, only)? {
+            others.push(command);
+        }
     }
-    Ok(())
+    let run = |command: &&AlterTableCommand| {
+        alter_one(tx, &relation, command, only)?;
+        typed.iter().try_for_each(|table| alter_one(tx, &*current(tx, *table)?, command, false))
+    };
+    let (drops, rest) = others.split_at(others.partition_point(|command| pass_of(command) == Pass::Drop));
+    drops.iter().try_for_each(run)?;
+    types.carry_out(tx)?;
+    rest.iter().try_for_each(run)
 }
 
 /// `only` spares the tables that inherit from this one, where that is possible.
@@ -86,6 +95,10 @@ fn alter_one(
         }
         C::AlterConstraint { name, attributes } => alter_constraint(tx, oid, name, attributes),
         C::ValidateConstraint { name } => validate_in_tree(tx, oid, name, only),
+        C::AttachPartition { bound: Some(_), .. } if relation.kind == 'I' => Err(PgError::new(
+            code::INVALID_OBJECT_DEFINITION,
+            format!("\"{}\" is not a partitioned table", relation.name),
+        )),
         C::AttachPartition { partition, bound: Some(bound) } => {
             attach_partition(tx, relation, partition, bound)
         }
@@ -112,8 +125,10 @@ fn alter_one(
         C::AddIdentity { name, always, options } => add_identity(tx, oid, name, *always, options),
         C::SetIdentity { name, always, options } => set_identity(tx, oid, name, *always, options),
         C::DropIdentity { name, if_exists } => drop_identity(tx, oid, name, *if_exists),
-        C::AlterType { name, type_name, collation, using } => {
-            alter_type_in_tree(tx, oid, name, type_name, collation.as_ref(), using.as_ref(), only)
+        C::AlterType { .. } => {
+            let mut again = TypeChanges::default();
+            again.add(tx, &[oid], command, only)?;
+            again.carry_out(tx)
         }
         C::OwnerTo(role) => change_owner(tx, oid, role),
         C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),

@@ -17,28 +17,121 @@ use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgAttrdef;
 use redoubt_catalog::{Relation, index_oids};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types;
 use redoubt_functions::{Attribute, Oid, TupleDesc};
+use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
 use redoubt_statement::transaction::Transaction;
+use std::sync::Arc;
 
-/// Gives a column of a locked table another type. Its rows are rewritten unless they stay the same bytes; its
-/// default, the constraints and the indexes over it are made again.
-pub(super) fn alter_column_type(
+/// The changes of type in one statement. Every USING sees the row as it was before the statement, and a table is rewritten once.
+#[derive(Default)]
+pub(super) struct TypeChanges {
+    tables: Vec<(Arc<Relation>, Vec<Change>)>,
+}
+
+struct Change {
+    attnum: i16,
+    new: NewColumn,
+    /// What makes the new value; nothing for a generated column.
+    cast: Option<Analyzed>,
+}
+
+impl TypeChanges {
+    /// Takes a command, if it changes the type of a column that no other here does.
+    pub(super) fn add(
+        &mut self,
+        tx: Transaction<'_>,
+        roots: &[Oid],
+        command: &AlterTableCommand,
+        only: bool,
+    ) -> PgResult<bool> {
+        let AlterTableCommand::AlterType { name, type_name, collation, using } = command else {
+            return Ok(false);
+        };
+        if self.tables.iter().flat_map(|(_, changes)| changes).any(|change| change.new.name == name.name) {
+            return Ok(false);
+        }
+        let trees = roots
+            .iter()
+            .map(|root| super::inherited_columns::tree_to_retype(tx, *root, name, only))
+            .collect::<PgResult<Vec<_>>>()?;
+        for (at, table) in trees.concat().into_iter().enumerate() {
+            let change = prepare(tx, table, name, type_name, collation.as_ref(), using.as_ref())?;
+            match self.tables.get_mut(at) {
+                Some((_, changes)) => changes.push(change),
+                None => self.tables.push((current(tx, table)?, vec![change])),
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn carry_out(self, tx: Transaction<'_>) -> PgResult<()> {
+        if self.tables.is_empty() {
+            return Ok(());
+        }
+        let mut parts = Recreated::default();
+        for (table, changes) in &self.tables {
+            let scope = StatementScope::current(tx)?;
+            changes
+                .iter()
+                .try_for_each(|change| parts_on_column(&scope, table, change.attnum, &mut parts))?;
+        }
+        parts.drop_all(tx)?;
+        self.tables.into_iter().try_for_each(|(table, changes)| convert(tx, &table, changes))?;
+        parts.make_all(tx).map_err(redoubt_analyze::without_position)
+    }
+}
+
+fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgResult<()> {
+    let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
+    let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
+    for Change { attnum, new, cast } in changes {
+        // The same statement may have dropped it.
+        column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
+        let shown = scope.catalog().format_type(new.type_oid, Some(new.typmod), &scope.path)?;
+        let default = default_as(&scope, &relation, attnum, &new, &shown)?;
+        let value = cast
+            .or_else(|| default.clone())
+            .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
+        // A domain's constraints are checked as the values are computed.
+        if !is_same_bytes(&value, attnum) || super::is_domain(&scope, new.type_oid)? {
+            values.push((attnum, value));
+        }
+        desc = with_type(&desc, attnum, &new);
+        adopted.push((attnum, new, default));
+    }
+    if !values.is_empty() {
+        super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::ColumnType)?;
+        rewrite_table(tx, relation.oid, &values, [&before.desc, &desc])?;
+    }
+    for (attnum, mut new, default) in adopted {
+        new.missing = relation.desc.attrs[attnum as usize - 1].missing.clone().filter(|_| values.is_empty());
+        adopt_type(tx, &relation, attnum, &new, default)?;
+    }
+    if !values.is_empty() {
+        rebuild_indexes(tx, relation.oid)?;
+    }
+    super::statistics::check_expressions(tx, relation.oid)
+}
+
+fn prepare(
     tx: Transaction<'_>,
     table: Oid,
     name: &Ident,
     type_name: &TypeName,
     collation: Option<&ObjectName>,
     using: Option<&Expr>,
-) -> PgResult<()> {
+) -> PgResult<Change> {
     let relation = current(tx, table)?;
     let attnum = column_number(&relation, name)?;
     let scope = StatementScope::current(tx)?;
     let new = column_of_type(&scope, &relation, attnum, type_name, collation, using)?;
     let target = (new.type_oid, new.typmod);
     let shown = scope.catalog().format_type(target.0, Some(target.1), &scope.path)?;
+    check_no_member_of_itself(&scope, &relation, new.type_oid)?;
     let shape = shape_of(&relation);
     let generated = relation.attributes[attnum as usize - 1].attgenerated != '\0';
     if relation.kind == 'f' && using.is_some() {
@@ -61,28 +154,8 @@ pub(super) fn alter_column_type(
             Some(cast.ok_or_else(|| no_cast(name, using.is_some(), &shown))?)
         }
     };
-    let default = default_as(&scope, &relation, attnum, &new, &shown)?;
-    let transform = cast
-        .or_else(|| default.clone())
-        .ok_or_else(|| PgError::internal("a generated column has no expression"))?;
-    check_no_member_of_itself(&scope, &relation, new.type_oid)?;
     check_rows_stored_nowhere_else(&scope, &relation)?;
-    let parts = parts_on_column(&scope, &relation, attnum)?;
-    if relation.kind == 'p' && parts.has_indexes() {
-        let what = "changing the type of a partitioned table's indexed column";
-        return Err(PgError::unsupported(what));
-    }
-    drop(scope);
-    parts.drop_all(tx)?;
-    if !is_same_bytes(&transform, attnum) {
-        let desc = with_type(&relation.desc, attnum, &new);
-        super::event_trigger::before_rewrite(tx, &relation, super::event_trigger::Reason::ColumnType)?;
-        rewrite_table(tx, table, &[(attnum, transform)], &desc)?;
-    }
-    adopt_type(tx, &relation, attnum, &new, default)?;
-    rebuild_indexes(tx, table)?;
-    super::statistics::check_expressions(tx, table)?;
-    parts.make_all(tx)
+    Ok(Change { attnum, new, cast })
 }
 
 /// The column as it will be.
@@ -135,10 +208,14 @@ fn default_as(
 ///
 /// # Errors
 /// `0A000` when something else is.
-fn parts_on_column(scope: &StatementScope<'_>, relation: &Relation, attnum: i16) -> PgResult<Recreated> {
+fn parts_on_column(
+    scope: &StatementScope<'_>,
+    relation: &Relation,
+    attnum: i16,
+    parts: &mut Recreated,
+) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     let column = &relation.attributes[attnum as usize - 1].attname;
-    let mut parts = Recreated::default();
     for row in ddl.dependents_of(ObjectAddress::column(relation.oid, attnum))? {
         let object = ObjectAddress { class: row.classid, object: row.objid, sub: row.objsubid };
         let refuse = |what: &str| -> PgResult<()> {
@@ -156,7 +233,7 @@ fn parts_on_column(scope: &StatementScope<'_>, relation: &Relation, attnum: i16)
             class::CONSTRAINT => parts.add_constraint(scope, row.objid)?,
             class::ATTRDEF => {
                 let (_, default) = ddl.find_oid::<PgAttrdef>(index_oids::ATTRDEF_OID, row.objid)?;
-                if default.adnum != attnum {
+                if default.adrelid == relation.oid && default.adnum != attnum {
                     let other = &relation.attributes[default.adnum as usize - 1].attname;
                     let message = "cannot alter type of a column used by a generated column";
                     return Err(PgError::new(code::SYNTAX_ERROR, message)
@@ -167,11 +244,11 @@ fn parts_on_column(scope: &StatementScope<'_>, relation: &Relation, attnum: i16)
             class::TRIGGER => refuse("in a trigger definition")?,
             class::POLICY => refuse("in a policy definition")?,
             class::PROC => refuse("by a function or procedure")?,
-            class::STATISTIC_EXT => {}
+            class::STATISTIC_EXT | class::TYPE => {}
             _ => refuse("by a publication WHERE clause")?,
         }
     }
-    Ok(parts)
+    Ok(())
 }
 
 /// Changes the catalogs: the column's row, its default, its sequence.
@@ -223,9 +300,18 @@ fn no_cast(name: &Ident, using: bool, shown: &str) -> PgError {
 /// Whether the column's values stay as they are stored.
 fn is_same_bytes(transform: &Analyzed, attnum: i16) -> bool {
     const VARCHAR_LENGTH: Oid = 669;
+    const NUMERIC_LENGTH: Oid = 1703;
     match transform {
         Analyzed::Var(var) => var.attno == attnum,
-        Analyzed::Relabel { arg, .. } => is_same_bytes(arg, attnum),
+        // An `integer` and an `oid` are stored with different tags.
+        Analyzed::Relabel { arg, ty, .. } => {
+            (arg.ty().type_oid == types::INT4) == (ty.type_oid == types::INT4) && is_same_bytes(arg, attnum)
+        }
+        // A `numeric` that gets more digits before the point: the scale is the low half of the modifier.
+        Analyzed::Call(call) if call.proc_oid == NUMERIC_LENGTH => {
+            let (old, new) = (call.args[0].ty().typmod, call.ty.typmod);
+            (0..=new).contains(&old) && old as u16 == new as u16 && is_same_bytes(&call.args[0], attnum)
+        }
         // A `varchar` that only gets more room.
         Analyzed::Call(call) if call.proc_oid == VARCHAR_LENGTH => {
             (0..=call.ty.typmod).contains(&call.args[0].ty().typmod) && is_same_bytes(&call.args[0], attnum)

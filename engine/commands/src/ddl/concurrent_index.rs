@@ -92,7 +92,7 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
         return drop_objects(steps.tx(), &DropStatement { concurrently: false, ..statement.clone() });
     };
     let (address, table) = (ObjectAddress::relation(index.oid), scope.relation(index.table)?);
-    if table.kind == 'p' {
+    if table.kind == 'p' && table.persistence != 't' {
         let message = format!("cannot drop partitioned index \"{}\" concurrently", index.name);
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }

@@ -7,6 +7,7 @@ use super::library::check_c_function;
 use super::owner::check_object_owner;
 use super::place_for;
 use redoubt_analyze::is_polymorphic;
+use redoubt_analyze::{AnalyzeContext, Params, RoutineBody, references_of_query};
 use redoubt_catalog::ddl::{Ddl, NewFunction, ObjectAddress, class};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -16,6 +17,7 @@ use redoubt_routines::routine::{self, PLPGSQL};
 use redoubt_sql::tree::{CreateFunction, Persistence, SqlBody};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
+use redoubt_statement::stored_text::{canonical_body, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -239,19 +241,11 @@ fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult
         let message = "SQL function with unquoted function body cannot have polymorphic arguments";
         return Err(invalid(message));
     }
-    let (texts, referenced) = redoubt_routines::routine::print_body(scope, sql, row)?;
-    let is_return = !sql.is_atomic;
-    let text = match is_return {
-        true => format!("RETURN {}", texts[0].trim_start().trim_start_matches("SELECT").trim_start()),
-        false => {
-            let mut text = String::from("BEGIN ATOMIC\n");
-            for statement in &texts {
-                text += &format!(" {};\n", statement.trim_end_matches(';'));
-            }
-            text + "END"
-        }
-    };
-    Ok(Body { sql: Some(text.into()), referenced, ..Body::default() })
+    let params = Params::named(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
+    let body =
+        with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))?;
+    let referenced = body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
+    Ok(Body { sql: Some(canonical_body(scope, &body)?), referenced, ..Body::default() })
 }
 
 /// Whether a function may take the place of another (`ProcedureCreate`).

@@ -89,10 +89,12 @@ pub(super) fn make_table(
         return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     }
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
-    let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    // Lists of objects go by OID, and have the sequences before their table.
+    let sequences = constraints.serials.iter().map(|_| ddl.allocate_oid()).collect::<PgResult<Vec<_>>>()?;
+    let table = ddl.create_relation(&relation)?;
     register(table)?;
     for (at, parent) in parents.iter().enumerate() {
-        let ddl = Ddl::new(scope.store(), &scope.path);
         ddl.add_inheritance(table, parent.oid, at as i32 + 1, false)?;
     }
     tx.state.temporary.at_commit(table, create.on_commit);
@@ -103,6 +105,7 @@ pub(super) fn make_table(
         join_parent(tx, table, &place.name, partition)?;
     }
     place_rows(tx, table, create, kind)?;
+    add_serials(tx, table, &constraints.serials, &sequences)?;
     add_parts(tx, table, &place.name, constraints, &after)?;
     finish_like(tx, table, after)
 }
@@ -115,7 +118,6 @@ fn add_parts(
     constraints: Constraints,
     like: &AfterLike,
 ) -> PgResult<()> {
-    add_serials(tx, table, &constraints.serials)?;
     add_identities(tx, table, &constraints.identities)?;
     add_defaults(tx, table, &constraints.defaults)?;
     add_checks(tx, table, &constraints.checks, false)?;

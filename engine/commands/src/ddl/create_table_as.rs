@@ -56,7 +56,9 @@ pub fn create_table_as(
     };
     let table = make_table_for(tx, into, &planned)?;
     if !create.with_data {
-        return Ok(TAG.into());
+        return Ok(
+            if matches!(create.source, CreateTableAsSource::Execute(_)) { "SELECT 0" } else { TAG }.into()
+        );
     }
     Ok(format!("SELECT {}", fill_from(tx, table, &planned, &values, explained)?))
 }

@@ -4,6 +4,7 @@
 //! Why texts and not trees: docs/decisions/0010-stored-text-is-rewritten.md.
 
 use redoubt_analyze::query::{Expr, Query};
+use redoubt_analyze::{RoutineBody, visit};
 use redoubt_analyze::{Rule, TableShape, domain_shape, rename_in_query};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::rows::{
@@ -12,7 +13,9 @@ use redoubt_catalog::rows::{
 };
 use redoubt_catalog::{Relation, index_oids, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
 use redoubt_functions::Oid;
+use redoubt_statement::Transaction;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
     canonical, canonical_query, read_expression, read_over, read_query, shape_of, with_analysis,
@@ -61,6 +64,10 @@ enum Dependent {
         domain: Oid,
         expr: Expr,
     },
+    Body {
+        function: Oid,
+        body: RoutineBody,
+    },
     ParameterDefaults {
         function: Oid,
         exprs: Vec<Expr>,
@@ -91,7 +98,9 @@ impl Dependent {
             Dependent::Default { oid, .. } => (class::ATTRDEF, oid),
             Dependent::Check { oid, .. } | Dependent::DomainCheck { oid, .. } => (class::CONSTRAINT, oid),
             Dependent::DomainDefault { domain, .. } => (class::TYPE, domain),
-            Dependent::ParameterDefaults { function, .. } => (class::PROC, function),
+            Dependent::Body { function, .. } | Dependent::ParameterDefaults { function, .. } => {
+                (class::PROC, function)
+            }
             Dependent::Policy { oid, .. } => (class::POLICY, oid),
             Dependent::Trigger { oid, .. } => (class::TRIGGER, oid),
             Dependent::Index { oid, .. } => (class::RELATION, oid),
@@ -117,10 +126,13 @@ impl DependentTexts {
     /// # Errors
     /// `0A000` for texts of a kind that cannot be written again; those of reading them.
     pub(crate) fn naming(scope: &StatementScope<'_>, objects: &[ObjectAddress]) -> PgResult<DependentTexts> {
-        let tx = scope.tx;
+        Self::locked(scope.tx, |scope| Self::read(scope, objects, false))
+    }
+
+    fn locked(tx: Transaction<'_>, read: impl Fn(&StatementScope<'_>) -> PgResult<Self>) -> PgResult<Self> {
         // Another transaction may be rewriting or dropping one of them: they are read again until all were locked before.
         loop {
-            let texts = DependentTexts::read(&StatementScope::current(tx)?, objects)?;
+            let texts = read(&StatementScope::current(tx)?)?;
             let mut holders: Vec<(Oid, Oid)> = texts.0.iter().map(Dependent::holder).collect();
             holders.sort_unstable();
             let mut any_new = false;
@@ -134,7 +146,11 @@ impl DependentTexts {
         }
     }
 
-    fn read(scope: &StatementScope<'_>, objects: &[ObjectAddress]) -> PgResult<DependentTexts> {
+    fn read(
+        scope: &StatementScope<'_>,
+        objects: &[ObjectAddress],
+        for_shape: bool,
+    ) -> PgResult<DependentTexts> {
         let ddl = Ddl::new(scope.store(), &scope.path);
         let mut search = Search {
             scope,
@@ -149,10 +165,68 @@ impl DependentTexts {
         while let Some(object) = search.named.get(done).copied() {
             done += 1;
             for row in ddl.dependents_of(object)? {
-                search.take(&row)?;
+                if !for_shape {
+                    search.take(&row)?;
+                    continue;
+                }
+                if row.classid == class::PROC && object.class == class::TYPE {
+                    search.add(ObjectAddress::new(class::PROC, row.objid));
+                }
+                // A table's own expressions go by names alone. A text that is unreadable already must not stand in the way.
+                if object.class != class::RELATION
+                    || !matches!(row.classid, class::ATTRDEF | class::CONSTRAINT | class::RELATION)
+                {
+                    search.take(&row).or_else(|error| {
+                        if error.code().to_string().starts_with("42") { Ok(()) } else { Err(error) }
+                    })?;
+                }
             }
         }
         Ok(DependentTexts(search.found))
+    }
+
+    /// The texts that would mean something else if a relation gained or lost a column.
+    pub(super) fn shaped_by(tx: Transaction<'_>, relations: &[Arc<Relation>]) -> PgResult<Self> {
+        let objects: Vec<_> = relations
+            .iter()
+            .flat_map(|one| [ObjectAddress::relation(one.oid), ObjectAddress::type_(one.class.reltype)])
+            .collect();
+        Self::locked(tx, |scope| {
+            let mut texts = Self::read(scope, &objects, true)?;
+            texts.0.retain_mut(|text| {
+                let mut found = false;
+                text.each_query(&mut |query| found |= redoubt_analyze::relies_on_layout(query));
+                text.each_node(&mut |node| {
+                    found |= matches!(
+                        node,
+                        Expr::Row { .. } | Expr::Const { value: Datum::Record(_) | Datum::Array(_), .. }
+                    )
+                });
+                found
+            });
+            Ok(texts)
+        })
+    }
+
+    /// Writes those that were not dropped along with a column, with rows of the relation in its new shape.
+    pub(super) fn write_reshaped(
+        self,
+        scope: &StatementScope<'_>,
+        changed: &[Arc<Relation>],
+    ) -> PgResult<()> {
+        for mut text in self.0 {
+            let (class, oid) = text.holder();
+            if scope.catalog().identify(ObjectAddress::new(class, oid))?.is_none() {
+                continue;
+            }
+            for before in changed {
+                let after = scope.relation(before.oid)?;
+                text.each_node(&mut |node| super::reshape::conform_node(node, &after));
+                text.each_query(&mut |query| rename_in_query(query, before, &after));
+            }
+            text.write(scope, Ddl::new(scope.store(), &scope.path))?;
+        }
+        Ok(())
     }
 
     /// As [`DependentTexts::naming`] for a relation, whose row type shares its name.
@@ -179,7 +253,7 @@ impl DependentTexts {
         let after = before.map(|before| scope.relation(before.oid)).transpose()?;
         self.0.into_iter().try_for_each(|mut dependent| {
             if let (Some(before), Some(after)) = (before, &after) {
-                dependent.rename(before, after);
+                dependent.each_query(&mut |query| rename_in_query(query, before, after));
             }
             dependent.write(scope, ddl)
         })
@@ -187,17 +261,51 @@ impl DependentTexts {
 }
 
 impl Dependent {
-    fn rename(&mut self, before: &Relation, after: &Relation) {
+    /// Its expressions that stand outside any query.
+    fn expressions(&mut self) -> Vec<&mut Expr> {
+        use Dependent as D;
         match self {
-            Dependent::View { query, .. } => rename_in_query(query, before, after),
-            Dependent::Rule { rule, .. } => {
-                rule.each_query(&mut |query| rename_in_query(query, before, after))
-            }
-            Dependent::Policy { conditions, .. } => {
-                conditions.iter_mut().flatten().for_each(|expr| rename_in_subqueries(expr, before, after))
-            }
-            _ => {}
+            D::Expressions { exprs, .. } | D::ParameterDefaults { exprs, .. } => exprs.iter_mut().collect(),
+            D::Default { expr, .. }
+            | D::Check { expr, .. }
+            | D::DomainDefault { expr, .. }
+            | D::DomainCheck { expr, .. }
+            | D::Trigger { expr, .. } => vec![expr],
+            D::Policy { conditions, .. } => conditions.iter_mut().flatten().collect(),
+            D::Index { expressions, predicate, .. } => expressions.iter_mut().chain(predicate).collect(),
+            D::Rule { .. } | D::View { .. } | D::Body { .. } => Vec::new(),
         }
+    }
+
+    /// Visits its outermost queries.
+    fn each_query(&mut self, f: &mut dyn FnMut(&mut Query)) {
+        match self {
+            Dependent::View { query, .. } => f(query),
+            Dependent::Rule { rule, .. } => rule.each_query(f),
+            Dependent::Body { body, .. } => body.statements.iter_mut().for_each(|(query, _)| f(query)),
+            other => {
+                for expr in other.expressions() {
+                    visit::rewrite(expr, 0, &mut |node, depth| {
+                        if let (Expr::SubLink(link), 0) = (node, depth) {
+                            f(&mut link.query);
+                        }
+                        depth == 0
+                    });
+                }
+            }
+        }
+    }
+
+    fn each_node(&mut self, f: &mut dyn FnMut(&mut Expr)) {
+        let mut walk = |node: &mut Expr, _| {
+            f(node);
+            true
+        };
+        let exprs = self.expressions();
+        if exprs.is_empty() {
+            return self.each_query(&mut |query| visit::rewrite_query(query, 0, &mut walk));
+        }
+        exprs.into_iter().for_each(|expr| visit::rewrite(expr, 0, &mut walk));
     }
 
     fn write(self, scope: &StatementScope<'_>, ddl: Ddl<'_>) -> PgResult<()> {
@@ -242,6 +350,10 @@ impl Dependent {
                 let text = canonical(scope, &expr, Some(&shape_of_domain(scope, domain)?))?;
                 ddl.change_constraint(oid, |row| row.conbin = Some(text))?;
             }
+            Dependent::Body { function, body } => {
+                let text = Some(redoubt_statement::stored_text::canonical_body(scope, &body)?);
+                ddl.change::<PgProc>(index_oids::PROC_OID, function, |row| row.prosqlbody = text)?;
+            }
             Dependent::ParameterDefaults { function, exprs } => {
                 let texts =
                     exprs.iter().map(|expr| canonical(scope, expr, None)).collect::<PgResult<Vec<_>>>()?;
@@ -274,16 +386,7 @@ impl Dependent {
     }
 }
 
-fn rename_in_subqueries(expr: &mut Expr, before: &Relation, after: &Relation) {
-    redoubt_analyze::visit::rewrite(expr, 0, &mut |node, depth| {
-        if let (Expr::SubLink(link), 0) = (node, depth) {
-            rename_in_query(&mut link.query, before, after);
-        }
-        depth == 0
-    });
-}
-
-fn shape_of_domain(scope: &StatementScope<'_>, domain: Oid) -> PgResult<TableShape> {
+pub(super) fn shape_of_domain(scope: &StatementScope<'_>, domain: Oid) -> PgResult<TableShape> {
     domain_shape(&scope.catalog().type_must(domain)?.row, &scope.catalog())
 }
 
@@ -348,7 +451,12 @@ impl Search<'_> {
             class::PROC => {
                 let function = self.scope.catalog().proc_by_oid(row.objid)?;
                 let function = function.as_ref();
-                refuse(function.is_some_and(|row| row.prosqlbody.is_some()), "a function's body")?;
+                if let Some(function) = function
+                    && let Some(body) =
+                        with_analysis(self.scope, |context| RoutineBody::read(function, context))?
+                {
+                    self.found.push(Dependent::Body { function: row.objid, body });
+                }
                 if let Some(list) = function.and_then(|row| row.proargdefaults.as_deref())
                     && let Expr::Row { fields: exprs, .. } =
                         read_over(self.scope, &format!("ROW({list})"), None)?
@@ -417,9 +525,4 @@ impl Search<'_> {
         self.found.push(Dependent::Check { oid, table: row.conrelid, expr });
         Ok(())
     }
-}
-
-/// What holds names in a form that is not written again.
-fn refuse(is_there: bool, what: &str) -> PgResult<()> {
-    if is_there { Err(PgError::unsupported(format!("renaming what {what} refers to"))) } else { Ok(()) }
 }

@@ -23,7 +23,12 @@ pub fn drop_objects(tx: Transaction<'_>, drop: &Drop) -> PgResult<()> {
     for target in &drop.targets {
         match find_and_lock(tx, drop, target) {
             Ok(address) => addresses.push(address),
-            Err(error) if drop.if_exists && is_missing(error.code()) => {
+            Err(error)
+                if drop.if_exists
+                    && is_missing(error.code())
+                    && (drop.object == ObjectType::AccessMethod
+                        || !error.message().starts_with("access method")) =>
+            {
                 let missing = match drop.object {
                     // PostgreSQL words it in two ways.
                     ObjectType::Trigger | ObjectType::Policy => {
@@ -70,6 +75,11 @@ fn find_and_lock(tx: Transaction<'_>, drop: &Drop, target: &ObjectRef) -> PgResu
             return Ok(address);
         }
         check_may_drop(&scope, address)?;
+        if let Some((_, schema, _)) = super::owner::owner_of(&scope, address)?
+            && scope.own_temporary_schema() == Some(schema)
+        {
+            tx.txn().note_temporary_use();
+        }
         scope.store().lock_for_drop(address)?;
         locked = Some(address);
     }
@@ -95,7 +105,7 @@ pub(super) fn behavior_of(behavior: DropBehavior) -> Behavior {
 }
 
 /// Errors that IF EXISTS turns into notices.
-fn is_missing(code: SqlState) -> bool {
+pub(super) fn is_missing(code: SqlState) -> bool {
     [
         code::UNDEFINED_TABLE,
         code::UNDEFINED_OBJECT,

@@ -153,7 +153,8 @@ fn find_function_object(
         {
             if !kinds.contains(&row.prokind) {
                 let signature = catalog.function_signature(row, &scope.path)?.replace(',', ", ");
-                let message = format!("{signature} is not {} {word}", article(word));
+                let kind = if object == ObjectType::Aggregate { "function " } else { "" };
+                let message = format!("{kind}{signature} is not {} {word}", article(word));
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             }
             Ok(ObjectAddress::new(class::PROC, row.oid))

@@ -44,7 +44,8 @@ pub(crate) fn add_identities(tx: Transaction<'_>, table: Oid, specs: &[IdentityS
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
         let type_oid = relation.attributes[spec.at].atttypid;
-        let sequence = OwnedSequence { at: spec.at, name, options: &options, type_oid, for_identity: true };
+        let sequence =
+            OwnedSequence { oid: None, at: spec.at, name, options: &options, type_oid, for_identity: true };
         make_owned_sequence(&scope, &relation, &sequence)?;
     }
     Ok(())

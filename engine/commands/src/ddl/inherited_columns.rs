@@ -2,7 +2,7 @@
 
 use super::alter_column::{add_table_column, column_number};
 use super::alter_table::current;
-use super::alter_type::alter_column_type;
+
 use super::dependent_texts::DependentTexts;
 use super::drop::behavior_of;
 use super::inheritance::{locked_children, locked_tree};
@@ -167,7 +167,10 @@ pub(super) fn drop_column_of_tree(
     let mut columns = Vec::new();
     columns_to_drop(tx, table, name, only, &mut columns)?;
     let scope = StatementScope::current(tx)?;
-    let dropped = Ddl::new(scope.store(), &scope.path).drop_objects(&columns, behavior_of(behavior))?;
+    let tables: Vec<Oid> = columns.iter().map(|column| column.object).collect();
+    let dropped = super::reshape::reshaping(tx, &tables, || {
+        Ddl::new(scope.store(), &scope.path).drop_objects(&columns, behavior_of(behavior))
+    })?;
     dropped.notices.into_iter().for_each(|notice| tx.notice(notice));
     Ok(())
 }
@@ -199,16 +202,14 @@ fn columns_to_drop(
     Ok(())
 }
 
-/// ALTER COLUMN ... TYPE, in all tables that inherit the column.
-pub(super) fn alter_type_in_tree(
+/// The tables in which a column changes its type along with that of `table`.
+/// The tables in which a column changes its type along with that of `table`.
+pub(super) fn tree_to_retype(
     tx: Transaction<'_>,
     table: Oid,
     name: &Ident,
-    type_name: &TypeName,
-    collation: Option<&ObjectName>,
-    using: Option<&Expr>,
     only: bool,
-) -> PgResult<()> {
+) -> PgResult<Vec<Oid>> {
     let tree = locked_tree(tx, table, false)?;
     let refuse = |message: String| Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
     for (oid, parents) in &tree {
@@ -227,10 +228,7 @@ pub(super) fn alter_type_in_tree(
         let name = &name.name;
         return refuse(format!("type of inherited column \"{name}\" must be changed in child tables too"));
     }
-    for (oid, _) in tree {
-        alter_column_type(tx, oid, name, type_name, collation, using)?;
-    }
-    Ok(())
+    Ok(tree.into_iter().map(|(oid, _)| oid).collect())
 }
 
 /// RENAME COLUMN, in all tables that inherit the column.

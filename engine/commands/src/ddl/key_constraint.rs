@@ -178,7 +178,12 @@ fn check_key_columns(table: &Relation, spec: &KeySpec, altering: bool) -> PgResu
     for (at, column) in spec.columns.iter().chain(&spec.index.include).enumerate() {
         let is_system = redoubt_catalog::ddl::system_column(column.as_str()).is_some();
         if table.desc.position(column.as_str()).is_none() && !is_system {
-            let message = format!("column \"{}\" named in key does not exist", column.name);
+            let place = if altering && spec.primary {
+                format!("of relation \"{}\"", table.name)
+            } else {
+                "named in key".into()
+            };
+            let message = format!("column \"{}\" {place} does not exist", column.name);
             return Err(PgError::new(code::UNDEFINED_COLUMN, message).at((!altering).then_some(spec.pos)));
         }
         if at < spec.columns.len() && spec.columns[..at].contains(column) {

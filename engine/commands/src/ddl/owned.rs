@@ -117,7 +117,16 @@ fn give_object(scope: &StatementScope<'_>, object: ObjectAddress, owner: Oid) ->
             ddl.change_schema_owner(object.object, owner)
         }
         class::TYPE => ddl.change_type_owner(object.object, owner),
-        class::DATABASE => Err(PgError::unsupported("REASSIGN OWNED of a database")),
+        class::DATABASE => {
+            let named = |name| redoubt_sql::tree::Ident { name, pos: 0 };
+            let database =
+                scope.catalog().row_by_oid::<redoubt_catalog::rows::PgDatabase>(object.object)?.datname;
+            super::alter_database_owner(
+                scope.tx,
+                &named(database),
+                &RoleSpec::Name(named(scope.tx.role_name(scope, owner)?)),
+            )
+        }
         // A mapping is about its role, not the role's property.
         class::USER_MAPPING => Ok(()),
         _ => super::named_object::give(scope, object, owner),

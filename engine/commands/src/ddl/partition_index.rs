@@ -78,7 +78,7 @@ pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<In
     let ddl = Ddl::new(scope.store(), &scope.path);
     let constraint = ddl.constraint_of_index(parent.oid)?;
     for own in scope.catalog().indexes_of(&table)? {
-        let free = ddl.parents_of(own.oid)?.is_empty();
+        let free = own.row.indisvalid && ddl.parents_of(own.oid)?.is_empty();
         let as_key = ddl.constraint_of_index(own.oid)?;
         if free && (constraint.is_none() || as_key.is_some()) && is_alike(&scope, parent, &own)? {
             return attach_index(tx, own.oid, parent.oid);
@@ -110,6 +110,11 @@ pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<In
         }
     };
     let made = made.ok_or_else(|| PgError::internal("no index was made for a partition"))?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    if let Some(key) = ddl.constraint_of_index(made)? {
+        ddl.change_constraint(key, |row| row.connoinherit = false)?;
+    }
     attach_index(tx, made, parent.oid)
 }
 
@@ -145,7 +150,7 @@ pub(super) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
     let ddl = Ddl::new(scope.store(), &scope.path);
     let parents = ddl.parents_of(own.oid)?;
     if parents.iter().any(|row| row.inhparent == parent.oid) {
-        return Ok(());
+        return complete_index(tx, parent.oid);
     }
     let index_of = |oid: Oid| {
         let found = scope.catalog().index_by_oid(oid)?;
@@ -173,10 +178,12 @@ pub(super) fn attach_named_index(tx: Transaction<'_>, parent: &Relation, name: &
             format!("Index \"{}\" is not an index on any partition of table \"{}\".", own.name, cut.name);
         return refuse(state, why);
     }
-    if !is_alike(&scope, &whole, &index)? {
+    let lacks_key =
+        ddl.constraint_of_index(parent.oid)?.is_some() && ddl.constraint_of_index(own.oid)?.is_none();
+    if !(lacks_key && index.row.indisunique || is_alike(&scope, &whole, &index)?) {
         return refuse(code::INVALID_OBJECT_DEFINITION, "The index definitions do not match.".into());
     }
-    if ddl.constraint_of_index(parent.oid)?.is_some() && ddl.constraint_of_index(own.oid)?.is_none() {
+    if lacks_key {
         let why = format!(
             "The index \"{}\" belongs to a constraint in table \"{}\" but no constraint exists for index \"{}\".",
             parent.name, cut.name, own.name

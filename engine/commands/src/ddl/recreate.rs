@@ -24,18 +24,15 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct Recreated {
     constraints: Vec<(PgConstraint, TableConstraint, Option<Arc<str>>)>,
-    indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
-    /// The table of which one of the indexes is the replica identity, and the index's name.
-    replica_identity: Option<(Oid, Ident)>,
+    indexes: Vec<CreateIndex>,
+    /// The indexes as they were, with their comments.
+    marks: Vec<(Arc<Index>, Option<Arc<str>>)>,
+    /// Checks of domains, which stay: they only have to be valid for the new type.
+    domain_checks: Vec<(Oid, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }
 
 impl Recreated {
-    /// Whether indexes are among them, those of keys included.
-    pub(super) fn has_indexes(&self) -> bool {
-        !self.indexes.is_empty() || self.constraints.iter().any(|(row, ..)| row.conindid != 0)
-    }
-
     /// Takes a constraint.
     pub(super) fn add_constraint(&mut self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<()> {
         let address = ObjectAddress::new(class::CONSTRAINT, oid);
@@ -45,16 +42,19 @@ impl Recreated {
         let row = scope.catalog().constraint_by_oid(oid)?;
         let row =
             row.ok_or_else(|| PgError::internal(format!("cache lookup failed for constraint {oid}")))?;
-        // The parts of a foreign key go and come with it.
-        if row.contype == 'f' && row.conparentid != 0 {
+        if row.conrelid == 0 {
+            self.domain_checks.extend(row.conbin.clone().map(|text| (row.contypid, text)));
+            return Ok(());
+        }
+        if row.contype != 'f' {
+            self.note_marks(scope, row.conindid)?;
+        }
+        // The parts of a key go and come with it.
+        if row.conparentid != 0 {
             return self.add_constraint(scope, row.conparentid);
         }
         let constraint = parsed_constraint(scope, &row)?;
-        if matches!(row.contype, 'p' | 'u')
-            && let Some(index) = scope.catalog().index_by_oid(row.conindid)?
-        {
-            self.note_identity(&index);
-        }
+
         self.constraints.push(((*row).clone(), constraint, comment_on(scope, address)?));
         self.addresses.push(address);
         Ok(())
@@ -66,16 +66,22 @@ impl Recreated {
         if self.addresses.contains(&address) {
             return Ok(());
         }
-        self.note_identity(index);
-        self.indexes.push((parsed_index(scope, index)?, comment_on(scope, address)?));
+        self.note_marks(scope, index.oid)?;
+        if scope.relation(index.oid)?.class.relispartition {
+            return Ok(());
+        }
+        let mut create = parsed_index(scope, index)?;
+        create.relation.inherit = true;
+        self.indexes.push(create);
         self.addresses.push(address);
         Ok(())
     }
 
-    fn note_identity(&mut self, index: &Index) {
-        if index.row.indisreplident {
-            self.replica_identity = Some((index.table, Ident { name: index.name.clone(), pos: 0 }));
+    fn note_marks(&mut self, scope: &StatementScope<'_>, index: Oid) -> PgResult<()> {
+        if let Some(found) = scope.catalog().index_by_oid(index)? {
+            self.marks.push((found, comment_on(scope, ObjectAddress::relation(index))?));
         }
+        Ok(())
     }
 
     /// Drops them all.
@@ -95,6 +101,8 @@ impl Recreated {
             'f' => 2,
             _ => 1,
         });
+        // A foreign key may rest on a unique index.
+        self.indexes.iter().try_for_each(|create| make_index(tx, create).map(drop))?;
         for (row, constraint, comment) in &self.constraints {
             add_constraint(tx, row.conrelid, constraint, false)?;
             let scope = StatementScope::current(tx)?;
@@ -110,16 +118,38 @@ impl Recreated {
                 ddl.set_comment(ObjectAddress::new(class::CONSTRAINT, made.oid), Some(text))?;
             }
         }
-        for (create, comment) in &self.indexes {
-            let made = make_index(tx, create)?;
-            if let (Some(text), Some(oid)) = (comment, made) {
-                let scope = StatementScope::current(tx)?;
-                let ddl = Ddl::new(scope.store(), &scope.path);
-                ddl.set_comment(ObjectAddress::relation(oid), Some(text))?;
+        for (old, comment) in &self.marks {
+            let scope = StatementScope::current(tx)?;
+            let indexes = scope.catalog().indexes_of(&*scope.relation(old.table)?)?;
+            // A partition's index gets a name that is made up anew.
+            let is_like = |new: &&Arc<Index>| {
+                new.row.indkey == old.row.indkey
+                    && new.row.indisunique == old.row.indisunique
+                    && new.predicate == old.predicate
+            };
+            let Some(new) =
+                indexes.iter().find(|new| new.name == old.name).or_else(|| indexes.iter().rfind(is_like))
+            else {
+                continue;
+            };
+            let ddl = Ddl::new(scope.store(), &scope.path);
+            ddl.set_comment(ObjectAddress::relation(new.oid), comment.as_deref())?;
+            ddl.change_index(new.oid, |row| row.indisclustered = old.row.indisclustered)?;
+            if old.row.indisreplident {
+                set_replica_identity(
+                    tx,
+                    old.table,
+                    &ReplicaIdentity::Index(Ident { name: new.name.clone(), pos: 0 }),
+                )?;
             }
         }
-        if let Some((table, index)) = self.replica_identity {
-            set_replica_identity(tx, table, &ReplicaIdentity::Index(index))?;
+        for (domain, text) in &self.domain_checks {
+            let scope = StatementScope::current(tx)?;
+            redoubt_statement::stored_text::read_over(
+                &scope,
+                text,
+                Some(&super::dependent_texts::shape_of_domain(&scope, *domain)?),
+            )?;
         }
         Ok(())
     }

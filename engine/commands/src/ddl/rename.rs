@@ -67,6 +67,9 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         return Ok(());
     };
     let scope = StatementScope::current(tx)?;
+    if !matches!(relation.kind, 'i' | 'I') {
+        tx.lock_relation(&scope, relation.oid, LockMode::AccessExclusive)?;
+    }
     scope.check_may_create_in(relation.namespace)?;
     let texts = DependentTexts::naming_relation(&scope, &relation)?;
     let ddl = Ddl::new(scope.store(), &scope.path);

@@ -10,7 +10,7 @@ use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Relations, RowEvaluator};
+use redoubt_exec::{Relations, RowEvaluator};
 use redoubt_functions::{Datum, Oid, TupleDesc};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogFacts, plan_row};
@@ -51,24 +51,45 @@ pub(super) fn rewrite_table(
     tx: Transaction<'_>,
     table: Oid,
     values: &[(i16, Expr)],
-    desc: &TupleDesc,
+    descs: [&TupleDesc; 2],
+) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    check_rows_stored_nowhere_else(&scope, &*scope.relation(table)?)?;
+    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| expr.clone()).collect();
+    let mut evaluator = self::evaluator(&scope, &exprs, descs[0])?;
+    scope.with_executor(|context| {
+        rewrite_rows(tx, table, descs, |row| {
+            evaluator.evaluate(context, row)?;
+            for (at, (attnum, _)) in values.iter().enumerate() {
+                row[*attnum as usize - 1] = evaluator.output(at).clone();
+            }
+            Ok(())
+        })
+    })
+}
+
+/// Passes every row through `change`. It is read as the first description says, and written as the second does.
+pub(super) fn rewrite_rows(
+    tx: Transaction<'_>,
+    table: Oid,
+    descs: [&TupleDesc; 2],
+    change: impl FnMut(&mut [Datum]) -> PgResult<()>,
 ) -> PgResult<()> {
     // The rows of a partitioned table are its partitions', and a composite type has none.
     if !current(tx, table)?.has_storage() {
         return Ok(());
     }
-    redoubt_buffer::blocking(|| rewrite_rows(tx, table, values, desc))
+    redoubt_buffer::blocking(|| move_rows(tx, table, descs, change))
 }
 
-fn rewrite_rows(tx: Transaction<'_>, table: Oid, values: &[(i16, Expr)], desc: &TupleDesc) -> PgResult<()> {
+fn move_rows(
+    tx: Transaction<'_>,
+    table: Oid,
+    [before, desc]: [&TupleDesc; 2],
+    mut change: impl FnMut(&mut [Datum]) -> PgResult<()>,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    check_rows_stored_nowhere_else(&scope, &relation)?;
-    let exprs: Vec<Expr> = values.iter().map(|(_, expr)| expr.clone()).collect();
-    let mut evaluator = self::evaluator(&scope, &exprs, &relation.desc)?;
-    let env = scope.env();
-    let storage = scope.storage();
-    let context = ExecContext { env: &env, storage: &storage };
     let old = scope.open(table)?;
     let options = old.insert_options();
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -82,11 +103,8 @@ fn rewrite_rows(tx: Transaction<'_>, table: Oid, values: &[(i16, Expr)], desc: &
             tx.facts.backend.check_for_interrupts()?;
         }
         row.clear();
-        deform(found, &relation.desc, relation.desc.len(), &mut row)?;
-        evaluator.evaluate(&context, &row)?;
-        for (at, (attnum, _)) in values.iter().enumerate() {
-            row[*attnum as usize - 1] = evaluator.output(at).clone();
-        }
+        deform(found, before, before.len(), &mut row)?;
+        change(&mut row)?;
         check_values(tx, &relation, desc, &row)?;
         form_tuple(desc, &row, &mut tuple)?;
         heap.insert(tx.txn(), &mut tuple, options)?;

@@ -12,46 +12,45 @@ use redoubt_statement::scope::StatementScope;
 /// # Errors
 /// `0A000` when there is such a column, also of an array of rows, or of a domain over them.
 pub(super) fn check_rows_stored_nowhere_else(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
-    let mut seen = Vec::new();
-    check_type(scope, table, table.class.reltype, &mut seen)
+    let Some((other, attnum)) = stored_columns(scope, table)?.into_iter().next() else { return Ok(()) };
+    let (what, used) = (
+        redoubt_statement::object_names::kind_word(table.kind),
+        if table.kind == 'c' { "it" } else { "its row type" },
+    );
+    let column = &other.attributes[attnum as usize - 1].attname;
+    let message = format!(
+        "cannot alter {what} \"{}\" because column \"{}.{column}\" uses {used}",
+        table.name, other.name
+    );
+    Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
 }
 
-/// A type and those that are made of it, each as it is met.
-fn check_type(
+/// The columns of tables whose values are, or contain, rows of `table`.
+pub(super) fn stored_columns(
     scope: &StatementScope<'_>,
     table: &Relation,
-    type_oid: Oid,
-    seen: &mut Vec<Oid>,
-) -> PgResult<()> {
-    if type_oid == 0 || seen.contains(&type_oid) {
-        return Ok(());
-    }
-    seen.push(type_oid);
-    let ddl = Ddl::new(scope.store(), &scope.path);
-    for row in ddl.dependents_of(ObjectAddress::type_(type_oid))? {
-        match row.classid {
-            class::TYPE => check_type(scope, table, row.objid, seen)?,
-            class::RELATION if row.objsubid > 0 => {
-                let other = scope.relation(row.objid)?;
-                let column = &other.attributes[row.objsubid as usize - 1].attname;
-                if matches!(other.kind, 'r' | 'm' | 'p') {
-                    let (what, used) = (
-                        redoubt_statement::object_names::kind_word(table.kind),
-                        if table.kind == 'c' { "it" } else { "its row type" },
+) -> PgResult<Vec<(std::sync::Arc<Relation>, i16)>> {
+    let (ddl, mut types) = (Ddl::new(scope.store(), &scope.path), vec![table.class.reltype]);
+    let (mut seen, mut found) = (std::collections::HashSet::from([0]), Vec::new());
+    while let Some(type_oid) = types.pop() {
+        if !seen.insert(type_oid) {
+            continue;
+        }
+        for row in ddl.dependents_of(ObjectAddress::type_(type_oid))? {
+            match row.classid {
+                class::TYPE => types.push(row.objid),
+                class::RELATION if row.objsubid > 0 => {
+                    let other = scope.relation(row.objid)?;
+                    types.push(other.class.reltype);
+                    found.extend(
+                        matches!(other.kind, 'r' | 'm' | 'p').then_some((other, row.objsubid as i16)),
                     );
-                    let message = format!(
-                        "cannot alter {what} \"{}\" because column \"{}.{column}\" uses {used}",
-                        table.name, other.name
-                    );
-                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
                 }
-                // A row of a composite type holds rows of this one.
-                check_type(scope, table, other.class.reltype, seen)?;
+                _ => {}
             }
-            _ => {}
         }
     }
-    Ok(())
+    Ok(found)
 }
 
 /// Refuses a column whose type holds rows of its own table.

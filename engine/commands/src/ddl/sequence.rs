@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 /// A sequence to be made, by CREATE SEQUENCE or for a serial or identity column.
 pub(crate) struct SequenceToMake<'a> {
+    pub oid: Option<Oid>,
     pub namespace: Oid,
     pub name: &'a str,
     pub owner: Oid,
@@ -41,6 +42,7 @@ pub fn create_sequence(tx: Transaction<'_>, create: &CreateSequence) -> PgResult
         return Ok(());
     }
     let new = SequenceToMake {
+        oid: None,
         namespace: place.namespace,
         name: &place.name,
         owner: tx.facts.user_oid(),
@@ -67,6 +69,7 @@ pub(crate) fn make_sequence(
         define(new.options, None, new.type_oid, new.for_identity, |name| sequence_type(scope, name))?;
     let mut relation = NewRelation::new('S', new.namespace, new.name, new.owner);
     relation.persistence = new.persistence;
+    relation.oid = new.oid;
     let ddl = Ddl::new(scope.store(), &scope.path);
     let oid = ddl.create_sequence(&NewSequence { relation, parameters })?;
     let row = row.expect("a new sequence has a row to write");

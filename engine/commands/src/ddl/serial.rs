@@ -35,6 +35,7 @@ pub(crate) fn serial_type(name: &TypeName) -> PgResult<Option<Oid>> {
 
 /// A sequence that belongs to a column, to be made.
 pub(crate) struct OwnedSequence<'a> {
+    pub oid: Option<Oid>,
     /// The column's place.
     pub at: usize,
     /// Its name, if the statement says one.
@@ -46,11 +47,23 @@ pub(crate) struct OwnedSequence<'a> {
 }
 
 /// Makes the sequences of serial columns, given by their places and types, and the columns' defaults.
-pub(crate) fn add_serials(tx: Transaction<'_>, table: Oid, serials: &[(usize, Oid)]) -> PgResult<()> {
-    for &(at, type_oid) in serials {
+pub(crate) fn add_serials(
+    tx: Transaction<'_>,
+    table: Oid,
+    serials: &[(usize, Oid)],
+    oids: &[Oid],
+) -> PgResult<()> {
+    for (number, &(at, type_oid)) in serials.iter().enumerate() {
         let scope = StatementScope::current(tx)?;
         let relation = scope.relation(table)?;
-        let sequence = OwnedSequence { at, name: None, options: &[], type_oid, for_identity: false };
+        let sequence = OwnedSequence {
+            oid: oids.get(number).copied(),
+            at,
+            name: None,
+            options: &[],
+            type_oid,
+            for_identity: false,
+        };
         let name = make_owned_sequence(&scope, &relation, &sequence)?;
         let qualified = quote_qualified(Some(&schema_of(tx, &relation)?), &name);
         let default = next_value(&qualified)?;
@@ -80,6 +93,7 @@ pub(crate) fn make_owned_sequence(
     let (sequence, _) = make_sequence(
         scope,
         &SequenceToMake {
+            oid: new.oid,
             namespace,
             name: &name,
             owner: relation.owner,

@@ -74,13 +74,7 @@ pub fn create_trigger(tx: Transaction<'_>, create: &CreateTrigger) -> PgResult<(
         tgnewtable: new_table,
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
-    if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
-        check_replaceable(create, old, &table)?;
-        ddl.drop_objects(
-            &[ObjectAddress::new(class::TRIGGER, old.oid)],
-            behavior_of(DropBehavior::Restrict),
-        )?;
-    }
+    drop_replaced(tx, create, &table)?;
     if create.is_constraint {
         let new = NewConstraint::new('t', table.namespace, table.oid, create.name.name.clone());
         let new = NewConstraint { deferrable: create.deferrable, deferred: create.initially_deferred, ..new };
@@ -331,9 +325,11 @@ fn check_replaceable(create: &CreateTrigger, old: &PgTrigger, table: &Relation) 
     if !create.or_replace {
         return Err(duplicate(&old.tgname, table));
     }
-    if old.tgisinternal {
-        let message =
-            format!("trigger \"{}\" for relation \"{}\" is an internal trigger", old.tgname, table.name);
+    if old.tgisinternal || old.tgparentid != 0 {
+        let message = format!(
+            "trigger \"{}\" for relation \"{}\" is an internal or a child trigger",
+            old.tgname, table.name
+        );
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));
     }
     if old.tgconstraint != 0 || create.is_constraint {
@@ -403,15 +399,7 @@ fn condition(
     }
     let mut error = None;
     visit::visit(&expr, 0, &mut |node, _| {
-        let (number, columns) = match node {
-            _ if error.is_some() => return false,
-            Expr::Param { number, .. } => (number, &table.desc.attrs[..]),
-            Expr::FieldSelect { arg, field, .. } => match &**arg {
-                Expr::Param { number, .. } => (number, &table.desc.attrs[*field as usize - 1..][..1]),
-                _ => return true,
-            },
-            _ => return true,
-        };
+        let Expr::Param { number, .. } = node else { return true };
         let is_new = *number == 2;
         let written = create.rows.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
         let refuse = |message: &str| Some(invalid(message).at(written));
@@ -423,23 +411,9 @@ fn condition(
             (true, false) if tgtype & Event::Insert as i16 != 0 => {
                 refuse("INSERT trigger's WHEN condition cannot reference OLD values")
             }
-            (true, true) if create.timing == TriggerTiming::Before => {
-                columns.iter().find(|column| column.generated != 0).and_then(|column| {
-                    let detail = match node {
-                        Expr::Param { .. } => {
-                            "A whole-row reference is used and the table contains generated columns.".into()
-                        }
-                        _ => format!("Column \"{}\" is a generated column.", column.name),
-                    };
-                    Some(
-                        refuse("BEFORE trigger's WHEN condition cannot reference NEW generated columns")?
-                            .detail(detail),
-                    )
-                })
-            }
             _ => None,
         };
-        false
+        error.is_none()
     });
     if let Some(error) = error {
         return Err(error);
@@ -467,4 +441,19 @@ pub(super) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress
         true
     });
     objects
+}
+
+/// Drops the trigger of the same name, and those that partitions have of their own.
+fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) -> PgResult<()> {
+    if let Some(old) = table.triggers.iter().find(|trigger| *trigger.tgname == *create.name.name) {
+        check_replaceable(create, old, table)?;
+        let (scope, old) = (StatementScope::current(tx)?, ObjectAddress::new(class::TRIGGER, old.oid));
+        Ddl::new(scope.store(), &scope.path).drop_objects(&[old], behavior_of(DropBehavior::Restrict))?;
+    }
+    if create.or_replace && create.for_each_row && table.kind == 'p' {
+        super::inheritance::locked_children(tx, table.oid)?
+            .iter()
+            .try_for_each(|partition| drop_replaced(tx, create, partition))?;
+    }
+    Ok(())
 }

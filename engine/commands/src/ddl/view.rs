@@ -154,7 +154,7 @@ fn replace_view(
     let ddl = Ddl::new(scope.store(), &scope.path);
     for column in &columns[view.attributes.len()..] {
         scope.check_type_usage([column.type_oid])?;
-        ddl.add_column(view.oid, column)?;
+        super::reshape::reshaping(scope.tx, &[view.oid], || ddl.add_column(view.oid, column))?;
     }
     ddl.change_relation(view.oid, |class| class.reloptions = options)
 }

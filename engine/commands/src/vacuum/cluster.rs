@@ -49,7 +49,7 @@ pub fn cluster_table(
 /// Orders the partitions that the user owns, each by its part of the index.
 fn cluster_partitions(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
     tx.check_outside("CLUSTER")?;
-    check_clusterable(table, index)?;
+    check_clusterable(index)?;
     for (part, _) in StatementScope::current(tx)?.catalog().tree_of(index.oid)? {
         let scope = StatementScope::current(tx)?;
         let Some(part) = scope.catalog().index_by_oid(part)? else { continue };
@@ -108,7 +108,7 @@ pub(crate) fn set_clustered(tx: Transaction<'_>, table: Oid, index: Option<&Iden
     let index = match index {
         Some(name) => {
             let index = named_index(&scope, &relation, name)?;
-            check_clusterable(&relation, &index)?;
+            check_clusterable(&index)?;
             Some(index.oid)
         }
         None => None,
@@ -135,7 +135,7 @@ fn mark_clustered(tx: Transaction<'_>, table: &Relation, chosen: Option<Oid>) ->
 
 fn order_by_index(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
     check_not_in_use(tx, table, "CLUSTER")?;
-    check_clusterable(table, index)?;
+    check_clusterable(index)?;
     if table.oid < FIRST_NORMAL_OID {
         // The storage of catalogs is found by number, before there is a catalog to look into.
         return Err(PgError::unsupported("CLUSTER of system catalogs"));
@@ -170,7 +170,7 @@ fn remembered_index(scope: &StatementScope<'_>, table: &Relation) -> PgResult<Ar
 }
 
 /// Whether the index has all rows, in an order.
-fn check_clusterable(table: &Relation, index: &Index) -> PgResult<()> {
+fn check_clusterable(index: &Index) -> PgResult<()> {
     let refuse = |message: String| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     let method = IndexMethod::by_oid(index.method);
     if !method.is_some_and(|method| method.can_cluster) {
@@ -182,7 +182,7 @@ fn check_clusterable(table: &Relation, index: &Index) -> PgResult<()> {
     if index.predicate.is_some() {
         return refuse(format!("cannot cluster on partial index \"{}\"", index.name));
     }
-    if !index.row.indisvalid && table.kind != 'p' {
+    if !index.row.indisvalid {
         return refuse(format!("cannot cluster on invalid index \"{}\"", index.name));
     }
     if method.and_then(|method| method.kind()) == Some(IndexKind::Gist) {

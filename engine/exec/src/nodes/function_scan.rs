@@ -2,6 +2,7 @@
 
 use crate::exec::Exec;
 use crate::node::Node;
+use crate::spill::tuple_store::TupleStore;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, RecordValue, Rows};
 use redoubt_plan::scan::{ScanCall, ScanFunction};
@@ -13,6 +14,8 @@ pub(crate) struct FunctionScanState {
     sources: Vec<Option<Source>>,
     started: bool,
     row: i64,
+    /// The rows so far, of volatile functions: those run once, however often they are scanned with the same arguments.
+    kept: TupleStore,
 }
 
 enum Source {
@@ -24,13 +27,19 @@ impl FunctionScanState {
     pub(crate) fn new(id: NodeId, functions: usize) -> Self {
         let mut sources = Vec::new();
         sources.resize_with(functions, || None);
-        FunctionScanState { id, sources, started: false, row: 0 }
+        FunctionScanState { id, sources, started: false, row: 0, kept: TupleStore::default() }
     }
 }
 
 impl Node for FunctionScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::FunctionScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+        let slots = &x.plan.nodes[self.id.index()].live;
+        if (self.row as usize) < self.kept.len() {
+            self.kept.load(x, slots, self.row as usize)?;
+            self.row += 1;
+            return Ok(true);
+        }
         if !self.started {
             for (source, function) in self.sources.iter_mut().zip(&node.functions) {
                 *source = Some(match &function.call {
@@ -62,11 +71,25 @@ impl Node for FunctionScanState {
             if let Some(slot) = node.ordinality {
                 x.set(slot, Datum::Int8(self.row));
             }
+            if node.volatile {
+                if self.kept.len() == 0 {
+                    self.kept = TupleStore::new(&x.ctx.storage.work, slots.len());
+                }
+                self.kept.push(x, slots)?;
+            }
         }
         Ok(any)
     }
 
-    fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
+    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
+        let node = &x.plan.nodes[self.id.index()];
+        if matches!(&node.kind, NodeKind::FunctionScan(scan) if scan.volatile)
+            && !node.external.intersects(changed)
+        {
+            self.row = 0;
+            return Ok(());
+        }
+        self.kept.clear();
         self.sources.iter_mut().for_each(|source| *source = None);
         (self.started, self.row) = (false, 0);
         Ok(())

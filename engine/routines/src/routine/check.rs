@@ -1,5 +1,4 @@
-//! Checking bodies in language SQL when their functions are made (`fmgr_sql_validator`), and printing those whose
-//! names are settled then.
+//! Checking bodies in language SQL when their functions are made (`fmgr_sql_validator`).
 
 use super::result::shape_of_result;
 use super::sql::{Action, argument_names, body_path, check_result, no_rows, statements_of};
@@ -61,6 +60,18 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
     };
     for (at, statement) in statements.iter().enumerate() {
         let Action::Query(dml) = &statement.action else {
+            if let Action::Utility(utility) = &statement.action
+                && let redoubt_sql::tree::UtilityStatement::Call(call) = &**utility
+                && at == last
+                && row.prorettype != types::VOID
+                && redoubt_analyze::analyze_call(call, context(params.clone()))
+                    .is_ok_and(|found| found.ty.type_oid == types::RECORD)
+            {
+                return Err(in_body(PgError::new(
+                    code::FEATURE_NOT_SUPPORTED,
+                    "calling procedures with output arguments is not supported in SQL functions",
+                )));
+            }
             if at == last && row.prorettype != types::VOID {
                 return Err(in_body(no_rows(&declared)));
             }
@@ -72,31 +83,4 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
         }
     }
     Ok(())
-}
-
-/// The statements of a SQL-standard body, as they can be read again under no search path, and what they refer to.
-pub fn print_body(
-    scope: &StatementScope<'_>,
-    body: &SqlBody,
-    row: &PgProc,
-) -> PgResult<(Vec<String>, Vec<ObjectAddress>)> {
-    let env = scope.env();
-    let params = Params::named(row.proargtypes.clone(), Arc::new(argument_names(row)));
-    let (mut texts, mut referenced) = (Vec::new(), Vec::new());
-    for statement in &body.statements {
-        let tag = statement.kind.tag();
-        let dml = statement.kind.as_dml();
-        let dml = dml.ok_or_else(|| {
-            let message = format!("{tag} is not yet supported in unquoted SQL function body");
-            PgError::new(code::FEATURE_NOT_SUPPORTED, message)
-        })?;
-        let context =
-            AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
-        let (query, _) = analyze_statement(&dml, context)?;
-        referenced.extend(references_of_query(&query));
-        let shown = query.target_list.iter().filter(|entry| !entry.junk);
-        let names: Vec<Arc<str>> = shown.map(|entry| entry.name.clone()).collect();
-        texts.push(canonical_query(scope, &query, &names)?.to_string());
-    }
-    Ok((texts, referenced))
 }

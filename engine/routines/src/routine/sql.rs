@@ -60,14 +60,10 @@ type Columns = Arc<[(Arc<str>, Oid)]>;
 /// # Errors
 /// Those of syntax; `0A000` for what is no query.
 pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
-    let text = match &row.prosqlbody {
-        None => row.prosrc.to_string(),
-        Some(body) => match body.strip_prefix("RETURN ") {
-            Some(value) => format!("SELECT {value}"),
-            None => body.trim_start_matches("BEGIN ATOMIC").trim_end_matches("END").to_string(),
-        },
+    let statements = match &row.prosqlbody {
+        None => redoubt_sql::parse(&row.prosrc)?,
+        Some(body) => redoubt_analyze::RoutineBody::parse(body)?.statements,
     };
-    let statements = redoubt_sql::parse(&text)?;
     let read = |statement: redoubt_sql::tree::Statement| {
         let tag = statement.kind.tag();
         let action = match (statement.kind.as_dml(), statement.kind) {

@@ -65,7 +65,13 @@ fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 /// The schema that unqualified new objects go to.
 fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     let Ok(oid) = env.scope.creation_namespace() else { return Ok(Datum::Null) };
-    let Some(oid) = oid.or_else(|| env.scope.own_temporary_schema()) else { return Ok(Datum::Null) };
+    let oid = match oid.or_else(|| env.scope.own_temporary_schema()) {
+        Some(oid) => oid,
+        None if env.tx.settings.bool(redoubt_statement::settings::Parameter::TransactionReadOnly) => {
+            return Ok(Datum::Null);
+        }
+        None => env.tx.temporary_schema(env.scope)?,
+    };
     Ok(env.catalog.namespace_by_oid(oid)?.map_or(Datum::Null, |schema| Datum::Text(schema.nspname.clone())))
 }
 

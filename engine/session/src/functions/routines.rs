@@ -2,6 +2,7 @@
 
 use super::{Family, session_functions};
 use redoubt_analyze::DeparseContext;
+use redoubt_analyze::RoutineBody;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -190,7 +191,15 @@ fn argument_default(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<
 
 fn sql_body(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let row = env.catalog.proc_by_oid(args[0].as_oid()?)?;
-    Ok(row.and_then(|row| row.prosqlbody.clone()).map_or(Datum::Null, Datum::Text))
+    row.map_or(Ok(None), |row| shown_body(env, &row)).map(super::text_or_null)
+}
+
+fn shown_body(env: &Env<'_>, row: &PgProc) -> PgResult<Option<String>> {
+    let body =
+        redoubt_statement::stored_text::with_analysis(env.scope, |context| RoutineBody::read(row, context))?;
+    let context = DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
+    body.map(|body| context.routine_body(&body, Some(&redoubt_routines::routine::argument_names(row))))
+        .transpose()
 }
 
 const INTERNAL_LANGUAGE: Oid = 12;
@@ -238,7 +247,7 @@ fn definition(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
         };
         writeln!(out, " SET {} TO {value}", quote_identifier(name)).expect("a String takes all writes");
     }
-    if let Some(body) = &row.prosqlbody {
+    if let Some(body) = &shown_body(env, &row)? {
         out += body;
     } else {
         out += "AS ";

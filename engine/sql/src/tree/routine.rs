@@ -143,8 +143,8 @@ pub struct SqlBody {
     pub is_atomic: bool,
     /// Statements; RETURN is a SELECT of one value.
     pub statements: Vec<Statement>,
-    /// Each statement's text, as it can be parsed again.
-    pub texts: Vec<String>,
+    /// Of each statement, whether it was written as RETURN.
+    pub returns: Vec<bool>,
 }
 
 /// ALTER FUNCTION, PROCEDURE and ROUTINE with options.

@@ -51,7 +51,7 @@ impl Cursor<'_> {
     fn sql_body(&mut self) -> PgResult<Option<SqlBody>> {
         let start = self.pos();
         let mut body =
-            SqlBody { range: start..start, is_atomic: false, statements: Vec::new(), texts: Vec::new() };
+            SqlBody { range: start..start, is_atomic: false, statements: Vec::new(), returns: Vec::new() };
         if self.at("return") {
             self.body_statement(&mut body)?;
         } else {
@@ -74,7 +74,6 @@ impl Cursor<'_> {
 
     /// One statement of a body. RETURN reads as the SELECT that it stands for, at the place where it stands.
     fn body_statement(&mut self, body: &mut SqlBody) -> PgResult<()> {
-        let start = self.pos();
         let is_return = self.eat("return");
         let statement = match is_return {
             false => self.statement()?,
@@ -90,8 +89,7 @@ impl Cursor<'_> {
                 parsed.pop().expect("an expression makes a statement")
             }
         };
-        let text = &self.text[start..self.end_of_last()];
-        body.texts.push(if is_return { format!("SELECT {}", &text["return".len()..]) } else { text.into() });
+        body.returns.push(is_return);
         body.statements.push(statement);
         Ok(())
     }

@@ -73,8 +73,15 @@ impl Settings {
     /// A call has ended: the parameter is what it was before.
     pub fn end_call(&mut self, call: BeforeCall) {
         let BeforeCall { target, previous, undo, before, after } = call;
+        // A plain SET in the function outlives the call. Should it be rolled back, the value is the caller's again.
+        if self.undo.iter().skip(undo).any(|entry| entry.target == target && !entry.local)
+            && let Some(first) = self.undo.iter_mut().skip(undo).find(|entry| entry.target == target)
+        {
+            first.previous = previous;
+            return;
+        }
         let mut at = 0;
-        // What the function itself has set of it does not outlive the call either.
+        // A SET LOCAL does not.
         self.undo.retain(|entry| {
             at += 1;
             at <= undo || entry.target != target

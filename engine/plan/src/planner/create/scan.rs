@@ -268,7 +268,13 @@ impl Builder<'_> {
             scan_functions.push(ScanFunction { call, columns, composite, expected });
         }
         let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
-        Ok(self.node(NodeKind::FunctionScan(FunctionScan { range, functions: scan_functions, ordinality })))
+        let volatile = functions.iter().any(|function| crate::planner::inspect::is_volatile(&function.call));
+        Ok(self.node(NodeKind::FunctionScan(FunctionScan {
+            range,
+            volatile,
+            functions: scan_functions,
+            ordinality,
+        })))
     }
 
     /// Compiles a call of a set-returning function.

@@ -1,0 +1,85 @@
+//! What follows when a relation gains or loses a column. Stored texts may list its columns, and a stored value of its
+//! row type has the fields that the type had when it was written: both are brought up to date.
+
+use super::alter_table::current;
+use super::dependent_texts::DependentTexts;
+use super::rewrite::{rebuild_indexes, rewrite_rows};
+use super::row_type::stored_columns;
+use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_catalog::Relation;
+use redoubt_catalog::ddl::{Ddl, ObjectAddress};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, RecordValue};
+use redoubt_statement::Transaction;
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::LockMode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Runs `change`, which adds or drops columns of these relations.
+pub(super) fn reshaping<T>(
+    tx: Transaction<'_>,
+    relations: &[Oid],
+    change: impl FnOnce() -> PgResult<T>,
+) -> PgResult<T> {
+    let before = relations.iter().map(|oid| current(tx, *oid)).collect::<PgResult<Vec<_>>>()?;
+    let texts = DependentTexts::shaped_by(tx, &before)?;
+    let result = change()?;
+    texts.write_reshaped(&StatementScope::current(tx)?, &before)?;
+    relations.iter().try_for_each(|oid| conform_tables(tx, &*current(tx, *oid)?))?;
+    Ok(result)
+}
+
+fn conform_tables(tx: Transaction<'_>, shape: &Relation) -> PgResult<()> {
+    let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
+    for (table, attnum) in stored_columns(&scope, shape)? {
+        tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
+        super::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).forget_statistics(ObjectAddress::column(table.oid, attnum))?;
+        tables.insert(table.oid);
+    }
+    for table in tables {
+        let desc = current(tx, table)?.desc.clone();
+        rewrite_rows(tx, table, [&desc, &desc], |row| {
+            row.iter_mut().for_each(|value| conform(value, shape));
+            Ok(())
+        })?;
+        rebuild_indexes(tx, table)?;
+    }
+    Ok(())
+}
+
+/// Gives a constant or a ROW the fields that `shape` has now.
+pub(super) fn conform_node(node: &mut Expr, shape: &Relation) {
+    match node {
+        Expr::Const { value, .. } => conform(value, shape),
+        Expr::Row { fields, ty } if ty.type_oid == shape.class.reltype => {
+            for new in shape.desc.attrs.iter().skip(fields.len()) {
+                let ty = ColumnType { type_oid: new.type_oid, typmod: new.typmod, collation: new.collation };
+                fields.push(Expr::Const { value: Datum::Null, ty });
+            }
+        }
+        _ => {}
+    }
+}
+
+fn conform(value: &mut Datum, shape: &Relation) {
+    match value {
+        Datum::Array(array) => {
+            Arc::make_mut(array).elems.iter_mut().for_each(|element| conform(element, shape))
+        }
+        Datum::Record(row) if row.type_oid == shape.class.reltype => {
+            let fields = shape.desc.attrs.iter().enumerate().map(|(at, column)| {
+                row.fields.get(at).filter(|_| !column.dropped).cloned().unwrap_or(Datum::Null)
+            });
+            *row = Arc::new(RecordValue {
+                type_oid: row.type_oid,
+                desc: shape.desc.clone(),
+                fields: fields.collect(),
+            });
+        }
+        Datum::Record(row) => Arc::make_mut(row).fields.iter_mut().for_each(|field| conform(field, shape)),
+        _ => {}
+    }
+}
