@@ -19,3 +19,27 @@ select n_distinct, dependencies from pg_stats_ext;
 drop statistics s;
 table estimates;
 select count(*) from pg_statistic_ext_data;
+-- Common combinations and expressions, over a tree of tables.
+create function guessed(query text) returns int language plpgsql as $$
+declare plan json;
+begin
+  execute 'explain (format json) ' || query into plan;
+  return plan -> 0 -> 'Plan' ->> 'Plan Rows';
+end $$;
+create table trips (day int, town text, fare int) with (autovacuum_enabled = off);
+insert into trips select n % 4, nullif('t' || n % 4, 't3'), n from generate_series(1, 1000) n;
+create statistics together (mcv) on day, town from trips;
+create statistics rounded on (fare % 10), (fare % 5) from trips;
+analyze trips;
+select most_common_vals, most_common_freqs, most_common_base_freqs from pg_stats_ext where statistics_name = 'together';
+select expr, n_distinct from pg_stats_ext_exprs where statistics_name = 'rounded';
+select condition, guessed('select 1 from trips where ' || condition)
+  from unnest(array['day = 1 and town = ''t2''', 'day > 2 and town is null', 'day = 1 or town = ''t1''', 'fare % 5 = 1',
+                    'fare % 10 = 6 and fare % 5 = 1', 'true group by fare % 5, fare % 10']) condition;
+alter table trips alter day type text;
+select statistics_name from pg_stats_ext where tablename = 'trips';
+create table more_trips () inherits (trips);
+insert into more_trips select '9', 't9', n from generate_series(1, 1000) n;
+analyze trips (day);
+analyze trips, more_trips;
+select guessed('select 1 from trips group by fare % 5, fare % 10');

@@ -83,7 +83,7 @@ pub use body::RoutineBody;
 pub use params::Params;
 pub use references::{References, references_of, references_of_policy, references_of_query};
 pub use renamed::{relies_on_layout, rename_in_query};
-pub use routine::{analyze_call, call_parameter_types, coerce_results, output_types};
+pub use routine::{analyze_call, call_parameter_types, coerce_results, fits_parameter, output_types};
 pub use row_security::{RowSecurity, is_under_policies};
 pub use rule::{NO_CONDITION, Rule};
 pub use statement::{

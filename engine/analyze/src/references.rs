@@ -159,5 +159,5 @@ fn called(form: &CallForm, function: Oid) -> ObjectAddress {
 /// A field of a user's type. The catalog records it as the column of the type's relation.
 fn field_of(type_oid: Oid, field: i16) -> Option<ObjectAddress> {
     Some(ObjectAddress { sub: field.into(), ..ObjectAddress::type_(type_oid) })
-        .filter(|_| type_oid >= redoubt_catalog::FIRST_NORMAL_OID)
+        .filter(|_| type_oid >= redoubt_catalog::memory::FIRST_NORMAL_OID)
 }

@@ -36,6 +36,7 @@ impl Analyzer<'_> {
         };
         match relation.kind {
             'i' | 'I' => wrong("an index"),
+            't' => Err(PgError::unsupported("reading or changing a TOAST table")),
             'c' => wrong("a composite type"),
             _ => Ok(relation),
         }

@@ -146,3 +146,13 @@ fn not_a_procedure(analyzer: &crate::Analyzer<'_>, call: &ast::FuncCall, types: 
         Err(error) => error,
     }
 }
+
+/// Whether an argument of CALL can be cast implicitly to a parameter's type.
+///
+/// # Errors
+/// Those of analyzing it.
+pub fn fits_parameter(arg: &ast::Expr, parameter: Oid, context: AnalyzeContext<'_>) -> PgResult<bool> {
+    let mut analyzer = context.analyzer();
+    let value = analyzer.in_level(|analyzer| analyzer.expr(arg, Place::CallArgument))?;
+    analyzer.can_coerce_types(&[value.ty().type_oid], &[parameter], Coercion::Implicit)
+}

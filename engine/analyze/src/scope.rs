@@ -471,7 +471,7 @@ impl Analyzer<'_> {
             entry.required_perms = entry.required_perms.with(Perms::SELECT);
         }
         // A stored query depends on the fields that it takes from a function.
-        let has_fields = matches!(&entry.kind, RteKind::Function { functions, .. } if functions.iter().any(|one| one.call.ty().type_oid >= redoubt_catalog::FIRST_NORMAL_OID));
+        let has_fields = matches!(&entry.kind, RteKind::Function { functions, .. } if functions.iter().any(|one| one.call.ty().type_oid >= redoubt_catalog::memory::FIRST_NORMAL_OID));
         if (entry.perms_relid != 0 || has_fields) && !entry.selected_columns.contains(&attno) {
             entry.selected_columns.push(attno);
         }

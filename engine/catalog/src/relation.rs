@@ -75,7 +75,7 @@ pub struct ColumnDefault {
 
 /// `relkind`s with pages of their own.
 pub fn has_storage(kind: char) -> bool {
-    matches!(kind, 'r' | 'i' | 'S' | 't' | 'm')
+    matches!(kind, 'r' | 'i' | 'S' | 'm')
 }
 
 impl Relation {

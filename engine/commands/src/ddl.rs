@@ -1,6 +1,7 @@
 //! Statements that define objects: what their texts mean, carried out by the catalogs' primitives. A file for
 //! each kind of object.
 
+mod access_method;
 mod acl_update;
 mod add_constraint;
 mod aggregate;
@@ -42,6 +43,7 @@ mod foreign_table;
 mod function_options;
 mod function_parameters;
 mod grant;
+mod handler;
 mod identity;
 pub(crate) mod index_build;
 mod index_columns;
@@ -94,6 +96,7 @@ mod storage_options;
 mod tablespace;
 mod temporary;
 mod text_search;
+mod toast;
 mod trigger;
 pub(crate) mod truncate;
 mod type_definition;
@@ -129,7 +132,7 @@ pub use operator::{alter_operator, create_operator};
 pub use operator_class::define_ordering;
 pub use owned::{drop_owned, reassign_owned};
 pub use policy::{alter_policy, create_policy};
-pub use reindex::reindex;
+pub use reindex::{ReindexOptions, reindex};
 pub use rename::rename;
 pub use role::{alter_role, create_role, drop_roles};
 pub use schema::create_schema;
@@ -143,7 +146,7 @@ pub use view::create_view;
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{Ident, ObjectName, Persistence};
+use redoubt_sql::tree::{ObjectName, Persistence};
 use redoubt_statement::scope::{PG_TEMP, StatementScope};
 
 /// The schema of an object to be made.
@@ -196,16 +199,6 @@ pub(crate) fn place_for(
     scope.check_may_create_in(namespace)?;
     let letter = if persistence == Persistence::Unlogged { 'u' } else { 'p' };
     Ok(named(letter)(namespace))
-}
-
-/// Tables are heaps.
-pub(crate) fn check_access_method(name: Option<&Ident>) -> PgResult<()> {
-    match name {
-        Some(name) if name.as_str() != "heap" => {
-            Err(PgError::unsupported("table access methods other than heap"))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Whether a type is a domain.

@@ -38,6 +38,11 @@ struct Options {
     all_pages: bool,
     /// Whether empty pages at the end are given up; the table's own parameter says so if nobody else does.
     truncate: Option<bool>,
+    /// INDEX_CLEANUP, if it was said.
+    index_cleanup: Option<bool>,
+    process_toast: bool,
+    /// Whether autovacuum asks.
+    automatic: bool,
     /// Into new storage.
     full: bool,
 }
@@ -142,15 +147,17 @@ fn vacuum_targets(tx: Transaction<'_>, named: &[VacuumRelation], verb: &str) -> 
     let mut targets = Vec::with_capacity(named.len());
     for one in named {
         let relation = scope.relation_named(&one.name)?;
-        if !may_maintain(&scope, &relation.class, verb)? {
-            continue;
+        if may_maintain(&scope, &relation.class, verb)? {
+            let columns = columns_of(&relation, &one.columns)?;
+            targets.push(Target { relid: relation.oid, name: Some(relation.name.clone()), columns });
         }
-        let columns = columns_of(&relation, &one.columns)?;
-        targets.push(Target { relid: relation.oid, name: Some(relation.name.clone()), columns });
         if relation.kind != 'p' {
             continue;
         }
         for (part, _) in catalog.tree_of(relation.oid)?.into_iter().skip(1) {
+            if !may_maintain(&scope, &scope.relation(part)?.class, verb)? {
+                continue;
+            }
             let columns = columns_of(&*scope.relation(part)?, &one.columns)?;
             targets.push(Target { relid: part, name: None, columns });
         }
@@ -216,7 +223,16 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     }
     // Its own snapshot would keep rows that died since from being removed.
     drop(scope);
-    let how = VacuumOptions { all_pages: options.all_pages, ..VacuumOptions::default() };
+    let how = VacuumOptions {
+        all_pages: options.all_pages,
+        index_cleanup: options
+            .index_cleanup
+            .or_else(|| relation.boolean_option("vacuum_index_cleanup"))
+            .unwrap_or(true),
+        long_values: options.process_toast,
+        pause: pause_of(&relation).filter(|_| options.automatic),
+        ..VacuumOptions::default()
+    };
     let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
     let stats = redoubt_buffer::blocking(run)?;
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate")).unwrap_or(true);
@@ -292,7 +308,7 @@ fn note_sizes(
     Ok(())
 }
 
-fn inform(tx: Transaction<'_>, message: String) {
+pub(crate) fn inform(tx: Transaction<'_>, message: String) {
     let report = PgError::report(Severity::Info, code::SUCCESSFUL_COMPLETION, message);
     tx.notice(report);
 }
@@ -310,6 +326,9 @@ pub fn look_after_table(
         verbose: false,
         // Whoever has the table locked would only be kept waiting by somebody who waits for it.
         skip_locked: true,
+        index_cleanup: None,
+        process_toast: true,
+        automatic: true,
         all_pages: false,
         truncate: None,
         full: false,
@@ -351,6 +370,9 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
         analyze: !statement.is_vacuum,
         verbose: false,
         skip_locked: false,
+        index_cleanup: None,
+        process_toast: true,
+        automatic: false,
         all_pages: false,
         truncate: None,
         full: false,
@@ -364,12 +386,16 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
             ("analyze", true) => options.analyze = option_boolean(element)?,
             ("disable_page_skipping", true) => options.all_pages = option_boolean(element)?,
             ("truncate", true) => options.truncate = Some(option_boolean(element)?),
-            // Rows are never frozen, and long values are vacuumed with their table.
-            ("freeze" | "process_toast", true) => {
+            // Rows are never frozen.
+            ("freeze", true) => {
                 option_boolean(element)?;
             }
             ("full", true) => options.full = option_boolean(element)?,
-            ("index_cleanup", true) => check_index_cleanup(element)?,
+            ("index_cleanup", true) => {
+                options.index_cleanup =
+                    Some(element.string().as_deref() == Some("auto") || option_boolean(element)?)
+            }
+            ("process_toast", true) => options.process_toast = option_boolean(element)?,
             ("parallel", true) => workers = check_parallel(element)?,
             (name, _) => {
                 let message = format!("unrecognized {command} option \"{name}\"");
@@ -385,13 +411,14 @@ fn read_options(statement: &Vacuum) -> PgResult<Options> {
     }
 }
 
-/// Indexes are always cleaned: leaving dead rows' entries is what the option exists to allow.
-fn check_index_cleanup(element: &DefElem) -> PgResult<()> {
-    match element.string().as_deref() {
-        Some("auto") => Ok(()),
-        _ if option_boolean(element)? => Ok(()),
-        _ => Err(PgError::unsupported("VACUUM without cleaning indexes")),
-    }
+/// The pauses that a table's own cost delay asks autovacuum for.
+fn pause_of(table: &Relation) -> Option<(u32, std::time::Duration)> {
+    const DEFAULT_LIMIT: f64 = 200.0;
+    const PAGE_COST: f64 = 2.0;
+    let number = |name| table.option(name)?.parse::<f64>().ok();
+    let delay_ms = number("autovacuum_vacuum_cost_delay").filter(|delay_ms| *delay_ms > 0.0)?;
+    let pages = (number("autovacuum_vacuum_cost_limit").unwrap_or(DEFAULT_LIMIT) / PAGE_COST).ceil();
+    Some((pages as u32, std::time::Duration::from_secs_f64(delay_ms / 1000.0)))
 }
 
 /// Workers to use at most; one is used.

@@ -17,6 +17,7 @@ mod pg_stat_statements;
 mod pg_trgm;
 mod pgcrypto;
 mod tablefunc;
+mod triggers;
 mod unaccent;
 mod uuid_ossp;
 mod vector;
@@ -44,6 +45,7 @@ pub struct Extension {
 
 /// Every extension but `plpgsql`, which is part of each database.
 pub static EXTENSIONS: &[Extension] = &[
+    triggers::AUTOINC,
     btree_gin::EXTENSION,
     btree_gist::EXTENSION,
     citext::EXTENSION,
@@ -52,6 +54,7 @@ pub static EXTENSIONS: &[Extension] = &[
     hstore::EXTENSION,
     intarray::EXTENSION,
     ltree::EXTENSION,
+    triggers::MODDATETIME,
     pg_stat_statements::EXTENSION,
     pg_trgm::EXTENSION,
     pgcrypto::EXTENSION,

@@ -389,7 +389,8 @@ impl PlanCatalog for CatalogFacts<'_> {
         Ok(Some(Arc::new(ProcFacts {
             name: row.proname.clone(),
             source: row.prosrc.clone(),
-            language: language.map_or_else(|| "".into(), |row| row.lanname.clone()),
+            language: // Whatever it has been renamed to.
+match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql", Some((_, 12)) => "internal", Some((_, 13)) => "c", Some(_) => "sql", None => "" }.into(),
             cost: f64::from(row.procost),
             rows: f64::from(row.prorows),
             strict: row.proisstrict,

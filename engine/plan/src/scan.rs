@@ -158,6 +158,8 @@ pub struct FunctionScan {
     pub ordinality: Option<Slot>,
     /// Whether a second call might give other rows, or have effects.
     pub volatile: bool,
+    /// Whether the arguments come from other rows.
+    pub correlated: bool,
 }
 
 /// One function of a FunctionScan.

@@ -7,6 +7,7 @@ mod conditions;
 mod cursors;
 mod direct;
 mod expression;
+mod extra_checks;
 mod holds;
 mod machine;
 mod program;
@@ -111,10 +112,12 @@ fn run_body<T>(
     finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
 ) -> PgResult<T> {
     let function = machine.function.clone();
+    machine.caller.routines.stack.borrow_mut().push((function.clone(), 0, ""));
     let result = machine.block(&function.body).and_then(|flow| {
         (machine.line, machine.doing) = (0, "during function exit");
         finish(machine, matches!(flow, Flow::Return))
     });
+    machine.caller.routines.stack.borrow_mut().pop();
     result.map_err(|error| machine.placed(error))
 }
 

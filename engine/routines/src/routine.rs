@@ -3,6 +3,7 @@
 pub(crate) mod builtin_triggers;
 mod cache;
 mod check;
+mod library_triggers;
 mod procedure;
 mod query_text;
 mod result;
@@ -11,6 +12,7 @@ pub mod sql;
 pub(crate) use cache::CallShape;
 pub use cache::Routines;
 pub use check::check_sql_body;
+pub use library_triggers::is_library_trigger;
 pub use procedure::{
     FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
 };

@@ -1,7 +1,7 @@
 //! Statements that are carried out, not planned.
 
 use crate::session::Session;
-use redoubt_commands::options::{self, option_boolean};
+use redoubt_commands::options::{self};
 use redoubt_commands::{copy, ddl, table_locks, vacuum};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
@@ -49,9 +49,11 @@ impl Session {
                     ddl::create_index_concurrently(&mut s.steps(Some(client)), create)
                 });
             }
-            UtilityStatement::Reindex { kind, options, name: Some(name) } if matches!(&options[..], [only] if &*only.name.name == "concurrently" && option_boolean(only)?) =>
+            UtilityStatement::Reindex { kind, options, name: Some(name) }
+                if ddl::ReindexOptions::read(options)?.concurrently =>
             {
-                ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name)?;
+                let options = ddl::ReindexOptions::read(options)?;
+                ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name, &options)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::AlterTable(alter)

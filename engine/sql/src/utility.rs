@@ -14,6 +14,7 @@ mod drop;
 mod extension;
 mod foreign;
 mod grant;
+mod handler;
 mod maintenance;
 mod options;
 mod ordering;

@@ -26,11 +26,17 @@ pub struct VacuumOptions {
     pub all_pages: bool,
     /// Dead rows that are remembered at once, 8 bytes each.
     pub max_dead_rows: usize,
+    /// Remove index entries. Without it dead rows leave their stubs.
+    pub index_cleanup: bool,
+    /// Vacuum the long values too.
+    pub long_values: bool,
+    /// After how many pages to pause, and for how long.
+    pub pause: Option<(u32, std::time::Duration)>,
 }
 
 impl Default for VacuumOptions {
     fn default() -> Self {
-        Self { all_pages: false, max_dead_rows: 8 << 20 }
+        Self { all_pages: false, max_dead_rows: 8 << 20, index_cleanup: true, long_values: true, pause: None }
     }
 }
 
@@ -100,6 +106,14 @@ impl Heap {
             if options.all_pages || !self.is_all_visible(block)? {
                 ahead.approach(self, block, stats.pages, access)?;
                 vacuum.prune(block)?;
+                if let Some((pages, time)) = options.pause
+                    && vacuum.stats.pages_scanned.is_multiple_of(pages)
+                {
+                    backend.interrupts().wait(Some(std::time::Instant::now() + time), || false);
+                }
+            }
+            if !options.index_cleanup && !indexes.is_empty() {
+                vacuum.dead.clear();
             }
             if vacuum.dead.len() >= options.max_dead_rows {
                 vacuum.remove_dead()?;
@@ -110,7 +124,7 @@ impl Heap {
         if !self.is_overflow {
             self.save_free_space()?;
         }
-        if let Some(overflow) = self.overflow()? {
+        if let Some(overflow) = self.overflow()?.filter(|_| options.long_values) {
             // Its pieces are rows that no index entry points to.
             overflow.vacuum(backend, &[], options)?;
         }

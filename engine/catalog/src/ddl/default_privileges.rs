@@ -11,6 +11,13 @@ use redoubt_functions::{Datum, Oid};
 const ROLE_SCHEMA_KIND: Oid = 827;
 
 impl Ddl<'_> {
+    pub(super) fn give_default_type_acl(&self, row: &crate::rows::PgType) -> PgResult<()> {
+        match self.acl_of_new('T', AclObject::Type, row.typowner, row.typnamespace)? {
+            None => Ok(()),
+            acl => self.set_type_acl(row.oid, acl),
+        }
+    }
+
     /// What a role has set for the objects of a kind (`pg_default_acl.defaclobjtype`) that it makes in a schema, or
     /// with schema 0 in all of them.
     ///

@@ -158,6 +158,7 @@ impl Ddl<'_> {
                 DependencyKind::Normal,
             )?;
             self.record_owner(address, new.owner)?;
+            self.give_default_type_acl(&row)?;
         } else {
             self.record_dependency(address, ObjectAddress::relation(relation), DependencyKind::Internal)?;
         }
@@ -265,6 +266,9 @@ impl Ddl<'_> {
             if let Some(acl) = &acl {
                 self.record_acl_roles(address, owner, &acl_roles(acl))?;
             }
+        }
+        if old.reltoastrelid != 0 {
+            self.change_relation(old.reltoastrelid, |row| row.relowner = owner)?;
         }
         if old.reltype != 0 {
             self.change_type_owner_rows(old.reltype, owner)?;

@@ -109,6 +109,7 @@ impl Ddl<'_> {
     /// Adds a type's row and notes its schema and owner.
     pub(super) fn insert_type(&self, row: &PgType) -> PgResult<()> {
         self.insert(row)?;
+        self.give_default_type_acl(row)?;
         let address = ObjectAddress::type_(row.oid);
         let schema = ObjectAddress::new(class::NAMESPACE, row.typnamespace);
         self.record_dependency(address, schema, DependencyKind::Normal)?;

@@ -11,6 +11,17 @@ const READ_ALL_DATA: Oid = 6181;
 const WRITE_ALL_DATA: Oid = 6182;
 
 impl CatalogView<'_> {
+    /// The rows of `pg_attribute` for a relation's system columns.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs.
+    pub fn system_columns(&self, relation: Oid) -> PgResult<Vec<crate::rows::PgAttribute>> {
+        let mut rows: Vec<crate::rows::PgAttribute> =
+            self.probe(crate::index_oids::ATTRIBUTE_ATTNUM, &[redoubt_functions::Datum::Oid(relation)])?;
+        rows.retain(|row| row.attnum < 0);
+        Ok(rows)
+    }
+
     /// Whether the role is a superuser.
     ///
     /// # Errors
@@ -97,7 +108,9 @@ impl CatalogView<'_> {
     /// # Errors
     /// Those of reading pages.
     pub fn privileges_on_column(&self, role: Oid, relation: &Relation, attnum: i16) -> PgResult<Privileges> {
+        let system = if attnum < 0 { self.system_columns(relation.oid)? } else { Vec::new() };
         let column = usize::try_from(attnum - 1).ok().and_then(|at| relation.attributes.get(at));
+        let column = column.or_else(|| system.iter().find(|row| row.attnum == attnum));
         let Some(acl) = column.and_then(|column| column.attacl.as_ref()) else {
             return Ok(Privileges::NONE);
         };

@@ -22,7 +22,10 @@ fn own_function(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectR
     let address = find_object(scope, object, target)?;
     let row = scope.catalog().proc_by_oid(address.object)?;
     let row = row.ok_or_else(|| PgError::internal("a function that was found is there"))?;
-    check_object_owner(scope, address, false)?;
+    // ALTER speaks of a function, also where it is an aggregate.
+    check_object_owner(scope, address, false).map_err(|error| {
+        PgError::new(error.code(), error.message().replacen("of aggregate", "of function", 1))
+    })?;
     Ok(row)
 }
 

@@ -63,7 +63,12 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     let (drops, rest) = others.split_at(others.partition_point(|command| pass_of(command) == Pass::Drop));
     drops.iter().try_for_each(run)?;
     types.carry_out(tx)?;
-    rest.iter().try_for_each(run)
+    rest.iter().try_for_each(run)?;
+    if mode == LockMode::AccessExclusive {
+        super::toast::settle(tx, relation.oid, &[], false)
+    } else {
+        Ok(())
+    }
 }
 
 /// `only` spares the tables that inherit from this one, where that is possible.
@@ -133,8 +138,11 @@ fn alter_one(
         C::OwnerTo(role) => change_owner(tx, oid, role),
         C::SetColumnOptions { name, options } => set_column_options(tx, oid, name, options, false),
         C::ResetColumnOptions { name, options } => set_column_options(tx, oid, name, options, true),
-        C::SetOptions(options) => set_relation_options(tx, oid, options, false),
-        C::ResetOptions(options) => set_relation_options(tx, oid, options, true),
+        C::SetOptions(options) | C::ResetOptions(options) => {
+            let reset = matches!(command, C::ResetOptions(_));
+            set_relation_options(tx, oid, options, reset)?;
+            super::toast::settle(tx, oid, options, reset)
+        }
         // There are no OIDs in rows to be without.
         C::SetWithoutOids => Ok(()),
         C::SetStorage { name, storage } => {
@@ -156,7 +164,7 @@ fn alter_property(tx: Transaction<'_>, oid: Oid, command: &AlterTableCommand, on
         C::OfType(name) => typed_table::set_type(tx, oid, Some(name)),
         C::NotOf => typed_table::set_type(tx, oid, None),
         C::Rule { name, state } => super::rule::enable(tx, &*current(tx, oid)?, name.as_str(), *state),
-        C::SetAccessMethod(name) if name.as_str() == "heap" => Ok(()),
+        C::SetAccessMethod(name) => super::access_method::set(tx, oid, name),
         C::Trigger { name, state } => enable_triggers(tx, &*current(tx, oid)?, name, *state, only),
         C::ReplicaIdentity(identity) => set_replica_identity(tx, oid, identity),
         C::ClusterOn { index } => set_clustered(tx, oid, Some(index)),

@@ -39,6 +39,7 @@ pub fn create_cast(tx: Transaction<'_>, create: &CreateCast) -> PgResult<()> {
             let message = format!("cast will be ignored because the {side} data type is a domain");
             let warning = PgError::report(Severity::Warning, code::WRONG_OBJECT_TYPE, message);
             tx.notice(warning);
+            break;
         }
     }
     let function = match &create.method {
@@ -98,7 +99,7 @@ pub fn drop_cast(
         .and_then(|from| Ok((from, type_of(target, &scope)?)))
         .and_then(|(from, to)| Ok((from, to, cast_between(&scope, from, to)?)));
     let (from, to, cast) = match found {
-        Err(error) if if_exists && error.code() == code::UNDEFINED_OBJECT => {
+        Err(error) if if_exists && super::drop::is_missing(error.code()) => {
             tx.note(code::SUCCESSFUL_COMPLETION, format!("{}, skipping", error.message()));
             return Ok(());
         }

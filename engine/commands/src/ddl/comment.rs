@@ -102,12 +102,7 @@ fn commented(scope: &StatementScope<'_>, object: ObjectType, target: &ObjectRef)
         O::Column => commented_column(scope.tx, name)?,
         O::TableConstraint | O::Rule | O::Trigger | O::Policy => commented_part(scope, object, target)?,
         O::Role => ObjectAddress::new(class::ROLE, role_named(scope, name.last().as_str())?),
-        O::AccessMethod => commented_by_name(scope, class::ACCESS_METHOD, name)?,
-        O::Conversion => commented_by_name(scope, class::CONVERSION, name)?,
         O::Extension => commented_by_name(scope, class::EXTENSION, name)?,
-
-        O::TextSearchParser => commented_by_name(scope, class::TS_PARSER, name)?,
-        O::TextSearchTemplate => commented_by_name(scope, class::TS_TEMPLATE, name)?,
         other => find_object(scope, other, target)?,
     })
 }

@@ -116,19 +116,33 @@ pub fn drop_index_concurrently(steps: &mut dyn Steps, statement: &DropStatement)
 }
 
 /// REINDEX INDEX CONCURRENTLY and REINDEX TABLE CONCURRENTLY.
-pub fn reindex_concurrently(steps: &mut dyn Steps, kind: ReindexKind, name: &ObjectName) -> PgResult<()> {
+pub fn reindex_concurrently(
+    steps: &mut dyn Steps,
+    kind: ReindexKind,
+    name: &ObjectName,
+    options: &super::ReindexOptions,
+) -> PgResult<()> {
     steps.tx().check_outside("REINDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
     if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
-        return reindex_all_concurrently(steps, kind, name);
+        return reindex_all_concurrently(steps, kind, name, options);
     }
     let scope = StatementScope::current(steps.tx())?;
     let found = scope.relation_named(name)?;
     let indexes = match kind {
         ReindexKind::Index if found.kind == 'i' => vec![found.oid],
         ReindexKind::Table if matches!(found.kind, 'r' | 'm') => found.indexes.to_vec(),
-        ReindexKind::Index | ReindexKind::Table if matches!(found.kind, 'I' | 'p') => {
-            return Err(PgError::unsupported("REINDEX CONCURRENTLY of partitioned tables and indexes"));
+        _ if matches!((kind, found.kind), (ReindexKind::Index, 'I') | (ReindexKind::Table, 'p')) => {
+            let mut leaves = Vec::new();
+            for (oid, _) in scope.catalog().tree_of(found.oid)? {
+                let part = scope.relation(oid)?;
+                match part.kind {
+                    'i' => leaves.push(oid),
+                    'r' => leaves.extend(&part.indexes),
+                    _ => {}
+                }
+            }
+            leaves
         }
         ReindexKind::Index | ReindexKind::Table => {
             let what = if kind == ReindexKind::Index { "an index" } else { "a table or materialized view" };
@@ -149,12 +163,18 @@ pub fn reindex_concurrently(steps: &mut dyn Steps, kind: ReindexKind, name: &Obj
             steps.tx().ensure_transaction()?;
         }
         replace_index(steps, index)?;
+        options.finish(steps.tx(), index)?;
     }
     Ok(())
 }
 
 /// A schema or a database: table by table; who has gone when it is his turn is passed over.
-fn reindex_all_concurrently(steps: &mut dyn Steps, kind: ReindexKind, name: &ObjectName) -> PgResult<()> {
+fn reindex_all_concurrently(
+    steps: &mut dyn Steps,
+    kind: ReindexKind,
+    name: &ObjectName,
+    options: &super::ReindexOptions,
+) -> PgResult<()> {
     let tables = tables_to_reindex(steps.tx(), kind, name)?;
     if tables.iter().any(|oid| *oid < FIRST_NORMAL_OID) {
         let message = "cannot reindex system catalogs concurrently, skipping all";
@@ -165,6 +185,7 @@ fn reindex_all_concurrently(steps: &mut dyn Steps, kind: ReindexKind, name: &Obj
         let indexes = table.map_or_else(Vec::new, |table| table.indexes.to_vec());
         for index in indexes {
             replace_index(steps, index)?;
+            options.finish(steps.tx(), index)?;
             steps.commit()?;
             steps.tx().ensure_transaction()?;
         }

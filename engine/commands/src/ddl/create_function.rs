@@ -50,7 +50,7 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
         PgError::new(code::UNDEFINED_OBJECT, message)
     })?;
     scope.check_language_usage(&language)?;
-    let is_plpgsql = &*language.lanname == PLPGSQL;
+    let is_plpgsql = language.lanispl;
     if !is_plpgsql && !matches!(language.oid, INTERNAL_LANGUAGE | C_LANGUAGE | SQL_LANGUAGE) {
         return Err(PgError::unsupported(format!("language {language_name}")));
     }

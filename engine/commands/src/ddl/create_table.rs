@@ -33,7 +33,6 @@ pub(super) fn make_table(
     kind: char,
     register: impl FnOnce(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
-    super::check_access_method(create.access_method.as_ref())?;
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let position = Some(create.name.pos());
@@ -82,6 +81,8 @@ pub(super) fn make_table(
         relation.of_type = of.class.reltype;
     }
     relation.columns = columns;
+    let method = super::access_method::for_table(&scope, create.access_method.as_ref())?;
+    relation.method = if kind == 'r' { method } else { 0 };
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
     if create.on_commit != OnCommit::None && place.persistence != 't' {
@@ -141,5 +142,6 @@ fn place_rows(tx: Transaction<'_>, table: Oid, create: &CreateTable, kind: char)
             super::foreign_table::set_options(tx, table, Some(&column.name), &column.options)?;
         }
     }
+    super::toast::settle(tx, table, &create.options, false)?;
     if kind == 'f' { Ok(()) } else { super::tablespace::place(tx, table, create.tablespace.as_ref()) }
 }

@@ -41,7 +41,7 @@ pub fn create_table_as(
     const TAG: &str = "CREATE TABLE AS";
     tx.ensure_transaction()?;
     let into = &create.into;
-    super::check_access_method(into.access_method.as_ref())?;
+
     if create.materialized_view {
         return create_materialized_view(tx, create, explained);
     }
@@ -93,9 +93,11 @@ fn make_table_for(tx: Transaction<'_>, into: &IntoClause, planned: &Planned) -> 
     let mut relation = NewRelation::new('r', place.namespace, &*place.name, tx.facts.user_oid());
     relation.persistence = place.persistence;
     relation.columns = columns;
+    relation.method = super::access_method::for_table(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let table = Ddl::new(scope.store(), &scope.path).create_relation(&relation)?;
+    super::toast::settle(tx, table, &into.options, false)?;
     super::tablespace::place(tx, table, into.tablespace.as_ref())?;
     tx.state.temporary.at_commit(table, into.on_commit);
     Ok(table)

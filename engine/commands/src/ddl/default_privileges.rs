@@ -21,6 +21,7 @@ pub fn alter_default_privileges(tx: Transaction<'_>, alter: &AlterDefaultPrivile
     let (letter, kind) = match grant.object {
         ObjectType::Table => ('r', AclObject::Table),
         ObjectType::Sequence => ('S', AclObject::Sequence),
+        ObjectType::Type => ('T', AclObject::Type),
         ObjectType::Schema => ('n', AclObject::Schema),
         ObjectType::Function | ObjectType::Routine => ('f', AclObject::Function),
         other => {

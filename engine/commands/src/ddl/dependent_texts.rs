@@ -12,14 +12,14 @@ use redoubt_catalog::rows::{
     PgTrigger, PgType,
 };
 use redoubt_catalog::{Relation, index_oids, join_expressions, split_expressions};
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::Oid;
-use redoubt_statement::Transaction;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{
     canonical, canonical_query, read_expression, read_over, read_query, shape_of, with_analysis,
 };
+use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -177,7 +177,7 @@ impl DependentTexts {
                     || !matches!(row.classid, class::ATTRDEF | class::CONSTRAINT | class::RELATION)
                 {
                     search.take(&row).or_else(|error| {
-                        if error.code().to_string().starts_with("42") { Ok(()) } else { Err(error) }
+                        if error.code().as_str().starts_with("42") { Ok(()) } else { Err(error) }
                     })?;
                 }
             }

@@ -193,7 +193,8 @@ fn grant_on_relation(
         let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
         ddl.set_relation_acl(relation.oid, Some(new))?;
     }
-    for column in relation.attributes.iter().filter(|column| !column.attisdropped) {
+    let system = scope.catalog().system_columns(relation.oid)?;
+    for column in system.iter().chain(&relation.attributes).filter(|column| !column.attisdropped) {
         let mut on_column = Privileges::NONE;
         for (privilege, names) in &wanted.columns {
             if names.iter().any(|name| *name.name == *column.attname) {
@@ -216,7 +217,7 @@ fn grant_on_relation(
         let new = changed_list(scope, &own, Some(&target), on_column, wanted.all, change)?;
         ddl.set_column_acl(relation.oid, column.attnum, (!new.0.is_empty()).then_some(new))?;
     }
-    check_columns_exist(relation, wanted)
+    check_columns_exist(relation, &system, wanted)
 }
 
 fn grant_on_object(
@@ -367,11 +368,15 @@ fn about(table: Option<&Target>, name: &str) -> String {
     }
 }
 
-fn check_columns_exist(relation: &Relation, wanted: &Wanted) -> PgResult<()> {
+fn check_columns_exist(
+    relation: &Relation,
+    system: &[redoubt_catalog::rows::PgAttribute],
+    wanted: &Wanted,
+) -> PgResult<()> {
     for name in wanted.columns.iter().flat_map(|(_, names)| names) {
         let known =
             |row: &&redoubt_catalog::rows::PgAttribute| !row.attisdropped && *row.attname == *name.name;
-        if relation.attributes.iter().find(known).is_none() {
+        if relation.attributes.iter().chain(system).find(known).is_none() {
             let message =
                 format!("column \"{}\" of relation \"{}\" does not exist", name.name, relation.name);
             return Err(PgError::new(code::UNDEFINED_COLUMN, message));

@@ -16,8 +16,7 @@ use redoubt_catalog::rows::PgAttribute;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
-    ColumnConstraint, ColumnConstraintKind, ColumnDef, ConstraintAttributes, DropBehavior, Expr, Ident,
-    ObjectName, TypeName,
+    ColumnConstraint, ColumnConstraintKind, ColumnDef, ConstraintAttributes, DropBehavior, Ident,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -96,6 +95,7 @@ fn inherit_column(
     }
     let children = locked_children(tx, table)?;
     add_table_column(tx, table, definition, false)?;
+    super::toast::settle(tx, table, &[], false)?;
     let attnum = current(tx, table)?.attributes.len() as i16;
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {

@@ -25,8 +25,11 @@ pub fn no_label_provider(provider: Option<&str>) -> PgError {
 }
 
 pub(super) fn check_c_function(scope: &StatementScope<'_>, library: &str, symbol: &str) -> PgResult<()> {
-    check_built_in(library, &["regress"])?;
-    if scope.tx.host.function(symbol).is_none() && scope.tx.host.set_function(symbol).is_none() {
+    check_built_in(library, &["regress", "plpgsql", "autoinc", "moddatetime"])?;
+    if !redoubt_routines::routine::is_library_trigger(symbol)
+        && scope.tx.host.function(symbol).is_none()
+        && scope.tx.host.set_function(symbol).is_none()
+    {
         return Err(PgError::new(
             code::UNDEFINED_FUNCTION,
             format!("could not find function \"{symbol}\" in file \"{library}\""),

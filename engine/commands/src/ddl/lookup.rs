@@ -53,7 +53,7 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
 
 /// System catalogs are changed by nobody.
 pub(crate) fn check_not_system(relation: &Relation) -> PgResult<()> {
-    if relation.oid >= FIRST_NORMAL_OID {
+    if relation.oid >= FIRST_NORMAL_OID && relation.kind != 't' {
         return Ok(());
     }
     let message = format!("permission denied: \"{}\" is a system catalog", relation.name);

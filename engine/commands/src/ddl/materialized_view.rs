@@ -64,11 +64,13 @@ pub(super) fn create_materialized_view(
     let place = place_for(&scope, &into.name, into.persistence)?;
     let mut relation = NewRelation::new('m', place.namespace, &*place.name, tx.facts.user_oid());
     relation.columns = columns;
+    relation.method = super::access_method::for_table(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
     let text = canonical_query(&scope, &query, &names)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let view = ddl.create_relation(&relation)?;
+    super::toast::settle(tx, view, &into.options, false)?;
     super::tablespace::place(tx, view, create.into.tablespace.as_ref())?;
     ddl.set_view_query(view, &text, &references)?;
     drop(scope);

@@ -32,6 +32,9 @@ pub fn set_schema(
             | O::OperatorClass
             | O::OperatorFamily
             | O::Statistics
+            | O::Conversion
+            | O::TextSearchParser
+            | O::TextSearchTemplate
             | O::TextSearchConfiguration
             | O::TextSearchDictionary
     ) {

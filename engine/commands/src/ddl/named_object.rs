@@ -8,6 +8,7 @@ use super::text_search::lock_own;
 use super::{event_trigger, foreign, publication, rule, statistics, tablespace};
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::{PgConversion, PgTsParser, PgTsTemplate};
 use redoubt_catalog::rows::{PgForeignServer, PgPublication, PgRewrite, PgStatisticExt};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
@@ -41,6 +42,15 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
             super::foreign_table::create(tx, table, server, options)
         }
         S::ImportForeignSchema { server, into } => foreign::import_schema(tx, server, into),
+        S::CreateAccessMethod { name, for_tables, handler } => {
+            super::access_method::create(tx, name, *for_tables, handler)
+        }
+        S::CreateConversion { name, default, encodings, function } => {
+            super::handler::create_conversion(tx, name, *default, encodings, function)
+        }
+        S::CreateLanguage { name, or_replace, trusted, functions } => {
+            super::handler::create_language(tx, name, *or_replace, *trusted, functions)
+        }
         S::CreateStatistics(create) => statistics::create(tx, create).map(drop),
         S::AlterStatistics { name, if_exists, target } => {
             statistics::set_target(tx, name, *if_exists, *target)
@@ -57,6 +67,8 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
 }
 
 const KINDS: &[(ObjectType, Oid)] = &[
+    (ObjectType::AccessMethod, class::ACCESS_METHOD),
+    (ObjectType::Conversion, class::CONVERSION),
     (ObjectType::EventTrigger, class::EVENT_TRIGGER),
     (ObjectType::ForeignDataWrapper, class::FOREIGN_DATA_WRAPPER),
     (ObjectType::ForeignServer, class::FOREIGN_SERVER),
@@ -66,6 +78,8 @@ const KINDS: &[(ObjectType, Oid)] = &[
     (ObjectType::Statistics, class::STATISTIC_EXT),
     (ObjectType::Subscription, class::SUBSCRIPTION),
     (ObjectType::Tablespace, class::TABLESPACE),
+    (ObjectType::TextSearchParser, class::TS_PARSER),
+    (ObjectType::TextSearchTemplate, class::TS_TEMPLATE),
 ];
 
 pub(super) fn class_of(object: ObjectType) -> Option<Oid> {
@@ -158,11 +172,19 @@ pub(super) fn owner_of(
     if KINDS.iter().all(|(_, class)| *class != address.class) {
         return Ok(None);
     }
-    let Some(owner) = catalog.object_owner(address)? else { return Ok(None) };
+    // Only superusers may touch what has no owner.
+    let nobody =
+        matches!(address.class, class::ACCESS_METHOD | class::TS_PARSER | class::TS_TEMPLATE).then_some(0);
+    let Some(owner) = catalog.object_owner(address)?.or(nobody) else { return Ok(None) };
     let words = catalog.describe_object(address, &scope.path)?;
     Ok(Some(match address.class {
         class::STATISTIC_EXT => {
             (owner, catalog.row_by_oid::<PgStatisticExt>(address.object)?.stxnamespace, words)
+        }
+        class::CONVERSION => (owner, catalog.row_by_oid::<PgConversion>(address.object)?.connamespace, words),
+        class::TS_PARSER => (owner, catalog.row_by_oid::<PgTsParser>(address.object)?.prsnamespace, words),
+        class::TS_TEMPLATE => {
+            (owner, catalog.row_by_oid::<PgTsTemplate>(address.object)?.tmplnamespace, words)
         }
         class::FOREIGN_SERVER => (owner, 0, format!("foreign {words}")),
         _ => (owner, 0, words),

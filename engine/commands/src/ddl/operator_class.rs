@@ -133,7 +133,7 @@ fn check_unused(
     Err(PgError::new(code::DUPLICATE_OBJECT, message))
 }
 
-fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgResult<()> {
+pub(super) fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgResult<()> {
     if scope.facts().superuser() {
         Ok(())
     } else {
@@ -143,6 +143,9 @@ fn check_superuser(scope: &StatementScope<'_>, action: &str) -> PgResult<()> {
 
 fn to_alter<'a, 's>(scope: &'a StatementScope<'s>, target: &'a ObjectRef) -> PgResult<Family<'a, 's>> {
     let method = method_of(scope, target)?;
+    if let Some(schema) = target.name.schema() {
+        scope.check_schema_usage(scope.schema_named(schema.as_str())?)?;
+    }
     let oid = named(scope, class::OPFAMILY, method, &target.name)?;
     check_superuser(scope, "alter an operator family")?;
     Ok(Family { scope, oid, name: &target.name, method, class: None })

@@ -147,7 +147,12 @@ fn revoke_all(scope: &StatementScope<'_>, object: ObjectAddress, role: Oid) -> P
             if object.sub == 0 {
                 return ddl.set_relation_acl(relation.oid, relation.class.relacl.as_ref().and_then(without));
             }
-            let column = &relation.attributes[object.sub as usize - 1];
+            let system = scope.catalog().system_columns(relation.oid)?;
+            let Some(column) =
+                system.iter().chain(&relation.attributes).find(|row| i32::from(row.attnum) == object.sub)
+            else {
+                return Ok(());
+            };
             let left = column.attacl.as_ref().and_then(without).filter(|acl| !acl.0.is_empty());
             ddl.set_column_acl(relation.oid, column.attnum, left)
         }

@@ -64,7 +64,7 @@ pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<In
     let table = scope.relation(partition)?;
     if table.kind == 'f' {
         let mut top = scope.relation(parent.table)?;
-        while let Some(above) = top.parents.first() {
+        while let Some(above) = top.parents.first().filter(|_| !parent.row.indisprimary) {
             top = scope.relation(*above)?;
         }
         let name = &top.name;

@@ -2,8 +2,9 @@
 
 use super::lookup::lock_existing;
 use super::owner::check_object_owner;
-use super::rewrite::{rebuild_index, rebuild_indexes};
+use super::rewrite::rebuild_index;
 use super::truncate::check_not_in_use;
+use crate::options::option_boolean;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
@@ -22,14 +23,15 @@ pub fn reindex(
     options: &[DefElem],
     name: Option<&ObjectName>,
 ) -> PgResult<()> {
-    if let Some(option) = options.first() {
-        return Err(PgError::unsupported(format!("REINDEX ({})", option.name.as_str().to_uppercase())));
+    let options = &ReindexOptions::read(options)?;
+    if options.concurrently {
+        return Err(redoubt_statement::transaction::not_from_inside("REINDEX CONCURRENTLY"));
     }
     let name = name.ok_or_else(|| PgError::internal("REINDEX names something"))?;
     match kind {
         ReindexKind::Index => {
             tx.ensure_transaction()?;
-            reindex_index(tx, name)
+            reindex_index(tx, options, name)
         }
         ReindexKind::Table => {
             tx.ensure_transaction()?;
@@ -42,9 +44,13 @@ pub fn reindex(
             check_object_owner(&scope, ObjectAddress::relation(table.oid), false)?;
             if table.kind == 'p' {
                 tx.check_outside("REINDEX TABLE")?;
-                return reindex_each(tx, scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid));
+                return reindex_each(
+                    tx,
+                    options,
+                    scope.catalog().tree_of(table.oid)?.into_iter().map(|(oid, _)| oid),
+                );
             }
-            reindex_table(tx, &table)
+            reindex_table(tx, options, &table)
         }
         ReindexKind::Schema | ReindexKind::Database => {
             tx.check_outside(if kind == ReindexKind::Schema {
@@ -53,13 +59,13 @@ pub fn reindex(
                 "REINDEX DATABASE"
             })?;
             tx.ensure_transaction()?;
-            reindex_each(tx, tables_to_reindex(tx, kind, name)?)
+            reindex_each(tx, options, tables_to_reindex(tx, kind, name)?)
         }
         ReindexKind::System => Err(PgError::unsupported("REINDEX SYSTEM")),
     }
 }
 
-fn reindex_index(tx: Transaction<'_>, name: &ObjectName) -> PgResult<()> {
+fn reindex_index(tx: Transaction<'_>, options: &ReindexOptions, name: &ObjectName) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let seen = scope.relation_named(name)?;
     let Some(index) = scope.catalog().index_by_oid(seen.oid)? else {
@@ -69,7 +75,17 @@ fn reindex_index(tx: Transaction<'_>, name: &ObjectName) -> PgResult<()> {
     check_object_owner(&scope, ObjectAddress::relation(seen.oid), false)?;
     refuse_system(&seen)?;
     if seen.kind == 'I' {
-        return Err(PgError::unsupported("REINDEX of a partitioned index"));
+        tx.check_outside("REINDEX INDEX")?;
+        tx.lock_relation(&scope, index.table, LockMode::Share)?;
+        for (oid, _) in scope.catalog().tree_of(index.oid)? {
+            if let Some(part) = scope.catalog().index_by_oid(oid)?
+                && scope.relation(oid)?.kind == 'i'
+            {
+                tx.lock_relation(&scope, part.table, LockMode::AccessExclusive)?;
+                options.rebuild(tx, part.table, oid)?;
+            }
+        }
+        return Ok(());
     }
     // Whoever uses an index has locked its table alone.
     tx.lock_relation(&scope, index.table, LockMode::AccessExclusive)?;
@@ -78,10 +94,10 @@ fn reindex_index(tx: Transaction<'_>, name: &ObjectName) -> PgResult<()> {
         let message = format!("relation \"{}\" was replaced while it was waited for", seen.name);
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
-    rebuild_index(tx, index.table, index.oid)
+    options.rebuild(tx, index.table, index.oid)
 }
 
-fn reindex_table(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+fn reindex_table(tx: Transaction<'_>, options: &ReindexOptions, table: &Relation) -> PgResult<()> {
     refuse_system(table)?;
     let scope = StatementScope::current(tx)?;
     // The trees that readers are in are about to go.
@@ -92,16 +108,20 @@ fn reindex_table(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
         tx.note(code::SUCCESSFUL_COMPLETION, format!("table \"{}\" has no indexes to reindex", table.name));
         return Ok(());
     }
-    rebuild_indexes(tx, table.oid)
+    table.indexes.iter().try_for_each(|index| options.rebuild(tx, table.oid, *index))
 }
 
 /// Each table in a transaction of its own, so that one is locked at a time. Those that have gone are passed over.
-fn reindex_each(tx: Transaction<'_>, tables: impl IntoIterator<Item = Oid>) -> PgResult<()> {
+fn reindex_each(
+    tx: Transaction<'_>,
+    options: &ReindexOptions,
+    tables: impl IntoIterator<Item = Oid>,
+) -> PgResult<()> {
     for oid in tables {
         tx.lock_relation(&StatementScope::current(tx)?, oid, LockMode::AccessExclusive)?;
         let table = StatementScope::current(tx)?.catalog().relation_by_oid(oid)?;
         if let Some(table) = table.filter(|table| table.has_storage() && !table.indexes.is_empty()) {
-            reindex_table(tx, &table)?;
+            reindex_table(tx, options, &table)?;
         }
         tx.host.end_in_procedure(true, false)?;
     }
@@ -144,4 +164,54 @@ fn refuse_system(relation: &Relation) -> PgResult<()> {
         return Ok(());
     }
     Err(PgError::unsupported("REINDEX of system catalogs"))
+}
+
+/// The options of REINDEX.
+#[derive(Default)]
+pub struct ReindexOptions {
+    /// CONCURRENTLY
+    pub concurrently: bool,
+    verbose: bool,
+    tablespace: Option<redoubt_sql::tree::Ident>,
+}
+
+impl ReindexOptions {
+    /// Reads the list.
+    ///
+    /// # Errors
+    /// 42601 for an unknown option or a wrong value.
+    pub fn read(list: &[DefElem]) -> PgResult<Self> {
+        let mut options = Self::default();
+        for option in list {
+            match option.name.as_str() {
+                "concurrently" => options.concurrently = option_boolean(option)?,
+                "verbose" => options.verbose = option_boolean(option)?,
+                "tablespace" => {
+                    options.tablespace = Some(super::definition::function_name(option)?.last().clone())
+                }
+                other => {
+                    return Err(PgError::new(
+                        code::SYNTAX_ERROR,
+                        format!("unrecognized REINDEX option \"{other}\""),
+                    )
+                    .at(Some(option.pos)));
+                }
+            }
+        }
+        Ok(options)
+    }
+
+    fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+        rebuild_index(tx, table, index)?;
+        self.finish(tx, index)
+    }
+
+    pub(super) fn finish(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
+        let Some(found) = StatementScope::current(tx)?.catalog().index_by_oid(index)? else { return Ok(()) };
+        self.tablespace.iter().try_for_each(|name| super::tablespace::place(tx, index, Some(name)))?;
+        if self.verbose {
+            crate::vacuum::inform(tx, format!("index \"{}\" was reindexed", found.name));
+        }
+        Ok(())
+    }
 }

@@ -45,8 +45,7 @@ pub fn rename(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         }
         O::Schema => rename_schema(tx, rename.target.name.last().as_str(), rename.new_name.as_str()),
         O::Rule => super::rule::rename(tx, &rename.target, rename.new_name.as_str()),
-        // Functions find their interpreter by the language's name.
-        other if other != O::Language && super::named_object::class_of(other).is_some() => {
+        other if super::named_object::class_of(other).is_some() => {
             if other == O::Tablespace {
                 super::tablespace::check_name(rename.new_name.as_str())?;
             }

@@ -30,24 +30,24 @@ pub(super) fn stored_columns(
     scope: &StatementScope<'_>,
     table: &Relation,
 ) -> PgResult<Vec<(std::sync::Arc<Relation>, i16)>> {
-    let (ddl, mut types) = (Ddl::new(scope.store(), &scope.path), vec![table.class.reltype]);
+    let (ddl, mut open) =
+        (Ddl::new(scope.store(), &scope.path), vec![ObjectAddress::type_(table.class.reltype)]);
     let (mut seen, mut found) = (std::collections::HashSet::from([0]), Vec::new());
-    while let Some(type_oid) = types.pop() {
-        if !seen.insert(type_oid) {
-            continue;
-        }
-        for row in ddl.dependents_of(ObjectAddress::type_(type_oid))? {
-            match row.classid {
-                class::TYPE => types.push(row.objid),
-                class::RELATION if row.objsubid > 0 => {
-                    let other = scope.relation(row.objid)?;
-                    types.push(other.class.reltype);
-                    found.extend(
-                        matches!(other.kind, 'r' | 'm' | 'p').then_some((other, row.objsubid as i16)),
-                    );
-                }
-                _ => {}
+    while let Some(object) = open.pop() {
+        match object.class {
+            class::TYPE if seen.insert(object.object) => {
+                open.extend(ddl.dependents_of(object)?.iter().rev().map(|row| ObjectAddress {
+                    class: row.classid,
+                    object: row.objid,
+                    sub: row.objsubid,
+                }))
             }
+            class::RELATION if object.sub > 0 => {
+                let other = scope.relation(object.object)?;
+                open.push(ObjectAddress::type_(other.class.reltype));
+                found.extend(matches!(other.kind, 'r' | 'm' | 'p').then_some((other, object.sub as i16)));
+            }
+            _ => {}
         }
     }
     Ok(found)

@@ -32,15 +32,14 @@ const TABLE: &[(&str, Kind)] = &[
     ("toast_tuple_target", Kind::Int(128, 8160)),
     ("parallel_workers", Kind::Int(0, 1024)),
     ("user_catalog_table", Kind::Only(&Kind::Bool, OFF)),
-    ("vacuum_index_cleanup", Kind::Only(&CLEANUP, &["auto", "on", "true", "yes", "1"])),
+    ("vacuum_index_cleanup", CLEANUP),
     ("vacuum_truncate", Kind::Bool),
     ("autovacuum_enabled", Kind::Bool),
     ("autovacuum_vacuum_threshold", Kind::Int(0, i32::MAX as i64)),
     ("autovacuum_vacuum_insert_threshold", Kind::Int(-1, i32::MAX as i64)),
     ("autovacuum_analyze_threshold", Kind::Int(0, i32::MAX as i64)),
-    // Vacuum is not slowed down by what it costs, so that the limit of that cost never comes into play.
     ("autovacuum_vacuum_cost_limit", Kind::Int(1, 10000)),
-    ("autovacuum_vacuum_cost_delay", Kind::Only(&Kind::Real(0.0, 100.0), &["0"])),
+    ("autovacuum_vacuum_cost_delay", Kind::Real(0.0, 100.0)),
     ("autovacuum_vacuum_scale_factor", Kind::Real(0.0, 100.0)),
     ("autovacuum_vacuum_insert_scale_factor", Kind::Real(0.0, 100.0)),
     ("autovacuum_analyze_scale_factor", Kind::Real(0.0, 100.0)),
@@ -118,7 +117,9 @@ pub(crate) fn column_options(
 
 /// `reloptions` without some parameters.
 pub(crate) fn without(before: Option<&[Arc<str>]>, options: &[DefElem]) -> Option<Vec<Arc<str>>> {
-    let gone = |option: &str| options.iter().any(|reset| has_name(option, reset.name.as_str()));
+    let gone = |option: &str| {
+        options.iter().any(|reset| reset.namespace.is_none() && has_name(option, reset.name.as_str()))
+    };
     let left: Vec<Arc<str>> =
         before.unwrap_or_default().iter().filter(|option| !gone(option)).cloned().collect();
     (!left.is_empty()).then_some(left)
@@ -139,7 +140,7 @@ fn merged(
         let name = option.name.as_str();
         if let Some(space) = &option.namespace {
             check_toast(space.as_str(), name)?;
-            // There are no TOAST tables: long values lie in a fork of the table itself.
+
             continue;
         }
         if given.contains(&name) {
@@ -189,7 +190,11 @@ fn check_value(name: &str, value: &str, kind: Kind) -> PgResult<()> {
         Kind::Bool if parse_bool(value).is_some() => Ok(()),
         Kind::Bool => Err(invalid("boolean")),
         Kind::Int(low, high) => {
-            let number: i64 = value.parse().map_err(|_| invalid("integer"))?;
+            let number = value
+                .parse()
+                .ok()
+                .filter(|number: &f64| number.fract() == 0.0 || *number < low as f64 - 1.0)
+                .ok_or_else(|| invalid("integer"))? as i64;
             if (low..=high).contains(&number) {
                 return Ok(());
             }
@@ -232,4 +237,21 @@ pub(crate) fn tablespace_options(
             ("maintenance_io_concurrency", READS),
         ],
     )
+}
+
+/// What the `toast.` options among a table's make of its TOAST table's. Their names have been checked.
+pub(super) fn toast_options(
+    before: Option<&[Arc<str>]>,
+    options: &[DefElem],
+    reset: bool,
+) -> Option<Vec<Arc<str>>> {
+    let own: Vec<_> = options
+        .iter()
+        .filter(|option| option.namespace.is_some())
+        .map(|option| DefElem { namespace: None, ..option.clone() })
+        .collect();
+    let set = own.iter().filter(|_| !reset).map(|option| {
+        format!("{}={}", option.name.name, option.string().as_deref().unwrap_or("true")).into()
+    });
+    Some(Vec::from_iter(without(before, &own).into_iter().flatten().chain(set))).filter(|all| !all.is_empty())
 }

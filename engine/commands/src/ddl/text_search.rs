@@ -33,6 +33,8 @@ pub fn text_search(tx: Transaction<'_>, TextSearch { name, command }: &TextSearc
         TextSearchCommand::CreateDictionary(options) => {
             create_dictionary(&StatementScope::current(tx)?, name, options)
         }
+        TextSearchCommand::CreateParser(options) => super::handler::create_parser(tx, name, options),
+        TextSearchCommand::CreateTemplate(options) => super::handler::create_template(tx, name, options),
         TextSearchCommand::AlterDictionary(options) => {
             let (scope, address) = lock_own(tx, ObjectType::TextSearchDictionary, &target)?;
             alter_dictionary(&scope, address.object, options)
@@ -148,10 +150,14 @@ fn create_configuration(scope: &StatementScope<'_>, name: &ObjectName, options: 
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
     let (oid, namespace, owner) = (ddl.allocate_oid()?, place.namespace, scope.facts().user_oid());
+    let cfgparser = match source {
+        Some(source) => scope.catalog().row_by_oid::<PgTsConfig>(source.object)?.cfgparser,
+        None => parser.map_or(DEFAULT_PARSER, |parser| parser.object),
+    };
+    let needs = &[ObjectAddress::new(class::TS_PARSER, cfgparser)];
     let cfgname = place.name.as_str().into();
-    let row =
-        PgTsConfig { oid, cfgname, cfgnamespace: namespace, cfgowner: owner, cfgparser: DEFAULT_PARSER };
-    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, ..ObjectTies::default() })?;
+    let row = PgTsConfig { oid, cfgname, cfgnamespace: namespace, cfgowner: owner, cfgparser };
+    ddl.create_object(&row, oid, &ObjectTies { namespace, owner, needs, ..ObjectTies::default() })?;
     for row in mapping {
         ddl.insert(&PgTsConfigMap { mapcfg: oid, ..row })?;
     }

@@ -41,13 +41,13 @@ pub fn cluster_table(
     };
     drop(scope);
     if table.kind == 'p' {
-        return cluster_partitions(tx, verbose, &table, &index);
+        return cluster_partitions(tx, verbose, &index);
     }
     order_by_index(tx, verbose, &table, &index)
 }
 
 /// Orders the partitions that the user owns, each by its part of the index.
-fn cluster_partitions(tx: Transaction<'_>, verbose: bool, table: &Relation, index: &Index) -> PgResult<()> {
+fn cluster_partitions(tx: Transaction<'_>, verbose: bool, index: &Index) -> PgResult<()> {
     tx.check_outside("CLUSTER")?;
     check_clusterable(index)?;
     for (part, _) in StatementScope::current(tx)?.catalog().tree_of(index.oid)? {

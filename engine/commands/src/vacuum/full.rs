@@ -67,7 +67,8 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
 pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) -> PgResult<Moved> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
-    let moved = redoubt_buffer::blocking(|| move_versions(&scope, &relation, order))?;
+    let moved =
+        tx.as_owner(relation.owner, || redoubt_buffer::blocking(|| move_versions(&scope, &relation, order)))?;
     drop(scope);
     rebuild_indexes(tx, table)?;
     Ok(moved)

@@ -140,7 +140,8 @@ impl<'a> Exec<'a> {
         }
         Ok(Datum::Array(Arc::new(ArrayValue {
             elem_type: cast.element_type,
-            dims: array.dims.clone(),
+            // An empty `oidvector` has a dimension; an empty array has none.
+            dims: if elems.is_empty() { Default::default() } else { array.dims.clone() },
             elems,
         })))
     }

@@ -16,6 +16,7 @@ pub(crate) struct FunctionScanState {
     row: i64,
     /// The rows so far, of volatile functions: those run once, however often they are scanned with the same arguments.
     kept: TupleStore,
+    slots: Vec<redoubt_plan::Slot>,
 }
 
 enum Source {
@@ -27,14 +28,31 @@ impl FunctionScanState {
     pub(crate) fn new(id: NodeId, functions: usize) -> Self {
         let mut sources = Vec::new();
         sources.resize_with(functions, || None);
-        FunctionScanState { id, sources, started: false, row: 0, kept: TupleStore::default() }
+        FunctionScanState {
+            id,
+            sources,
+            started: false,
+            row: 0,
+            kept: TupleStore::default(),
+            slots: Vec::new(),
+        }
     }
 }
 
 impl Node for FunctionScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::FunctionScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        let slots = &x.plan.nodes[self.id.index()].live;
+        if node.volatile && !self.started {
+            self.slots = node
+                .functions
+                .iter()
+                .flat_map(|function| &function.columns)
+                .chain([&node.ordinality])
+                .flatten()
+                .copied()
+                .collect();
+        }
+        let slots = &self.slots;
         if (self.row as usize) < self.kept.len() {
             self.kept.load(x, slots, self.row as usize)?;
             self.row += 1;
@@ -83,8 +101,7 @@ impl Node for FunctionScanState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         let node = &x.plan.nodes[self.id.index()];
-        if matches!(&node.kind, NodeKind::FunctionScan(scan) if scan.volatile)
-            && !node.external.intersects(changed)
+        if matches!(&node.kind, NodeKind::FunctionScan(scan) if scan.volatile && !(scan.correlated && node.external.intersects(changed)))
         {
             self.row = 0;
             return Ok(());

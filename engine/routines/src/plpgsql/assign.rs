@@ -2,6 +2,7 @@
 
 use super::cast::{column_type, not_a_row};
 use super::expression::{Columns, Value};
+use super::extra_checks::{report, severity_of};
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
 use redoubt_analyze::query::ColumnType;
@@ -379,6 +380,7 @@ impl Machine<'_> {
         row: Option<&[Datum]>,
         columns: &Columns,
     ) -> PgResult<()> {
+        self.check_width(targets, columns.len())?;
         if let [only] = targets
             && only.path.is_empty()
             && self.function.variables[only.slot].ty.is_row()
@@ -469,4 +471,29 @@ fn element_at(array: &ArrayValue, subscripts: &[i32]) -> Datum {
         offset = offset * dimension.len as usize + at as usize;
     }
     array.elems.get(offset).cloned().unwrap_or(Datum::Null)
+}
+
+impl Machine<'_> {
+    fn check_width(&self, targets: &[Target], given: usize) -> PgResult<()> {
+        let wanted = match targets {
+            [only] if only.path.is_empty() => match &self.function.variables[only.slot].ty {
+                VariableType::Row(_, desc) => desc.attrs.iter().filter(|column| !column.dropped).count(),
+                VariableType::Record => given,
+                _ => 1,
+            },
+            _ => targets.len(),
+        };
+        if wanted == given {
+            return Ok(());
+        }
+        let Some(severity) = severity_of(self.caller.tx, "strict_multi_assignment") else { return Ok(()) };
+        let setting = if severity == redoubt_error::Severity::Error { "errors" } else { "warnings" };
+        let finding = PgError::report(
+            severity,
+            code::DATATYPE_MISMATCH,
+            "number of source and target fields in assignment does not match",
+        )
+        .detail(format!("strict_multi_assignment check of extra_{setting} is active."));
+        report(self.caller.tx, finding.hint("Make sure the query returns the exact list of columns."))
+    }
 }

@@ -152,7 +152,11 @@ fn compile_body(
         body: block,
         print_strict_params,
         rows,
-        made_under: if compiler.looks_up { scope.catalog().state() } else { None },
+        made_under: if compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c' {
+            scope.catalog().state()
+        } else {
+            None
+        },
     })
 }
 

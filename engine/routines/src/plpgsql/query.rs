@@ -1,12 +1,14 @@
 //! Statements of SQL: planned, utility, and made at run time.
 
 use super::expression::{Columns, Expression, Form, Origin, Value};
+use super::extra_checks::{report, severity_of};
 use super::machine::{Machine, Running, look};
 use super::program::*;
 use super::run::Flow;
 use crate::routine::{do_block, find_call, run_call};
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
+use redoubt_error::Severity;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
@@ -168,19 +170,30 @@ impl<'s> Machine<'s> {
         }
         // What changes rows must not change more of them than can be told of. EXECUTE is not so strict.
         let one_only = into.strict || query.is_some() && !rows.is_select();
+        let too_many = if one_only {
+            Some(Severity::Error)
+        } else {
+            query.and_then(|_| severity_of(self.caller.tx, "too_many_rows"))
+        };
         let mut first = None;
         let mut fetched = 0;
         while rows.next(self)? {
             fetched += 1;
             if fetched == 1 {
                 first = Some(rows.row().to_vec());
-                if !one_only && rows.may_stop() {
+                if too_many.is_none() && rows.may_stop() {
                     break;
                 }
-            } else if one_only {
-                let error = PgError::new(code::TOO_MANY_ROWS, "query returned more than one row")
-                    .hint("Make sure the query returns a single row, or use LIMIT 1.");
-                return Err(self.with_params(error, query)?);
+            } else if let (2, Some(severity)) = (fetched, too_many) {
+                let mut finding =
+                    PgError::report(severity, code::TOO_MANY_ROWS, "query returned more than one row");
+                if query.is_some() {
+                    finding = finding.hint("Make sure the query returns a single row, or use LIMIT 1.");
+                }
+                report(self.caller.tx, self.with_params(finding, query)?)?;
+                if rows.may_stop() {
+                    break;
+                }
             }
         }
         let processed = rows.finish(self, fetched.min(1));

@@ -144,7 +144,7 @@ impl Machine<'_> {
     }
 }
 
-fn not_composite() -> PgError {
+pub(super) fn not_composite() -> PgError {
     let message = "cannot return non-composite value from function returning composite type";
     PgError::new(code::DATATYPE_MISMATCH, message)
 }

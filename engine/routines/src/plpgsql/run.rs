@@ -39,9 +39,11 @@ impl Machine<'_> {
     fn statement(&mut self, statement: &Statement) -> PgResult<Flow> {
         let before = (self.line, self.doing);
         (self.line, self.doing) = (statement.line, statement.name());
+        self.publish_place();
         self.caller.tx.facts.backend.check_for_interrupts()?;
         let flow = self.kind(&statement.kind).map_err(|error| self.placed(error))?;
         (self.line, self.doing) = before;
+        self.publish_place();
         Ok(flow)
     }
 
@@ -55,8 +57,17 @@ impl Machine<'_> {
 
     /// Where the function is, for the context of messages.
     pub fn place(&self) -> String {
-        let signature = &self.function.signature;
-        match (self.line, self.doing) {
+        Self::place_in(&self.function.signature, self.line, self.doing)
+    }
+
+    fn publish_place(&self) {
+        if let Some((_, line, doing)) = self.caller.routines.stack.borrow_mut().last_mut() {
+            (*line, *doing) = (self.line, self.doing);
+        }
+    }
+
+    fn place_in(signature: &str, line: u32, doing: &str) -> String {
+        match (line, doing) {
             (0, "") => format!("PL/pgSQL function {signature}"),
             (0, doing) => format!("PL/pgSQL function {signature} {doing}"),
             (line, doing) if doing.starts_with("during") => {
@@ -76,7 +87,13 @@ impl Machine<'_> {
                 let assigned = self.assign(target, value);
                 // A part of a value is found by what stands in front of it.
                 let of_part = !target.path.is_empty();
-                assigned.map_err(|error| if of_part { origin.blame(error) } else { error })?;
+                assigned.map_err(|error| {
+                    if of_part && error.code().as_str().starts_with("42") {
+                        origin.blame(error)
+                    } else {
+                        error
+                    }
+                })?;
             }
             Kind::If { branches, otherwise } => {
                 for (condition, body) in branches {
@@ -112,6 +129,11 @@ impl Machine<'_> {
             Kind::Return(value) => {
                 if let Some(value) = value {
                     let value = self.value(value)?;
+                    if !matches!(value.datum, Datum::Null | Datum::Record(_))
+                        && matches!(self.function.shape, crate::routine::Shape::Row { .. })
+                    {
+                        return Err(super::returns::not_composite());
+                    }
                     self.returned = Some(value);
                 }
                 return Ok(Flow::Return);
@@ -332,7 +354,21 @@ impl Machine<'_> {
         let (mut found, mut flow) = (false, Flow::Next);
         for part in array.elems.chunks(size.max(1)) {
             found = true;
-            if slice == 0 {
+            if let (0, [_, _, ..], [Datum::Record(row)]) = (slice, target, part) {
+                let live = row.desc.attrs.iter().zip(&row.fields).filter(|(column, _)| !column.dropped);
+                let (columns, fields): (Vec<_>, Vec<_>) = live
+                    .map(|(column, value)| {
+                        (
+                            (
+                                column.name.clone(),
+                                ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 },
+                            ),
+                            value.clone(),
+                        )
+                    })
+                    .unzip();
+                self.assign_row(target, Some(&fields), &columns.into())?;
+            } else if slice == 0 {
                 self.assign_row(target, Some(part), &columns)?;
             } else {
                 let part = redoubt_functions::ArrayValue::with_dims(array.elem_type, inner, part.to_vec())?;
@@ -366,7 +402,14 @@ impl Machine<'_> {
         let text = |text: &str| value(Datum::text(text), types::TEXT);
         match item {
             I::RowCount => return value(Datum::Int8(self.row_count as i64), types::INT8),
-            I::Context => return text(&self.place()),
+            I::Context => {
+                let stack = self.caller.routines.stack.borrow();
+                let places = stack
+                    .iter()
+                    .rev()
+                    .map(|(function, line, doing)| Self::place_in(&function.signature, *line, doing));
+                return text(&Vec::from_iter(places).join("\n"));
+            }
             _ => {}
         }
         let fields = self.handled.last().expect("the caller has looked").fields();

@@ -4,7 +4,7 @@ use super::compile::TRIGGER_VARIABLES;
 use super::machine::Machine;
 use super::{compiled, run_body};
 use crate::caller::Caller;
-use crate::routine::{CallShape, PLPGSQL, deeper};
+use crate::routine::{CallShape, deeper};
 use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, types};
@@ -20,8 +20,8 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
     let row = scope.catalog().proc_by_oid(occasion.trigger.tgfoid)?;
     let row = row.ok_or_else(|| PgError::internal("a trigger has a function"))?;
     let language = scope.catalog().language_by_oid(row.prolang)?;
-    if language.as_ref().is_none_or(|language| &*language.lanname != PLPGSQL) {
-        if let Some(result) = crate::routine::builtin_triggers::call(&scope, &row.prosrc, occasion) {
+    if language.as_ref().is_none_or(|language| !language.lanispl) {
+        if let Some(result) = crate::routine::builtin_triggers::call(caller, &scope, &row.prosrc, occasion) {
             return result;
         }
         let name = language.map_or_else(String::new, |language| language.lanname.to_string());
@@ -49,7 +49,7 @@ pub fn call_event_trigger(
 ) -> PgResult<()> {
     let scope = redoubt_statement::scope::StatementScope::current(caller.tx)?;
     let Some(row) = scope.catalog().proc_by_oid(function)? else { return Ok(()) };
-    if scope.catalog().language_by_oid(row.prolang)?.is_none_or(|language| &*language.lanname != PLPGSQL) {
+    if scope.catalog().language_by_oid(row.prolang)?.is_none_or(|language| !language.lanispl) {
         return Err(PgError::unsupported("an event trigger function in a language other than plpgsql"));
     }
     drop(scope);

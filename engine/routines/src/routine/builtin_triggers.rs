@@ -10,6 +10,7 @@ use redoubt_statement::triggers::Occasion;
 
 /// Runs the trigger function with this C symbol, if there is one.
 pub(crate) fn call(
+    caller: crate::caller::Caller<'_>,
     scope: &StatementScope<'_>,
     symbol: &str,
     occasion: &Occasion<'_>,
@@ -18,11 +19,11 @@ pub(crate) fn call(
         "tsvector_update_trigger_byid" => Some(update_tsvector(scope, occasion, false)),
         "tsvector_update_trigger_bycolumn" => Some(update_tsvector(scope, occasion, true)),
         "suppress_redundant_updates_trigger" => Some(suppress_redundant_update(occasion)),
-        _ => None,
+        _ => super::library_triggers::call(caller, scope, symbol, occasion),
     }
 }
 
-fn misuse(message: String) -> PgError {
+pub(super) fn misuse(message: String) -> PgError {
     PgError::new(code::E_R_I_E_TRIGGER_PROTOCOL_VIOLATED, message)
 }
 

@@ -33,6 +33,10 @@ pub struct Routines {
     pub(crate) casts: Casts,
     /// How many cursors without a name functions have opened.
     pub(crate) unnamed_portals: Cell<u32>,
+    /// Whether `set_ttdummy` has turned the keeping of history off.
+    pub history_off: Cell<bool>,
+    /// Where each PL/pgSQL function that is running has got to, the outermost first.
+    pub(crate) stack: RefCell<Vec<(Arc<Function>, u32, &'static str)>>,
 }
 
 impl Routines {

@@ -2,14 +2,11 @@
 
 use super::result::shape_of_result;
 use super::sql::{Action, argument_names, body_path, check_result, no_rows, statements_of};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_types, references_of_query};
-use redoubt_catalog::ddl::ObjectAddress;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, output_types};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
-use redoubt_sql::tree::SqlBody;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::canonical_query;
 use std::sync::Arc;
 
 /// Whether a function's body can be analyzed, and gives what the function is declared to return.

@@ -86,7 +86,7 @@ pub fn do_block(
         return Err(PgError::new(code::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")));
     };
     StatementScope::current(caller.tx)?.check_language_usage(&found)?;
-    if &*found.lanname != PLPGSQL {
+    if found.laninline == 0 {
         let message = format!("language \"{name}\" does not support inline code execution");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
@@ -144,7 +144,7 @@ pub fn find_call(
 pub fn run_call(caller: Caller<'_>, call: &FoundCall, atomic: bool) -> PgResult<Datum> {
     let scope = StatementScope::current(caller.tx)?;
     let language = scope.catalog().language_by_oid(call.row.prolang)?;
-    if language.is_some_and(|language| &*language.lanname == PLPGSQL) {
+    if language.is_some_and(|language| language.lanispl) {
         // What it does to the transaction must not happen behind anybody's back.
         drop(scope);
         return run_procedure(caller, &call.row, call.shape.clone(), &call.args, atomic);
@@ -168,6 +168,13 @@ fn without_outputs<'c>(scope: &StatementScope<'_>, call: &'c FuncCall) -> PgResu
                 None if row.provariadic != 0 => at.min(modes.len() - 1),
                 None => at,
             };
+            // The first release did not look at what stands for an output of PL/pgSQL.
+            if *modes.get(at)? == 'o'
+                && !scope.catalog().language_by_oid(row.prolang).ok()??.lanispl
+                && !can_stand_for(scope, &arg.value, *row.proallargtypes.as_ref()?.get(at)?)
+            {
+                return None;
+            }
             inputs.extend((*modes.get(at)? != 'o').then(|| arg.clone()));
         }
         let has_all_outputs = call.args.len() - inputs.len() == modes.len() - row.pronargs as usize;
@@ -194,4 +201,12 @@ pub fn output_columns(scope: &StatementScope<'_>, desc: &TupleDesc) -> PgResult<
         })
     };
     desc.attrs.iter().map(column).collect()
+}
+
+/// False if the argument is known to be of a type that does not fit the parameter.
+fn can_stand_for(scope: &StatementScope<'_>, arg: &redoubt_sql::tree::Expr, parameter: Oid) -> bool {
+    redoubt_statement::stored_text::with_analysis(scope, |context| {
+        redoubt_analyze::fits_parameter(arg, parameter, context)
+    })
+    .unwrap_or(true)
 }

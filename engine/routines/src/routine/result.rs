@@ -63,6 +63,11 @@ fn output_names(row: &PgProc) -> Vec<Arc<str>> {
 }
 
 impl Shape {
+    /// Whether a lone column of this type is the row. It never is for a procedure with one output.
+    fn is_whole_row(&self, column: Oid) -> bool {
+        matches!(self, Shape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
+    }
+
     /// The types of the columns that the last statement must have, given those that it has; `None` for any.
     pub(crate) fn wanted(&self, found: &[Oid]) -> Option<Vec<Oid>> {
         match self {
@@ -70,7 +75,7 @@ impl Shape {
             Shape::Scalar(oid) => Some(vec![*oid]),
             Shape::AnyRow => None,
             // One column of the composite type itself is the row.
-            Shape::Row { type_oid, .. } if found.len() == 1 && found[0] == *type_oid => Some(found.to_vec()),
+            _ if matches!(found, [only] if self.is_whole_row(*only)) => Some(found.to_vec()),
             Shape::Row { desc, .. } => {
                 Some(desc.attrs.iter().filter(|attr| !attr.dropped).map(|attr| attr.type_oid).collect())
             }
@@ -82,7 +87,7 @@ impl Shape {
         match self {
             Shape::Void => Datum::Void,
             Shape::Scalar(_) => row[0].clone(),
-            Shape::Row { type_oid, .. } if row.len() == 1 && columns[0].1 == *type_oid => row[0].clone(),
+            _ if row.len() == 1 && self.is_whole_row(columns[0].1) => row[0].clone(),
             Shape::Row { type_oid, desc } => {
                 let mut values = row.iter();
                 let field = |attribute: &Attribute| match attribute.dropped {

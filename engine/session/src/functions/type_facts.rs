@@ -15,6 +15,9 @@ pub(super) const BUILTINS: Family = session_functions! {
     "binary_coercible": binary_coercible;
     "get_columns_length": columns_length;
     "overpaid": overpaid;
+    "set_ttdummy": |env, _, args| Ok(Datum::Int4((!crate::session::Session::of(env.tx).caller().routines.history_off.replace(args[0].as_int4()? == 0)).into()));
+    // It declares that the class has no options.
+    "test_opclass_options_func": |_, _, _| Ok(Datum::Null);
     "reverse_name": |_, _, args| Ok(Datum::text(args[0].as_str()?.chars().rev().collect::<String>()));
 };
 

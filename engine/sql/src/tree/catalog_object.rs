@@ -54,6 +54,26 @@ pub enum ObjectStatement {
         into: Ident,
     },
     CreateStatistics(CreateStatistics),
+    /// CREATE ACCESS METHOD
+    CreateAccessMethod {
+        name: Ident,
+        for_tables: bool,
+        handler: ObjectName,
+    },
+    /// CREATE CONVERSION
+    CreateConversion {
+        name: ObjectName,
+        default: bool,
+        encodings: [String; 2],
+        function: ObjectName,
+    },
+    /// CREATE LANGUAGE with a handler, and perhaps an inline handler and a validator.
+    CreateLanguage {
+        name: Ident,
+        or_replace: bool,
+        trusted: bool,
+        functions: [Option<ObjectName>; 3],
+    },
     AlterStatistics {
         name: ObjectName,
         if_exists: bool,
@@ -182,6 +202,9 @@ impl ObjectStatement {
             }
             Self::CreateForeignTable { .. } => ("CREATE", O::ForeignTable),
             Self::ImportForeignSchema { .. } => ("IMPORT FOREIGN", O::Schema),
+            Self::CreateAccessMethod { .. } => ("CREATE", O::AccessMethod),
+            Self::CreateConversion { .. } => ("CREATE", O::Conversion),
+            Self::CreateLanguage { .. } => ("CREATE", O::Language),
             Self::CreateStatistics(_) => ("CREATE", O::Statistics),
             Self::AlterStatistics { .. } => ("ALTER", O::Statistics),
             Self::CreateTablespace { .. } => ("CREATE", O::Tablespace),

@@ -16,6 +16,10 @@ pub struct TextSearch {
 pub enum TextSearchCommand {
     CreateConfiguration(Vec<DefElem>),
     CreateDictionary(Vec<DefElem>),
+    /// CREATE TEXT SEARCH PARSER
+    CreateParser(Vec<DefElem>),
+    /// CREATE TEXT SEARCH TEMPLATE
+    CreateTemplate(Vec<DefElem>),
     AlterDictionary(Vec<DefElem>),
     /// Without token types, for all of them.
     Mapping {
@@ -39,6 +43,8 @@ impl TextSearch {
         match self.command {
             TextSearchCommand::CreateConfiguration(_) => "CREATE TEXT SEARCH CONFIGURATION",
             TextSearchCommand::CreateDictionary(_) => "CREATE TEXT SEARCH DICTIONARY",
+            TextSearchCommand::CreateParser(_) => "CREATE TEXT SEARCH PARSER",
+            TextSearchCommand::CreateTemplate(_) => "CREATE TEXT SEARCH TEMPLATE",
             TextSearchCommand::AlterDictionary(_) => "ALTER TEXT SEARCH DICTIONARY",
             TextSearchCommand::Mapping { .. } => "ALTER TEXT SEARCH CONFIGURATION",
         }

@@ -6,13 +6,8 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 /// Objects whose CREATE is recognised but not built.
-const NOT_YET: &[(&[&str], &str)] = &[
-    (&["access", "method"], "CREATE ACCESS METHOD"),
-    (&["conversion"], "CREATE CONVERSION"),
-    (&["default", "conversion"], "CREATE CONVERSION"),
-    (&["subscription"], "CREATE SUBSCRIPTION"),
-    (&["transform"], "CREATE TRANSFORM"),
-];
+const NOT_YET: &[(&[&str], &str)] =
+    &[(&["subscription"], "CREATE SUBSCRIPTION"), (&["transform"], "CREATE TRANSFORM")];
 
 impl Cursor<'_> {
     pub(super) fn create(&mut self) -> PgResult<UtilityStatement> {
@@ -54,6 +49,8 @@ impl Cursor<'_> {
             Some("type") => self.create_type(),
             Some("domain") => self.create_domain(),
             Some("text") => self.create_text_search(),
+            Some("access") => self.create_access_method(),
+            Some("default" | "conversion") => self.create_conversion(),
             Some("cast") => self.create_cast(),
             Some("aggregate") => self.create_aggregate(false),
             Some("collation") => Ok(UtilityStatement::Ordering(self.create_collation()?.into())),
@@ -242,18 +239,6 @@ impl Cursor<'_> {
             options.push(DefElem { namespace: None, name, value, pos });
         }
         Ok(options)
-    }
-
-    /// Without a handler it is the spelling of CREATE EXTENSION that old dumps have.
-    fn create_language(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
-        self.eat("trusted");
-        self.eat("procedural");
-        self.expect("language")?;
-        let name = self.col_id()?;
-        if self.at("handler") {
-            return self.not_yet("CREATE LANGUAGE");
-        }
-        Ok(UtilityStatement::CreateExtension { name, if_not_exists: or_replace, options: Vec::new() })
     }
 
     fn create_extension(&mut self) -> PgResult<UtilityStatement> {

@@ -10,8 +10,8 @@ impl Cursor<'_> {
         let command = match self.expect_one(&["configuration", "dictionary", "parser", "template"])? {
             "configuration" => TextSearchCommand::CreateConfiguration,
             "dictionary" => TextSearchCommand::CreateDictionary,
-            "parser" => return self.not_yet("CREATE TEXT SEARCH PARSER"),
-            _ => return self.not_yet("CREATE TEXT SEARCH TEMPLATE"),
+            "parser" => TextSearchCommand::CreateParser,
+            _ => TextSearchCommand::CreateTemplate,
         };
         Ok(UtilityStatement::TextSearch(TextSearch {
             name: self.any_name()?,

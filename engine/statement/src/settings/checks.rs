@@ -34,6 +34,17 @@ impl Settings {
                 Some(encoding) => Ok(Value::Text(encoding.supported()?.name().to_string())),
                 None => Err(invalid_value(definition, text)),
             },
+            Parameter::DefaultTableAccessMethod if text.is_empty() => {
+                Err(invalid_value(definition, text).detail("default_table_access_method cannot be empty."))
+            }
+            Parameter::PlpgsqlExtraErrors | Parameter::PlpgsqlExtraWarnings => {
+                let known = ["none", "all", "shadowed_variables", "strict_multi_assignment", "too_many_rows"];
+                let checks = split_identifiers(text)
+                    .filter(|checks| checks.iter().all(|check| known.contains(&&**check)));
+                checks
+                    .map(|checks| Value::Text(checks.join(",")))
+                    .ok_or_else(|| invalid_value(definition, text))
+            }
             Parameter::RestrictNonsystemRelationKind => match split_identifiers(text) {
                 Some(kinds) if kinds.iter().all(|kind| kind == "view" || kind == "foreign-table") => {
                     Ok(Value::Text(kinds.join(", ")))

@@ -107,7 +107,7 @@ parameters! {
     DebugPrintPlan "debug_print_plan" Kind::Bool, "off", User, [Inert], "Reporting and Logging / What to Log", NO_LOG;
     DebugPrintRewritten "debug_print_rewritten" Kind::Bool, "off", User, [Inert], "Reporting and Logging / What to Log", NO_LOG;
     DefaultStatisticsTarget "default_statistics_target" Kind::Int(1, 10000, Unit::None), "100", User, [], "Query Tuning / Other Planner Options", "Most common values and histogram bins that ANALYZE keeps of a column.";
-    DefaultTableAccessMethod "default_table_access_method" Kind::Only(&Kind::Text, &["heap"]), "heap", User, [], "Client Connection Defaults / Statement Behavior", "Table access method of new tables.";
+    DefaultTableAccessMethod "default_table_access_method" Kind::Text, "heap", User, [], "Client Connection Defaults / Statement Behavior", "Table access method of new tables.";
     DefaultTablespace "default_tablespace" Kind::Text, "", User, [], "Client Connection Defaults / Statement Behavior", "Tablespace of new tables and indexes.";
     DefaultTextSearchConfig "default_text_search_config" Kind::Text, "pg_catalog.english", User, [], "Client Connection Defaults / Locale and Formatting", "Text search configuration of functions that are given none.";
     DefaultToastCompression "default_toast_compression" Kind::Enum(&["pglz", "lz4"]), "pglz", User, [], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
@@ -280,8 +280,8 @@ parameters! {
     PgTrgmWordSimilarityThreshold "pg_trgm.word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.6", User, [], "Customized Options", "Least similarity for the operator <%.";
     PlanCacheMode "plan_cache_mode" Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]), "auto", User, [Explain], "Query Tuning / Other Planner Options", "Whether prepared statements are planned for their parameters' values.";
     PlpgsqlCheckAsserts "plpgsql.check_asserts" Kind::Bool, "on", User, [], "Customized Options", "Whether ASSERT checks anything.";
-    PlpgsqlExtraErrors "plpgsql.extra_errors" Kind::Only(&Kind::Text, &["none"]), "none", User, [], "Customized Options", "Doubtful code that is refused; there are no such checks.";
-    PlpgsqlExtraWarnings "plpgsql.extra_warnings" Kind::Only(&Kind::Text, &["none"]), "none", User, [], "Customized Options", "Doubtful code that is warned of; there are no such checks.";
+    PlpgsqlExtraErrors "plpgsql.extra_errors" Kind::Text, "none", User, [], "Customized Options", "Doubtful code that is refused.";
+    PlpgsqlExtraWarnings "plpgsql.extra_warnings" Kind::Text, "none", User, [], "Customized Options", "Doubtful code that is warned of.";
     PlpgsqlPrintStrictParams "plpgsql.print_strict_params" Kind::Bool, "off", User, [], "Customized Options", "Whether errors of INTO STRICT tell the query's parameters.";
     PlpgsqlVariableConflict "plpgsql.variable_conflict" Kind::Enum(&["error", "use_variable", "use_column"]), "error", Superuser, [], "Customized Options", "What a name means that is a variable's and a column's.";
     Port "port" Kind::Int(1, 65535, Unit::None), "5432", Postmaster, [], "Connections and Authentication / Connection Settings", "TCP port to listen on.";

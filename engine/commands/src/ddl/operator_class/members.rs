@@ -240,7 +240,16 @@ fn check_signature(method: Oid, number: i32, row: &PgProc, is_cross_type: bool) 
         (BTREE, 4) => ("btree equal image functions", (1, "one argument"), (types::BOOL, "boolean")),
         (HASH, 1) => ("hash function 1", (1, "one argument"), (types::INT4, "integer")),
         (HASH, 2) => ("hash function 2", (2, "two arguments"), (types::INT8, "bigint")),
-        (BTREE | HASH, _) => return Err(PgError::unsupported("an operator class options parsing function")),
+        (BTREE | HASH, _) if is_cross_type => {
+            return Err(invalid(
+                "left and right associated data types for operator class options parsing functions must match",
+            ));
+        }
+        (BTREE | HASH, _) if row.prorettype != types::VOID || row.proargtypes != [types::INTERNAL] => {
+            return Err(invalid("invalid operator class options parsing function").hint(
+                "Valid signature of operator class options parsing function is (internal) RETURNS void.",
+            ));
+        }
         _ => return Ok(()),
     };
     if row.pronargs != count {

@@ -268,10 +268,16 @@ impl Builder<'_> {
             scan_functions.push(ScanFunction { call, columns, composite, expected });
         }
         let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
+        let correlated = functions.iter().any(|function| {
+            redoubt_analyze::visit::any(&function.call, &mut |node, _| {
+                matches!(node, Expr::Var(_) | Expr::SubLink(_))
+            })
+        });
         let volatile = functions.iter().any(|function| crate::planner::inspect::is_volatile(&function.call));
         Ok(self.node(NodeKind::FunctionScan(FunctionScan {
             range,
             volatile,
+            correlated,
             functions: scan_functions,
             ordinality,
         })))
@@ -359,6 +365,7 @@ fn named_desc(
         .map(|(attr, name)| {
             let mut attr = attr.clone();
             attr.name = name.clone();
+            attr.dropped = name.is_empty();
             attr
         })
         .collect();
@@ -369,6 +376,7 @@ fn named_desc(
 fn described(names: &[Arc<str>], columns: &[ColumnType]) -> TupleDesc {
     let attr = |(name, column): (&Arc<str>, &ColumnType)| Attribute {
         collation: column.collation,
+
         ..Attribute::new(name.clone(), column.type_oid).with_typmod(column.typmod)
     };
     TupleDesc::new(names.iter().zip(columns).map(attr).collect::<Vec<_>>())

@@ -3,6 +3,7 @@
 use super::Compiler;
 use super::scope::Scope;
 use crate::plpgsql::expression::Form;
+use crate::plpgsql::extra_checks::{report, severity_of};
 use crate::plpgsql::holds::type_of_value;
 use crate::plpgsql::program::*;
 use redoubt_analyze::resolve_type_name;
@@ -12,6 +13,31 @@ use redoubt_sql::plpgsql::tree::{self as ast, DeclarationKind, DeclaredType, Var
 use redoubt_sql::tree::ObjectName;
 
 impl Compiler<'_> {
+    /// Only when a function is made, which is before it has an OID.
+    fn check_shadowing(&self, name: &redoubt_sql::tree::Ident) -> PgResult<()> {
+        let is_taken =
+            || self.scopes.iter().flat_map(|scope| &scope.names).any(|(known, _)| *known == name.name);
+        match severity_of(self.scope.tx, "shadowed_variables") {
+            Some(severity) if self.source.row.is_some_and(|row| row.oid == 0) && is_taken() => {
+                let finding = PgError::report(
+                    severity,
+                    code::DUPLICATE_ALIAS,
+                    format!("variable \"{}\" shadows a previously defined variable", name.name),
+                )
+                .at(Some(name.pos));
+                report(
+                    self.scope.tx,
+                    if severity == redoubt_error::Severity::Error {
+                        finding
+                    } else {
+                        finding.in_internal_query(self.source.text)
+                    },
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn block(&mut self, block: &ast::Block) -> PgResult<Block> {
         let id = self.new_id();
         let label = block.label.as_ref().map(|label| label.name.clone());
@@ -33,6 +59,7 @@ impl Compiler<'_> {
         &mut self,
         declaration: &ast::Declaration,
     ) -> PgResult<Option<(Slot, Option<super::Expression>)>> {
+        self.check_shadowing(&declaration.name)?;
         let name = declaration.name.name.clone();
         match &declaration.kind {
             DeclarationKind::Alias(other) => {
@@ -84,6 +111,7 @@ impl Compiler<'_> {
         self.scopes.push(Scope { id, label: Some(name.name.clone()), is_loop: false, names: Vec::new() });
         let mut slots = Vec::with_capacity(parameters.len());
         for (parameter, data_type) in parameters {
+            self.check_shadowing(parameter)?;
             let ty = self.declared_type(data_type, parameter.as_str())?;
             slots.push(self.add(parameter.name.clone(), ty, true));
         }

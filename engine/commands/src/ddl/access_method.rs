@@ -1,0 +1,67 @@
+//! Access methods of users' making: other names for the built-in ones.
+
+use super::handler::{self, find_function};
+use super::named_object::{check_superuser, is_free, row_named};
+use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
+use redoubt_catalog::rows::PgAm;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, types};
+use redoubt_sql::tree::{Ident, ObjectName};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+
+pub(super) fn create(
+    tx: Transaction<'_>,
+    name: &Ident,
+    for_tables: bool,
+    handler: &ObjectName,
+) -> PgResult<()> {
+    check_superuser(tx, "create", "an access method", name)?;
+    let scope = StatementScope::current(tx)?;
+    is_free(&scope, class::ACCESS_METHOD, None, name, false)?;
+    let function = find_function(&scope, handler, &[types::INTERNAL])?;
+    let (amtype, result) = if for_tables { ('t', "table_am_handler") } else { ('i', "index_am_handler") };
+    if *scope.catalog().type_must(function.prorettype)?.typname != *result {
+        return Err(PgError::new(
+            code::WRONG_OBJECT_TYPE,
+            format!("function {} must return type {result}", function.proname),
+        ));
+    }
+    if &*function.prosrc != "heap_tableam_handler" {
+        return Err(PgError::unsupported(format!("an access method with the handler {}", function.proname)));
+    }
+    handler::create(&scope, (0, 0), &[function.oid], |oid| PgAm {
+        oid,
+        amname: name.name.clone(),
+        amhandler: function.oid,
+        amtype,
+    })
+}
+
+/// The method that is named, or else the session's default.
+pub(super) fn for_table(scope: &StatementScope<'_>, said: Option<&Ident>) -> PgResult<Oid> {
+    let default =
+        Ident { name: (*scope.tx.settings.text(Parameter::DefaultTableAccessMethod)).into(), pos: 0 };
+    let row: PgAm = row_named(scope, said.unwrap_or(&default))?;
+    if row.amtype == 't' {
+        return Ok(row.oid);
+    }
+    Err(PgError::new(
+        code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("access method \"{}\" is not of type TABLE", row.amname),
+    ))
+}
+
+/// SET ACCESS METHOD. All methods of tables are the heap, so the rows stay where they are.
+pub(super) fn set(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let (ddl, method, address) = (
+        Ddl::new(scope.store(), &scope.path),
+        for_table(&scope, Some(name))?,
+        ObjectAddress::relation(table),
+    );
+    ddl.forget_dependencies(address, None, Some(class::ACCESS_METHOD))?;
+    ddl.record_dependency(address, ObjectAddress::new(class::ACCESS_METHOD, method), DependencyKind::Normal)?;
+    ddl.change_relation(table, |row| row.relam = method)
+}

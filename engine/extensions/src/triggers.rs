@@ -1,0 +1,23 @@
+//! `autoinc` and `moddatetime`. The code of trigger functions is in `engine/routines/src/routine/library_triggers.rs`.
+
+use crate::Extension;
+
+pub(crate) const AUTOINC: Extension = Extension {
+    name: "autoinc",
+    version: "1.0",
+    comment: "a trigger that fills columns from sequences",
+    trusted: false,
+    define: |x| {
+        x.declare("autoinc() trigger", None).volatile();
+    },
+};
+
+pub(crate) const MODDATETIME: Extension = Extension {
+    name: "moddatetime",
+    version: "1.0",
+    comment: "a trigger that notes when a row was changed",
+    trusted: false,
+    define: |x| {
+        x.declare("moddatetime() trigger", None).volatile();
+    },
+};

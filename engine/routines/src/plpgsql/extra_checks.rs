@@ -1,0 +1,23 @@
+//! `plpgsql.extra_errors` and `plpgsql.extra_warnings`.
+
+use redoubt_error::{PgError, PgResult, Severity};
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+
+/// How what a check finds is reported, if the check is on.
+pub(super) fn severity_of(tx: Transaction<'_>, check: &str) -> Option<Severity> {
+    let lists = |setting| tx.settings.text(setting).split(',').any(|word| [check, "all"].contains(&word));
+    if lists(Parameter::PlpgsqlExtraErrors) {
+        Some(Severity::Error)
+    } else {
+        lists(Parameter::PlpgsqlExtraWarnings).then_some(Severity::Warning)
+    }
+}
+
+pub(super) fn report(tx: Transaction<'_>, finding: PgError) -> PgResult<()> {
+    if finding.fields().severity == Severity::Error {
+        return Err(finding);
+    }
+    tx.notice(finding);
+    Ok(())
+}

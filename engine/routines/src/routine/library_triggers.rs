@@ -1,0 +1,150 @@
+//! Trigger functions that PostgreSQL has in libraries: `autoinc` and `moddatetime`, and those of its suite's `regress`.
+
+use super::builtin_triggers::misuse;
+use crate::caller::Caller;
+use redoubt_catalog::names::quote_qualified;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{CallContext, Datum, Env, Oid, RecordValue, io, types};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::triggers::Occasion;
+
+type Function = fn(&Fired<'_, '_>, RecordValue) -> PgResult<Datum>;
+
+const FUNCTIONS: &[(&str, Function)] = &[
+    ("autoinc", number_row),
+    ("moddatetime", stamp_row),
+    ("trigger_return_old", |fired, row| {
+        Ok(if fired.occasion.old.is_null() { Datum::Record(row.into()) } else { fired.occasion.old.clone() })
+    }),
+    ("ttdummy", keep_history),
+];
+
+/// Whether a symbol is that of such a function.
+pub fn is_library_trigger(symbol: &str) -> bool {
+    FUNCTIONS.iter().any(|(name, _)| *name == symbol)
+}
+
+pub(super) fn call(
+    caller: Caller<'_>,
+    scope: &StatementScope<'_>,
+    symbol: &str,
+    occasion: &Occasion<'_>,
+) -> Option<PgResult<Datum>> {
+    // An extension's symbols begin with its name.
+    let (name, function) = FUNCTIONS.iter().find(|(name, _)| Some(*name) == symbol.split(':').next())?;
+    Some(match (&occasion.new, &occasion.old) {
+        _ if occasion.trigger.timing() != redoubt_catalog::TriggerTiming::Before => {
+            Err(misuse(format!("{name}: must be fired before event")))
+        }
+        (Datum::Record(row), _) | (_, Datum::Record(row)) => {
+            function(&Fired { caller, scope, occasion, name }, (**row).clone())
+        }
+        _ => Err(misuse(format!("{name}: must be fired for row"))),
+    })
+}
+
+struct Fired<'a, 's> {
+    caller: Caller<'a>,
+    scope: &'a StatementScope<'s>,
+    occasion: &'a Occasion<'a>,
+    name: &'a str,
+}
+
+impl Fired<'_, '_> {
+    fn wrong(&self, what: &str) -> PgError {
+        misuse(format!("{} ({}): {what}", self.name, self.occasion.table.name))
+    }
+
+    fn column(&self, name: &str, of_types: &[Oid]) -> PgResult<usize> {
+        let table = self.occasion.table;
+        let message = match table.desc.position(name) {
+            Some(at) if of_types.contains(&table.desc.attrs[at].type_oid) => return Ok(at),
+            Some(_) => format!(
+                "attribute \"{name}\" of \"{}\" must be type {}",
+                table.name,
+                self.scope.env().type_name(of_types[0], -1)?
+            ),
+            None => format!("\"{}\" has no attribute \"{name}\"", table.name),
+        };
+        Err(PgError::new(code::TRIGGERED_ACTION_EXCEPTION, message))
+    }
+
+    fn builtin(&self, symbol: &str, argument: Datum) -> PgResult<Datum> {
+        let function = self
+            .scope
+            .tx
+            .host
+            .function(symbol)
+            .ok_or_else(|| PgError::internal(format!("{symbol} is missing")))?;
+        function(&CallContext::new(&self.scope.env()), &[argument])
+    }
+
+    fn next_of(&self, sequence: &str) -> PgResult<Datum> {
+        self.builtin(
+            "int84",
+            self.builtin("nextval_oid", io::input(types::REGCLASS, -1, sequence, &self.scope.env())?)?,
+        )
+    }
+}
+
+/// `autoinc(column, sequence, ...)`: a column that is NULL or 0 gets the sequence's next value other than 0.
+fn number_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
+    for pair in fired.occasion.trigger.arguments().chunks(2) {
+        let [column, sequence] = pair else {
+            return Err(fired.wrong("arguments must be pairs of a column and a sequence"));
+        };
+        let value = &mut row.fields[fired.column(column, &[types::INT4])?];
+        for _ in 0..2 {
+            if matches!(value, Datum::Null | Datum::Int4(0)) {
+                *value = fired.next_of(sequence)?;
+            }
+        }
+    }
+    Ok(Datum::Record(row.into()))
+}
+
+/// `moddatetime(column)`: the column gets the transaction's time.
+fn stamp_row(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
+    let [column] = &fired.occasion.trigger.arguments()[..] else {
+        return Err(fired.wrong("a single argument was expected"));
+    };
+    let at = fired.column(column, &[types::TIMESTAMP, types::TIMESTAMPTZ])?;
+    let column = &fired.occasion.table.desc.attrs[at];
+    row.fields[at] = io::input(column.type_oid, column.typmod, "now", &fired.scope.env())?;
+    Ok(Datum::Record(row.into()))
+}
+
+/// `ttdummy(from, to)`: a row that is changed or deleted stays as a copy, with the end of its time from `ttdummy_seq`.
+fn keep_history(fired: &Fired<'_, '_>, mut row: RecordValue) -> PgResult<Datum> {
+    const OPEN_END: i32 = 999_999;
+    if fired.caller.routines.history_off.get() {
+        return Ok(Datum::Record(row.into()));
+    }
+    let ([from, to], Datum::Record(old)) = (&fired.occasion.trigger.arguments()[..], &fired.occasion.old)
+    else {
+        return Err(fired.wrong("two arguments and an old row were expected"));
+    };
+    let [start, end] = [fired.column(from, &[types::INT4])?, fired.column(to, &[types::INT4])?];
+    let period = |row: &RecordValue| [start, end].map(|at| row.fields[at].as_int4().ok());
+    if period(old) != period(&row) {
+        return Err(fired.wrong(&format!("you cannot change {from} and/or {to} columns (use set_ttdummy)")));
+    }
+    if period(old)[1] != Some(OPEN_END) {
+        return Ok(Datum::Null);
+    }
+    // An update adds the new row and closes the old one in its place; a deletion adds the closed one.
+    let mut closed = (**old).clone();
+    closed.fields[end] = fired.next_of("ttdummy_seq")?;
+    row.fields[start] = closed.fields[end].clone();
+    let closed = Datum::Record(closed.into());
+    let added = if fired.occasion.new.is_null() { closed.clone() } else { Datum::Record(row.into()) };
+    let literal = fired.builtin(
+        "quote_literal",
+        Datum::text(io::output_string(&added, old.type_oid, &fired.scope.env())?),
+    )?;
+    let table = quote_qualified(Some(&fired.occasion.schema), &fired.occasion.table.name);
+    let function = fired.scope.catalog().row_by_oid(fired.occasion.trigger.tgfoid)?;
+    let body = format!("BEGIN INSERT INTO {table} SELECT ({}::{table}).*; END", literal.as_str()?);
+    super::deeper(fired.caller.tx, &function, || crate::plpgsql::run_inline(fired.caller, &body, true))?;
+    Ok(closed)
+}

@@ -1,0 +1,53 @@
+//! CREATE ACCESS METHOD, CONVERSION and LANGUAGE.
+
+use crate::cursor::Cursor;
+use crate::tree::{ObjectStatement, UtilityStatement};
+use redoubt_error::PgResult;
+
+impl Cursor<'_> {
+    pub(super) fn create_access_method(&mut self) -> PgResult<UtilityStatement> {
+        self.expect_seq(&["access", "method"])?;
+        let name = self.col_id()?;
+        self.expect("type")?;
+        let for_tables = self.expect_one(&["table", "index"])? == "table";
+        self.expect("handler")?;
+        Ok(UtilityStatement::Object(
+            ObjectStatement::CreateAccessMethod { name, for_tables, handler: self.any_name()? }.into(),
+        ))
+    }
+
+    pub(super) fn create_conversion(&mut self) -> PgResult<UtilityStatement> {
+        let default = self.eat("default");
+        self.expect("conversion")?;
+        let name = self.any_name()?;
+        self.expect("for")?;
+        let source = self.string()?;
+        self.expect("to")?;
+        let encodings = [source, self.string()?];
+        self.expect("from")?;
+        Ok(UtilityStatement::Object(
+            ObjectStatement::CreateConversion { name, default, encodings, function: self.any_name()? }.into(),
+        ))
+    }
+
+    /// Without a handler it is how old dumps say CREATE EXTENSION.
+    pub(super) fn create_language(&mut self, or_replace: bool) -> PgResult<UtilityStatement> {
+        let trusted = self.eat("trusted");
+        self.eat("procedural");
+        self.expect("language")?;
+        let name = self.col_id()?;
+        if !self.at("handler") {
+            return Ok(UtilityStatement::CreateExtension {
+                name,
+                if_not_exists: or_replace,
+                options: Vec::new(),
+            });
+        }
+        let mut function = |word| self.eat(word).then(|| self.any_name()).transpose();
+        let functions = [function("handler")?, function("inline")?, function("validator")?];
+        self.eat_seq(&["no", "validator"]);
+        Ok(UtilityStatement::Object(
+            ObjectStatement::CreateLanguage { name, or_replace, trusted, functions }.into(),
+        ))
+    }
+}
