@@ -68,3 +68,10 @@ select xmin from heir;
 reset role;
 drop owned by guest;
 drop role guest;
+
+-- A volatile condition counts where there is no table to test it on.
+select 1 where random() < 0;
+select * from (select 1) one where random() < 0;
+select exists (select where random() < 0), count(*) from things, (select where random() < 0) never;
+select id, n from things left join (select 1 as n where random() < 0) never on true order by id;
+insert into things select 5 where random() < 0 returning id;

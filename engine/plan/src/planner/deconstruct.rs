@@ -332,7 +332,7 @@ impl LevelPlanner<'_, '_> {
         if mentioned.is_empty() {
             if let Some(outer_scope) = place.outer_scope {
                 required = outer_scope.clone();
-            } else if volatile || place.below_outer {
+            } else if volatile && !place.scope.is_empty() || place.below_outer {
                 required = place.scope.clone();
             } else {
                 self.constants.push(qual);
