@@ -52,8 +52,7 @@ impl Session {
             UtilityStatement::Reindex { kind, options, name: Some(name) }
                 if ddl::ReindexOptions::read(options)?.concurrently =>
             {
-                let options = ddl::ReindexOptions::read(options)?;
-                ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name, &options)?;
+                ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name, options)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::AlterTable(alter)

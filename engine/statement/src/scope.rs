@@ -327,7 +327,8 @@ impl<'a> StatementScope<'a> {
     ///
     /// # Errors
     /// `42501` when it may not.
-    pub(crate) fn check_schema_usage(&self, schema: Oid) -> PgResult<()> {
+    /// Refuses a role without USAGE on the schema.
+    pub fn check_schema_usage(&self, schema: Oid) -> PgResult<()> {
         self.check_in_schema(schema, Privileges::USAGE)
     }
 

@@ -120,8 +120,9 @@ pub fn reindex_concurrently(
     steps: &mut dyn Steps,
     kind: ReindexKind,
     name: &ObjectName,
-    options: &super::ReindexOptions,
+    options: &[redoubt_sql::tree::DefElem],
 ) -> PgResult<()> {
+    let options = &super::ReindexOptions::read(options)?;
     steps.tx().check_outside("REINDEX CONCURRENTLY")?;
     steps.tx().ensure_transaction()?;
     if matches!(kind, ReindexKind::Schema | ReindexKind::Database) {
