@@ -17,7 +17,7 @@ mod names;
 mod parens;
 mod query;
 mod rule;
-mod special;
+mod special; mod xml;
 
 use crate::default_expr::TableShape;
 use crate::query::{Expr, Query};

@@ -23,7 +23,8 @@ struct Yield {
 
 impl Analyzer<'_> {
     pub(crate) fn range_function(&mut self, raw: &ast::TableFunction) -> PgResult<NsItem> {
-        let calls = expand_unnest(&raw.calls);
+        if let [(ast::Expr::Call(call), _)] = &raw.calls[..] && crate::xml::form_of(call) == Some("xmltable") { return self.xml_table(raw, call); }
+let calls = expand_unnest(&raw.calls);
         if calls.len() > 1 && !raw.columns.is_empty() {
             let (message, hint) = if raw.rows_from {
                 (
@@ -93,7 +94,7 @@ impl Analyzer<'_> {
     ) -> PgResult<Yield> {
         let ty = value.ty();
         let proc = match value {
-            Expr::Call(call) => Some(self.proc_must(call.proc_oid)?),
+            Expr::Call(call) if call.proc_oid != 0 => Some(self.proc_must(call.proc_oid)?),
             _ => None,
         };
         let refuse = |message: &str| {

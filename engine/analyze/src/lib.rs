@@ -67,7 +67,7 @@ mod update;
 mod variables;
 mod view;
 pub mod visit;
-mod window;
+mod window; mod xml;
 
 pub use analyzer::{Analyzer, Place};
 pub use coerce::{Coercion, is_polymorphic};

@@ -53,7 +53,7 @@ pub mod text;
 pub mod text_search;
 pub mod timezone;
 pub mod types;
-mod xml;
+pub mod xml;
 
 pub use aggregate::{AggState, CombineFn, FinalFn, InternalState, TransFn};
 pub use array::fixed::{assign_fixed_element, fixed_element};

@@ -77,6 +77,8 @@ static FAMILIES: &[Family] = &[
     crate::text::unicode::BUILTINS,
     crate::text::escapes::BUILTINS,
     crate::xml::BUILTINS,
+    crate::xml::forms::BUILTINS,
+    crate::xml::query::BUILTINS,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, ScalarFn>> =

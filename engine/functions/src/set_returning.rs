@@ -29,6 +29,7 @@ static FAMILIES: &[Family] = &[
     crate::datetime::timestamp_ops::SET_RETURNING,
     crate::text_search::ops::SET_RETURNING,
     crate::text_search::text::SET_RETURNING,
+    crate::xml::query::SET_RETURNING,
 ];
 
 static BY_NAME: LazyLock<FxHashMap<&'static str, SrfFn>> =

@@ -167,6 +167,8 @@ pub struct FunctionScan {
 pub struct ScanFunction {
     /// The call; its value is the whole row for a function of several columns.
     pub call: ScanCall,
+/// The call, for EXPLAIN.
+pub expr: Expr,
     /// Where each column goes; a column that nobody reads has no slot.
     pub columns: Box<[Option<Slot>]>,
     /// The value is a composite that is taken apart.

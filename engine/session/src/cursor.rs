@@ -291,7 +291,7 @@ impl Session {
     }
 }
 
-fn no_cursor(name: &str) -> PgError {
+pub(crate) fn no_cursor(name: &str) -> PgError {
     PgError::new(code::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 

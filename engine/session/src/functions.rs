@@ -32,7 +32,7 @@ mod sizes;
 mod statistics;
 mod text_search;
 mod type_facts;
-mod visibility;
+mod visibility; mod xml_mapping;
 
 pub(crate) use activity::{check_may_signal, may_see};
 
@@ -117,7 +117,7 @@ static FAMILIES: &[Family] = &[
     statistics::COUNTERS,
     text_search::BUILTINS,
     type_facts::BUILTINS,
-    visibility::BUILTINS,
+    visibility::BUILTINS, xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
     crate::notify::BUILTINS,
     crate::sequence_functions::BUILTINS,

@@ -15,4 +15,4 @@ mod select;
 mod special;
 mod types;
 mod update;
-mod window;
+mod window; mod xml;

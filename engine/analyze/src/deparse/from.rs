@@ -230,7 +230,13 @@ impl Printer<'_> {
         entry: &RangeTblEntry,
         name: &str,
     ) -> PgResult<()> {
-        let defined: Vec<bool> =
+        if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions && table.is_xml_table() {
+self.expr(table, true)?;
+let own = super::xml::column_names(call)?;
+if *name != *call.name || own != entry.column_names { self.text(" "); self.ident(name); }
+return self.column_aliases(&entry.column_names, &own);
+}
+let defined: Vec<bool> =
             functions.iter().map(|function| self.needs_definitions(function)).collect::<PgResult<_>>()?;
         let single = functions.len() == 1 && !(defined[0] && with_ordinality);
         if single {

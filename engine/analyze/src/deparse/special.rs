@@ -83,7 +83,7 @@ impl Printer<'_> {
                 self.expr(text, false)?;
                 self.text(")");
             }
-            _ => return Ok(false),
+            _ => return self.xml_form(call, whole),
         }
         Ok(true)
     }

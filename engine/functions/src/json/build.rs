@@ -63,7 +63,7 @@ fn categorise(type_oid: Oid, env: &dyn Env) -> PgResult<(Category, Oid)> {
 }
 
 /// Dates and times as XML Schema writes them, whatever `DateStyle` says.
-fn datetime_text(value: &Datum, env: &dyn Env) -> PgResult<String> {
+pub(crate) fn datetime_text(value: &Datum, env: &dyn Env) -> PgResult<String> {
     let style = Style { format: DateFormat::Iso, order: DateOrder::Mdy };
     let mut out = Vec::new();
     let zone_at = match value {

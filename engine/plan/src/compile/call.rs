@@ -44,7 +44,7 @@ impl Compiler<'_, '_> {
             return Ok(call.function);
         }
         let catalog = self.builder.ctx.catalog;
-        if call.is_cursor_row() {
+        if call.proc_oid == 0 {
             return Ok(catalog.function(&call.name));
         }
         let proc = catalog.proc(call.proc_oid)?;

@@ -4,7 +4,7 @@ use super::{called, deeper};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
-use redoubt_functions::{CallContext, Datum, Oid};
+use redoubt_functions::{CallContext, Datum}; use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 
@@ -17,7 +17,7 @@ pub fn read_query(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,
     text: &str,
-    fits: impl FnOnce(&[Oid]) -> bool,
+    fits: impl FnOnce(&[OutputColumn]) -> bool,
     each: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
 ) -> PgResult<bool> {
     let placed = |error: PgError| {
@@ -45,7 +45,7 @@ pub fn read_query(
             let message = format!("{} is not allowed in a non-volatile function", statement.kind.tag());
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
         }
-        if !fits(&Vec::from_iter(planned.columns.iter().map(|column| column.type_oid))) {
+        if !fits(&planned.columns) {
             return Ok(false);
         }
         let mut execution = Execution::new(planned.plan.clone(), &[]);

@@ -3,7 +3,7 @@
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::text_search::rewrite_by_rules;
-use redoubt_functions::{CallContext, Datum, Env, RegKind, Rows, builtin, types};
+use redoubt_functions::{CallContext, Datum, Oid, Env, RegKind, Rows, builtin, types}; use redoubt_statement::client::OutputColumn;
 use redoubt_routines::routine::read_query;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
@@ -77,7 +77,7 @@ fn rewrite_by_query(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[D
         return Err(PgError::internal("ts_rewrite takes a tsquery"));
     };
     let mut rules = Vec::new();
-    let wanted = |found: &[_]| found == [types::TSQUERY; 2];
+    let wanted = of_types(&[types::TSQUERY; 2]);
     let fits = read_query(env, context, text.as_str()?, wanted, &mut |row| {
         if let [Datum::TsQuery(target), Datum::TsQuery(substitute)] = row {
             rules.push((target.clone(), substitute.clone()));
@@ -99,7 +99,7 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
     let letters = args.get(1).map_or(Ok(""), Datum::as_str)?.to_ascii_uppercase();
     let wanted = ['D', 'C', 'B', 'A'].map(|letter| letters.contains(letter));
     let mut counts: BTreeMap<Box<str>, (i32, i32)> = BTreeMap::new();
-    let fits = read_query(env, context, args[0].as_str()?, |found| found == [types::TSVECTOR], &mut |row| {
+    let fits = read_query(env, context, args[0].as_str()?, of_types(&[types::TSVECTOR]), &mut |row| {
         let [Datum::TsVector(vector)] = row else { return Ok(()) };
         for lexeme in &vector.lexemes {
             let found = match wanted.contains(&true) {
@@ -126,4 +126,8 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
         row(&desc, vec![Datum::text(word), Datum::Int4(documents), Datum::Int4(entries)])
     });
     Ok(all_rows(rows.collect()))
+}
+
+fn of_types(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {
+move |found| found.iter().map(|column| &column.type_oid).eq(wanted)
 }

@@ -194,7 +194,9 @@ impl Cursor<'_> {
             Some("nfc" | "nfd" | "nfkc" | "nfkd" | "normalized") => {
                 return self.is_normalized(*arg, negated, pos);
             }
-            Some("document") => return Err(redoubt_error::PgError::unsupported("IS DOCUMENT")),
+            Some("document") => {
+let test = super::special::system_call("xmlisdocument", vec![*arg], pos);
+if negated { Expr::Not { arg: test.into(), pos } } else { test } }
             _ => return self.unexpected(),
         };
         self.advance();

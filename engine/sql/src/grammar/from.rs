@@ -102,7 +102,9 @@ impl Cursor<'_> {
             return self.rows_from(lateral, pos);
         }
         if self.at("xmltable") && *self.peek_nth(1) == Token::LParen {
-            return Err(PgError::unsupported("XMLTABLE").at(Some(self.pos())));
+            let (calls, alias) = (vec![(self.nested(Self::xml_table)?, Vec::new())], self.optional_alias()?);
+let table = TableFunction { lateral, calls, rows_from: false, ordinality: false, alias, columns: Vec::new(), pos };
+return Ok(TableRef::Function(Box::new(table)));
         }
         if lateral || self.at_table_function() {
             return self.table_function(lateral, pos);

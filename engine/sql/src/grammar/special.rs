@@ -3,7 +3,7 @@
 
 use crate::cursor::Cursor;
 use crate::tree::*;
-use redoubt_error::{PgError, PgResult};
+use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 /// Functions called without parentheses, some with an optional precision.
@@ -67,8 +67,9 @@ impl Cursor<'_> {
             "substring" => Self::substring,
             "treat" => Self::treat,
             "trim" => Self::trim,
-            "xmlconcat" | "xmlelement" | "xmlexists" | "xmlforest" | "xmlparse" | "xmlpi" | "xmlroot"
-            | "xmlserialize" => return Err(PgError::unsupported(word).at(Some(pos))),
+            "xmlconcat" => |c, pos| Ok(system_call("xmlconcat", c.expr_list()?, pos)),
+"xmlexists" => |c, pos| Ok(system_call("xmlexists", c.xml_passing()?, pos)),
+"xmlelement" => Self::xml_element, "xmlforest" => Self::xml_forest, "xmlparse" => Self::xml_parse, "xmlpi" => Self::xml_instruction, "xmlroot" => Self::xml_root, "xmlserialize" => Self::xml_serialize,
             _ => return Ok(None),
         };
         self.advance();
@@ -229,7 +230,7 @@ impl Cursor<'_> {
     }
 }
 
-fn system_call(name: &str, args: Vec<Expr>, pos: usize) -> Expr {
+pub(super) fn system_call(name: &str, args: Vec<Expr>, pos: usize) -> Expr {
     Expr::Call(Box::new(FuncCall::system(name, args, pos)))
 }
 

@@ -341,6 +341,7 @@ parameters! {
     Shards "redoubt.shards" Kind::Int(0, 64, Unit::None), "0", Postmaster, [], "Redoubt", "Threads of a storage node, each with a log of its own; 0 is one for each core that the node has.";
     StatementMemory "redoubt.statement_memory" Kind::Int(1024, MAX_INT, Unit::KB), "1048576", Superuser, [], "Resource Usage / Memory", "Memory of a session's statements for what cannot be written to temporary files.";
     SwitchoverWait "redoubt.switchover_wait_ms" Kind::Int(0, 600_000, Unit::Ms), "250", Sighup, [], "Redoubt", "How long a writer that steps down waits for running transactions.";
+    TsearchData "redoubt.tsearch_data" Kind::Text, "/usr/share/postgresql/15/tsearch_data", Postmaster, [], "Redoubt", "Directory of the files of text search dictionaries.";
     WriterLease "redoubt.writer_lease_ms" Kind::Int(200, 600_000, Unit::Ms), "1500", Postmaster, [], "Redoubt", "How long a silent writer stays the writer.";
     RemoveTempFilesAfterCrash "remove_temp_files_after_crash" Kind::Bool, "on", Sighup, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     RestartAfterCrash "restart_after_crash" Kind::Bool, "on", Sighup, [Inert], "Error Handling", NO_FEATURE;
@@ -448,7 +449,7 @@ parameters! {
     WalWriterDelay "wal_writer_delay" Kind::Int(1, 10000, Unit::Ms), "200", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WalWriterFlushAfter "wal_writer_flush_after" Kind::Int(0, MAX_INT, Unit::Pages), "128", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WorkMem "work_mem" Kind::Int(64, MAX_INT, Unit::KB), "4096", User, [Explain], "Resource Usage / Memory", "Memory of one sort or hash before it spills.";
-    Xmlbinary "xmlbinary" Kind::Enum(&["base64", "hex"]), "base64", User, [Inert], "Client Connection Defaults / Statement Behavior", NO_FEATURE;
+    Xmlbinary "xmlbinary" Kind::Enum(&["base64", "hex"]), "base64", User, [], "Client Connection Defaults / Statement Behavior", "How bytea is written in XML.";
     XmlOption "xmloption" Kind::Enum(&["content", "document"]), "content", User, [], "Client Connection Defaults / Statement Behavior", "Whether a text that becomes xml must be a document.";
     ZeroDamagedPages "zero_damaged_pages" Kind::Bool, "off", Superuser, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     DefaultWithOids "default_with_oids" Kind::Bool, "off", User, [NoShowAll NotInSample], "Ungrouped", "Old dumps turn it off; it cannot be on.";

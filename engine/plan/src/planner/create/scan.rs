@@ -265,7 +265,7 @@ impl Builder<'_> {
                 true => function.columns.iter().map(|column| column.type_oid).collect(),
                 false => Box::default(),
             };
-            scan_functions.push(ScanFunction { call, columns, composite, expected });
+            scan_functions.push(ScanFunction { call, columns, composite, expected, expr: function.call.clone() });
         }
         let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
         let correlated = functions.iter().any(|function| {
@@ -293,7 +293,8 @@ impl Builder<'_> {
             call.args.iter().enumerate().map(|(index, arg)| (arg, args.plus(index))).collect();
         let program = self.compile_all_into(pairs)?;
         let proc = self.ctx.catalog.proc(call.proc_oid)?;
-        let function = proc.as_ref().and_then(|proc| self.ctx.catalog.set_function(proc.symbol()));
+        let function = proc.as_ref().map(|proc| proc.symbol()).or(expr.is_xml_table().then_some(&*call.name));
+let function = function.and_then(|symbol| self.ctx.catalog.set_function(symbol));
         let site = self.site(CallSite {
             arg_types: call.arg_types.clone().into(),
             result_type: call.ty.type_oid,

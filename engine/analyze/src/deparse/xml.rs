@@ -1,0 +1,149 @@
+//! The forms of SQL/XML.
+
+use super::Printer;
+use crate::query::{Call, Expr};
+use redoubt_error::PgResult;
+use redoubt_functions::Datum;
+use redoubt_functions::xml::{TABLE_COLUMN_ARGS, identifier_of, name_of};
+use std::sync::Arc;
+
+impl Printer<'_> {
+    /// Prints the call if it is one of them.
+    pub(super) fn xml_form(&mut self, call: &Call, whole: &Expr) -> PgResult<bool> {
+        let option = |flag| if is_set(flag) == Some(true) { "DOCUMENT " } else { "CONTENT " };
+        match (&*call.name, call.args.as_slice()) {
+            ("xmlisdocument", [value]) => {
+                self.text("(");
+                self.paren(value, false, whole)?;
+                self.text(" IS DOCUMENT)");
+                return Ok(true);
+            }
+            (name, _) if name.starts_with("xml") => self.text(&(name.to_uppercase() + "(")),
+            _ => return Ok(false),
+        }
+        match (&*call.name, call.args.as_slice()) {
+            ("xmlelement", [name, attributes, rest @ ..]) => {
+                self.xml_name(name)?;
+                if !names(attributes).is_empty() {
+                    self.text(", XMLATTRIBUTES(");
+                    self.xml_named(attributes, rest)?;
+                    self.text(")");
+                }
+                rest[names(attributes).len()..].iter().try_for_each(|content| self.between(", ", content, ""))?;
+            }
+            ("xmlforest", [names, values @ ..]) => self.xml_named(names, values)?,
+            ("xmlpi", [name, text @ ..]) => {
+                self.xml_name(name)?;
+                text.iter().try_for_each(|text| self.between(", ", text, ""))?;
+            }
+            ("xmlparse", [text, kind, preserves]) => {
+                let blanks = if is_set(preserves) == Some(true) { " PRESERVE WHITESPACE" } else { " STRIP WHITESPACE" };
+                self.between(option(kind), text, blanks)?;
+            }
+            ("xmlroot", [value, version, standalone @ ..]) => {
+                self.between("", value, ", VERSION ")?;
+                match version {
+                    Expr::Const { value: Datum::Null, .. } => self.text("NO VALUE"),
+                    _ => self.expr(version, false)?,
+                }
+                self.text(match standalone.first().map(is_set) {
+                    None => "",
+                    Some(None) => ", STANDALONE NO VALUE",
+                    Some(Some(true)) => ", STANDALONE YES",
+                    Some(Some(false)) => ", STANDALONE NO",
+                });
+            }
+            ("xmlserialize", [value, kind, type_oid, Expr::Const { value: Datum::Int4(typmod), .. }]) => {
+                self.between(option(kind), value, " AS ")?;
+                self.type_name(datum(type_oid).as_oid()?, *typmod)?;
+            }
+            ("xmlexists", [path, document]) => self.xml_passing(path, document)?,
+            ("xmltable", [path, document, prefixes, rest @ ..]) => {
+                if !names(prefixes).is_empty() {
+                    self.text("XMLNAMESPACES (");
+                    self.list(&Vec::from_iter(names(prefixes).iter().zip(rest)), |p, (prefix, uri)| {
+                        p.between("", uri, " AS ")?;
+                        prefix.as_str().map(|prefix| p.ident(prefix))
+                    })?;
+                    self.text("), ");
+                }
+                self.xml_passing(path, document)?;
+                self.text(" COLUMNS ");
+                self.list(columns(call), Self::xml_column)?;
+            }
+            (_, args) => self.list(args, |p, arg| p.expr(arg, true))?,
+        }
+        self.text(")");
+        Ok(true)
+    }
+
+    fn xml_column(&mut self, [name, typed, not_null, has_path, path, default]: &[Expr; TABLE_COLUMN_ARGS]) -> PgResult<()> {
+        self.ident(datum(name).as_str()?);
+        self.text(" ");
+        if is_set(not_null).is_some() {
+            self.type_name(typed.ty().type_oid, typed.ty().typmod)?;
+        }
+        if !matches!(default, Expr::Const { value: Datum::Null, .. }) {
+            // An explicit cast would cut off what does not fit.
+            self.text(" DEFAULT (");
+            self.expr(default, false)?;
+            self.text(")");
+        }
+        if is_set(has_path) == Some(true) {
+            self.between(" PATH (", path, ")")?;
+        }
+        self.text(is_set(not_null).map_or("FOR ORDINALITY", |not_null| if not_null { " NOT NULL" } else { "" }));
+        Ok(())
+    }
+
+    fn xml_passing(&mut self, path: &Expr, document: &Expr) -> PgResult<()> {
+        self.between("(", path, ") PASSING ")?;
+        self.between("(", document, ")")
+    }
+
+    fn xml_name(&mut self, name: &Expr) -> PgResult<()> {
+        self.text("NAME ");
+        datum(name).as_str().map(|name| self.ident(&identifier_of(name)))
+    }
+
+    fn xml_named(&mut self, labels: &Expr, values: &[Expr]) -> PgResult<()> {
+        self.list(&Vec::from_iter(names(labels).iter().zip(values)), |p, (name, value)| {
+            p.expr(value, true)?;
+            let label = identifier_of(name.as_str()?);
+            // A column's own name is escaped further than a label would be.
+            if name_of(&label, false) == name.as_str()? || !matches!(value, Expr::Var(_)) {
+                p.text(" AS ");
+                p.ident(&label);
+            }
+            Ok(())
+        })
+    }
+
+    fn between(&mut self, before: &str, value: &Expr, after: &str) -> PgResult<()> {
+        self.text(before);
+        self.expr(value, true)?;
+        self.text(after);
+        Ok(())
+    }
+}
+
+/// What XMLTABLE itself calls its columns.
+pub(super) fn column_names(call: &Call) -> PgResult<Vec<Arc<str>>> {
+    columns(call).iter().map(|[name, ..]| datum(name).as_str().map(Arc::from)).collect()
+}
+
+fn columns(call: &Call) -> &[[Expr; TABLE_COLUMN_ARGS]] {
+    call.args[3 + names(&call.args[2]).len()..].as_chunks().0
+}
+
+fn datum(constant: &Expr) -> &Datum {
+    if let Expr::Const { value, .. } = constant { value } else { &Datum::Null }
+}
+
+fn is_set(flag: &Expr) -> Option<bool> {
+    if let Datum::Bool(value) = datum(flag) { Some(*value) } else { None }
+}
+
+fn names(array: &Expr) -> &[Datum] {
+    if let Datum::Array(array) = datum(array) { &array.elems } else { &[] }
+}

@@ -1,0 +1,200 @@
+//! The forms of SQL/XML, as calls of functions that no catalog has. Names and key words are constants among the arguments.
+
+use crate::analyzer::{Analyzer, Place};
+use crate::coerce::{Coercion, constant};
+use crate::group::contains;
+use crate::query::{Call, CallForm, ColumnType, Expr, RangeFunction, RteKind};
+use crate::scope::NsItem;
+use crate::visit;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types::{BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, XML};
+use redoubt_functions::xml::{TABLE_COLUMN_ARGS, name_of};
+use redoubt_functions::{ArrayValue, Datum, Oid};
+use redoubt_sql::tree as ast;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// Programs count arguments in 16 bits.
+const MAX_ARGS: usize = 10_000;
+
+/// Which form a call is, if any.
+pub(crate) fn form_of(call: &ast::FuncCall) -> Option<&str> {
+    Some(call.name.last().as_str()).filter(|name| call.sql_syntax && name.starts_with("xml") && *name != "xmlexists")
+}
+
+impl Expr {
+    /// Whether it is the call that XMLTABLE makes.
+    pub fn is_xml_table(&self) -> bool {
+        matches!(self, Expr::Call(call) if call.proc_oid == 0 && &*call.name == "xmltable")
+    }
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn xml_form(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
+        let raw = &call.args[..];
+        let name = || constant(Datum::text(name_of(word(&raw[0]), false)), TEXT);
+        let (args, result) = match call.name.last().as_str() {
+            "xmlelement" => {
+                let mut args = [vec![name()], self.xml_named(forest(&raw[1]), "attribute")?].concat();
+                for content in &raw[2..] {
+                    args.push(self.xml_value(content)?);
+                }
+                (args, XML)
+            }
+            "xmlforest" => (self.xml_named(raw, "element")?, XML),
+            "xmlpi" => ([vec![name()], self.xml_args(&raw[1..], &[TEXT], "XMLPI")?].concat(), XML),
+            "xmlconcat" => (self.xml_args(raw, &[XML], "XMLCONCAT")?, XML),
+            "xmlparse" => (self.xml_args(raw, &[TEXT, BOOL, BOOL], "XMLPARSE")?, XML),
+            "xmlroot" => (self.xml_args(raw, &[XML, TEXT, BOOL], "XMLROOT")?, XML),
+            "xmlserialize" => return self.xml_serialize(call),
+            _ => (self.xml_args(raw, &[XML], "IS DOCUMENT")?, BOOL),
+        };
+        self.xml_call(call, args, result)
+    }
+
+    pub(crate) fn xml_table(&mut self, raw: &ast::TableFunction, call: &ast::FuncCall) -> PgResult<NsItem> {
+        let (mut names, mut columns) = (Vec::new(), Vec::new());
+        let args = self.at_lateral(true, Place::FromFunction, |a| {
+            let mut args = a.xml_args(&call.args[..2], &[TEXT, XML], "XMLTABLE")?;
+            let namespaces = forest(&call.args[2]);
+            let prefixes = namespaces.iter().flat_map(|arg| &arg.name).map(|name| (name.name.clone(), name.pos));
+            args.push(name_array(unique(prefixes, |name| format!("namespace name \"{name}\" is not unique"))?));
+            args.extend(a.xml_args(namespaces, &[TEXT], "XMLTABLE")?);
+            for column in call.args[3..].chunks(TABLE_COLUMN_ARGS) {
+                let ty = a.xml_type(&column[1])?;
+                args.extend([constant(Datum::text(word(&column[0])), TEXT), Expr::Const { value: Datum::Null, ty }]);
+                args.extend(a.xml_args(&column[2..5], &[BOOL, BOOL, TEXT], "XMLTABLE")?);
+                args.push(a.xml_default(&column[5].value, ty)?);
+                names.push((word(&column[0]).into(), column[0].value.location()));
+                columns.push(ty);
+            }
+            Ok(args)
+        })?;
+        let names = unique(names, |name| format!("column name \"{name}\" is not unique"))?;
+        if let Some(given) = raw.alias.as_ref().map(|alias| alias.columns.len()).filter(|given| *given > names.len()) {
+            let message = format!("XMLTABLE function has {} columns available but {given} columns specified", names.len());
+            return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message));
+        }
+        let value = self.xml_call(call, args, RECORD)?;
+        let lateral = raw.lateral || contains(&value, &|node: &Expr, depth| matches!(node, Expr::Var(var) if var.levels_up == depth));
+        let functions = vec![RangeFunction { call: value, columns: columns.clone() }];
+        let kind = RteKind::Function { functions, with_ordinality: false };
+        let mut item = self.add_entry(kind, &call.name.last().name, names, columns, raw.alias.as_ref())?;
+        item.row_type = RECORD;
+        self.level().rtable[item.rt].lateral = lateral;
+        Ok(item)
+    }
+
+    /// It is computed once for each document.
+    fn xml_default(&mut self, raw: &ast::Expr, ty: ColumnType) -> PgResult<Expr> {
+        let value = self.expr(raw, self.place())?;
+        if matches!(value, Expr::Const { value: Datum::Null, .. }) {
+            return Ok(Expr::Const { value: Datum::Null, ty });
+        }
+        if visit::any(&value, &mut |node, _| visit::own_calls(node).any(|call| call.volatility == 'v')) {
+            return Err(PgError::unsupported("a volatile DEFAULT in XMLTABLE").at(Some(raw.location())));
+        }
+        let value = self.coerce_to_specific(value, ty.type_oid, "XMLTABLE", raw.location())?;
+        let fitted = self.coerce_to_target(value.clone(), ty.type_oid, ty.typmod, Coercion::Assignment, false, None)?;
+        Ok(fitted.unwrap_or(value))
+    }
+
+    fn xml_serialize(&mut self, call: &ast::FuncCall) -> PgResult<Expr> {
+        let mut args = self.xml_args(&call.args[..2], &[XML, BOOL], "XMLSERIALIZE")?;
+        let ty = self.xml_type(&call.args[2])?;
+        args.extend([constant(Datum::Oid(ty.type_oid), OID), constant(Datum::Int4(ty.typmod), INT4)]);
+        let text = self.xml_call(call, args, TEXT)?;
+        let message = format!("cannot cast XMLSERIALIZE result to {}", self.type_name(ty.type_oid)?);
+        self.coerce_to_target(text, ty.type_oid, ty.typmod, Coercion::Implicit, false, None)?
+            .ok_or_else(|| PgError::new(code::CANNOT_COERCE, message).at(Some(call.pos)))
+    }
+
+    fn xml_type(&mut self, raw: &ast::FuncArg) -> PgResult<ColumnType> {
+        let ast::Expr::Cast { type_name, .. } = &raw.value else { return Err(PgError::internal("a type is missing")) };
+        let (oid, typmod) = self.resolve_type_name(type_name)?;
+        Ok(ColumnType { typmod, ..self.plain_type(oid)? })
+    }
+
+    /// An array of the names, and the values.
+    fn xml_named(&mut self, raw: &[ast::FuncArg], what: &str) -> PgResult<Vec<Expr>> {
+        let (mut names, mut args) = (Vec::new(), Vec::new());
+        for arg in raw {
+            let (value, position) = (self.xml_value(arg)?, arg.value.location());
+            let name = match (&arg.name, &arg.value) {
+                (Some(label), _) => name_of(label.as_str(), false),
+                (None, ast::Expr::Column(_)) => name_of(&crate::target::column_name(&arg.value, &value), true),
+                _ => {
+                    let message = format!("unnamed XML {what} value must be a column reference");
+                    return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)));
+                }
+            };
+            names.push((name.into(), position));
+            args.push(value);
+        }
+        let names = match what {
+            "attribute" => unique(names, |name| format!("XML attribute name \"{name}\" appears more than once"))?,
+            _ => names.into_iter().map(|(name, _)| name).collect(),
+        };
+        args.insert(0, name_array(names));
+        Ok(args)
+    }
+
+    fn xml_value(&mut self, raw: &ast::FuncArg) -> PgResult<Expr> {
+        match self.expr(&raw.value, self.place())? {
+            value @ Expr::Const { .. } => Ok(value),
+            value => self.resolve_unknown(value, Some(raw.value.location())),
+        }
+    }
+
+    /// `types` is repeated as often as needed.
+    fn xml_args(&mut self, raw: &[ast::FuncArg], types: &[Oid], form: &str) -> PgResult<Vec<Expr>> {
+        let each = raw.iter().zip(types.iter().cycle()).map(|(arg, wanted)| {
+            let value = self.expr(&arg.value, self.place())?;
+            self.coerce_to_specific(value, *wanted, form, arg.value.location())
+        });
+        each.collect()
+    }
+
+    fn xml_call(&self, call: &ast::FuncCall, args: Vec<Expr>, result: Oid) -> PgResult<Expr> {
+        let name = call.name.last().name.clone();
+        if args.len() > MAX_ARGS {
+            return Err(PgError::new(code::TOO_MANY_ARGUMENTS, format!("cannot pass more than {MAX_ARGS} arguments to {name}")));
+        }
+        Ok(Expr::Call(Box::new(Call {
+            proc_oid: 0,
+            function: None,
+            strict: matches!(&*name, "xmlparse" | "xmlserialize" | "xmlisdocument"),
+            name,
+            volatility: 'i',
+            returns_set: result == RECORD,
+            variadic: false,
+            arg_types: args.iter().map(|arg| arg.ty().type_oid).collect(),
+            args,
+            ty: self.plain_type(result)?,
+            input_collation: 0,
+            form: CallForm::SqlSyntax,
+            position: Some(call.pos),
+        })))
+    }
+}
+
+fn word(arg: &ast::FuncArg) -> &str {
+    if let ast::Expr::Literal { value: ast::Literal::String(word), .. } = &arg.value { word } else { "" }
+}
+
+fn forest(arg: &ast::FuncArg) -> &[ast::FuncArg] {
+    if let ast::Expr::Call(call) = &arg.value { &call.args } else { &[] }
+}
+
+fn unique(names: impl IntoIterator<Item = (Arc<str>, usize)>, message: fn(&str) -> String) -> PgResult<Vec<Arc<str>>> {
+    let mut seen = HashSet::new();
+    let each = names.into_iter().map(|(name, position)| match seen.insert(name.clone()) {
+        true => Ok(name),
+        false => Err(PgError::new(code::SYNTAX_ERROR, message(&name)).at(Some(position))),
+    });
+    each.collect()
+}
+
+fn name_array(names: Vec<Arc<str>>) -> Expr {
+    constant(Datum::Array(ArrayValue::from_elems(TEXT, names.into_iter().map(Datum::Text).collect()).into()), TEXT_ARRAY)
+}

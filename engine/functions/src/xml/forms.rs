@@ -1,0 +1,77 @@
+//! XMLELEMENT and its kin. They have no rows in `pg_proc`: the analyzer lays their arguments out.
+
+use super::values::{escape_attribute, push_element, text_of};
+use super::{Declaration, concat, is_well_formed_as, parsed};
+use crate::args::{IntoDatum, arg, builtins};
+use crate::limits::push_text;
+use crate::{ArrayValue, CallContext, Datum};
+use redoubt_error::{PgError, PgResult, code};
+
+/// The element's name, the names of its attributes, their values, the content.
+fn element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (name, attributes): (&str, &ArrayValue) = (arg(args, 0)?, arg(args, 1)?);
+    let (mut out, mut is_empty) = (format!("<{name}"), true);
+    for (at, value) in args.iter().enumerate().skip(2).filter(|(_, value)| !value.is_null()) {
+        let attribute = attributes.elems.get(at - 2);
+        let mut text = text_of(value, ctx.arg_type(at)?, attribute.is_none(), ctx.env)?;
+        if let Some(attribute) = attribute {
+            let in_ascii = |c: char| if c.is_ascii() { c.to_string() } else { format!("&#x{:X};", u32::from(c)) };
+            text = format!(" {}=\"{}\"", attribute.as_str()?, String::from_iter(escape_attribute(&text).chars().map(in_ascii)));
+        } else if std::mem::take(&mut is_empty) {
+            out.push('>');
+        }
+        push_text(&mut out, &text)?;
+    }
+    if is_empty { out + "/>" } else { out + "</" + name + ">" }.into_datum()
+}
+
+/// The names, then the values.
+fn forest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let mut out = String::new();
+    for (name, at) in arg::<&ArrayValue>(args, 0)?.elems.iter().zip(1..) {
+        if let Some(value) = arg(args, at)? {
+            push_element(&mut out, name.as_str()?, value, ctx.arg_type(at)?, ctx.env)?;
+        }
+    }
+    (!out.is_empty()).then_some(out).into_datum()
+}
+
+fn instruction(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let refuse = |code, why: &str| {
+        Err(PgError::new(code, "invalid XML processing instruction").detail(format!("XML processing instruction {why}.")))
+    };
+    let target: &str = arg(args, 0)?;
+    match args.get(1) {
+        _ if target.eq_ignore_ascii_case("xml") => refuse(code::SYNTAX_ERROR, &format!("target name cannot be \"{target}\"")),
+        None => format!("<?{target}?>").into_datum(),
+        Some(Datum::Null) => Ok(Datum::Null),
+        Some(text) if text.as_str()?.contains("?>") => refuse(code::INVALID_XML_PROCESSING_INSTRUCTION, "cannot contain \"?>\""),
+        Some(text) => format!("<?{target} {}?>", text.as_str()?.trim_start_matches(' ')).into_datum(),
+    }
+}
+
+/// Without a third argument `standalone` stays as it is.
+fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split) else { return Ok(Datum::Null) };
+    let version = arg::<Option<&str>>(args, 1)?.map(String::from);
+    let standalone = if args.len() > 2 { arg(args, 2)? } else { old.standalone };
+    (Declaration { version, standalone }.written() + body).into_datum()
+}
+
+fn serialize(text: &str, is_document: bool) -> PgResult<&str> {
+    if is_document && !is_well_formed_as::<true>(text)? {
+        return Err(PgError::new(code::NOT_AN_XML_DOCUMENT, "not an XML document"));
+    }
+    Ok(text)
+}
+
+builtins! {
+    "xmlconcat" = concat;
+    "xmlelement" = element;
+    "xmlforest" = forest;
+    "xmlisdocument" = is_well_formed_as::<true>: 1;
+    "xmlparse" = parsed: 2;
+    "xmlpi" = instruction;
+    "xmlroot" = root;
+    "xmlserialize" = serialize: 2;
+}

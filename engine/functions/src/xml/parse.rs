@@ -1,0 +1,329 @@
+//! Well-formedness and the tree of a text, over quick-xml's tokens. Flaws are reported in PostgreSQL's layout.
+
+use super::tree::{Document, Kind, Node, XML_NAMESPACE};
+use crate::Env;
+use quick_xml::Reader;
+use quick_xml::errors::{Error, SyntaxError};
+use quick_xml::events::{BytesRef, BytesStart, Event};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use std::collections::{HashMap, HashSet};
+
+const MAX_DEPTH: usize = 256;
+const MAX_FLAWS: usize = 10;
+const MAX_ENTITY_DEPTH: usize = 16;
+/// Entities may expand to this much more than ten times the text.
+const EXPANSION_BYTES: usize = 1 << 20;
+const CONTEXT_CHARS: usize = 80;
+
+/// What is wrong with a text, if anything. Content may have text and any number of elements at its top, unless it has a
+/// document type.
+pub(super) fn flaws(text: &str, is_document: bool) -> PgResult<Option<String>> {
+    let mut parser = Parser { text, is_document, ..Parser::default() };
+    parser.run()?;
+    Ok((!parser.flaws.is_empty()).then(|| parser.flaws.join("\n")))
+}
+
+/// The tree of a document, whose namespaces must be right too.
+pub(super) fn document(text: &str, env: &dyn Env) -> PgResult<Document> {
+    let text = &text.replace("\r\n", "\n").replace('\r', "\n");
+    let budget_bytes = EXPANSION_BYTES + 10 * text.len();
+    let mut parser = Parser { text, is_document: true, builds: true, budget_bytes, ..Parser::default() };
+    parser.push(Kind::Root, "", "")?;
+    parser.declare("xml", XML_NAMESPACE, 0)?;
+    parser.run()?;
+    for warning in parser.warnings {
+        env.notice(PgError::report(Severity::Warning, code::WARNING, warning));
+    }
+    if !parser.flaws.is_empty() {
+        let error = PgError::new(code::INVALID_XML_DOCUMENT, "could not parse XML document");
+        return Err(error.detail(parser.flaws.join("\n")));
+    }
+    parser.nodes[0].end = parser.nodes.len();
+    Ok(Document { nodes: parser.nodes })
+}
+
+#[derive(Default)]
+struct Parser<'t> {
+    text: &'t str,
+    is_document: bool,
+    builds: bool,
+    has_root: bool,
+    has_loose_text: bool,
+    /// Nothing after the last flaw can be judged.
+    is_lost: bool,
+    /// With a document type: the entities that it spells out. It may declare any other.
+    entities: Option<HashMap<&'t str, &'t str>>,
+    budget_bytes: usize,
+    /// Name, offset and node of the elements that are open.
+    open: Vec<(&'t str, usize, usize)>,
+    /// The declarations in force for each prefix, the innermost last.
+    prefixes: HashMap<String, Vec<usize>>,
+    nodes: Vec<Node>,
+    flaws: Vec<String>,
+    warnings: Vec<String>,
+}
+
+impl<'t> Parser<'t> {
+    fn run(&mut self) -> PgResult<()> {
+        self.text = self.text.trim_start_matches('\u{FEFF}');
+        let text = self.text;
+        if let Some((at, c)) = text.char_indices().find(|(_, c)| !is_allowed(*c)) {
+            self.fail(at, &format!("PCDATA invalid Char value {}", u32::from(c)));
+        }
+        let mut reader = Reader::from_str(text);
+        let config = reader.config_mut();
+        (config.check_comments, config.check_end_names) = (true, false);
+        (config.allow_dangling_amp, config.allow_unmatched_ends) = (true, true);
+        while !self.is_lost {
+            crate::interrupts::check()?;
+            let at = reader.buffer_position() as usize;
+            match reader.read_event() {
+                Ok(Event::Eof) => break,
+                Ok(event) => self.event(event, at, text.get(at..reader.buffer_position() as usize).unwrap_or(""))?,
+                Err(Error::Syntax(SyntaxError::UnclosedTag)) => {
+                    let (name, line) = (leading_name(text.get(at + 1..).unwrap_or("")), self.line(at));
+                    self.fail(text.len(), &format!("Couldn't find end of Start Tag {name} line {line}"));
+                }
+                Err(error) => self.fail(reader.error_position() as usize, &error.to_string()),
+            }
+        }
+        if let Some(&(name, at, _)) = self.open.last() {
+            self.fail(text.len(), &format!("Premature end of data in tag {name} line {}", self.line(at)));
+        } else if !self.has_root {
+            self.loose_text(text.len());
+        }
+        Ok(())
+    }
+
+    fn event(&mut self, event: Event<'_>, at: usize, raw: &'t str) -> PgResult<()> {
+        let inner = |head: usize, tail: usize| raw.get(head..raw.len().saturating_sub(tail)).unwrap_or("");
+        let end = at + raw.len();
+        match event {
+            Event::Start(element) => self.start(&element, at, inner(1, 1))?,
+            Event::Empty(element) => {
+                self.start(&element, at, inner(1, 2))?;
+                self.end(leading_name(inner(1, 2)), end);
+            }
+            Event::End(_) => self.end(inner(2, 1).trim_ascii_end(), end),
+            Event::Text(_) if self.open.is_empty() && raw.trim_ascii().is_empty() => {}
+            Event::Text(_) | Event::GeneralRef(_) => {
+                self.loose_text(end - raw.trim_ascii_start().len());
+                if let Some(found) = raw.find("]]>") {
+                    self.fail(at + found, "Sequence ']]>' not allowed in content");
+                }
+                let mut value = String::new();
+                self.expand(raw, at, 0, &mut value)?;
+                self.push(Kind::Text, "", &value)?;
+            }
+            Event::CData(_) => {
+                self.loose_text(at);
+                self.push(Kind::CData, "", inner(9, 3))?;
+            }
+            Event::Comment(_) => self.push(Kind::Comment, "", inner(4, 3))?,
+            Event::Decl(_) if at > 0 => self.fail(at + 5, "XML or text declaration not at start of entity"),
+            Event::Decl(found) => {
+                let standalone = found.standalone().map(Result::unwrap_or_default);
+                if found.version().is_err() || !matches!(standalone.as_deref(), None | Some(b"yes" | b"no")) {
+                    self.fail(at, "invalid XML declaration");
+                }
+            }
+            Event::PI(_) => {
+                let (target, rest) = inner(2, 2).split_once(is_space).unwrap_or((inner(2, 2), ""));
+                if !is_name(target) || target.eq_ignore_ascii_case("xml") {
+                    self.fail(at + 2, "Invalid PI name");
+                }
+                self.push(Kind::Instruction, target, rest.trim_ascii_start())?;
+            }
+            Event::DocType(_) if self.has_root || self.has_loose_text || self.entities.is_some() => {
+                self.fail(at + 1, "StartTag: invalid element name");
+            }
+            Event::DocType(_) => {
+                let declared: Vec<_> = raw.split("<!ENTITY").skip(1).filter_map(entity).collect();
+                (self.is_document, self.entities) = (true, Some(declared.into_iter().rev().collect()));
+            }
+            Event::Eof => {}
+        }
+        Ok(())
+    }
+
+    /// Notes text, or a further element, which a document cannot have at its top.
+    fn loose_text(&mut self, at: usize) {
+        match (self.open.is_empty(), self.is_document, self.has_root) {
+            (false, ..) => {}
+            (_, false, _) => self.has_loose_text = true,
+            (.., true) => self.fail(at, "Extra content at the end of the document"),
+            (.., false) => self.fail(at, "Start tag expected, '<' not found"),
+        }
+    }
+
+    fn start(&mut self, element: &BytesStart<'_>, at: usize, tag: &'t str) -> PgResult<()> {
+        let (name, end, node) = (leading_name(tag), at + 1 + tag.len(), self.nodes.len());
+        if self.has_root {
+            self.loose_text(at);
+        }
+        if !is_name(name) || name.len() != element.name().0.len() {
+            self.fail(at + 1, "StartTag: invalid element name");
+        } else if self.builds && self.open.len() > MAX_DEPTH {
+            self.fail(at, &format!("Excessive depth in document: {MAX_DEPTH}"));
+        }
+        self.has_root = true;
+        self.push(Kind::Element, name, "")?;
+        self.open.push((name, at, node));
+        // The library's own test for repeated names takes quadratic time.
+        let mut names = HashSet::new();
+        for attribute in element.attributes().with_checks(false) {
+            let attribute = attribute.ok().filter(|attribute| !attribute.value.contains(&b'<'));
+            let key = attribute.as_ref().and_then(|attribute| str::from_utf8(attribute.key.0).ok());
+            let Some((key, attribute)) = key.filter(|key| is_name(key)).zip(attribute) else {
+                self.fail(end, "attributes construct error");
+                break;
+            };
+            if !names.insert(key) {
+                self.flaw(end, &format!("Attribute {key} redefined"));
+            }
+            let mut value = String::new();
+            self.expand(&String::from_utf8_lossy(&attribute.value).replace(is_space, " "), at, 0, &mut value)?;
+            match key.split_once(':').unwrap_or((key, "")) {
+                ("xmlns", prefix) if self.builds => self.declare(prefix, &value, end)?,
+                _ => self.push(Kind::Attribute, key, &value)?,
+            }
+        }
+        (node..self.nodes.len()).for_each(|named| self.resolve_prefix(named, end));
+        Ok(())
+    }
+
+    fn declare(&mut self, prefix: &str, uri: &str, at: usize) -> PgResult<()> {
+        if uri.contains(['<', '>', ' ', '"', '{', '}', '|', '\\', '^', '`']) {
+            self.flaw(at, &format!("xmlns: '{uri}' is not a valid URI"));
+        } else if prefix.is_empty() && !uri.is_empty() && !uri.contains(':') && self.warnings.len() < MAX_FLAWS {
+            self.warnings.push(self.located(at, &format!("xmlns: URI {uri} is not absolute")));
+        }
+        self.prefixes.entry(prefix.into()).or_default().push(self.nodes.len());
+        self.push(Kind::Namespace, prefix, uri)
+    }
+
+    fn resolve_prefix(&mut self, named: usize, at: usize) {
+        let node = &self.nodes[named];
+        let (prefix, local) = node.name.split_once(':').unwrap_or(("", ""));
+        match self.prefixes.get(prefix).and_then(|declared| declared.last()) {
+            Some(declared) if node.kind == Kind::Element || !prefix.is_empty() => self.nodes[named].namespace = *declared,
+            None if !prefix.is_empty() => self.flaw(at, &format!("Namespace prefix {prefix} on {local} is not defined")),
+            _ => {}
+        }
+    }
+
+    fn end(&mut self, name: &str, at: usize) {
+        let Some((opened, start, node)) = self.open.pop() else { return self.fail(at, "chunk is not well balanced") };
+        if opened != name {
+            self.flaw(at, &format!("Opening and ending tag mismatch: {opened} line {} and {name}", self.line(start)));
+        }
+        if self.builds {
+            self.nodes[node].end = self.nodes.len();
+            for own in self.nodes[node + 1..].iter().take_while(|own| !own.is_child()) {
+                self.prefixes.get_mut(&own.name).filter(|_| own.kind == Kind::Namespace).map(Vec::pop);
+            }
+        }
+    }
+
+    /// Appends a text with its references replaced. Entities from outside are empty.
+    fn expand(&mut self, raw: &str, mut at: usize, depth: usize, out: &mut String) -> PgResult<()> {
+        let mut parts = raw.split('&');
+        out.extend(parts.next().inspect(|head| at += head.len()));
+        for part in parts {
+            let Some((name, rest)) = part.split_once(';').filter(|_| !self.is_lost) else {
+                let name = leading_name(part);
+                let flaw = if name.is_empty() { "xmlParseEntityRef: no name" } else { "EntityRef: expecting ';'" };
+                self.flaw(at + 1 + name.len(), flaw);
+                break;
+            };
+            let (behind, known) = (at + name.len() + 2, quick_xml::escape::resolve_xml_entity(name));
+            match (BytesRef::new(name).resolve_char_ref(), &self.entities) {
+                _ if known.is_some() => out.extend(known),
+                (Ok(Some(c)), _) if is_allowed(c) => out.push(c),
+                (Ok(None), Some(entities)) if is_name(name) => {
+                    let value = entities.get(name).copied().filter(|_| self.builds).unwrap_or("");
+                    if value.contains('<') {
+                        return Err(PgError::unsupported("XPath over an entity that contains markup"));
+                    } else if depth > MAX_ENTITY_DEPTH || value.len() > self.budget_bytes {
+                        self.fail(behind, "Detected an entity reference loop");
+                    } else {
+                        self.budget_bytes -= value.len();
+                        self.expand(value, at, depth + 1, out)?;
+                    }
+                }
+                (Ok(None), _) => self.flaw(behind, &format!("Entity '{name}' not defined")),
+                _ => self.flaw(behind, "xmlParseCharRef: invalid xmlChar value"),
+            }
+            crate::limits::push_text(out, rest)?;
+            at += part.len() + 1;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, kind: Kind, name: &str, value: &str) -> PgResult<()> {
+        let (parent, end) = (self.open.last().map_or(0, |open| open.2), self.nodes.len() + 1);
+        match self.nodes.last_mut() {
+            _ if !self.builds || kind == Kind::Text && value.is_empty() => {}
+            Some(last) if matches!(kind, Kind::Text | Kind::CData) && (last.kind, last.parent) == (kind, parent) => {
+                crate::limits::push_text(&mut last.value, value)?;
+            }
+            _ => {
+                crate::memory::claim_growth(&self.nodes, self.nodes.capacity(), 1)?;
+                self.nodes.push(Node { kind, name: name.into(), value: value.into(), parent, end, namespace: 0 });
+            }
+        }
+        Ok(())
+    }
+
+    fn flaw(&mut self, at: usize, message: &str) {
+        if !self.is_lost {
+            self.flaws.push(self.located(at, message));
+            self.is_lost = self.flaws.len() == MAX_FLAWS;
+        }
+    }
+
+    fn fail(&mut self, at: usize, message: &str) {
+        self.flaw(at, message);
+        self.is_lost = true;
+    }
+
+    fn line(&self, at: usize) -> usize {
+        1 + self.text.bytes().take(at).filter(|byte| *byte == b'\n').count()
+    }
+
+    fn located(&self, at: usize, message: &str) -> String {
+        let (before, after) = self.text.split_at(self.text.floor_char_boundary(at));
+        let before: Vec<char> = before.chars().rev().take(CONTEXT_CHARS).take_while(|c| *c != '\n').collect();
+        let shown = before.iter().rev().copied().chain(after.chars().take_while(|c| *c != '\n'));
+        let shown: String = shown.take(CONTEXT_CHARS).collect();
+        format!("line {}: {message}\n{shown}\n{}^", self.line(at), " ".repeat(before.len()))
+    }
+}
+
+/// Name and value of `name "value"`.
+fn entity(declaration: &str) -> Option<(&str, &str)> {
+    let (name, rest) = declaration.trim_ascii_start().split_once(is_space)?;
+    let (quote, rest) = rest.trim_ascii_start().split_at_checked(1).filter(|(first, _)| matches!(*first, "'" | "\""))?;
+    Some((name, rest.split_once(quote)?.0))
+}
+
+fn is_allowed(c: char) -> bool {
+    matches!(c, '\t' | '\n' | '\r' | ' '..='\u{FFFD}' | '\u{10000}'..)
+}
+
+fn is_space(c: char) -> bool {
+    c.is_ascii_whitespace()
+}
+
+/// Any character beyond ASCII counts as a letter.
+pub(super) fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | ':' | '-' | '.' | '\u{80}'..)
+}
+
+fn leading_name(text: &str) -> &str {
+    text.split(|c| !is_name_char(c)).next().unwrap_or("")
+}
+
+pub(super) fn is_name(name: &str) -> bool {
+    name.starts_with(|c| !matches!(c, '0'..='9' | '-' | '.')) && name.chars().all(is_name_char)
+}

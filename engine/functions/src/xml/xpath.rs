@@ -1,0 +1,201 @@
+//! XPath 1.0 over a [`Document`].
+
+mod library;
+pub(super) mod syntax;
+
+use super::tree::{Document, Item, Kind, XML_NAMESPACE};
+use crate::interrupts;
+use redoubt_error::{PgError, PgResult, code};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::iter::{empty, once, successors};
+use syntax::{Axis, Expr, Step};
+
+pub(super) enum Value {
+    /// In document order.
+    Nodes(Vec<Item>),
+    Bool(bool),
+    Number(f64),
+    Text(String),
+}
+
+impl Value {
+    fn is_true(&self) -> bool {
+        match self {
+            Value::Nodes(items) => !items.is_empty(),
+            Value::Bool(value) => *value,
+            Value::Number(number) => number.abs() > 0.0,
+            Value::Text(text) => !text.is_empty(),
+        }
+    }
+
+    fn nodes(&self) -> PgResult<&[Item]> {
+        if let Value::Nodes(items) = self { Ok(items) } else { Err(failure("Invalid type")) }
+    }
+}
+
+pub(super) struct Evaluator<'a> {
+    pub document: Document,
+    /// By prefix.
+    pub namespaces: HashMap<&'a str, &'a str>,
+}
+
+#[derive(Clone, Copy)]
+struct Focus {
+    item: Item,
+    position: usize,
+    size: usize,
+}
+
+impl Evaluator<'_> {
+    pub(super) fn evaluate(&self, expr: &Expr, item: Item) -> PgResult<Value> {
+        self.value(expr, Focus { item, position: 1, size: 1 })
+    }
+
+    #[recursive::recursive]
+    fn value(&self, expr: &Expr, focus: Focus) -> PgResult<Value> {
+        interrupts::check()?;
+        Ok(match expr {
+            Expr::Root => Value::Nodes(vec![0.into()]),
+            Expr::Context => Value::Nodes(vec![focus.item]),
+            Expr::Number(number) => Value::Number(*number),
+            Expr::Text(text) => Value::Text(text.clone()),
+            Expr::Call(name, args) => {
+                self.call(name, &args.iter().map(|arg| self.value(arg, focus)).collect::<PgResult<Vec<_>>>()?, focus)?
+            }
+            Expr::Chain(first, rest) => {
+                let mut left = self.value(first, focus)?;
+                for (operator, right) in rest {
+                    left = match *operator {
+                        "or" => Value::Bool(left.is_true() || self.value(right, focus)?.is_true()),
+                        "and" => Value::Bool(left.is_true() && self.value(right, focus)?.is_true()),
+                        _ => self.apply(operator, &left, &self.value(right, focus)?)?,
+                    };
+                }
+                left
+            }
+            Expr::Path(start, predicates, steps) => {
+                let items = self.filter(self.value(start, focus)?.nodes()?.to_vec(), predicates)?;
+                Value::Nodes(steps.iter().try_fold(items, |items, step| self.step(&items, step))?)
+            }
+        })
+    }
+
+    fn apply(&self, operator: &str, a: &Value, b: &Value) -> PgResult<Value> {
+        Ok(match operator {
+            "|" => Value::Nodes(BTreeSet::from_iter([a.nodes()?, b.nodes()?].concat()).into_iter().collect()),
+            "+" => Value::Number(self.number(a) + self.number(b)),
+            "-" => Value::Number(self.number(a) - self.number(b)),
+            "*" => Value::Number(self.number(a) * self.number(b)),
+            "div" => Value::Number(self.number(a) / self.number(b)),
+            "mod" => Value::Number(self.number(a) % self.number(b)),
+            _ => Value::Bool(self.compare(operator, a, b)),
+        })
+    }
+
+    /// Whether any member of one side stands so to any member of the other.
+    fn compare(&self, operator: &str, a: &Value, b: &Value) -> bool {
+        let has_bool = [a, b].iter().any(|side| matches!(side, Value::Bool(_)));
+        let has_number = [a, b].iter().any(|side| matches!(side, Value::Number(_)));
+        let is_equality = matches!(operator, "=" | "!=");
+        if is_equality && !has_bool && !has_number {
+            let (a, b) = (self.strings(a), self.strings(b));
+            return if operator == "=" { !a.is_disjoint(&b) } else { a.iter().any(|a| b.iter().any(|b| a != b)) };
+        }
+        let [a, b] = [a, b].map(|side| match side {
+            _ if has_bool && (is_equality || matches!(side, Value::Nodes(_))) => vec![side.is_true().into()],
+            Value::Nodes(_) => self.strings(side).iter().map(|text| library::number_of(text)).collect(),
+            _ => vec![self.number(side)],
+        });
+        let least = |side: &[f64]| side.iter().copied().fold(f64::NAN, f64::min);
+        let greatest = |side: &[f64]| side.iter().copied().fold(f64::NAN, f64::max);
+        match operator {
+            "<" => least(&a) < greatest(&b),
+            "<=" => least(&a) <= greatest(&b),
+            ">" => greatest(&a) > least(&b),
+            ">=" => greatest(&a) >= least(&b),
+            _ => a.iter().any(|a| b.iter().any(|b| (a == b) == (operator == "="))),
+        }
+    }
+
+    fn strings(&self, value: &Value) -> HashSet<String> {
+        match value {
+            Value::Nodes(items) => items.iter().map(|item| self.document.string(*item)).collect(),
+            _ => HashSet::from([self.string(value)]),
+        }
+    }
+
+    fn filter(&self, mut items: Vec<Item>, predicates: &[Expr]) -> PgResult<Vec<Item>> {
+        for predicate in predicates {
+            let size = items.len();
+            for (item, position) in std::mem::take(&mut items).into_iter().zip(1..) {
+                let holds = match self.value(predicate, Focus { item, position, size })? {
+                    Value::Number(wanted) => wanted == position as f64,
+                    other => other.is_true(),
+                };
+                items.extend(holds.then_some(item));
+            }
+        }
+        Ok(items)
+    }
+
+    fn step(&self, from: &[Item], step: &Step) -> PgResult<Vec<Item>> {
+        let namespace = match step.prefix.as_deref() {
+            plain @ (None | Some("")) => plain,
+            Some("xml") => Some(XML_NAMESPACE),
+            Some(prefix) => Some(*self.namespaces.get(prefix).ok_or_else(|| failure("Undefined namespace prefix"))?),
+        };
+        let fits = |item: &Item| {
+            let node = self.document.node(*item);
+            step.kind.is_none_or(|kind| kind == node.kind || (kind, node.kind) == (Kind::Text, Kind::CData))
+                && step.name.as_ref().is_none_or(|name| name == node.local_name())
+                && namespace.is_none_or(|uri| uri == self.document.namespace(node))
+        };
+        let needed = if let Some(Expr::Number(last)) = step.predicates.first() { *last as usize } else { usize::MAX };
+        let mut found = BTreeSet::new();
+        for item in from {
+            interrupts::check()?;
+            let reached = self.along(step.axis, *item).filter(fits).take(needed);
+            found.extend(self.filter(reached.collect(), &step.predicates)?);
+        }
+        Ok(found.into_iter().collect())
+    }
+
+    /// The nodes of an axis, the nearest first.
+    fn along(&self, axis: Axis, item: Item) -> Box<dyn Iterator<Item = Item> + '_> {
+        let (document, at, node) = (&self.document, item.at, self.document.node(item));
+        let nodes = &document.nodes;
+        let is_child = move |at: &usize| nodes[*at].is_child();
+        let ancestors = document.upward(at).skip(item.declaration.is_none().into()).map(Item::from);
+        let end = if node.is_child() { node.end } else { at + 1 };
+        let descendants = (at + 1..end).filter(is_child).map(Item::from);
+        match axis {
+            Axis::Itself => Box::new(once(item)),
+            Axis::Parent => Box::new(ancestors.take(1)),
+            Axis::Ancestor => Box::new(ancestors),
+            Axis::AncestorOrSelf => Box::new(once(item).chain(ancestors)),
+            Axis::Descendant => Box::new(descendants),
+            Axis::DescendantOrSelf => Box::new(once(item).chain(descendants)),
+            Axis::Following => Box::new((end..nodes.len()).filter(is_child).map(Item::from)),
+            Axis::Preceding => Box::new((0..at).rev().filter(is_child).filter(move |other| nodes[*other].end <= at).map(Item::from)),
+            _ if !node.is_child() => Box::new(empty()),
+            Axis::Child => Box::new(document.children(at, at + 1).map(Item::from)),
+            Axis::Attribute => Box::new(document.own(at, Kind::Attribute).map(Item::from)),
+            Axis::FollowingSibling => Box::new(document.children(node.parent, end).map(Item::from)),
+            Axis::PrecedingSibling => {
+                let is_sibling = move |other: &usize| *other > 0 && nodes[*other].parent == node.parent;
+                let previous = move |at: &usize| document.upward(at.checked_sub(1)?).find(is_sibling);
+                Box::new(successors(Some(at), previous).skip(1).take_while(is_child).map(Item::from))
+            }
+            Axis::Namespace => {
+                let mut seen = HashSet::new();
+                let declared = document.upward(at).flat_map(move |at| document.own(at, Kind::Namespace));
+                let in_force = declared.filter(move |at| node.kind == Kind::Element && seen.insert(&nodes[*at].name));
+                Box::new(in_force.map(move |declaration| Item { at, declaration: Some(declaration) }))
+            }
+        }
+    }
+}
+
+fn failure(detail: &str) -> PgError {
+    PgError::new(code::DATA_EXCEPTION, "could not create XPath object").detail(detail)
+}

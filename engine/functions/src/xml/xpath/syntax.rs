@@ -1,0 +1,196 @@
+//! The grammar of XPath 1.0.
+
+use crate::xml::parse::{is_name, is_name_char};
+use crate::xml::tree::Kind;
+use redoubt_error::{PgError, PgResult, code};
+
+const MAX_NESTING: usize = 200;
+/// From the loosest to the tightest; signs bind between the last two.
+const OPERATORS: [&[&str]; 7] =
+    [&["or"], &["and"], &["=", "!="], &["<=", "<", ">=", ">"], &["+", "-"], &["*", "div", "mod"], &["|"]];
+
+pub(in crate::xml) enum Expr {
+    Root,
+    Context,
+    Number(f64),
+    Text(String),
+    Call(String, Vec<Expr>),
+    /// Operators of one precedence, applied from the left.
+    Chain(Box<Expr>, Vec<(&'static str, Expr)>),
+    /// A start, its predicates, and the steps from there.
+    Path(Box<Expr>, Vec<Expr>, Vec<Step>),
+}
+
+pub(in crate::xml) struct Step {
+    pub axis: Axis,
+    pub kind: Option<Kind>,
+    /// The empty one asks for no namespace.
+    pub prefix: Option<String>,
+    pub name: Option<String>,
+    pub predicates: Vec<Expr>,
+}
+
+#[derive(Clone, Copy)]
+pub(in crate::xml) enum Axis {
+    Ancestor, AncestorOrSelf, Attribute, Child, Descendant, DescendantOrSelf, Following, FollowingSibling, Namespace, Parent, Preceding, PrecedingSibling, Itself,
+}
+
+const AXES: [(&str, Axis); 13] = [
+    ("ancestor", Axis::Ancestor), ("ancestor-or-self", Axis::AncestorOrSelf), ("attribute", Axis::Attribute), ("child", Axis::Child),
+    ("descendant", Axis::Descendant), ("descendant-or-self", Axis::DescendantOrSelf), ("following", Axis::Following),
+    ("following-sibling", Axis::FollowingSibling), ("namespace", Axis::Namespace), ("parent", Axis::Parent),
+    ("preceding", Axis::Preceding), ("preceding-sibling", Axis::PrecedingSibling), ("self", Axis::Itself),
+];
+
+const NODE_TYPES: [(&str, Option<Kind>); 4] =
+    [("node", None), ("text", Some(Kind::Text)), ("comment", Some(Kind::Comment)), ("processing-instruction", Some(Kind::Instruction))];
+
+pub(in crate::xml) fn parse(text: &str) -> PgResult<Expr> {
+    crate::memory::claim(text.len().saturating_mul(size_of::<Step>()))?;
+    let mut parser = Parser { rest: text.trim_ascii_start(), depth: 0 };
+    let expr = parser.chain(0).filter(|_| parser.rest.is_empty());
+    let detail = if parser.depth > MAX_NESTING { "Recursion limit exceeded" } else { "Invalid expression" };
+    expr.ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "invalid XPath expression").detail(detail))
+}
+
+fn any_node(axis: Axis) -> Step {
+    Step { axis, kind: None, prefix: None, name: None, predicates: Vec::new() }
+}
+
+#[derive(Clone, Copy)]
+struct Parser<'t> {
+    /// It never begins with a blank.
+    rest: &'t str,
+    depth: usize,
+}
+
+impl<'t> Parser<'t> {
+    fn take(&mut self, bytes: usize) -> &'t str {
+        let (taken, rest) = self.rest.split_at(bytes);
+        self.rest = rest.trim_ascii_start();
+        taken
+    }
+
+    fn eat(&mut self, token: &str) -> bool {
+        self.rest.starts_with(token) && !self.take(token.len()).is_empty()
+    }
+
+    fn name(&mut self) -> Option<&'t str> {
+        let name = self.rest.split(|c| c == ':' || !is_name_char(c)).next()?;
+        is_name(name).then(|| self.take(name.len()))
+    }
+
+    /// A name, if `token` follows it; both are consumed then.
+    fn name_before(&mut self, token: &str) -> Option<&'t str> {
+        let mut ahead = *self;
+        ahead.name().filter(|_| ahead.eat(token)).inspect(|_| *self = ahead)
+    }
+
+    fn literal(&mut self) -> Option<String> {
+        let quote = self.rest.chars().next().filter(|c| matches!(c, '"' | '\''))?;
+        let bytes = self.rest[1..].find(quote)?;
+        Some(self.take(bytes + 2)[1..=bytes].into())
+    }
+
+    #[recursive::recursive]
+    fn nested(&mut self, level: usize) -> Option<Expr> {
+        self.depth += 1;
+        if self.depth > MAX_NESTING { None } else { self.chain(level).inspect(|_| self.depth -= 1) }
+    }
+
+    fn chain(&mut self, level: usize) -> Option<Expr> {
+        let Some(operators) = OPERATORS.get(level) else { return self.path() };
+        if level + 1 == OPERATORS.len() && self.eat("-") {
+            return Some(Expr::Chain(Expr::Number(-1.0).into(), vec![("*", self.nested(level)?)]));
+        }
+        let (first, mut rest) = (self.chain(level + 1)?, Vec::new());
+        while let Some(operator) = operators.iter().find(|operator| self.eat(operator)) {
+            rest.push((*operator, self.chain(level + 1)?));
+        }
+        Some(if rest.is_empty() { first } else { Expr::Chain(first.into(), rest) })
+    }
+
+    fn path(&mut self) -> Option<Expr> {
+        let (start, mut steps) = (self.start()?, Vec::new());
+        if matches!(start, Expr::Context) {
+            steps.push(self.step()?);
+        }
+        let predicates = self.predicates()?;
+        loop {
+            if self.eat("//") {
+                steps.push(any_node(Axis::DescendantOrSelf));
+            } else if !self.eat("/") {
+                break;
+            }
+            let has_step = self.rest.starts_with(['.', '@', '*']) || { *self }.name().is_some();
+            if !has_step && steps.is_empty() && matches!(start, Expr::Root) {
+                break;
+            }
+            steps.push(self.step()?);
+        }
+        Some(if steps.is_empty() && predicates.is_empty() { start } else { Expr::Path(start.into(), predicates, steps) })
+    }
+
+    fn start(&mut self) -> Option<Expr> {
+        if self.eat("(") {
+            return self.nested(0).filter(|_| self.eat(")")).map(|inner| Expr::Chain(inner.into(), Vec::new()));
+        }
+        if let Some(text) = self.literal() {
+            return Some(Expr::Text(text));
+        }
+        let digits = self.rest.split(|c| !matches!(c, '0'..='9' | '.')).next()?;
+        if let Ok(number) = digits.parse() {
+            self.take(digits.len());
+            return Some(Expr::Number(number));
+        }
+        let mut ahead = *self;
+        let Some(name) = ahead.name_before("(").filter(|name| NODE_TYPES.iter().all(|known| known.0 != *name)) else {
+            return Some(if self.rest.starts_with('/') { Expr::Root } else { Expr::Context });
+        };
+        *self = ahead;
+        let mut args = Vec::new();
+        while !self.eat(")") {
+            (args.is_empty() || self.eat(",")).then_some(())?;
+            args.push(self.nested(0)?);
+        }
+        Some(Expr::Call(name.into(), args))
+    }
+
+    fn step(&mut self) -> Option<Step> {
+        if self.eat("..") {
+            return Some(any_node(Axis::Parent));
+        } else if self.eat(".") {
+            return Some(any_node(Axis::Itself));
+        }
+        let mut step = any_node(match self.name_before("::") {
+            Some(name) => AXES.iter().find(|known| known.0 == name)?.1,
+            None if self.eat("@") => Axis::Attribute,
+            None => Axis::Child,
+        });
+        if let Some(name) = self.name_before("(") {
+            step.kind = NODE_TYPES.iter().find(|known| known.0 == name)?.1;
+            step.name = if step.kind == Some(Kind::Instruction) { self.literal() } else { None };
+            self.eat(")").then_some(())?;
+        } else {
+            step.kind = Some(match step.axis {
+                Axis::Attribute => Kind::Attribute,
+                Axis::Namespace => Kind::Namespace,
+                _ => Kind::Element,
+            });
+            step.prefix = self.name_before(":").map(String::from);
+            if !self.eat("*") {
+                step.name = Some(self.name()?.into());
+                step.prefix.get_or_insert_default();
+            }
+        }
+        Some(Step { predicates: self.predicates()?, ..step })
+    }
+
+    fn predicates(&mut self) -> Option<Vec<Expr>> {
+        let mut predicates = Vec::new();
+        while self.eat("[") {
+            predicates.push(self.nested(0).filter(|_| self.eat("]"))?);
+        }
+        Some(predicates)
+    }
+}

@@ -1,0 +1,154 @@
+//! The forms of SQL/XML. Each becomes a call in SQL's own syntax, with its key words as literals among the arguments.
+
+use super::special::system_call;
+use crate::cursor::Cursor;
+use crate::tree::*;
+use redoubt_error::{PgError, PgResult, code};
+use sqlparser::tokenizer::Token;
+
+impl Cursor<'_> {
+    /// The name, the attributes as a forest, the content.
+    pub(super) fn xml_element(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.xml_name()?, labelled("xmlforest", Vec::new(), pos)];
+        if self.at_nth(1, "xmlattributes") && *self.peek_nth(2) == Token::LParen && self.eat_token(&Token::Comma) {
+            self.advance();
+            self.expect_lparen()?;
+            args[1] = self.xml_forest(pos)?;
+            self.expect_rparen()?;
+        }
+        if self.eat_token(&Token::Comma) {
+            args.extend(self.expr_list()?);
+        }
+        Ok(system_call("xmlelement", args, pos))
+    }
+
+    pub(super) fn xml_forest(&mut self, pos: usize) -> PgResult<Expr> {
+        let args = self.comma_list(|c| Ok(FuncArg { value: c.expr()?, name: c.eat("as").then(|| c.col_label()).transpose()? }))?;
+        Ok(labelled("xmlforest", args, pos))
+    }
+
+    pub(super) fn xml_instruction(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.xml_name()?];
+        if self.eat_token(&Token::Comma) {
+            args.push(self.expr()?);
+        }
+        Ok(system_call("xmlpi", args, pos))
+    }
+
+    pub(super) fn xml_parse(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = self.document_or_content(pos)?;
+        let preserves = !self.eat_seq(&["strip", "whitespace"]) && self.eat_seq(&["preserve", "whitespace"]);
+        args.push(flag(Some(preserves), pos));
+        Ok(system_call("xmlparse", args, pos))
+    }
+
+    pub(super) fn xml_root(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = vec![self.expr()?];
+        self.expect_token(&Token::Comma)?;
+        self.expect("version")?;
+        args.push(if self.eat_seq(&["no", "value"]) { flag(None, pos) } else { self.expr()? });
+        if self.eat_token(&Token::Comma) {
+            self.expect("standalone")?;
+            let yes = self.expect_one(&["yes", "no"])? == "yes";
+            args.push(flag((yes || !self.eat("value")).then_some(yes), pos));
+        }
+        Ok(system_call("xmlroot", args, pos))
+    }
+
+    pub(super) fn xml_serialize(&mut self, pos: usize) -> PgResult<Expr> {
+        let mut args = self.document_or_content(pos)?;
+        self.expect("as")?;
+        args.push(null_of(self.type_name()?));
+        Ok(system_call("xmlserialize", args, pos))
+    }
+
+    /// `path PASSING document`.
+    pub(super) fn xml_passing(&mut self) -> PgResult<Vec<Expr>> {
+        let path = self.primary()?;
+        self.expect("passing")?;
+        let mechanism = |c: &mut Self| c.eat_seq(&["by", "ref"]) || c.eat_seq(&["by", "value"]);
+        mechanism(self);
+        let document = self.primary()?;
+        mechanism(self);
+        Ok(vec![path, document])
+    }
+
+    /// The rows' path, the document, the namespaces as a forest, and the parts of each column.
+    pub(super) fn xml_table(&mut self) -> PgResult<Expr> {
+        let pos = self.pos();
+        self.advance();
+        self.expect_lparen()?;
+        let mut namespaces = Vec::new();
+        if *self.peek_nth(1) == Token::LParen && self.eat("xmlnamespaces") {
+            self.expect_lparen()?;
+            namespaces = self.comma_list(|c| {
+                if c.at("default") {
+                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "DEFAULT namespace is not supported"));
+                }
+                let value = c.restricted_expr()?;
+                c.expect("as")?;
+                Ok(FuncArg { name: Some(c.col_label()?), value })
+            })?;
+            self.expect_rparen()?;
+            self.expect_token(&Token::Comma)?;
+        }
+        let mut args = self.xml_passing()?;
+        args.push(labelled("xmlforest", namespaces, pos));
+        self.expect("columns")?;
+        args.extend(self.comma_list(Self::xml_column)?.into_iter().flatten());
+        self.expect_rparen()?;
+        Ok(system_call("xmltable", args, pos))
+    }
+
+    /// Name, type, NOT NULL (NULL for FOR ORDINALITY), whether there is a path, the path, the default.
+    fn xml_column(&mut self) -> PgResult<[Expr; 6]> {
+        let (pos, name) = (self.pos(), string(self.col_id()?));
+        let counts = self.eat_seq(&["for", "ordinality"]);
+        let type_name = if counts { TypeName::system("int4", Vec::new(), pos) } else { self.type_name()? };
+        let (mut not_null, mut path, mut default) = (None, None, None);
+        while !counts && matches!(self.peek(), Token::Word(_)) {
+            let option = self.col_label()?;
+            let twice = |what: &str| format!("only one {what} is allowed");
+            let flaw = match option.as_str() {
+                "path" => path.replace(self.restricted_expr()?).map(|_| twice("PATH value per column")),
+                "default" => default.replace(self.restricted_expr()?).map(|_| twice("DEFAULT value")),
+                word @ ("null" | "not") if word == "null" || self.eat("null") => {
+                    not_null.replace(word == "not").map(|_| twice("NULL / NOT NULL declaration"))
+                }
+                word if word.starts_with("__pg__") => Some(format!("option name \"{word}\" cannot be used in XMLTABLE")),
+                word => Some(format!("unrecognized column option \"{word}\"")),
+            };
+            if let Some(flaw) = flaw {
+                return Err(PgError::new(code::SYNTAX_ERROR, flaw).at(Some(option.pos)));
+            }
+        }
+        let (not_null, has_path) = (flag((!counts).then_some(not_null == Some(true)), pos), flag(Some(path.is_some()), pos));
+        Ok([name.clone(), null_of(type_name), not_null, has_path, path.unwrap_or(name), default.unwrap_or(flag(None, pos))])
+    }
+
+    fn xml_name(&mut self) -> PgResult<Expr> {
+        self.expect("name")?;
+        self.col_label().map(string)
+    }
+
+    fn document_or_content(&mut self, pos: usize) -> PgResult<Vec<Expr>> {
+        let is_document = self.expect_one(&["document", "content"])? == "document";
+        Ok(vec![self.expr()?, flag(Some(is_document), pos)])
+    }
+}
+
+fn labelled(name: &str, args: Vec<FuncArg>, pos: usize) -> Expr {
+    Expr::Call(Box::new(FuncCall { args, ..FuncCall::system(name, Vec::new(), pos) }))
+}
+
+fn string(name: Ident) -> Expr {
+    Expr::Literal { value: Literal::String(name.name), pos: name.pos }
+}
+
+fn flag(value: Option<bool>, pos: usize) -> Expr {
+    Expr::Literal { value: value.map_or(Literal::Null, Literal::Boolean), pos }
+}
+
+fn null_of(type_name: TypeName) -> Expr {
+    Expr::Cast { arg: flag(None, type_name.pos).into(), pos: type_name.pos, type_name: type_name.into() }
+}
