@@ -142,7 +142,7 @@ pub(crate) fn coerce_bpchar(text: &str, typmod: i32, explicit: bool) -> PgResult
 ///
 /// # Errors
 /// `XX000`, in the words of PostgreSQL's allocator.
-pub(crate) fn check_allocation(bytes: usize) -> PgResult<()> {
+pub fn check_allocation(bytes: usize) -> PgResult<()> {
     const MAX_ALLOCATION: usize = 0x3FFF_FFFF;
     if bytes > MAX_ALLOCATION {
         return Err(PgError::internal(format!("invalid memory alloc request size {bytes}")));

@@ -4,7 +4,7 @@ pub(crate) mod dictionary;
 pub(crate) mod documents;
 pub(crate) mod headline;
 pub(crate) mod matching;
-mod operand;
+mod operand; mod files; mod ispell; mod thesaurus;
 pub(crate) mod ops;
 mod options;
 mod parser;
@@ -17,7 +17,7 @@ pub(crate) mod tsvector;
 pub(crate) mod words;
 
 pub use dictionary::TsDictionary;
-pub use options::TsOption;
+pub use files::set_directory; pub use options::TsOption;
 pub use parser::TOKEN_TYPES;
 pub use rewrite::rewrite_by_rules;
 pub use text::{DEFAULT_PARSER, TsMapping, vector_of_texts};

@@ -79,8 +79,7 @@ impl Functions for Session {
         text: &str,
     ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
         let (mut types, mut rows) = (Vec::new(), Vec::new());
-        let note_types = |found: &[Oid]| {
-            types.extend(found);
+        let note_types = |found: &[OutputColumn]| { types.extend(found.iter().map(|column| column.type_oid));
             true
         };
         redoubt_routines::routine::read_query(env, context, text, note_types, &mut |row| {

@@ -143,7 +143,7 @@ impl<'a> Headliner<'a> {
             }
             match piece.kind {
                 Kind::Tag if self.limits.is_some() => out.push(' '),
-                _ if piece.is_compound() => {}
+                _ if piece.is_compound() || piece.text.is_empty() => {}
                 _ if piece.is_hit() => out.extend([&self.start_mark, piece.text, &self.stop_mark]),
                 _ => out.push_str(piece.text),
             }
@@ -163,10 +163,9 @@ impl<'a> Headliner<'a> {
         }
         let mut pieces = Vec::new();
         Reader::new(self.ctx, self.config)?.read(text, |token| {
-            let lexeme = token.lexeme.as_deref().unwrap_or("");
             let fits = |word: &&QueryWord| {
-                if word.prefix { lexeme.starts_with(&*word.text) } else { *lexeme == *word.text }
-            };
+token.forms.iter().any(|form| if word.prefix { form.text.starts_with(&*word.text) } else { *form.text == *word.text })
+};
             let mut matched = words.iter().copied().filter(fits);
             let piece = Piece {
                 kind: token.kind,

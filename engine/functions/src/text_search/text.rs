@@ -1,6 +1,6 @@
 //! Text to lexemes by a configuration, which names the dictionaries for each kind of token.
 
-use super::dictionary::{TsDictionary, Verdict};
+use super::dictionary::{Forms, TsDictionary, Verdict};
 use super::parser::{Kind, TOKEN_TYPES, Tokens};
 use super::tsvector::{Lexeme, MAX_LEXEME_BYTES, MAX_POSITION, Position, TsVector};
 use crate::args::{OidArg, arg, builtins};
@@ -9,7 +9,7 @@ use crate::text::unicode::Letters;
 use crate::{Attribute, CallContext, Datum, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use rustc_hash::FxHashMap;
-use std::borrow::Cow;
+use std::borrow::Cow; use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub type TsMapping = Vec<(i32, Oid)>;
 pub(crate) struct Analyzed<'t> {
     pub(crate) kind: Kind,
     pub(crate) text: &'t str,
-    pub(crate) lexeme: Option<String>,
+    pub(crate) forms: Forms,
     pub(crate) at: u16,
 }
 
@@ -50,16 +50,31 @@ impl<'c> Reader<'c> {
         text: &'t str,
         mut each: impl FnMut(Analyzed<'t>) -> PgResult<()>,
     ) -> PgResult<()> {
-        for (kind, text) in Tokens::new(text, self.letters) {
-            self.ctx.env.check_interrupts()?;
-            if self.fits(text) {
-                // Lower case may take more bytes.
-                let lexeme = self.lexeme(kind, text)?.filter(|lexeme| self.fits(lexeme));
-                each(Analyzed { kind, text, lexeme, at: self.at })?;
-            }
-        }
-        Ok(())
-    }
+        let (mut tokens, mut ahead) = (Tokens::new(text, self.letters).fuse(), VecDeque::new());
+while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
+self.ctx.env.check_interrupts()?;
+if !self.fits(text) { continue; }
+let mut peek = |distance: usize| {
+ahead.extend(tokens.by_ref().take(distance.saturating_sub(ahead.len())));
+ahead.get(distance - 1).copied()
+};
+match self.verdict(kind, text, &mut peek)? {
+Verdict::Known(forms) => each(self.placed(kind, text, forms))?,
+Verdict::Phrase(words, more) => {
+// The phrase's first token bears the first substitute; the others have no text.
+for (forms, text) in words.into_iter().zip(std::iter::once(text).chain(std::iter::repeat(""))) { each(self.placed(kind, text, forms))?; }
+for (kind, text) in ahead.drain(..more) { each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?; }
+}
+_ => each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?,
+} }
+Ok(()) }
+
+fn placed<'t>(&mut self, kind: Kind, text: &'t str, mut forms: Forms) -> Analyzed<'t> {
+// Lower case may take more bytes.
+forms.retain(|form| self.fits(&form.text));
+self.at = (self.at + 1).min(MAX_POSITION);
+Analyzed { kind, text, forms, at: self.at }
+}
 
     fn fits(&self, word: &str) -> bool {
         if word.len() >= MAX_LEXEME_BYTES {
@@ -71,26 +86,19 @@ impl<'c> Reader<'c> {
         word.len() < MAX_LEXEME_BYTES
     }
 
-    fn lexeme(&mut self, kind: Kind, token: &str) -> PgResult<Option<String>> {
+    fn verdict<'t>(&mut self, kind: Kind, token: &str, peek: &mut impl FnMut(usize) -> Option<(Kind, &'t str)>) -> PgResult<Verdict> {
         let mut token = Cow::Borrowed(token);
         for (_, oid) in self.mapping.iter().filter(|(mapped, _)| *mapped == kind as i32) {
             let dictionary = match self.dictionaries.entry(*oid) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.ctx.env.ts_dictionary(*oid)?),
             };
-            let lexeme = match dictionary.lexize(self.ctx, self.letters, &token)? {
-                Verdict::Unknown => continue,
-                Verdict::Changed(changed) => {
-                    token = changed.into();
-                    continue;
-                }
-                Verdict::Stop => None,
-                Verdict::Lexeme(lexeme) => Some(lexeme),
-            };
-            self.at = (self.at + 1).min(MAX_POSITION);
-            return Ok(lexeme);
-        }
-        Ok(None)
+            let following = (1..).map_while(|distance| Some((distance, peek(distance)?)))
+.filter(|(_, (kind, _))| self.mapping.iter().any(|(mapped, _)| *mapped == *kind as i32))
+.map_while(|(distance, (kind, word))| self.mapping.contains(&(kind as i32, *oid)).then_some((distance, word)));
+match dictionary.lexize(self.ctx, self.letters, &token, following)? {
+Verdict::Unknown => {} Verdict::Changed(changed) => token = changed.into(), known => return Ok(known), } }
+Ok(Verdict::Unknown)
     }
 }
 
@@ -109,12 +117,9 @@ pub fn vector_of_texts(
     for text in texts {
         let mut has_lexemes = false;
         reader.read(text.as_ref(), |token| {
-            let Some(lexeme) = token.lexeme else { return Ok(()) };
-            has_lexemes = true;
-            let positions = found.entry(lexeme).or_default();
-            if positions.len() < MAX_POSITIONS {
-                positions.push(Position { at: token.at, weight: 0 });
-            }
+            for form in token.forms { has_lexemes = true;
+let positions = found.entry(form.text).or_default();
+if positions.len() < MAX_POSITIONS { positions.push(Position { at: token.at, weight: 0 }); } }
             Ok(())
         })?;
         reader.at += u16::from(apart && has_lexemes);

@@ -1,5 +1,6 @@
 //! The forms of SQL/XML. Each becomes a call in SQL's own syntax, with its key words as literals among the arguments.
 
+use super::expr::Mode;
 use super::special::system_call;
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -64,11 +65,11 @@ impl Cursor<'_> {
 
     /// `path PASSING document`.
     pub(super) fn xml_passing(&mut self) -> PgResult<Vec<Expr>> {
-        let path = self.primary()?;
+        let path = self.primary(Mode::Full)?;
         self.expect("passing")?;
         let mechanism = |c: &mut Self| c.eat_seq(&["by", "ref"]) || c.eat_seq(&["by", "value"]);
         mechanism(self);
-        let document = self.primary()?;
+        let document = self.primary(Mode::Full)?;
         mechanism(self);
         Ok(vec![path, document])
     }

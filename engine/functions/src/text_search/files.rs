@@ -1,0 +1,26 @@
+//! The files of dictionaries. All lie in one directory, and a name cannot lead out of it.
+
+use super::dictionary::invalid;
+use redoubt_error::{PgError, PgResult, code};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Says where the files are, once for the process.
+pub fn set_directory(path: &str) {
+    DIRECTORY.get_or_init(|| path.into());
+}
+
+pub(super) fn read(name: &str, extension: &str, kind: &str) -> PgResult<String> {
+    if !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) {
+        return Err(invalid(format!("invalid text search configuration file name \"{name}\"")));
+    }
+    let directory = DIRECTORY.get().ok_or_else(|| PgError::internal("a dictionary was read outside a server"))?;
+    let path = directory.join(format!("{name}.{extension}"));
+    std::fs::read_to_string(&path).map_err(|error| malformed(format!("could not open {kind} file \"{}\": {error}", path.display())))
+}
+
+pub(super) fn malformed(message: String) -> PgError {
+    PgError::new(code::CONFIG_FILE_ERROR, message)
+}

@@ -1,0 +1,104 @@
+//! Ispell dictionaries: the stems that a word may be an inflection of, and the words that it may be a compound of.
+
+mod affixes;
+
+use crate::text::unicode::Letters;
+use affixes::{ALONE, Affix, Affixes, FIRST, Flag, LAST, MIDDLE, Places};
+use redoubt_error::PgResult;
+use rustc_hash::FxHashMap;
+
+const MAX_WORD_BYTES: usize = 256;
+const MAX_SPLITS: usize = 100;
+
+pub(super) struct Ispell {
+    affixes: Affixes,
+    words: FxHashMap<String, (Vec<Flag>, Places)>,
+}
+
+impl Ispell {
+    pub(super) fn parse(word_file: &str, affix_file: &str) -> PgResult<Ispell> {
+        let (affixes, mut entries) = (Affixes::parse(affix_file)?, Vec::new());
+        for entry in word_file.lines().filter_map(|line| line.split_ascii_whitespace().next()) {
+            let (word, flags) = entry.split_once('/').unwrap_or((entry, ""));
+            entries.push((Letters::Unicode.lower_text(word), affixes.unalias(flags)?));
+        }
+        entries.sort_unstable();
+        let mut words = FxHashMap::default();
+        for homonyms in entries.chunk_by(|a, b| a.0 == b.0) {
+            let flags = homonyms.iter().map(|(_, written)| affixes.flags(written)).collect::<PgResult<Vec<_>>>()?;
+            let places = flags.iter().fold(0, |all, flags| all | affixes.places_of_word(flags));
+            words.insert(homonyms[0].0.clone(), (flags.concat(), places));
+        }
+        Ok(Ispell { affixes, words })
+    }
+
+    /// Each way to read a word in lower case, as the stems that it consists of.
+    pub(super) fn readings(&self, word: &str) -> Vec<Vec<&str>> {
+        if word.len() > MAX_WORD_BYTES {
+            return Vec::new();
+        }
+        let mut readings = Vec::from_iter(self.stems(word, ALONE).into_iter().map(|stem| vec![stem]));
+        if !self.affixes.compounding.is_empty() {
+            readings.extend(self.splits(word, FIRST, &mut FxHashMap::default()));
+        }
+        readings
+    }
+
+    fn known(&self, word: &str, flag: Option<Flag>, place: Places) -> Option<&str> {
+        let (word, (flags, places)) = self.words.get_key_value(word)?;
+        (places & place != 0 && flag.is_none_or(|flag| flags.contains(&flag))).then_some(word)
+    }
+
+    fn stems(&self, word: &str, place: Places) -> Vec<&str> {
+        let mut stems = Vec::from_iter(self.known(word, None, place));
+        self.without_prefixes(word, false, place, &mut stems);
+        for (head, tail) in cuts(word).rev() {
+            for suffix in usable(self.affixes.suffixes.get(tail), place) {
+                let stem = [head, &suffix.stripped].concat();
+                let mut found = Vec::from_iter(self.known(&stem, Some(suffix.flag), place));
+                self.without_prefixes(&stem, suffix.crosses, place, &mut found);
+                stems.extend(found.into_iter().filter(|_| suffix.suits(&stem)));
+            }
+        }
+        stems.dedup();
+        stems
+    }
+
+    fn without_prefixes<'s>(&'s self, word: &str, crosses: bool, place: Places, stems: &mut Vec<&'s str>) {
+        for (head, tail) in cuts(word) {
+            for prefix in usable(self.affixes.prefixes.get(head), place) {
+                // As in PostgreSQL, two affixes that cross need no flag of the stem.
+                let flag = (!(crosses && prefix.crosses)).then_some(prefix.flag);
+                stems.extend(self.known(&[&prefix.stripped, tail].concat(), flag, place).filter(|stem| prefix.suits(stem)));
+            }
+        }
+    }
+
+    /// The ways to read the rest of a compound. `done` has those of shorter rests, by length.
+    #[recursive::recursive]
+    fn splits<'s>(&'s self, rest: &str, place: Places, done: &mut FxHashMap<usize, Vec<Vec<&'s str>>>) -> Vec<Vec<&'s str>> {
+        if let Some(found) = done.get(&rest.len()) {
+            return found.clone();
+        }
+        let mut found = Vec::new();
+        for (head, tail) in cuts(rest).filter(|(head, tail)| !head.is_empty() && !tail.is_empty()) {
+            for stem in self.stems(head, place) {
+                let tails = self.splits(tail, MIDDLE, done).into_iter().take(MAX_SPLITS - found.len());
+                found.extend(tails.map(|tail| [vec![stem], tail].concat()));
+            }
+        }
+        if place != FIRST {
+            found.extend(self.stems(rest, LAST).into_iter().map(|stem| vec![stem]));
+        }
+        done.insert(rest.len(), found.clone());
+        found
+    }
+}
+
+fn cuts(word: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> {
+    (0..=word.len()).filter_map(|at| word.split_at_checked(at))
+}
+
+fn usable(affixes: Option<&Vec<Affix>>, place: Places) -> impl Iterator<Item = &Affix> {
+    affixes.into_iter().flatten().filter(move |affix| affix.places & place != 0)
+}

@@ -1,0 +1,72 @@
+//! Thesaurus dictionaries: phrases are replaced by others. A subdictionary normalizes both, and the text.
+
+use super::dictionary::{Form, Forms, TsDictionary};
+use super::files::malformed;
+use crate::text::unicode::Letters;
+use redoubt_error::PgResult;
+use rustc_hash::FxHashMap;
+
+pub(super) struct Thesaurus {
+    subdictionary: TsDictionary,
+    /// A trie of the samples, from node 0. The empty lexeme is any stop word.
+    edges: FxHashMap<(usize, String), usize>,
+    /// By the node at which their sample ends.
+    substitutes: FxHashMap<usize, Vec<Forms>>,
+}
+
+impl Thesaurus {
+    pub(super) fn parse(text: &str, subdictionary: TsDictionary) -> PgResult<Thesaurus> {
+        let (mut edges, mut substitutes) = (FxHashMap::default(), FxHashMap::default());
+        let rules = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        for (rule, number) in rules.zip(1..) {
+            let sides = rule.split_once(':').filter(|(sample, substitute)| !sample.is_empty() && !substitute.is_empty());
+            let (sample, substitute) = sides.ok_or_else(|| malformed(format!("unexpected end of line (rule {number})")))?;
+            let normalized = |word: &str, side: &str| {
+                let flaw = match subdictionary.forms(Letters::Unicode, word) {
+                    None => "isn't recognized by subdictionary",
+                    Some(forms) if forms.is_empty() => "is a stop word",
+                    Some(forms) => return Ok(forms),
+                };
+                Err(malformed(format!("thesaurus {side} word \"{word}\" {flaw} (rule {number})")))
+            };
+            let mut nodes = vec![0];
+            for word in sample.split_whitespace() {
+                let keys = keys(&if word == "?" { Forms::new() } else { normalized(word, "sample")? });
+                for node in std::mem::take(&mut nodes) {
+                    for key in &keys {
+                        let new = edges.len() + 1;
+                        nodes.push(*edges.entry((node, key.clone())).or_insert(new));
+                    }
+                }
+            }
+            let words = substitute.split_whitespace().map(|word| match word.strip_prefix('*') {
+                Some(literal) if !literal.is_empty() => Ok(Form::only(literal.into(), false)),
+                _ => normalized(word.trim_start_matches('\\'), "substitute"),
+            });
+            let words = words.collect::<PgResult<Vec<_>>>()?;
+            substitutes.extend(nodes.into_iter().map(|node| (node, words.clone())));
+        }
+        Ok(Thesaurus { subdictionary, edges, substitutes })
+    }
+
+    /// The substitute of the longest sample that the words begin with, and the label of that sample's last word.
+    pub(super) fn replace<'t>(&self, letters: Letters, words: impl Iterator<Item = (usize, &'t str)>) -> Option<(usize, &[Forms])> {
+        let (mut nodes, mut longest) = (vec![0], None);
+        for (label, word) in words {
+            let keys = self.subdictionary.forms(letters, word).map(|forms| keys(&forms)).unwrap_or_default();
+            let steps = nodes.iter().flat_map(|node| keys.iter().map(|key| (*node, key.clone())));
+            nodes = steps.filter_map(|step| self.edges.get(&step).copied()).collect();
+            if nodes.is_empty() {
+                break;
+            }
+            longest = nodes.iter().find_map(|node| Some((label, &self.substitutes.get(node)?[..]))).or(longest);
+        }
+        longest
+    }
+}
+
+/// One for each reading.
+fn keys(forms: &[Form]) -> Vec<String> {
+    let joined = |reading: &[Form]| Vec::from_iter(reading.iter().map(|form| form.text.as_str())).join(" ");
+    if forms.is_empty() { vec![String::new()] } else { forms.chunk_by(|a, b| a.reading == b.reading).map(joined).collect() }
+}
