@@ -35,6 +35,11 @@ impl Suite {
         self.root.join("usr/lib/postgresql/15/lib")
     }
 
+    /// The sample files of text search dictionaries.
+    pub fn dictionaries(&self) -> PathBuf {
+        self.root.join("usr/share/postgresql/15/tsearch_data")
+    }
+
     /// The regression suite's sources: pg_regress's `--inputdir`.
     pub fn regress(&self) -> PathBuf {
         self.root.join("src/test/regress")

@@ -90,6 +90,7 @@ impl Target {
             Kind::Redoubt(binary) => {
                 let mut command = Command::new("prlimit");
                 command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
+                command.args(["-c", &format!("redoubt.tsearch_data={}", shown(&self.suite.dictionaries()))]);
                 command
             }
             Kind::Postgres(_) => {

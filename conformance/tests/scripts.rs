@@ -66,3 +66,32 @@ fn psql_prints_what_postgresql_makes_it_print() {
     }
     assert!(failed.is_empty(), "scripts that differ: {failed:?}");
 }
+
+#[test]
+fn dictionaries_are_read_from_their_directory() {
+    let dir = scratch_dir("dictionary_files");
+    for (name, text) in [
+        ("own.dict", "pony/S\nlock/SU\n"),
+        ("own.affix", "PFX U Y 1\nPFX U 0 un .\nSFX S Y 2\nSFX S y ies y\nSFX S 0 s [^y]\n"),
+        ("own.syn", "fort redoubt\n"),
+        ("own.ths", "write ahead log : wal\n"),
+        ("own.stop", "very\n"),
+    ] {
+        fs::write(dir.join(name), text).expect("the scratch directory is writable");
+    }
+    let setting = format!("redoubt.tsearch_data={}", dir.display());
+    let server = Server::start_with(&dir.join("data"), redoubt_conformance::unused_port(), &["-c", &setting]);
+    server.psql(
+        "CREATE TEXT SEARCH DICTIONARY i (TEMPLATE = ispell, DictFile = own, AffFile = own);
+         CREATE TEXT SEARCH DICTIONARY s (TEMPLATE = synonym, Synonyms = own);
+         CREATE TEXT SEARCH DICTIONARY t (TEMPLATE = thesaurus, DictFile = own, Dictionary = simple);
+         CREATE TEXT SEARCH DICTIONARY w (TEMPLATE = simple, StopWords = own);
+         CREATE TEXT SEARCH CONFIGURATION c (COPY = simple);
+         ALTER TEXT SEARCH CONFIGURATION c ALTER MAPPING FOR asciiword WITH t, s, i, w",
+    );
+    let found = server
+        .psql("SELECT strip(to_tsvector('c', 'Ponies write very unlocks write ahead log Fort unpony'))");
+    assert_eq!(found.trim(), "'lock' 'pony' 'redoubt' 'unpony' 'wal' 'write'");
+    let outside = server.try_psql("ALTER TEXT SEARCH DICTIONARY s (Synonyms = 'data/../own')");
+    assert!(outside.is_err_and(|error| error.contains("invalid text search configuration file name")));
+}

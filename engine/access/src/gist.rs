@@ -13,7 +13,7 @@ mod split;
 mod vacuum;
 
 pub use keys::{GistColumns, GistCondition, GistTest, gist_key};
-pub use search::GistSearch;
+pub use search::{GistEntry, GistSearch, gist_distance_rank};
 
 use std::sync::Arc;
 

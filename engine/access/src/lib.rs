@@ -34,14 +34,17 @@ mod tuple;
 pub mod value;
 
 pub use access_method::{AccessMethod, IndexKind};
-pub use brin::{Brin, BrinSummary};
+pub use brin::Brin;
 pub use btree::{
     BTree, BTreeScan, BulkBuilder, IndexEntry, IndexVacuum, Inserted, KeyRange, MAX_ENTRY_BYTES, ScanMark,
     Unique,
 };
 pub use engine::Engine;
 pub use gin::{GinSearch, gin_entries, gin_keys, gin_ranges};
-pub use gist::{Gist, GistColumns, GistCondition, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES, gist_key};
+pub use gist::{
+    Gist, GistColumns, GistCondition, GistEntry, GistSearch, GistTest, MAX_GIST_ENTRY_BYTES,
+    gist_distance_rank, gist_key,
+};
 pub use heap::{
     Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues, MAX_TUPLE_BYTES,
     RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,

@@ -17,7 +17,8 @@ mod names;
 mod parens;
 mod query;
 mod rule;
-mod special; mod xml;
+mod special;
+mod xml;
 
 use crate::default_expr::TableShape;
 use crate::query::{Expr, Query};

@@ -120,7 +120,8 @@ fn same_case(a: &Expr, b: &Expr) -> bool {
 /// Whether two calls are of one function with the same arguments.
 pub fn same_call(a: &Call, b: &Call) -> bool {
     a.proc_oid == b.proc_oid
-        && (a.proc_oid != 0 || a.name == b.name) && a.ty.type_oid == b.ty.type_oid
+        && (a.proc_oid != 0 || a.name == b.name)
+        && a.ty.type_oid == b.ty.type_oid
         && a.variadic == b.variadic
         && a.input_collation == b.input_collation
         && same_all(&a.args, &b.args)

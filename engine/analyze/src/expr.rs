@@ -85,7 +85,8 @@ impl Analyzer<'_> {
                 Ok(Expr::BooleanTest { arg: Box::new(inner), value: *value, negated: *negated })
             }
             ast::Expr::SubLink(link) => self.sublink(link),
-            ast::Expr::Call(call) if crate::xml::form_of(call).is_some() => self.xml_form(call), ast::Expr::Call(call) => self.func_call(call),
+            ast::Expr::Call(call) if crate::xml::form_of(call).is_some() => self.xml_form(call),
+            ast::Expr::Call(call) => self.func_call(call),
             ast::Expr::Cast { arg, type_name, pos } => self.cast(arg, type_name, *pos),
             ast::Expr::Collate { arg, collation, pos } => self.collate(arg, collation, *pos),
             ast::Expr::Case(case) => self.case(case),
@@ -233,6 +234,14 @@ impl Analyzer<'_> {
             let at = if source == types::UNKNOWN { at } else { arg.location().min(at) };
             let coerced = self.coerce_to_target(inner, target, typmod, Coercion::Explicit, true, Some(at));
             return match coerced.map_err(|error| error.at(Some(position)))? {
+                // A cast to the bare type forgets the modifier.
+                Some(expr) if source == target && typmod < 0 && !matches!(expr, Expr::Collate { .. }) => {
+                    Ok(Expr::Relabel {
+                        ty: crate::query::ColumnType { typmod, ..expr.ty() },
+                        arg: Box::new(expr),
+                        explicit: true,
+                    })
+                }
                 Some(expr) => Ok(expr),
                 None => Err(PgError::new(
                     code::CANNOT_COERCE,

@@ -359,6 +359,7 @@ impl Analyzer<'_> {
             let found = fields.iter().position(|(field, _)| &**field == name);
             return Ok(found.map(|index| Expr::FieldSelect {
                 arg: Box::new(arg),
+                name: name.into(),
                 field: index as i16 + 1,
                 ty: fields[index].1,
             }));
@@ -375,7 +376,7 @@ impl Analyzer<'_> {
                 typmod: attribute.typmod,
                 collation: attribute.collation,
             };
-            Expr::FieldSelect { arg: Box::new(arg), field: index as i16 + 1, ty }
+            Expr::FieldSelect { arg: Box::new(arg), name: name.into(), field: index as i16 + 1, ty }
         }))
     }
 }

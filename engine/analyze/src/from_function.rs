@@ -23,8 +23,12 @@ struct Yield {
 
 impl Analyzer<'_> {
     pub(crate) fn range_function(&mut self, raw: &ast::TableFunction) -> PgResult<NsItem> {
-        if let [(ast::Expr::Call(call), _)] = &raw.calls[..] && crate::xml::form_of(call) == Some("xmltable") { return self.xml_table(raw, call); }
-let calls = expand_unnest(&raw.calls);
+        if let [(ast::Expr::Call(call), _)] = &raw.calls[..]
+            && crate::xml::form_of(call) == Some("xmltable")
+        {
+            return self.xml_table(raw, call);
+        }
+        let calls = expand_unnest(&raw.calls);
         if calls.len() > 1 && !raw.columns.is_empty() {
             let (message, hint) = if raw.rows_from {
                 (

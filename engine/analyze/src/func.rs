@@ -364,7 +364,7 @@ impl Analyzer<'_> {
                     ty,
                     input_collation: collation,
                     variadic: call.variadic && proc.provariadic != 0 || found.target.variadic_from.is_some(),
-                    form: if call.sql_syntax { CallForm::SqlSyntax } else { CallForm::Function },
+                    form: crate::func_match::form_of(call, &found.target),
                     position: Some(call.pos),
                     ..self.call_of(&proc, args)
                 })))
@@ -484,19 +484,10 @@ impl Analyzer<'_> {
             ast::SortDirection::Desc => true,
             ast::SortDirection::Using(name) => {
                 let oid = expr.ty().type_oid;
-                let operator = self.find_operator(name, Some(oid), oid, sort.pos)?;
-                if operator.oid == less {
-                    false
-                } else if operator.oid == greater {
-                    true
-                } else {
-                    return Err(PgError::new(
-                        code::WRONG_OBJECT_TYPE,
-                        format!("operator {} is not a valid ordering operator", name.symbol),
-                    )
-                    .hint("Ordering operators must be \"<\" or \">\" members of btree operator families.")
-                    .at(sort.pos));
-                }
+                let (sort_operator, eq_operator, descending) =
+                    self.using_operator(name, oid, sort.pos.unwrap_or(position))?;
+                let nulls_first = sort.nulls_first.unwrap_or(descending);
+                return Ok(OrderKey { expr, descending, nulls_first, sort_operator, eq_operator });
             }
         };
         Ok(OrderKey {

@@ -2,6 +2,7 @@
 
 use crate::candidate::Candidate;
 use crate::func::Match;
+use crate::query::CallForm;
 use redoubt_catalog::rows::PgProc;
 use redoubt_functions::types;
 use std::sync::Arc;
@@ -84,4 +85,18 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
     let first_default = parameters - proc.pronargdefaults as usize;
     let complete = order.iter().enumerate().all(|(index, source)| source.is_some() || index >= first_default);
     complete.then_some(order)
+}
+
+/// How a call is printed. Defaults are written out, and so a call that needs some goes by position.
+pub(crate) fn form_of(call: &redoubt_sql::tree::FuncCall, found: &Match) -> CallForm {
+    match &found.order {
+        Some(order) if !call.variadic && order.iter().all(Option::is_some) => {
+            let mut places = Vec::from_iter(0..order.len());
+            places.sort_by_key(|place| order[*place]);
+            let names = call.args.iter().map(|arg| arg.name.as_ref().map(|name| name.name.clone()));
+            CallForm::Named(places.into_iter().zip(names).collect())
+        }
+        _ if call.sql_syntax => CallForm::SqlSyntax,
+        _ => CallForm::Function,
+    }
 }

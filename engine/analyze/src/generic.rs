@@ -143,6 +143,10 @@ impl Analyzer<'_> {
         } else if found.compatible_family {
             found.compatible = self.common_of(&found.compatible_inputs)?;
         }
+        if declared.contains(&types::ANYCOMPATIBLENONARRAY) && self.type_info(found.compatible)?.is_array() {
+            let name = self.type_name(found.compatible)?;
+            return Err(mismatch(format!("type matched to anycompatiblenonarray is an array type: {name}")));
+        }
         Ok(found)
     }
 

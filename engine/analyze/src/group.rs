@@ -161,8 +161,8 @@ impl Analyzer<'_> {
 
     /// ORDER BY ... USING: the operator must be `<` or `>` of a btree family. Gives it, the equality
     /// that goes with it, and whether it sorts downwards.
-    fn using_operator(
-        &mut self,
+    pub(crate) fn using_operator(
+        &self,
         name: &ast::OpName,
         type_oid: u32,
         position: usize,

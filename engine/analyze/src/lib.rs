@@ -67,7 +67,8 @@ mod update;
 mod variables;
 mod view;
 pub mod visit;
-mod window; mod xml;
+mod window;
+mod xml;
 
 pub use analyzer::{Analyzer, Place};
 pub use coerce::{Coercion, is_polymorphic};

@@ -471,6 +471,8 @@ pub struct OnConflict {
 /// OVER (...) or a WINDOW clause.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WindowClause {
+    /// The planner's: conditions that end a partition once they fail, each with the target that its one column stands for.
+    pub run_conditions: Vec<(usize, Expr)>,
     /// Name, if given.
     pub name: Option<Arc<str>>,
     /// PARTITION BY.
@@ -535,3 +537,23 @@ pub enum FrameExclude {
 
 /// What analysis of one statement yields.
 pub type AnalyzeResult = Result<Query, PgError>;
+
+impl Query {
+    /// Whether it is `SELECT expression` and no more.
+    pub fn is_expression(&self) -> bool {
+        self.rtable.is_empty()
+            && self.jointree.quals.is_none()
+            && !self.has_aggs
+            && !self.has_target_srfs
+            && self.windows.is_empty()
+            && self.group_by.is_empty()
+            && self.grouping_sets.is_none()
+            && self.having.is_none()
+            && self.distinct.is_none()
+            && self.sort.is_empty()
+            && self.limit_count.is_none()
+            && self.limit_offset.is_none()
+            && self.ctes.is_empty()
+            && self.target_list.len() == 1
+    }
+}

@@ -156,6 +156,8 @@ pub enum Expr {
     },
     /// Field of a composite value.
     FieldSelect {
+        /// The field's name when it was analyzed; no catalog has those of a `record`.
+        name: Arc<str>,
         /// Composite argument.
         arg: Box<Expr>,
         /// Attribute number, 1-based.
@@ -337,6 +339,8 @@ pub enum CallForm {
     Function,
     /// SQL's own syntax: EXTRACT, OVERLAY, AT TIME ZONE and the like.
     SqlSyntax,
+    /// `f(1, b => 2)`: for each argument as written, its place in `args` and its name.
+    Named(Arc<[(usize, Option<Arc<str>>)]>),
     /// `a op b` or `op a`, with the operator's oid and name.
     Operator {
         /// `pg_operator.oid`.
@@ -521,5 +525,13 @@ impl Expr {
             | Expr::ScalarArrayOp { .. }
             | Expr::RowCompare { .. } => BOOL_TYPE,
         }
+    }
+}
+
+impl Expr {
+    /// The same value, under another modifier or collation of its type.
+    #[must_use]
+    pub fn labelled(self, ty: ColumnType) -> Expr {
+        if self.ty() == ty { self } else { Expr::Relabel { arg: Box::new(self), ty, explicit: false } }
     }
 }

@@ -4,6 +4,7 @@
 use crate::analyzer::Place;
 use crate::coerce::Coercion;
 use crate::query::{Call, CommandType, Expr, Query};
+use crate::setop::{placeholder, wrap};
 use crate::statement::AnalyzeContext;
 use crate::visit;
 use redoubt_catalog::rows::PgProc;
@@ -18,33 +19,37 @@ use redoubt_sql::tree as ast;
 /// `0A000` where a cast would have to be computed above the query; those of reading the catalogs.
 pub fn coerce_results(
     query: &mut Query,
-    declared: &[Oid],
+    declared: &[(Oid, i32)],
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<usize>> {
     let mut analyzer = context.analyzer();
-    let in_place = query.set_operation.is_none() && query.distinct.is_none();
-    // Rows are ordered or grouped by these: they must stay as they are.
-    let keys: Vec<usize> = query.sort.iter().chain(&query.group_by).map(|key| key.target).collect();
-    let outputs = match query.command {
-        CommandType::Select => &mut query.target_list,
-        _ => &mut query.returning,
-    };
-    let shown = outputs.iter_mut().enumerate().filter(|(_, entry)| !entry.junk);
-    for (at, ((place, entry), wanted)) in shown.zip(declared).enumerate() {
-        let found = entry.expr.ty().type_oid;
-        if found == *wanted || is_same_value(&analyzer, found, *wanted)? {
+    for (at, &(wanted, typmod)) in declared.iter().enumerate() {
+        let found = query.outputs()[at].expr.ty();
+        if (typmod < 0 || typmod == found.typmod)
+            && (found.type_oid == wanted || is_same_value(&analyzer, found.type_oid, wanted)?)
+        {
             continue;
         }
-        if !analyzer.can_coerce_types(&[found], &[*wanted], Coercion::Assignment)? {
-            return Ok(Some(at));
+        // What rows are compared by must stay as it is.
+        let is_key = query.sort.iter().chain(&query.group_by).any(|key| key.target == at);
+        if is_key || query.set_operation.is_some() || query.distinct.is_some() || !query.windows.is_empty() {
+            *query = wrap(std::mem::replace(query, placeholder()));
         }
-        if !in_place || keys.contains(&place) {
-            return Err(PgError::unsupported("casting the result of such a query in a function"));
+        let entry = match query.command {
+            CommandType::Select => &mut query.target_list[at],
+            _ => &mut query.returning[at],
+        };
+        match analyzer.coerce_to_target(
+            entry.expr.clone(),
+            wanted,
+            typmod,
+            Coercion::Assignment,
+            false,
+            None,
+        )? {
+            Some(cast) => entry.expr = cast,
+            None => return Ok(Some(at)),
         }
-        let expr = entry.expr.clone();
-        let typmod = -1;
-        let cast = analyzer.coerce_to_target(expr, *wanted, typmod, Coercion::Assignment, false, None)?;
-        entry.expr = cast.ok_or_else(|| PgError::internal("a cast was found but does not apply"))?;
     }
     Ok(None)
 }
@@ -126,7 +131,7 @@ types.collect::<PgResult<Vec<_>>>().map_or(error, |types| not_a_procedure(analyz
             true
         });
     }
-    for (oid, position) in nested.into_iter().flatten() {
+    for (oid, position) in nested.into_iter().flatten().filter(|(oid, _)| *oid != 0) {
         let proc = analyzer.proc_must(oid)?;
         if proc.prokind == 'p' {
             let signature = analyzer.signature(&proc.proname, &proc.proargtypes, &[])?;

@@ -94,7 +94,12 @@ impl Analyzer<'_> {
         let number = |value| constant(Datum::Int8(value), types::INT8);
         let with = |depth| row([depth].into_iter().chain(fields.clone()).collect());
         let first = with(number(0));
-        let depth = Expr::FieldSelect { arg: Box::new(column(at, first.ty())), field: 1, ty: number(0).ty() };
+        let depth = Expr::FieldSelect {
+            name: "*DEPTH*".into(),
+            arg: Box::new(column(at, first.ty())),
+            field: 1,
+            ty: number(0).ty(),
+        };
         Ok(Added {
             name,
             first,

@@ -131,7 +131,7 @@ impl Analyzer<'_> {
             return Ok(named
                 .map(|(index, (name, ty))| {
                     let arg = Box::new(value.clone());
-                    (name, Expr::FieldSelect { arg, field: index as i16 + 1, ty })
+                    (name.clone(), Expr::FieldSelect { name, arg, field: index as i16 + 1, ty })
                 })
                 .collect());
         }
@@ -269,7 +269,8 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
             });
             field.map(|name| (name, true)).or_else(|| figure_name(arg, value))
         }
-        ast::Expr::Call(call) if crate::xml::form_of(call) == Some("xmlisdocument") => None, ast::Expr::Call(call) => Some((call.name.last().name.clone(), true)),
+        ast::Expr::Call(call) if crate::xml::form_of(call) == Some("xmlisdocument") => None,
+        ast::Expr::Call(call) => Some((call.name.last().name.clone(), true)),
         ast::Expr::NullIf { .. } => strong("nullif"),
         ast::Expr::Cast { arg, type_name, .. } => match figure_name(arg, value) {
             Some((name, true)) => Some((name, true)),

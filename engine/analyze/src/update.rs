@@ -156,7 +156,15 @@ impl Analyzer<'_> {
         let row = Expr::SubLink(Box::new(link));
         let field = |(index, column): (usize, &Expr)| {
             let arg = Box::new(row.clone());
-            (Expr::FieldSelect { arg, field: index as i16 + 1, ty: column.ty() }, position)
+            (
+                Expr::FieldSelect {
+                    name: format!("f{}", index + 1).into(),
+                    arg,
+                    field: index as i16 + 1,
+                    ty: column.ty(),
+                },
+                position,
+            )
         };
         Ok(columns.iter().enumerate().map(field).collect())
     }

@@ -320,3 +320,20 @@ pub fn params_to_constants(query: &mut Query, values: &[redoubt_functions::Datum
         true
     });
 }
+
+/// For a rewrite of a function's body: puts the caller's argument in the place of a parameter, `depth` levels down.
+pub fn put_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
+    let Expr::Param { number, ty } = node else { return true };
+    let mut arg = args[*number - 1].clone();
+    rewrite(&mut arg, 0, &mut |inner, at| {
+        if let Expr::Var(var) = inner
+            && var.levels_up >= at
+        {
+            var.levels_up += depth;
+        }
+        true
+    });
+    *node = if arg.ty().collation == ty.collation { arg } else { arg.labelled(*ty) };
+    // What has been put in is the caller's: a parameter in it is another one.
+    false
+}

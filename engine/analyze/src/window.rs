@@ -93,6 +93,7 @@ impl Analyzer<'_> {
         }
         let frame = self.frame(spec, &order_by, targets)?;
         Ok(WindowClause {
+            run_conditions: Vec::new(),
             name: spec.name.as_ref().map(|name| name.name.clone()),
             partition_by,
             order_by,

@@ -19,7 +19,8 @@ const MAX_ARGS: usize = 10_000;
 
 /// Which form a call is, if any.
 pub(crate) fn form_of(call: &ast::FuncCall) -> Option<&str> {
-    Some(call.name.last().as_str()).filter(|name| call.sql_syntax && name.starts_with("xml") && *name != "xmlexists")
+    Some(call.name.last().as_str())
+        .filter(|name| call.sql_syntax && name.starts_with("xml") && *name != "xmlexists")
 }
 
 impl Expr {
@@ -57,12 +58,18 @@ impl Analyzer<'_> {
         let args = self.at_lateral(true, Place::FromFunction, |a| {
             let mut args = a.xml_args(&call.args[..2], &[TEXT, XML], "XMLTABLE")?;
             let namespaces = forest(&call.args[2]);
-            let prefixes = namespaces.iter().flat_map(|arg| &arg.name).map(|name| (name.name.clone(), name.pos));
-            args.push(name_array(unique(prefixes, |name| format!("namespace name \"{name}\" is not unique"))?));
+            let prefixes =
+                namespaces.iter().flat_map(|arg| &arg.name).map(|name| (name.name.clone(), name.pos));
+            args.push(name_array(unique(prefixes, |name| {
+                format!("namespace name \"{name}\" is not unique")
+            })?));
             args.extend(a.xml_args(namespaces, &[TEXT], "XMLTABLE")?);
             for column in call.args[3..].chunks(TABLE_COLUMN_ARGS) {
                 let ty = a.xml_type(&column[1])?;
-                args.extend([constant(Datum::text(word(&column[0])), TEXT), Expr::Const { value: Datum::Null, ty }]);
+                args.extend([
+                    constant(Datum::text(word(&column[0])), TEXT),
+                    Expr::Const { value: Datum::Null, ty },
+                ]);
                 args.extend(a.xml_args(&column[2..5], &[BOOL, BOOL, TEXT], "XMLTABLE")?);
                 args.push(a.xml_default(&column[5].value, ty)?);
                 names.push((word(&column[0]).into(), column[0].value.location()));
@@ -71,12 +78,21 @@ impl Analyzer<'_> {
             Ok(args)
         })?;
         let names = unique(names, |name| format!("column name \"{name}\" is not unique"))?;
-        if let Some(given) = raw.alias.as_ref().map(|alias| alias.columns.len()).filter(|given| *given > names.len()) {
-            let message = format!("XMLTABLE function has {} columns available but {given} columns specified", names.len());
+        if let Some(given) =
+            raw.alias.as_ref().map(|alias| alias.columns.len()).filter(|given| *given > names.len())
+        {
+            let message = format!(
+                "XMLTABLE function has {} columns available but {given} columns specified",
+                names.len()
+            );
             return Err(PgError::new(code::INVALID_COLUMN_REFERENCE, message));
         }
         let value = self.xml_call(call, args, RECORD)?;
-        let lateral = raw.lateral || contains(&value, &|node: &Expr, depth| matches!(node, Expr::Var(var) if var.levels_up == depth));
+        let lateral = raw.lateral
+            || contains(
+                &value,
+                &|node: &Expr, depth| matches!(node, Expr::Var(var) if var.levels_up == depth),
+            );
         let functions = vec![RangeFunction { call: value, columns: columns.clone() }];
         let kind = RteKind::Function { functions, with_ordinality: false };
         let mut item = self.add_entry(kind, &call.name.last().name, names, columns, raw.alias.as_ref())?;
@@ -95,7 +111,8 @@ impl Analyzer<'_> {
             return Err(PgError::unsupported("a volatile DEFAULT in XMLTABLE").at(Some(raw.location())));
         }
         let value = self.coerce_to_specific(value, ty.type_oid, "XMLTABLE", raw.location())?;
-        let fitted = self.coerce_to_target(value.clone(), ty.type_oid, ty.typmod, Coercion::Assignment, false, None)?;
+        let fitted =
+            self.coerce_to_target(value.clone(), ty.type_oid, ty.typmod, Coercion::Assignment, false, None)?;
         Ok(fitted.unwrap_or(value))
     }
 
@@ -110,7 +127,9 @@ impl Analyzer<'_> {
     }
 
     fn xml_type(&mut self, raw: &ast::FuncArg) -> PgResult<ColumnType> {
-        let ast::Expr::Cast { type_name, .. } = &raw.value else { return Err(PgError::internal("a type is missing")) };
+        let ast::Expr::Cast { type_name, .. } = &raw.value else {
+            return Err(PgError::internal("a type is missing"));
+        };
         let (oid, typmod) = self.resolve_type_name(type_name)?;
         Ok(ColumnType { typmod, ..self.plain_type(oid)? })
     }
@@ -122,7 +141,9 @@ impl Analyzer<'_> {
             let (value, position) = (self.xml_value(arg)?, arg.value.location());
             let name = match (&arg.name, &arg.value) {
                 (Some(label), _) => name_of(label.as_str(), false),
-                (None, ast::Expr::Column(_)) => name_of(&crate::target::column_name(&arg.value, &value), true),
+                (None, ast::Expr::Column(_)) => {
+                    name_of(&crate::target::column_name(&arg.value, &value), true)
+                }
                 _ => {
                     let message = format!("unnamed XML {what} value must be a column reference");
                     return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)));
@@ -132,7 +153,9 @@ impl Analyzer<'_> {
             args.push(value);
         }
         let names = match what {
-            "attribute" => unique(names, |name| format!("XML attribute name \"{name}\" appears more than once"))?,
+            "attribute" => {
+                unique(names, |name| format!("XML attribute name \"{name}\" appears more than once"))?
+            }
             _ => names.into_iter().map(|(name, _)| name).collect(),
         };
         args.insert(0, name_array(names));
@@ -158,7 +181,10 @@ impl Analyzer<'_> {
     fn xml_call(&self, call: &ast::FuncCall, args: Vec<Expr>, result: Oid) -> PgResult<Expr> {
         let name = call.name.last().name.clone();
         if args.len() > MAX_ARGS {
-            return Err(PgError::new(code::TOO_MANY_ARGUMENTS, format!("cannot pass more than {MAX_ARGS} arguments to {name}")));
+            return Err(PgError::new(
+                code::TOO_MANY_ARGUMENTS,
+                format!("cannot pass more than {MAX_ARGS} arguments to {name}"),
+            ));
         }
         Ok(Expr::Call(Box::new(Call {
             proc_oid: 0,
@@ -186,7 +212,10 @@ fn forest(arg: &ast::FuncArg) -> &[ast::FuncArg] {
     if let ast::Expr::Call(call) = &arg.value { &call.args } else { &[] }
 }
 
-fn unique(names: impl IntoIterator<Item = (Arc<str>, usize)>, message: fn(&str) -> String) -> PgResult<Vec<Arc<str>>> {
+fn unique(
+    names: impl IntoIterator<Item = (Arc<str>, usize)>,
+    message: fn(&str) -> String,
+) -> PgResult<Vec<Arc<str>>> {
     let mut seen = HashSet::new();
     let each = names.into_iter().map(|(name, position)| match seen.insert(name.clone()) {
         true => Ok(name),
@@ -196,5 +225,8 @@ fn unique(names: impl IntoIterator<Item = (Arc<str>, usize)>, message: fn(&str) 
 }
 
 fn name_array(names: Vec<Arc<str>>) -> Expr {
-    constant(Datum::Array(ArrayValue::from_elems(TEXT, names.into_iter().map(Datum::Text).collect()).into()), TEXT_ARRAY)
+    constant(
+        Datum::Array(ArrayValue::from_elems(TEXT, names.into_iter().map(Datum::Text).collect()).into()),
+        TEXT_ARRAY,
+    )
 }

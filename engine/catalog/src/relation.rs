@@ -284,6 +284,8 @@ pub struct IndexColumn {
     pub descending: bool,
     /// NULLS FIRST.
     pub nulls_first: bool,
+    /// Those of the operator class, as `name=value`.
+    pub options: Vec<Arc<str>>,
 }
 
 impl Index {
@@ -327,6 +329,7 @@ impl Index {
                 collation: row.indcollation.get(at).copied().unwrap_or(0),
                 descending: options & 1 != 0,
                 nulls_first: options & 2 != 0,
+                options: attributes[at].attoptions.clone().unwrap_or_default(),
             });
         }
         Ok(Some(Index {

@@ -235,6 +235,9 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     };
     let run = || table.heap.vacuum(&tx.facts.backend, &trees, how);
     let stats = redoubt_buffer::blocking(run)?;
+    for index in indexes.iter().filter(|index| index.method == redoubt_catalog::BRIN) {
+        crate::ddl::summarize::summarize_ranges(tx, index, None)?;
+    }
     let truncate = options.truncate.or_else(|| relation.boolean_option("vacuum_truncate")).unwrap_or(true);
     let cut = if truncate { truncate_tail(tx, &relation, &stats, &table.heap)? } else { 0 };
     note_sizes(tx, &relation, &table.heap, &stats)?;

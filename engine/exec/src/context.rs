@@ -155,8 +155,8 @@ impl Storage<'_> {
         Ok(match &index.form {
             IndexForm::Searched(columns) => OpenIndex::Gist(self.open_gist(index.storage)?, columns.clone()),
             IndexForm::Inverted(_) => OpenIndex::Gin(self.open_index(index.storage)?),
-            &IndexForm::Summarized(pages_per_range) => {
-                OpenIndex::Brin(Brin { tree: self.open_index(index.storage)?, pages_per_range })
+            IndexForm::Summarized(layout) => {
+                OpenIndex::Brin(Brin { tree: self.open_index(index.storage)?, layout: layout.clone() })
             }
             &IndexForm::Nearest { method, class, .. } => {
                 let tree = self.open_index(index.storage)?;

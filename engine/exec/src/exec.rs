@@ -117,6 +117,12 @@ pub struct Execution {
 }
 
 impl Execution {
+    /// Makes a row that was delivered before, counted from 0, the next one. False if the plan's top keeps no rows.
+    pub fn go_back(&mut self, row: usize) -> bool {
+        let went = self.root.go_back(row);
+        self.done &= !went;
+        went
+    }
     /// Prepares an execution. `params` are the values of `$1`, `$2`, ...
     pub fn new(plan: Arc<Plan>, params: &[Datum]) -> Execution {
         let mut frame = plan.frame.clone();

@@ -2,7 +2,7 @@
 //! has hash codes instead, which nothing can be had back from.
 
 use redoubt_access::value::{self, Values};
-use redoubt_access::{BrinSummary, IndexEntry, Nearest, gin_keys, gist_key};
+use redoubt_access::{IndexEntry, Nearest, gin_keys, gist_key};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{CallContext, Datum, Env, Oid, key, types};
@@ -51,7 +51,7 @@ pub fn encode_key<'v>(
         IndexForm::Inverted(classes) => return gin_keys(classes, values, out).map(|()| Some(false)),
         IndexForm::Ordered | IndexForm::Hashed(_) | IndexForm::Summarized(_) | IndexForm::Nearest { .. } => {}
     }
-    for (column, value) in index.columns[..index.key_columns].iter().zip(values) {
+    for (at, (column, value)) in index.columns[..index.key_columns].iter().zip(values).enumerate() {
         has_null |= value.is_null();
         match &index.form {
             IndexForm::Ordered => encode_column(column, value, out)?,
@@ -61,29 +61,15 @@ pub fn encode_key<'v>(
                 let code = hash_code(functions, column, (key_type(column), value), env)?;
                 out.extend_from_slice(&code.to_be_bytes());
             }
-            IndexForm::Summarized(_) => match brin_bound(column, value)? {
-                Some(bound) => BrinSummary::between(bound..=bound).write(out),
-                None => BrinSummary::NULL.write(out),
-            },
+            IndexForm::Summarized(layout) if value.is_null() => layout.summarize(at, None, out),
+            IndexForm::Summarized(layout) => {
+                layout.summarize(at, Some(&crate::brin_key::key(layout.classes[at], column, value)?), out)
+            }
             IndexForm::Nearest { class, .. } => return Ok(Nearest::key(class, value, out)?.then_some(false)),
             _ => unreachable!("its key is made at once"),
         }
     }
     Ok(Some(has_null))
-}
-
-/// A value as a bound of a block range index; nothing for NULL. Integers of all sizes compare with each other.
-pub(crate) fn brin_bound(column: &IndexColumn, value: &Datum) -> PgResult<Option<u128>> {
-    let value = match value {
-        Datum::Null => return Ok(None),
-        Datum::Int2(small) => &Datum::Int8((*small).into()),
-        Datum::Int4(small) => &Datum::Int8((*small).into()),
-        other => other,
-    };
-    let mut key = Vec::new();
-    encode_column(column, value, &mut key)?;
-    // The first byte only says that it is not NULL.
-    Ok(Some(BrinSummary::bound(&key[1..])))
 }
 
 /// The hash code of a value that is not NULL, by its type's function in the operator family: equal values of several
@@ -116,7 +102,7 @@ pub(crate) fn hash_code(
 
 /// How many of an index's leading columns can be had back from its keys. The others' values are stored along.
 pub(crate) fn columns_in_key(index: &IndexFacts) -> usize {
-    let keys = &index.columns[..index.key_columns];
+    let keys = &index.columns[..if index.is_ordered() { index.key_columns } else { 0 }];
     // An operator class of another type writes that type's key: `varchar` by `text_ops`.
     let reversible = |column: &IndexColumn| {
         key::is_reversible(key_type(column))
@@ -138,13 +124,12 @@ pub fn encode_payload<'v>(
     out: &mut Vec<u8>,
 ) -> PgResult<()> {
     out.clear();
-    if !index.is_ordered() {
-        return Ok(());
-    }
-    for value in values.skip(columns_in_key(index)) {
+    for (_, value) in values.enumerate().skip(columns_in_key(index)).filter(|(at, _)| index.returns(*at)) {
         value::encode(value, out)?;
     }
-    if key_bytes + out.len() > MAX_PAIR_BYTES {
+    if key_bytes + out.len()
+        > if index.is_ordered() { MAX_PAIR_BYTES } else { redoubt_access::MAX_GIST_ENTRY_BYTES - 16 }
+    {
         out.clear();
     }
     Ok(())
@@ -172,11 +157,11 @@ pub(crate) fn decode_entry(
     }
     if columns > in_key {
         let mut stored = Values::new(entry.payload);
-        for _ in in_key..columns {
+        for at in in_key..columns {
             if stored.is_empty() {
                 return Ok(false);
             }
-            values.push(stored.read()?);
+            values.push(if index.returns(at) { stored.read()? } else { Datum::Null });
         }
     }
     Ok(true)

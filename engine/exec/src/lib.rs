@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod bitmap;
+mod brin_key;
 mod constraints;
 mod context;
 mod cte;

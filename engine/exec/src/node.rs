@@ -20,6 +20,11 @@ pub(crate) trait Node: Send {
     fn scanned_row(&self) -> Option<TableRow> {
         None
     }
+
+    /// Makes a row that was delivered before, counted from 0, the next one. False if the node keeps no rows.
+    fn go_back(&mut self, _row: usize) -> bool {
+        false
+    }
 }
 
 /// A node with its filter and projection.
@@ -132,8 +137,7 @@ impl PlanState {
             NodeKind::IndexScan(node) => x.run(&node.recheck.program),
             NodeKind::BitmapHeapScan(node) => x.run(&node.recheck.program),
             NodeKind::TidScan(node) if node.exprs.iter().all(|expr| expr.current_of().is_none()) => {
-                let places = crate::nodes::tid_scan::places(x, node)?;
-                Ok(place.is_none_or(|place| places.contains(&place)))
+                place.map_or(Ok(true), |place| crate::nodes::tid_scan::reads(x, node, place))
             }
             _ => Ok(true),
         }
@@ -152,6 +156,10 @@ impl PlanState {
             }
         }
         self.node.rescan(x, changed)
+    }
+
+    pub(crate) fn go_back(&mut self, row: usize) -> bool {
+        self.node.go_back(row)
     }
 
     /// Whether the node's rows depend on any of these slots.

@@ -50,6 +50,24 @@ pub trait GistClass: Debug + Send + Sync {
 
     /// Divides keys into two groups, neither of them empty: true for those of the second.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool>;
+
+    /// At most the distance between a query and any value that a key stands for.
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let _ = (key, query);
+        0.0
+    }
+
+    /// The same class with signatures of another length, if its keys are signatures.
+    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+        let _ = bytes;
+        None
+    }
+
+    /// Whether leaves also hold the values of a class for this type, for index-only scans. It is part of the format.
+    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+        let _ = class_type;
+        false
+    }
 }
 
 /// The class whose first support function has this C symbol: `consistent` of GiST, or `config` of SP-GiST, whose
@@ -66,6 +84,7 @@ pub fn gist_class(symbol: &str) -> Option<&'static dyn GistClass> {
         | "spg_box_quad_config"
         | "spg_bbox_quad_config" => Some(&BOXES),
         "range_gist_consistent" | "multirange_gist_consistent" | "spg_range_quad_config" => Some(&RANGES),
+        "inet_gist_consistent" | "inet_spg_config" => Some(&bounds::Networks),
         "spg_text_config" => Some(&bounds::TEXTS),
         "gtsvector_consistent" => Some(&text_search::VECTORS),
         "gtsquery_consistent" => Some(&text_search::QUERIES),

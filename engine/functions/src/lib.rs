@@ -10,6 +10,7 @@ mod args;
 mod array;
 mod bit;
 mod boolean;
+pub mod brin;
 mod bytea;
 mod catalog_types;
 pub mod collation;

@@ -2,9 +2,11 @@
 
 pub(crate) mod dictionary;
 pub(crate) mod documents;
+mod files;
 pub(crate) mod headline;
+mod ispell;
 pub(crate) mod matching;
-mod operand; mod files; mod ispell; mod thesaurus;
+mod operand;
 pub(crate) mod ops;
 mod options;
 mod parser;
@@ -12,12 +14,14 @@ pub(crate) mod rank;
 pub(crate) mod rewrite;
 mod snowball;
 pub(crate) mod text;
+mod thesaurus;
 pub(crate) mod tsquery;
 pub(crate) mod tsvector;
 pub(crate) mod words;
 
 pub use dictionary::TsDictionary;
-pub use files::set_directory; pub use options::TsOption;
+pub use files::set_directory;
+pub use options::TsOption;
 pub use parser::TOKEN_TYPES;
 pub use rewrite::rewrite_by_rules;
 pub use text::{DEFAULT_PARSER, TsMapping, vector_of_texts};

@@ -18,15 +18,12 @@ use quick_xml::Reader;
 use quick_xml::events::Event;
 use redoubt_error::{PgError, PgResult, code};
 
-
 pub(crate) static XML_IO: TypeIo = TypeIo {
     input: |text, _, env| input(text, env),
     output,
     recv: |bytes, _, env| input(client_text(bytes)?, env),
     send: output,
 };
-
-
 
 fn wants_document(env: &dyn Env) -> bool {
     env.text_parameter("xmloption").is_ok_and(|option| &*option == "document")
@@ -37,7 +34,7 @@ fn input(text: &str, env: &dyn Env) -> PgResult<Datum> {
 }
 
 fn parsed(text: &str, is_document: bool) -> PgResult<Datum> {
-let Some(flaws) = parse::flaws(text, is_document)? else { return Ok(Datum::text(text)) };
+    let Some(flaws) = parse::flaws(text, is_document)? else { return Ok(Datum::text(text)) };
     let error = match is_document {
         true => PgError::new(code::INVALID_XML_DOCUMENT, "invalid XML document"),
         false => PgError::new(code::INVALID_XML_CONTENT, "invalid XML content"),
@@ -89,10 +86,12 @@ fn from_text(ctx: &CallContext<'_>, text: &str) -> PgResult<Datum> {
     input(text, ctx.env)
 }
 
-fn is_well_formed(ctx: &CallContext<'_>, text: &str) -> PgResult<bool> { Ok(parse::flaws(text, wants_document(ctx.env))?.is_none())
+fn is_well_formed(ctx: &CallContext<'_>, text: &str) -> PgResult<bool> {
+    Ok(parse::flaws(text, wants_document(ctx.env))?.is_none())
 }
 
-fn is_well_formed_as<const DOCUMENT: bool>(text: &str) -> PgResult<bool> { Ok(parse::flaws(text, DOCUMENT)?.is_none())
+fn is_well_formed_as<const DOCUMENT: bool>(text: &str) -> PgResult<bool> {
+    Ok(parse::flaws(text, DOCUMENT)?.is_none())
 }
 
 fn comment(text: &str) -> PgResult<String> {
@@ -104,17 +103,17 @@ fn comment(text: &str) -> PgResult<String> {
 
 /// The declaration of the result says what all parts say.
 fn concat(_: &CallContext<'_>, parts: &[Datum]) -> PgResult<Datum> {
-let (mut common, mut all) = (None::<Declaration>, String::new());
-for part in parts.iter().filter(|part| !part.is_null()) {
-let (mut own, body) = Declaration::split(part.as_str()?);
-if let Some(common) = common {
-own.version.take_if(|version| common.version.as_ref() != Some(version));
-own.standalone = own.standalone.zip(common.standalone).map(|(a, b)| a && b);
-}
-common = Some(own);
-crate::limits::push_text(&mut all, body)?;
-}
-common.map(|common| common.written() + &all).into_datum()
+    let (mut common, mut all) = (None::<Declaration>, String::new());
+    for part in parts.iter().filter(|part| !part.is_null()) {
+        let (mut own, body) = Declaration::split(part.as_str()?);
+        if let Some(common) = common {
+            own.version.take_if(|version| common.version.as_ref() != Some(version));
+            own.standalone = own.standalone.zip(common.standalone).map(|(a, b)| a && b);
+        }
+        common = Some(own);
+        crate::limits::push_text(&mut all, body)?;
+    }
+    common.map(|common| common.written() + &all).into_datum()
 }
 
 builtins! {

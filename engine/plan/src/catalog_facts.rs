@@ -4,6 +4,7 @@
 //! expressions) are parsed and analyzed when they are asked for; plans keep the results.
 
 mod bodies;
+mod classes;
 mod keys;
 mod partition_cache;
 mod partitions;
@@ -21,7 +22,7 @@ use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
 use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{self, Code, NearestMethod};
-use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, gin_class, gist_class};
+use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, gin_class};
 use std::sync::Arc;
 
 /// What the planner asks that the catalogs do not know.
@@ -132,15 +133,8 @@ impl<'a> CatalogFacts<'a> {
                 let family = index.columns.first().map_or(0, |column| column.opfamily);
                 Ok(IndexForm::Hashed(self.hash_functions(family)?))
             }
-            // GiST's `consistent`, SP-GiST's `config`.
-            GIST | SPGIST => Ok(IndexForm::Searched(self.classes(index, 1, gist_class)?)),
-            BRIN => {
-                const DEFAULT_PAGES_PER_RANGE: u32 = 128;
-                self.classes(index, 1, |symbol| (symbol == "brin_minmax_opcinfo").then_some(()))?;
-                let pages =
-                    index.options.iter().find_map(|text| text.strip_prefix("pages_per_range=")?.parse().ok());
-                Ok(IndexForm::Summarized(pages.unwrap_or(DEFAULT_PAGES_PER_RANGE).max(1)))
-            }
+            GIST | SPGIST => self.searched_form(index),
+            BRIN => self.summarized_form(index),
             HNSW | IVFFLAT => self.nearest_form(index),
             // `extractValue`.
             GIN => Ok(IndexForm::Inverted(self.classes(index, 2, gin_class)?)),
@@ -432,7 +426,10 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>> {
         let rows = self.view.families_of_operator(operator)?;
         let btree = rows.iter().filter(|row| row.amopmethod == BTREE && row.amoppurpose == 's');
+        /// `record_image_ops`, whose equality is not that by which joins merge rows.
+        const BY_IMAGE: Oid = 3194;
         Ok(btree
+            .filter(|row| row.amopfamily != BY_IMAGE || row.amopstrategy != 3)
             .map(|row| BtreeMember {
                 family: row.amopfamily,
                 strategy: row.amopstrategy as u8,

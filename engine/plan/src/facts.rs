@@ -80,7 +80,7 @@ pub enum IndexForm {
         operator: Oid,
     },
     /// As the least and the greatest of each range of blocks: brin. How many blocks a range has.
-    Summarized(u32),
+    Summarized(Arc<redoubt_functions::brin::BrinLayout>),
 }
 
 /// The operator of an exclusion constraint for one key column: rows for which all of them hold exclude each other.
@@ -134,6 +134,16 @@ pub struct IndexFacts {
 }
 
 impl IndexFacts {
+    /// Whether entries hold the values of a column.
+    pub fn returns(&self, column: usize) -> bool {
+        match &self.form {
+            IndexForm::Searched(classes) => {
+                classes.get(column).is_none_or(|class| class.keeps_values(self.columns[column].class_type))
+            }
+            _ => self.is_ordered(),
+        }
+    }
+
     /// Whether entries lie in the order of values, so that ranges and sorted rows can be had.
     pub fn is_ordered(&self) -> bool {
         matches!(self.form, IndexForm::Ordered)

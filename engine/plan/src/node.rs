@@ -174,6 +174,8 @@ impl KeyEquality {
 /// One key of a sort order.
 #[derive(Clone, Debug)]
 pub struct SortKey {
+    /// The input is in order by this key and those before it.
+    pub presorted: bool,
     /// Where the value is.
     pub slot: Slot,
     /// Its type.

@@ -11,9 +11,18 @@ use crate::program::Program;
 impl Plan {
     /// Hands the subtree under `child` to the named executor. The new node delivers what `child` did.
     pub fn offload(&mut self, child: NodeId, executor: &'static str) {
+        self.put_above(child, NodeKind::Offload { child, executor });
+    }
+
+    /// Makes the plan keep its rows, so that a cursor can go back among them.
+    pub fn materialize(&mut self) {
+        self.put_above(self.root, NodeKind::Material(self.root));
+    }
+
+    fn put_above(&mut self, child: NodeId, kind: NodeKind) {
         let top = &self.nodes[child.index()];
         let node = PlanNode {
-            kind: NodeKind::Offload { child, executor },
+            kind,
             filter: None,
             project: Program::default(),
             init_plans: Vec::new(),

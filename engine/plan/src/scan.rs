@@ -64,6 +64,8 @@ pub struct IndexCondition {
     pub column: usize,
     /// What is asked of it.
     pub test: IndexTest,
+    /// Of a row comparison: the bound's values for the columns that follow.
+    pub further: Vec<Value>,
 }
 
 /// What an index condition asks of its column.
@@ -108,6 +110,21 @@ pub struct IndexScan {
     pub index_only: bool,
     /// For EXPLAIN, the distance that rows come by. The only condition then has the value that it is measured from.
     pub order_by: Vec<Expr>,
+    /// How a GiST index finds that order.
+    pub distance: Option<Box<Distance>>,
+    /// Columns that only the predicate of a partial index asks for.
+    pub unread: Vec<i16>,
+}
+
+/// An order by the distance of a column from a point.
+#[derive(Debug)]
+pub struct Distance {
+    /// Of the index.
+    pub column: usize,
+    /// The point.
+    pub origin: Value,
+    /// The distance of the scan's row.
+    pub exact: Value,
 }
 
 /// Rows of the pages that a bitmap names, in page order.
@@ -141,8 +158,8 @@ pub struct BitmapIndexScan {
 pub struct TidScan {
     /// What is read.
     pub scan: ScanColumns,
-    /// The ctids, or arrays of them.
-    pub tids: Vec<(Value, bool)>,
+    /// Places of which any will do, or bounds that must all hold.
+    pub tids: Vec<(Value, TidTest)>,
     /// The conditions, for EXPLAIN.
     pub exprs: Vec<Expr>,
 }
@@ -167,8 +184,8 @@ pub struct FunctionScan {
 pub struct ScanFunction {
     /// The call; its value is the whole row for a function of several columns.
     pub call: ScanCall,
-/// The call, for EXPLAIN.
-pub expr: Expr,
+    /// The call, for EXPLAIN.
+    pub expr: Expr,
     /// Where each column goes; a column that nobody reads has no slot.
     pub columns: Box<[Option<Slot>]>,
     /// The value is a composite that is taken apart.
@@ -221,4 +238,23 @@ pub struct CteScan {
     /// Of a working table: the slot that stands for its contents, so that what depends on them starts over when
     /// they change.
     pub work: Option<Slot>,
+}
+
+/// How ctid stands to a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)] // The variants say it.
+pub enum TidTest {
+    Equal,
+    AnyOf,
+    Below,
+    AtMost,
+    AtLeast,
+    Above,
+}
+
+impl TidTest {
+    /// Whether it is an end of a range.
+    pub fn is_bound(self) -> bool {
+        !matches!(self, TidTest::Equal | TidTest::AnyOf)
+    }
 }

@@ -10,6 +10,10 @@ use redoubt_functions::{Oid, ScalarFn};
 /// A window node: all functions over one window definition.
 #[derive(Debug)]
 pub struct Windowing {
+    /// Once a row fails this, the rest of its partition would.
+    pub run_condition: Option<crate::node::Filter>,
+    /// Such rows are dropped. A window below another passes them on, with NULL for results.
+    pub is_top: bool,
     /// Input, sorted by partition and order.
     pub child: NodeId,
     /// PARTITION BY.

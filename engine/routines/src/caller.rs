@@ -32,6 +32,14 @@ pub trait RoutineHost {
         text: &str,
         client: &mut dyn Client,
     ) -> PgResult<String>;
+    /// DECLARE, with a function's arguments.
+    fn declare_cursor(
+        &self,
+        declare: &redoubt_sql::tree::DeclareCursor,
+        text: &str,
+        params: &redoubt_analyze::Params,
+        values: &[Datum],
+    ) -> PgResult<()>;
     /// Opens a cursor, which may outlive the call.
     fn open_cursor(
         &self,

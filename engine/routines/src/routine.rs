@@ -18,7 +18,7 @@ pub use procedure::{
 };
 pub use query_text::read_query;
 pub(crate) use result::{Shape, shape_of_result};
-pub use sql::argument_names;
+pub use sql::{argument_names, body_to_inline};
 
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};

@@ -77,15 +77,32 @@ impl Session {
             let message = "invalid cursor name: must not be empty";
             return Err(PgError::new(code::INVALID_CURSOR_NAME, message));
         }
-
-        self.tx().ensure_transaction()?;
-        let statement = DmlStatement::Select(declare.query.clone());
-        let fraction = self.settings.real(Parameter::CursorTupleFraction);
-        let planned = self.tx().plan_part(&statement, &bound.params(), fraction)?;
+self.tx().ensure_transaction()?; let planned = self.plan_cursor(declare, &bound.params())?;
         if !declare.hold && !matches!(self.block.state(), State::Block | State::Implicit) {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
         }
+        self.declare_with(declare, text, planned, bound.values)
+    }
+
+    pub(crate) fn plan_cursor(
+        &self,
+        declare: &DeclareCursor,
+        params: &redoubt_analyze::Params,
+    ) -> PgResult<Planned> {
+        let fraction = self.settings.real(Parameter::CursorTupleFraction);
+        let mut planned =
+            self.tx().plan_part(&DmlStatement::Select(declare.query.clone()), params, fraction)?;
+        if declare.scroll == Some(true)
+            && let Some(plan) = Arc::get_mut(&mut planned.plan)
+            && !runs_backward(plan, plan.root)
+        {
+            plan.materialize();
+        }
+        Ok(planned)
+    }
+
+    pub(crate) fn declare_with(&self, declare: &DeclareCursor, text: &str, planned: Planned, values: &[Datum]) -> PgResult<()> {
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
         if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {
@@ -94,7 +111,7 @@ impl Session {
         let format = if declare.binary { Format::Binary } else { Format::Text };
         let columns =
             planned.columns.iter().map(|column| OutputColumn { format, ..column.clone() }).collect();
-        let cursor = self.new_cursor(planned, bound.values.to_vec(), scroll, text)?;
+        let cursor = self.new_cursor(planned, values.to_vec(), scroll, text)?;
         let cursor = Cursor { binary: declare.binary, columns, hold: declare.hold, ..cursor };
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         Ok(())
@@ -334,6 +351,7 @@ fn check_declaration(declare: &DeclareCursor, plan: &Plan) -> PgResult<Scroll> {
 
 fn how_to_scroll(scroll: Option<bool>, plan: &Plan, locks: bool) -> Scroll {
     match scroll {
+        Some(true) if matches!(plan.nodes[plan.root.index()].kind, NodeKind::Material(_)) => Scroll::Again,
         Some(true) => Scroll::Kept,
         Some(false) => Scroll::Never,
         None if !locks && runs_backward(plan, plan.root) => Scroll::Again,
@@ -403,6 +421,15 @@ impl Cursor {
         if self.scroll == Scroll::Never { Err(forward_only()) } else { Ok(()) }
     }
 
+    /// To where so many rows had been delivered; to the start, if the plan does not keep them.
+    fn go_back(&mut self, delivered: u64) {
+        self.delivered = delivered;
+        if !self.execution.as_mut().is_some_and(|execution| execution.go_back(delivered as usize)) {
+            self.execution = Some(Execution::new(self.planned.plan.clone(), &self.params));
+            self.delivered = 0;
+        }
+    }
+
     /// The row that it stands on, again.
     fn same(&mut self, session: &Session, sink: Sink<'_>) -> PgResult<u64> {
         if self.at == 0 || self.count.is_some_and(|count| self.at > count) {
@@ -467,8 +494,7 @@ impl Cursor {
         };
         let env = scope.env();
         if self.scroll == Scroll::Again && self.execution.is_some() && self.delivered >= first {
-            self.execution = Some(Execution::new(self.planned.plan.clone(), &self.params));
-            self.delivered = 0;
+            self.go_back(first - 1);
         }
         let (mut passed, mut next) = (0, first);
         while next <= last {
@@ -514,10 +540,7 @@ impl Cursor {
         match self.scroll {
             Scroll::Kept => {}
             Scroll::Never => self.dropped = self.delivered,
-            Scroll::Again => {
-                self.execution = Some(Execution::new(self.planned.plan.clone(), &self.params));
-                self.delivered = 0;
-            }
+            Scroll::Again => self.go_back(0),
         }
         let scroll = std::mem::replace(&mut self.scroll, Scroll::Kept);
         self.count = None;

@@ -14,7 +14,7 @@ use redoubt_sql::tree::{
 use redoubt_statement::client::{Client, Format, OutputColumn};
 use redoubt_statement::run::{Bound, Planned, fetch};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::settings::Parameter;
+
 use std::time::Instant;
 
 /// EXPLAIN's options, checked.
@@ -80,21 +80,10 @@ impl Session {
         let dml: DmlStatement = match statement {
             StatementKind::Utility(utility) => match &**utility {
                 UtilityStatement::Execute(execute) => {
-                    let (prepared, _, params) = self.bind_execute(execute)?;
-                    let dml = prepared
-                        .dml
-                        .as_ref()
-                        .ok_or_else(|| PgError::internal("only planned statements have plans"))?;
-                    let bound = Bound { types: &prepared.param_types, values: &params };
-                    return Ok((self.plan_with_values(dml, bound)?, params));
+                    return self.bind_execute(execute).map(|(_, planned, params)| (planned, params));
                 }
                 UtilityStatement::DeclareCursor(declare) => {
-                    let fraction = self.settings.real(Parameter::CursorTupleFraction);
-                    let dml = DmlStatement::Select(declare.query.clone());
-                    return Ok((
-                        self.tx().plan_part(&dml, &bound.params(), fraction)?,
-                        bound.values.to_vec(),
-                    ));
+                    return Ok((self.plan_cursor(declare, &bound.params())?, bound.values.to_vec()));
                 }
                 UtilityStatement::CreateTableAs(CreateTableAs {
                     source: CreateTableAsSource::Query(query),

@@ -18,7 +18,7 @@ use redoubt_statement::run::{Bound, Planned, fetch, reads, tag};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 /// A prepared statement.
 pub(crate) struct Prepared {
@@ -37,8 +37,10 @@ pub(crate) struct Prepared {
     pub(crate) prepared_us: i64,
     /// By PREPARE, not by a Parse message.
     pub(crate) from_sql: bool,
-    /// How often it has been run.
-    pub(crate) runs: AtomicU64,
+    /// How often its kept plan has been used.
+    pub(crate) generic_plans: AtomicU64,
+    /// How often it has been planned for its values.
+    pub(crate) custom_plans: AtomicU64,
 }
 
 impl Prepared {
@@ -181,7 +183,8 @@ impl Session {
             columns: Arc::from([]),
             prepared_us: self.facts.statement_timestamp_us,
             from_sql,
-            runs: AtomicU64::new(0),
+            generic_plans: 0.into(),
+            custom_plans: 0.into(),
         };
         if let Some(dml) = &prepared.dml {
             self.block.check_not_failed()?;
@@ -328,7 +331,6 @@ impl Session {
         if let Some(planned) =
             bound.planned.take_if(|planned| !portal.is_empty() && changes_nothing(&planned.plan))
         {
-            prepared.runs.fetch_add(1, Ordering::Relaxed);
             return self.bind_cursor(portal, planned, bound.params, bound.columns, &prepared.text);
         }
         self.portals.insert(portal.to_string(), bound);
@@ -458,7 +460,6 @@ impl Session {
         let (mut execution, snapshot) = match portal.running.take() {
             Some(running) => running,
             None => {
-                portal.prepared.runs.fetch_add(1, Ordering::Relaxed);
                 let execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
                     true => Execution::new(planned.plan.clone(), &portal.params),
                     false => Execution::at_once(planned.plan.clone(), &portal.params, &self.tx().work()),

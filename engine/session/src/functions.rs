@@ -27,12 +27,14 @@ mod partitions;
 mod privileges;
 mod replication;
 mod routines;
+mod row_places;
 mod server;
 mod sizes;
 mod statistics;
 mod text_search;
 mod type_facts;
-mod visibility; mod xml_mapping;
+mod visibility;
+mod xml_mapping;
 
 pub(crate) use activity::{check_may_signal, may_see};
 
@@ -111,13 +113,15 @@ static FAMILIES: &[Family] = &[
     privileges::BUILTINS,
     replication::BUILTINS,
     routines::BUILTINS,
+    row_places::BUILTINS,
     server::BUILTINS,
     sizes::BUILTINS,
     statistics::BUILTINS,
     statistics::COUNTERS,
     text_search::BUILTINS,
     type_facts::BUILTINS,
-    visibility::BUILTINS, xml_mapping::BUILTINS,
+    visibility::BUILTINS,
+    xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
     crate::notify::BUILTINS,
     crate::sequence_functions::BUILTINS,

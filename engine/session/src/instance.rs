@@ -125,7 +125,8 @@ impl Instance {
         settings: Settings,
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
-        redoubt_statement::work::clean(&settings); redoubt_functions::text_search::set_directory(&settings.text(Parameter::TsearchData));
+        redoubt_statement::work::clean(&settings);
+        redoubt_functions::text_search::set_directory(&settings.text(Parameter::TsearchData));
         redoubt_functions::memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         Arc::new(Instance {
             statement_statistics: crate::statement_statistics::if_loaded(&settings),

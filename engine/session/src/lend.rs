@@ -2,6 +2,7 @@
 
 use crate::functions::{self, check_may_signal};
 use crate::session::Session;
+use redoubt_analyze::query::{Call, Query};
 use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::steps::Steps;
 use redoubt_error::{PgError, PgResult};
@@ -64,6 +65,9 @@ impl Connection for Session {
 }
 
 impl Functions for Session {
+    fn body_to_inline(&self, env: &StatementEnv<'_>, call: &Call) -> PgResult<Option<Query>> {
+        redoubt_routines::routine::body_to_inline(env, call)
+    }
     fn function(&self, symbol: &str) -> Option<ScalarFn> {
         functions::find(symbol)
     }
@@ -79,7 +83,8 @@ impl Functions for Session {
         text: &str,
     ) -> PgResult<(Vec<Oid>, Vec<Vec<Datum>>)> {
         let (mut types, mut rows) = (Vec::new(), Vec::new());
-        let note_types = |found: &[OutputColumn]| { types.extend(found.iter().map(|column| column.type_oid));
+        let note_types = |found: &[OutputColumn]| {
+            types.extend(found.iter().map(|column| column.type_oid));
             true
         };
         redoubt_routines::routine::read_query(env, context, text, note_types, &mut |row| {
@@ -115,6 +120,16 @@ impl RoutineHost for Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         Session::run_utility(self, utility, text, client)
+    }
+
+    fn declare_cursor(
+        &self,
+        declare: &redoubt_sql::tree::DeclareCursor,
+        text: &str,
+        params: &redoubt_analyze::Params,
+        values: &[Datum],
+    ) -> PgResult<()> {
+        self.declare_with(declare, text, self.plan_cursor(declare, params)?, values)
     }
 
     fn open_cursor(

@@ -107,7 +107,8 @@ impl MovedStatement {
             columns: columns.collect(),
             prepared_us: self.prepared_us,
             from_sql: self.from_sql,
-            runs: 0.into(),
+            generic_plans: 0.into(),
+            custom_plans: 0.into(),
         };
         Ok((self.name, Arc::new(prepared)))
     }

@@ -1,6 +1,4 @@
 //! PREPARE, EXECUTE and DEALLOCATE; the statements are those of the extended protocol.
-//!
-//! A statement is planned without the values of its parameters, so that all its runs count as generic ones.
 
 use crate::extended::Prepared;
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
@@ -22,6 +20,9 @@ use std::sync::atomic::Ordering;
 
 /// The types of a statement's parameters, and its columns.
 type Description = (Arc<[Oid]>, Arc<[OutputColumn]>);
+
+/// So many runs of what PREPARE made are planned for their values whatever they cost, as in PostgreSQL.
+const FIRST_CUSTOM_PLANS: u64 = 5;
 
 impl Session {
     pub(crate) fn describe_unplanned(
@@ -98,7 +99,7 @@ impl Session {
         let (prepared, planned, params) = self.bind_execute(execute)?;
         let columns =
             if prepared.returns_rows() { self.announce(&planned.columns, client)? } else { Arc::from([]) };
-        prepared.runs.fetch_add(1, Ordering::Relaxed);
+
         let tag =
             self.tx().run_plan(&StatementScope::current(self.tx())?, &planned, &params, &columns, client)?;
         Ok(tag)
@@ -190,23 +191,29 @@ impl Session {
         prepared: &Prepared,
         values: &[Datum],
     ) -> PgResult<Planned> {
-        let needs_values = match &*prepared.planned.lock() {
-            Some(cached)
-                if !values.is_empty() && self.tx().plans_for_values(cached.planned.needs_values()) =>
-            {
-                cached.is_good(&scope)
-            }
-            _ => false,
-        };
+        let is_new = prepared.from_sql
+            && !values.is_empty()
+            && self.tx().plans_for_values(prepared.custom_plans.load(Ordering::Relaxed) < FIRST_CUSTOM_PLANS);
+        let needs_values = is_new
+            || match &*prepared.planned.lock() {
+                Some(cached)
+                    if !values.is_empty() && self.tx().plans_for_values(cached.planned.needs_values()) =>
+                {
+                    cached.is_good(&scope)
+                }
+                _ => false,
+            };
         if needs_values && let Some(dml) = &prepared.dml {
             let planned = self.tx().plan_locked(
                 || StatementScope::current(self.tx()),
                 |_| self.plan_with_values(dml, Bound { types: &prepared.param_types, values }),
             )?;
             if prepared.has_columns(&planned.columns) {
+                prepared.custom_plans.fetch_add(1, Ordering::Relaxed);
                 return Ok(planned);
             }
         }
+        prepared.generic_plans.fetch_add(1, Ordering::Relaxed);
         self.planned_again(scope, prepared)
     }
 
@@ -294,8 +301,8 @@ fn prepared_statements(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum])
             Datum::TimestampTz(prepared.prepared_us),
             Datum::Array(Arc::new(ArrayValue::from_elems(types::REGTYPE, params))),
             Datum::Bool(prepared.from_sql),
-            Datum::Int8(prepared.runs.load(Ordering::Relaxed) as i64),
-            Datum::Int8(0),
+            Datum::Int8(prepared.generic_plans.load(Ordering::Relaxed) as i64),
+            Datum::Int8(prepared.custom_plans.load(Ordering::Relaxed) as i64),
         ];
         row(&desc, fields)
     });

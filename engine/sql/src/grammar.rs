@@ -15,4 +15,5 @@ mod select;
 mod special;
 mod types;
 mod update;
-mod window; mod xml;
+mod window;
+mod xml;

@@ -91,6 +91,7 @@ impl Transaction<'_> {
             enable_indexonlyscan: false,
             enable_bitmapscan: false,
             enable_tidscan: false,
+            enable_incremental_sort: false,
             enable_mergejoin: false,
             enable_nestloop: false,
             enable_seqscan: true,

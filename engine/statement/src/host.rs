@@ -2,6 +2,7 @@
 
 use crate::env::StatementEnv;
 use crate::triggers::Occasion;
+use redoubt_analyze::query::{Call, Query};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
@@ -23,6 +24,8 @@ pub trait Connection {
 
 /// Functions of every crate.
 pub trait Functions {
+    /// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
+    fn body_to_inline(&self, env: &StatementEnv<'_>, call: &Call) -> PgResult<Option<Query>>;
     /// A built-in function or a language's handler, by C symbol.
     fn function(&self, symbol: &str) -> Option<ScalarFn>;
     /// The same for one that returns a set.

@@ -10,6 +10,7 @@ pub mod env;
 pub mod executor;
 pub mod facts;
 pub mod host;
+mod inline;
 mod internal_plan;
 mod measures;
 pub mod object_names;

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, Format, OutputColumn};
 use crate::executor::Origin;
+use crate::inline::inline_calls;
 use crate::privileges::guarded_functions;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
@@ -156,6 +157,7 @@ impl<'s> Transaction<'s> {
         fraction: f64,
         again: impl FnOnce() -> PgResult<Query>,
     ) -> PgResult<Planned> {
+        inline_calls(&scope.env(), &mut query)?;
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
         let only_for = depends_on_user.then(|| self.facts.user_oid());
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
@@ -166,7 +168,11 @@ impl<'s> Transaction<'s> {
         };
         let by_rows = plan(query, &self.planner_settings())?;
         let chosen = match applied {
-            false => self.choose_executor(by_rows, fraction, |settings| plan(again()?, settings))?,
+            false => self.choose_executor(by_rows, fraction, |settings| {
+                let mut query = again()?;
+                inline_calls(&scope.env(), &mut query)?;
+                plan(query, settings)
+            })?,
             // DataFusion computes conditions over whole batches, hidden rows included.
             true if self.datafusion_only() => {
                 return Err(PgError::unsupported("row-level security in DataFusion"));
@@ -183,6 +189,7 @@ impl<'s> Transaction<'s> {
         mut query: Query,
         params: &Params,
     ) -> PgResult<Planned> {
+        inline_calls(&scope.env(), &mut query)?;
         let only_for = scope.env().apply_policies(&mut query)?.depends_on_user.then(|| self.facts.user_oid());
         Ok(Planned { only_for, ..self.plan_as_it_is(scope, query, params)? })
     }

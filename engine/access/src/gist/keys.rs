@@ -69,7 +69,7 @@ fn push(part: Option<&[u8]>, out: &mut Vec<u8>) {
 }
 
 /// The columns of a key. What is missing of a damaged one is NULL.
-fn parts(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub(super) fn parts(mut key: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     std::iter::from_fn(move || {
         let (len, rest) = key.split_first_chunk::<2>()?;
         let len = u16::from_le_bytes(*len);
@@ -103,8 +103,10 @@ pub(super) fn united(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
 
 /// The key that stands for all of these.
 pub(super) fn union_of<'k>(columns: &GistColumns, mut keys: impl Iterator<Item = &'k [u8]>) -> Vec<u8> {
-    let first = keys.next().unwrap_or_default().to_vec();
-    keys.fold(first, |all, key| united(columns, &all, key))
+    let first = keys.next().unwrap_or_default();
+    keys.fold(first[..first.len() - payload(columns, first).len()].to_vec(), |all, key| {
+        united(columns, &all, key)
+    })
 }
 
 /// Whether the first entry is the better place for a value: the columns are asked one after the other.
@@ -162,4 +164,9 @@ pub(super) fn consistent(
             (GistTest::IsNull, part) => part.is_none() || !is_leaf,
         }
     })
+}
+
+/// What follows the columns on a leaf.
+pub(super) fn payload<'k>(columns: &GistColumns, key: &'k [u8]) -> &'k [u8] {
+    &key[parts(key).take(columns.len()).map(|part| 2 + part.map_or(0, <[u8]>::len)).sum()..]
 }

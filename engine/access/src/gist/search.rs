@@ -3,6 +3,8 @@
 //! One latch at a time, and none between nodes. A node that was split after its parent was read says so by its split
 //! mark, and its right sibling is looked at as well: so an entry that was there at the start is met exactly once.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use redoubt_buffer::{BlockNo, PinnedPage};
@@ -10,7 +12,7 @@ use redoubt_error::PgResult;
 use redoubt_page::Page;
 use redoubt_txn::Keys;
 
-use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent};
+use crate::gist::keys::{GistColumns, GistCondition, GistTest, consistent, parts, payload};
 use crate::gist::node::Node;
 use crate::gist::{Gist, ROOT};
 use crate::tuple::Tid;
@@ -70,13 +72,48 @@ pub struct GistSearch {
     conditions: Vec<GistCondition>,
     walk: Walk,
     /// Rows found on the leaf looked at last, the next one last.
-    found: Vec<Tid>,
+    found: BinaryHeap<Reverse<GistEntry>>,
+    /// A column, and the query that its values are ordered by their distance from.
+    origin: Option<(usize, Vec<u8>)>,
+    /// With an origin, the nodes to come: by rank, and with their parents' LSNs.
+    waiting: BinaryHeap<Reverse<(u64, BlockNo, u64)>>,
+    wants_payloads: bool,
+}
+
+/// What a search has found on a leaf.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct GistEntry {
+    /// At most the [`gist_distance_rank`] of the row.
+    pub rank: u64,
+    /// The row.
+    pub tid: Tid,
+    /// What was inserted behind the key, if it was asked for.
+    pub payload: Vec<u8>,
+}
+
+/// Distances in SQL's order: numbers, NaN, NULL.
+pub fn gist_distance_rank(distance: Option<f64>) -> u64 {
+    distance.map_or(u64::MAX, |distance| distance.abs().to_bits())
 }
 
 impl GistSearch {
     /// Starts a search.
     pub fn new(tree: Arc<Gist>, columns: Arc<GistColumns>, conditions: Vec<GistCondition>) -> Self {
-        GistSearch { tree, columns, conditions, walk: Walk::new(), found: Vec::new() }
+        GistSearch {
+            tree,
+            columns,
+            conditions,
+            walk: Walk::new(),
+            found: BinaryHeap::new(),
+            origin: None,
+            waiting: BinaryHeap::new(),
+            wants_payloads: false,
+        }
+    }
+
+    /// The same search, nearest first if there is an origin: a column and a query of its class.
+    pub fn for_scan(self, origin: Option<(usize, Vec<u8>)>, wants_payloads: bool) -> Self {
+        GistSearch { origin, wants_payloads, ..self }
     }
 
     /// The keys that such a search finds, for a predicate lock.
@@ -94,18 +131,52 @@ impl GistSearch {
     /// # Errors
     /// `XX002` when the index is damaged, or what the volume says.
     pub fn next_tid(&mut self) -> PgResult<Option<Tid>> {
+        Ok(self.next_entry()?.map(|entry| entry.tid))
+    }
+
+    /// The next entry. No row that comes later has a lower rank than it.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn next_entry(&mut self) -> PgResult<Option<GistEntry>> {
+        let GistSearch { tree, columns, conditions, walk, found, origin, waiting, wants_payloads } = self;
+        let rank_of = |key: &[u8]| {
+            origin.as_ref().map_or(0, |(at, query)| {
+                gist_distance_rank(
+                    parts(key).nth(*at).flatten().map(|part| columns[*at].least_distance(part, query)),
+                )
+            })
+        };
         loop {
-            if let Some(tid) = self.found.pop() {
-                return Ok(Some(tid));
+            // With an origin the walk holds only right siblings, which are as near as the node that they were split from.
+            if origin.is_none() || walk.nodes.is_empty() {
+                if found
+                    .peek()
+                    .is_some_and(|entry| waiting.peek().is_none_or(|node| entry.0.rank <= node.0.0))
+                {
+                    return Ok(found.pop().map(|entry| entry.0));
+                }
+                walk.nodes.extend(waiting.pop().map(|Reverse((_, block, lsn))| (block, lsn)));
             }
-            let GistSearch { tree, columns, conditions, walk, found } = self;
             let Some(visit) = walk.next(tree)? else { return Ok(None) };
-            let page = visit.pin.read();
-            let leaf = walk.enter(&visit, &page, &mut |key| consistent(columns, key, conditions, false))?;
-            if let Some(leaf) = leaf {
-                let slots = (0..leaf.len()).rev();
-                let fitting = slots.filter(|&slot| consistent(columns, leaf.key(slot), conditions, true));
-                found.extend(fitting.map(|slot| leaf.tid(slot)));
+            let (page, mut ranks) = (visit.pin.read(), Vec::new());
+            let leaf = walk.enter(&visit, &page, &mut |key| {
+                let fits = consistent(columns, key, conditions, false);
+                ranks.extend((fits && origin.is_some()).then(|| rank_of(key)));
+                fits
+            })?;
+            let children = walk.nodes.drain(walk.nodes.len() - ranks.len()..);
+            waiting.extend(children.zip(ranks).map(|((block, lsn), rank)| Reverse((rank, block, lsn))));
+            let Some(leaf) = leaf else { continue };
+            for slot in (0..leaf.len()).filter(|&slot| consistent(columns, leaf.key(slot), conditions, true))
+            {
+                let payload =
+                    if *wants_payloads { payload(columns, leaf.key(slot)).to_vec() } else { Vec::new() };
+                found.push(Reverse(GistEntry {
+                    rank: rank_of(leaf.key(slot)),
+                    tid: leaf.tid(slot),
+                    payload,
+                }));
             }
         }
     }

@@ -69,6 +69,11 @@ impl<'a> RowVersions<'a> {
         RowVersions { seen_by: Some(snapshot), ..Self::new(heap, txn) }
     }
 
+    /// Only the rows of some blocks.
+    pub fn within(self, blocks: &std::ops::Range<BlockNo>) -> Self {
+        RowVersions { block: blocks.start.min(self.end), end: blocks.end.min(self.end), ..self }
+    }
+
     /// The next row, in physical order of roots.
     ///
     /// # Errors

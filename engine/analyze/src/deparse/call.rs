@@ -32,7 +32,7 @@ impl Printer<'_> {
             CallForm::ImplicitCast => self.coercion(&call.args[0], call.ty, false, whole, show_implicit),
             CallForm::ExplicitCast => self.coercion(&call.args[0], call.ty, true, whole, show_implicit),
             CallForm::SqlSyntax if self.special(call, whole)? => Ok(()),
-            CallForm::SqlSyntax | CallForm::Function => self.plain_call(call),
+            CallForm::SqlSyntax | CallForm::Function | CallForm::Named(_) => self.plain_call(call),
         }
     }
 
@@ -44,7 +44,16 @@ impl Printer<'_> {
         let name = self.proc_name(&proc)?;
         self.text(&name);
         self.text("(");
-        self.arguments(call.written_args(), if call.variadic { proc.provariadic } else { 0 })?;
+        match &call.form {
+            CallForm::Named(written) => self.list(&written[..], |p, (place, name)| {
+                if let Some(name) = name {
+                    p.ident(name);
+                    p.text(" => ");
+                }
+                p.expr(&call.args[*place], true)
+            })?,
+            _ => self.arguments(call.written_args(), if call.variadic { proc.provariadic } else { 0 })?,
+        }
         self.text(")");
         Ok(())
     }

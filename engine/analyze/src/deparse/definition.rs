@@ -292,7 +292,7 @@ impl<'a> DeparseContext<'a> {
         }
         if let Some(class) = self.catalog.opclass_by_oid(column.opclass)? {
             let default = self.catalog.default_opclass(class.opcmethod, own_type)?;
-            if default.is_none_or(|default| default.oid != class.oid) {
+            if default.is_none_or(|default| default.oid != class.oid) || !column.options.is_empty() {
                 let visible = class.opcnamespace == PG_CATALOG || self.path.contains(&class.opcnamespace);
                 let schema = match visible {
                     true => None,
@@ -302,6 +302,9 @@ impl<'a> DeparseContext<'a> {
                 write!(out, " {}", quote_qualified(schema, &class.opcname))
                     .expect("a String takes all writes");
             }
+        }
+        if !column.options.is_empty() {
+            out += &format!(" ({}')", column.options.join("', ").replace('=', "='"));
         }
         out += match (column.descending, column.nulls_first) {
             (false, false) => "",
@@ -343,7 +346,9 @@ pub fn deparse_key(expr: &Expr, table: &TableShape, context: super::DeparseConte
 /// Such an expression needs no parentheses around it in an index.
 pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
     match expr {
-        Expr::Call(call) => matches!(call.form, CallForm::Function | CallForm::SqlSyntax),
+        Expr::Call(call) => {
+            matches!(call.form, CallForm::Function | CallForm::Named(_) | CallForm::SqlSyntax)
+        }
         expr => matches!(
             expr,
             Expr::Coalesce { .. } | Expr::MinMax { .. } | Expr::NullIf { .. } | Expr::SqlValue { .. }

@@ -95,8 +95,8 @@ impl Printer<'_> {
                 Ok(())
             }
             Expr::Row { fields, ty } => self.row(fields, *ty),
-            Expr::RowCompare { calls, op, .. } => self.row_compare(calls, *op),
-            Expr::FieldSelect { arg, field, .. } => self.field(arg, *field),
+            Expr::RowCompare { calls, .. } => self.row_compare(calls),
+            Expr::FieldSelect { arg, field, name, .. } => self.field(arg, *field, name),
             Expr::Subscript { arg, indexes, slice, .. } => self.subscript(arg, indexes, *slice),
             Expr::Store(store) => self.store(store),
             Expr::Aggregate(aggregate) => self.aggregate(aggregate),
@@ -324,14 +324,12 @@ impl Printer<'_> {
         }
     }
 
-    fn row_compare(&mut self, calls: &[Call], op: RowCompareOp) -> PgResult<()> {
+    fn row_compare(&mut self, calls: &[Call]) -> PgResult<()> {
         self.text("(ROW(");
         self.list(calls, |p, call| p.top_level(&call.args[0], true))?;
-        let symbol = match op {
-            RowCompareOp::Less => "<",
-            RowCompareOp::LessEqual => "<=",
-            RowCompareOp::GreaterEqual => ">=",
-            RowCompareOp::Greater => ">",
+        // Each column has an operator of its own, so the name has no schema.
+        let CallForm::Operator { symbol, .. } = &calls[0].form else {
+            return Err(redoubt_error::PgError::internal("rows are compared by operators"));
         };
         self.text(&format!(") {symbol} ROW("));
         self.list(calls, |p, call| p.top_level(&call.args[1], true))?;
@@ -339,14 +337,13 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn field(&mut self, arg: &Expr, field: i16) -> PgResult<()> {
+    fn field(&mut self, arg: &Expr, field: i16, name: &str) -> PgResult<()> {
         if let Expr::Param { number, .. } = arg
             && let Some(row) = self.rows.get(number - 1)
         {
-            let name = self.field_name(arg, field)?;
             self.text(row);
             self.text(".");
-            self.ident(&name);
+            let name = self.field_name(arg, field, name)?; self.ident(&name);
             return Ok(());
         }
         let parens = !matches!(arg, Expr::Subscript { .. } | Expr::FieldSelect { .. });
@@ -357,14 +354,13 @@ impl Printer<'_> {
         if parens {
             self.text(")");
         }
-        let name = self.field_name(arg, field)?;
         self.text(".");
-        self.ident(&name);
+        let name = self.field_name(arg, field, name)?; self.ident(&name);
         Ok(())
     }
 
     /// The name of a composite value's field.
-    fn field_name(&mut self, arg: &Expr, field: i16) -> PgResult<String> {
+    fn field_name(&mut self, arg: &Expr, field: i16, written: &str) -> PgResult<String> {
         let index = usize::try_from(field - 1).unwrap_or(usize::MAX);
         let type_oid = self.context.catalog.base_type(arg.ty().type_oid, -1)?.0;
         if type_oid != types::RECORD {
@@ -376,7 +372,7 @@ impl Printer<'_> {
         if let Some(name) = self.record_field(arg, index) {
             return Ok(name.to_string());
         }
-        Ok(format!("f{field}"))
+        Ok(written.to_owned())
     }
 
     fn subscript(
@@ -397,23 +393,39 @@ impl Printer<'_> {
     }
 
     /// An assignment to a part, as EXPLAIN shows it: SQL has no expression for one.
-    fn store(&mut self, store: &Store) -> PgResult<()> {
-        match &store.part {
-            StorePart::Subscript { indexes, slice } => {
-                if !matches!(store.old, Expr::CaseTest(_)) {
-                    self.expr(&store.old, true)?;
-                }
-                self.subscripts(indexes, *slice)?;
-                self.text(" := ");
-                self.expr(&store.new, false)
+    fn store(&mut self, mut store: &Store) -> PgResult<()> {
+        if let StorePart::Field(_) = store.part {
+            let mut values = vec![&store.new];
+            while let Expr::Store(earlier) = &store.old {
+                store = earlier;
+                values.insert(0, &store.new);
             }
-            StorePart::Field(_) => {
-                self.text("ROW(");
-                self.expr(&store.new, false)?;
-                self.text(")::");
-                self.type_name(store.ty.type_oid, store.ty.typmod)
-            }
+            self.text("ROW(");
+            self.list(&values, |p, value| p.expr(value, false))?;
+            self.text(")");
+            return Ok(());
         }
+        let (open, close) = if matches!(store.old, Expr::Var(_)) { ("", "") } else { ("(", ")") };
+        self.text(open);
+        self.expr(&store.old, true)?;
+        self.text(close);
+        loop {
+            match &store.part {
+                StorePart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
+                StorePart::Field(field) => {
+                    self.text(".");
+                    let name = self.field_name(&store.old, *field, "?")?; self.ident(&name);
+                }
+            }
+            let value = match &store.new {
+                Expr::Relabel { arg, .. } => arg,
+                other => other,
+            };
+            let Expr::Store(inner) = value else { break };
+            store = inner;
+        }
+        self.text(" := ");
+        self.expr(&store.new, false)
     }
 
     pub(super) fn subscripts(

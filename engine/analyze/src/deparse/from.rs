@@ -230,13 +230,18 @@ impl Printer<'_> {
         entry: &RangeTblEntry,
         name: &str,
     ) -> PgResult<()> {
-        if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions && table.is_xml_table() {
-self.expr(table, true)?;
-let own = super::xml::column_names(call)?;
-if *name != *call.name || own != entry.column_names { self.text(" "); self.ident(name); }
-return self.column_aliases(&entry.column_names, &own);
-}
-let defined: Vec<bool> =
+        if let [RangeFunction { call: table @ Expr::Call(call), .. }] = functions
+            && table.is_xml_table()
+        {
+            self.expr(table, true)?;
+            let own = super::xml::column_names(call)?;
+            if *name != *call.name || own != entry.column_names {
+                self.text(" ");
+                self.ident(name);
+            }
+            return self.column_aliases(&entry.column_names, &own);
+        }
+        let defined: Vec<bool> =
             functions.iter().map(|function| self.needs_definitions(function)).collect::<PgResult<_>>()?;
         let single = functions.len() == 1 && !(defined[0] && with_ordinality);
         if single {
@@ -272,7 +277,9 @@ let defined: Vec<bool> =
 
     fn function_in_from(&mut self, call: &Expr) -> PgResult<()> {
         let is_call = match call {
-            Expr::Call(call) => matches!(call.form, CallForm::Function | CallForm::SqlSyntax),
+            Expr::Call(call) => {
+                matches!(call.form, CallForm::Function | CallForm::Named(_) | CallForm::SqlSyntax)
+            }
             call => matches!(
                 call,
                 Expr::Coalesce { .. } | Expr::MinMax { .. } | Expr::NullIf { .. } | Expr::SqlValue { .. }

@@ -24,7 +24,7 @@ fn parent_kind(expr: &Expr) -> Parent {
     match expr {
         Expr::Call(call) => match call.form {
             CallForm::Operator { .. } => Parent::Operator,
-            CallForm::Function => Parent::Separating,
+            CallForm::Function | CallForm::Named(_) => Parent::Separating,
             CallForm::ExplicitCast | CallForm::ImplicitCast | CallForm::SqlSyntax => Parent::Cast,
         },
         Expr::And(_) | Expr::Or(_) | Expr::Not(_) => Parent::Boolean,

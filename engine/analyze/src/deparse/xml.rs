@@ -29,7 +29,9 @@ impl Printer<'_> {
                     self.xml_named(attributes, rest)?;
                     self.text(")");
                 }
-                rest[names(attributes).len()..].iter().try_for_each(|content| self.between(", ", content, ""))?;
+                rest[names(attributes).len()..]
+                    .iter()
+                    .try_for_each(|content| self.between(", ", content, ""))?;
             }
             ("xmlforest", [names, values @ ..]) => self.xml_named(names, values)?,
             ("xmlpi", [name, text @ ..]) => {
@@ -37,7 +39,11 @@ impl Printer<'_> {
                 text.iter().try_for_each(|text| self.between(", ", text, ""))?;
             }
             ("xmlparse", [text, kind, preserves]) => {
-                let blanks = if is_set(preserves) == Some(true) { " PRESERVE WHITESPACE" } else { " STRIP WHITESPACE" };
+                let blanks = if is_set(preserves) == Some(true) {
+                    " PRESERVE WHITESPACE"
+                } else {
+                    " STRIP WHITESPACE"
+                };
                 self.between(option(kind), text, blanks)?;
             }
             ("xmlroot", [value, version, standalone @ ..]) => {
@@ -77,7 +83,10 @@ impl Printer<'_> {
         Ok(true)
     }
 
-    fn xml_column(&mut self, [name, typed, not_null, has_path, path, default]: &[Expr; TABLE_COLUMN_ARGS]) -> PgResult<()> {
+    fn xml_column(
+        &mut self,
+        [name, typed, not_null, has_path, path, default]: &[Expr; TABLE_COLUMN_ARGS],
+    ) -> PgResult<()> {
         self.ident(datum(name).as_str()?);
         self.text(" ");
         if is_set(not_null).is_some() {
@@ -92,7 +101,9 @@ impl Printer<'_> {
         if is_set(has_path) == Some(true) {
             self.between(" PATH (", path, ")")?;
         }
-        self.text(is_set(not_null).map_or("FOR ORDINALITY", |not_null| if not_null { " NOT NULL" } else { "" }));
+        self.text(
+            is_set(not_null).map_or("FOR ORDINALITY", |not_null| if not_null { " NOT NULL" } else { "" }),
+        );
         Ok(())
     }
 

@@ -44,6 +44,7 @@ fn indexes() {
         collation: catalog.view().type_info(type_oid).unwrap().unwrap().collation,
         descending: false,
         nulls_first: false,
+        options: None,
     };
     let mut columns = vec![
         column(2, None, types::TEXT, None),

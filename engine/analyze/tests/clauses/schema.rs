@@ -141,6 +141,7 @@ fn key(ddl: &Ddl<'_>, name: &str, attnum: i16, type_oid: Oid) -> NewIndexColumn 
         collation,
         descending: false,
         nulls_first: false,
+        options: None,
     }
 }
 

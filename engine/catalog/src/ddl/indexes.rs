@@ -70,6 +70,8 @@ pub struct NewIndexColumn {
     pub descending: bool,
     /// NULLS FIRST.
     pub nulls_first: bool,
+    /// Those of the operator class, as `name=value`.
+    pub options: Option<Vec<Arc<str>>>,
 }
 
 impl Ddl<'_> {
@@ -182,7 +184,7 @@ impl Ddl<'_> {
                     made = NewColumn { typmod: -1, storage: None, type_oid: key_type, ..made };
                 }
             }
-            columns.push(made);
+            columns.push(NewColumn { options: column.options.clone(), ..made });
         }
         Ok(columns)
     }

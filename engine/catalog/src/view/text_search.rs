@@ -33,7 +33,8 @@ impl CatalogView<'_> {
     pub fn ts_dictionary(&self, oid: Oid) -> PgResult<Arc<TsDictionary>> {
         let found = self.object(KeyRef::oid(Lookup::TsDictionary, oid), |store| {
             let row: Option<PgTsDict> = probe_one(store, index::TS_DICT_OID, &[Datum::Oid(oid)])?;
-            row.map(|row| dictionary(store, &row, &|name| subdictionary(store, name, row.dictnamespace))).transpose()
+            row.map(|row| dictionary(store, &row, &|name| subdictionary(store, name, row.dictnamespace)))
+                .transpose()
         })?;
         found.ok_or_else(|| missing("dictionary", oid))
     }
@@ -41,26 +42,38 @@ impl CatalogView<'_> {
 
 /// Sessions share a thesaurus, so no search path has a say in what it builds on.
 fn subdictionary(store: &dyn Store, name: &str, own_schema: Oid) -> PgResult<TsDictionary> {
-let mut parts = crate::regnames::split_name(name)?;
-let last = Datum::text(parts.pop().unwrap_or_default());
-let schemas = match parts.pop() {
-Some(schema) => {
-let row: Option<PgNamespace> = probe_one(store, index::NAMESPACE_NAME, &[Datum::text(schema)])?;
-Vec::from_iter(row.map(|row| row.oid)) }
-None => vec![crate::oids::PG_CATALOG, own_schema], };
-for schema in schemas {
-if let Some(row) = probe_one(store, index::TS_DICT_NAME, &[last.clone(), Datum::Oid(schema)])? {
-return dictionary(store, &row, &|_| Err(PgError::unsupported("a thesaurus over a thesaurus"))); } }
-Err(PgError::new(code::UNDEFINED_OBJECT, format!("text search dictionary \"{name}\" does not exist")))
+    let mut parts = crate::regnames::split_name(name)?;
+    let last = Datum::text(parts.pop().unwrap_or_default());
+    let schemas = match parts.pop() {
+        Some(schema) => {
+            let row: Option<PgNamespace> = probe_one(store, index::NAMESPACE_NAME, &[Datum::text(schema)])?;
+            Vec::from_iter(row.map(|row| row.oid))
+        }
+        None => vec![crate::ddl::PG_CATALOG, own_schema],
+    };
+    for schema in schemas {
+        if let Some(row) = probe_one(store, index::TS_DICT_NAME, &[last.clone(), Datum::Oid(schema)])? {
+            return dictionary(store, &row, &|_| Err(PgError::unsupported("a thesaurus over a thesaurus")));
+        }
+    }
+    Err(PgError::new(code::UNDEFINED_OBJECT, format!("text search dictionary \"{name}\" does not exist")))
 }
 
-fn dictionary(store: &dyn Store, row: &PgTsDict, other: &dyn Fn(&str) -> PgResult<TsDictionary>) -> PgResult<TsDictionary> {
+fn dictionary(
+    store: &dyn Store,
+    row: &PgTsDict,
+    other: &dyn Fn(&str) -> PgResult<TsDictionary>,
+) -> PgResult<TsDictionary> {
     let lost = || missing("template", row.dicttemplate);
     let template: PgTsTemplate =
         probe_one(store, index::TS_TEMPLATE_OID, &[Datum::Oid(row.dicttemplate)])?.ok_or_else(lost)?;
     let lexize: PgProc =
         probe_one(store, index::PROC_OID, &[Datum::Oid(template.tmpllexize)])?.ok_or_else(lost)?;
-    TsDictionary::new(&lexize.prosrc, &TsOption::parse_list(row.dictinitoption.as_deref().unwrap_or(""))?, other)
+    TsDictionary::new(
+        &lexize.prosrc,
+        &TsOption::parse_list(row.dictinitoption.as_deref().unwrap_or(""))?,
+        other,
+    )
 }
 
 fn missing(what: &str, oid: Oid) -> PgError {

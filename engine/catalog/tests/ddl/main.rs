@@ -33,6 +33,7 @@ fn key_column(name: &str, attnum: i16, opclass: Oid, collation: Oid) -> NewIndex
         collation,
         descending: false,
         nulls_first: false,
+        options: None,
     }
 }
 

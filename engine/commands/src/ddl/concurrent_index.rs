@@ -8,7 +8,7 @@
 //!
 //! What fails in between leaves an index that is not valid, as in PostgreSQL: it is to be dropped.
 
-use super::create_index::{make_index, method_of};
+use super::create_index::make_index;
 use super::drop::{check_may_drop, drop_objects};
 use super::find_object::find_object;
 use super::index_build::fill_gaps_of_index;
@@ -19,11 +19,11 @@ use super::reindex::tables_to_reindex;
 use super::rewrite::rebuild_index;
 use super::row_check::schema_of;
 use crate::steps::Steps;
-use redoubt_access::{Engine, IndexKind};
+use redoubt_access::Engine;
+use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgIndex;
-use redoubt_catalog::{IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateIndex, Drop as DropStatement, DropBehavior, Ident, ObjectName, ReindexKind};
@@ -45,9 +45,7 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
         // Nobody else can see it.
         return make_index(steps.tx(), &CreateIndex { concurrently: false, ..create.clone() }).map(drop);
     }
-    if method_of(&StatementScope::current(steps.tx())?, create)?.kind() == Some(IndexKind::Gist) {
-        return Err(PgError::unsupported("CREATE INDEX CONCURRENTLY of GiST and SP-GiST indexes"));
-    }
+
     let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
     let held = TableHeld::by(steps.tx(), &table)?;
     steps.commit()?;
@@ -211,9 +209,7 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
     if old.row.indisexclusion {
         return Err(PgError::unsupported("REINDEX CONCURRENTLY of an exclusion constraint's index"));
     }
-    if matches!(method_kind(old.method), Some(IndexKind::Gist) | None) {
-        return Err(PgError::unsupported("REINDEX CONCURRENTLY of GiST and SP-GiST indexes"));
-    }
+
     let mut create = parsed_index(&scope, &old)?;
     (create.concurrently, create.if_not_exists) = (true, false);
     create.name = Some(Ident { name: format!("{}_ccnew", old.name).into(), pos: 0 });
@@ -272,10 +268,6 @@ fn drop_address(tx: Transaction<'_>, address: ObjectAddress) -> PgResult<()> {
 fn mark_index(tx: Transaction<'_>, index: Oid, change: impl FnOnce(&mut PgIndex)) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_index(index, change)
-}
-
-fn method_kind(method: Oid) -> Option<IndexKind> {
-    IndexMethod::by_oid(method).and_then(|method| method.kind())
 }
 
 /// The lock that keeps other schema changes and VACUUM away over several transactions.

@@ -67,7 +67,13 @@ pub fn create_function(tx: Transaction<'_>, create: &CreateFunction) -> PgResult
     note_shells(&scope, &parameters, language.oid)?;
 
     check_result(&scope, &parameters)?;
-    let kind = if create.is_procedure { 'p' } else { 'f' };
+    let kind = if create.is_procedure {
+        'p'
+    } else if options.is_window {
+        'w'
+    } else {
+        'f'
+    };
     let mut row = new_row(tx, kind, &place.name, place.namespace, &parameters, language.oid);
     options.apply(tx, &mut row)?;
     let body = self::body(&scope, create, &options, &row, language.oid)?;
@@ -220,12 +226,14 @@ fn body(
         };
         return Err(invalid(format!("only one AS item needed for language \"{name}\"")));
     }
+    // `lag` is `window_lag`, `window_lag_with_offset` and so on.
+    let name = first.strip_prefix("window_").and_then(|rest| rest.split("_with_").next()).unwrap_or(&first);
     if language == INTERNAL_LANGUAGE
         && scope.tx.host.function(&first).is_none()
         && scope.tx.host.set_function(&first).is_none()
         && !scope
             .catalog()
-            .procs_by_name(&first)?
+            .procs_by_name(name)?
             .iter()
             .any(|row| row.prolang == language && *row.prosrc == *first)
     {

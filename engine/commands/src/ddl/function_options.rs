@@ -12,6 +12,7 @@ use std::mem::discriminant;
 #[derive(Default)]
 pub(super) struct FunctionOptions<'a> {
     pub language: Option<String>,
+    pub is_window: bool,
     /// AS.
     pub body: Option<&'a [String]>,
     /// Where the body begins in the statement, if its characters stand there as they are.
@@ -56,7 +57,7 @@ impl<'a> FunctionOptions<'a> {
             Kind::Strict(strict) => self.strict = Some(*strict),
             Kind::SecurityDefiner(definer) => self.security_definer = Some(*definer),
             Kind::Leakproof(leakproof) => self.leakproof = Some(*leakproof),
-            Kind::Window => return Err(PgError::unsupported("window functions of users")),
+            Kind::Window => self.is_window = true,
             Kind::Cost(text) => self.cost = Some(positive(text, "COST")?),
             Kind::Rows(text) => self.rows = Some(positive(text, "ROWS")?),
             Kind::Support(_) => return Err(PgError::unsupported("SUPPORT functions of users")),

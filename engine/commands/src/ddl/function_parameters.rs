@@ -154,7 +154,7 @@ impl Parameters {
         oid: Oid,
         scope: &StatementScope<'_>,
     ) -> PgResult<Arc<str>> {
-        let expr = match is_polymorphic(oid) {
+        let mut expr = match is_polymorphic(oid) {
             // What becomes of it depends on the call.
             true => with_analysis(scope, |context| analyze_expression(raw, Place::Other, None, context))?,
             false => {
@@ -162,6 +162,14 @@ impl Parameters {
                 with_analysis(scope, |context| redoubt_analyze::analyze_default(raw, &attribute, context))?
             }
         };
+        // A bare literal takes its type from the other arguments.
+        if let redoubt_analyze::query::Expr::Const { ty, .. } = &mut expr
+            && is_polymorphic(oid)
+            && ty.type_oid == types::TEXT
+            && !matches!(raw, redoubt_sql::tree::Expr::Cast { .. })
+        {
+            (ty.type_oid, ty.collation) = (types::UNKNOWN, 0);
+        }
         self.referenced.extend(references_of(&expr).objects);
         canonical(scope, &expr, None)
     }

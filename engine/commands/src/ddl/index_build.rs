@@ -6,8 +6,8 @@
 
 use super::index_pair::Pair;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, Heap, Inserted, Liveness, Nearest, RowVersions,
-    Tid, TupleRef, Unique, deform, gin_entries,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, Heap, Inserted, Liveness, Nearest,
+    RowVersions, Tid, TupleRef, Unique, deform, gin_entries,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -35,14 +35,14 @@ const ROWS_PER_CHECK: u64 = 1024;
 pub(crate) struct SortedKeys {
     facts: Arc<IndexFacts>,
     maker: KeyMaker,
-    pairs: ExternalSort<Pair>,
+    pub(super) pairs: ExternalSort<Pair>,
     counted: Counted,
 }
 
 impl SortedKeys {
     /// The root of the next row.
     pub(crate) fn next_row(&mut self) -> PgResult<Option<Tid>> {
-        Ok(self.pairs.next(&mut Pair::order)?.map(|pair| pair.tid))
+        Ok(self.pairs.next(&mut Pair::key_order)?.map(|pair| pair.tid))
     }
 }
 
@@ -76,7 +76,7 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
         catalog_index.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
     };
     let fillfactor = option("fillfactor").and_then(|text| text.parse().ok());
-    with_sorted_keys(&scope, &relation, index, rows, |ctx, keys| {
+    with_sorted_keys(&scope, &relation, index, rows, true, |ctx, keys| {
         let (pages, entries) = match &keys.facts.clone().form {
             IndexForm::Searched(columns) => {
                 let tree = scope.engine().gist(catalog_index.node)?;
@@ -90,11 +90,12 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
                     fill_nearest(tx, Nearest::new(tree.clone(), method, class, cache_bytes), method, keys)?;
                 (tree.nblocks(), entries)
             }
-            &IndexForm::Summarized(pages_per_range) => {
+            IndexForm::Summarized(layout) => {
                 let (brin, mut entries) =
-                    (Brin { tree: scope.engine().btree(catalog_index.node)?, pages_per_range }, 0);
+                    (Brin { tree: scope.engine().btree(catalog_index.node)?, layout: layout.clone() }, 0);
+                brin.settle(&brin.range_of(0), &layout.empty())?;
                 while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-                    brin.add(pair.tid, pair.payload())?;
+                    brin.settle(&brin.range_of(pair.tid.block), pair.payload())?;
                     count_entry(tx, &mut entries)?;
                 }
                 (brin.tree.nblocks(), entries)
@@ -127,6 +128,7 @@ pub(crate) fn with_sorted_keys<R>(
     relation: &Relation,
     index: Oid,
     rows: RowVersions<'_>,
+    ties_by_place: bool,
     with: impl FnOnce(&ExecContext<'_>, &mut SortedKeys) -> PgResult<R>,
 ) -> PgResult<R> {
     let env = scope.env();
@@ -144,7 +146,11 @@ pub(crate) fn with_sorted_keys<R>(
     let limit = scope.tx.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
     let mut pairs = ExternalSort::new(&storage.work, limit);
     let counted = collect_keys(scope.tx, &ctx, rows, &mut maker, &mut pairs)?;
-    pairs.finish(&mut Pair::order)?;
+    if ties_by_place {
+        pairs.finish(&mut Pair::order)?;
+    } else {
+        pairs.finish(&mut Pair::key_order)?;
+    }
     with(&ctx, &mut SortedKeys { facts: index_facts, maker, pairs, counted })
 }
 
@@ -181,14 +187,20 @@ fn fill_nearest(
 /// Fills a GiST index, and says how many entries it has.
 fn fill_searched(
     tx: Transaction<'_>,
-    (tree, columns): (&Gist, &GistColumns),
+    (tree, columns): (&Arc<Gist>, &Arc<GistColumns>),
     fillfactor: Option<u8>,
     keys: &mut SortedKeys,
 ) -> PgResult<u64> {
+    // Beside writers, those whom the snapshot sees have made their entries by now.
+    let mut search = GistSearch::new(tree.clone(), columns.clone(), Vec::new());
+    let mut entered = std::iter::from_fn(|| search.next_tid().transpose()).collect::<PgResult<Vec<_>>>()?;
+    entered.sort_unstable();
     let spare = PAGE_BYTES * usize::from(100 - fillfactor.unwrap_or(GIST_FILL).clamp(10, 100)) / 100;
     let mut entries = 0_u64;
     while let Some(pair) = keys.pairs.next(&mut Pair::order)? {
-        tree.insert(columns, pair.key(), pair.tid, spare)?;
+        if entered.binary_search(&pair.tid).is_err() {
+            tree.insert(columns, &[pair.key(), pair.payload()].concat(), pair.tid, spare)?;
+        }
         count_entry(tx, &mut entries)?;
     }
     Ok(entries)
@@ -337,12 +349,13 @@ fn collect_keys(
         let Some(has_null) = made else { continue };
         let mut push =
             |key| keys.push(Pair::new(key, &payload, row.root, (row.live, has_null)), &mut Pair::order);
-        match maker.index.form {
+        match &maker.index.form {
             IndexForm::Inverted(_) => gin_entries(&newest).try_for_each(push)?,
-            IndexForm::Summarized(pages) => {
+            IndexForm::Summarized(layout) => {
+                let pages = layout.pages_per_range;
                 match range.take() {
                     Some(same) if same.tid.block / pages == row.root.block / pages => {
-                        newest = Brin::unite(same.payload(), &newest)?
+                        newest = layout.unite(same.payload(), &newest, false)?
                     }
                     Some(ended) => keys.push(ended, &mut Pair::order)?,
                     None => {}

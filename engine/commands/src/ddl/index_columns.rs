@@ -9,7 +9,7 @@ use redoubt_analyze::{
 };
 use redoubt_catalog::ddl::NewIndexColumn;
 use redoubt_catalog::rows::PgOpclass;
-use redoubt_catalog::{BTREE, GIST, HNSW, IVFFLAT, IndexMethod, Relation};
+use redoubt_catalog::{BTREE, HNSW, IVFFLAT, IndexMethod, Relation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
@@ -86,6 +86,7 @@ impl IndexColumns {
                 collation: ty.collation,
                 descending: false,
                 nulls_first: false,
+                options: None,
             });
         }
         for name in include {
@@ -102,14 +103,6 @@ impl IndexColumns {
         method: &IndexMethod,
         element: &IndexElement,
     ) -> PgResult<()> {
-        if !element.opclass_options.is_empty() {
-            let class = element.opclass.as_ref().map_or_else(String::new, ObjectName::dotted);
-            if method.oid == GIST {
-                return Err(PgError::unsupported(format!("an option of operator class {class}")));
-            }
-            let message = format!("operator class {class} has no options");
-            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
-        }
         let KeySource { name, attnum, expression, ty } = self.key_source(scope, table, element)?;
         let collation = key_collation(scope, element, ty)?;
         let class = match class_of(scope, method.oid, element.opclass.as_ref(), ty.type_oid) {
@@ -139,6 +132,7 @@ impl IndexColumns {
             collation,
             descending,
             nulls_first: element.nulls_first.unwrap_or(descending),
+            options: super::storage_options::class_options(&class, &element.opclass_options)?,
         });
         Ok(())
     }
@@ -269,6 +263,7 @@ fn included(name: Arc<str>, attnum: i16) -> NewIndexColumn {
         collation: 0,
         descending: false,
         nulls_first: false,
+        options: None,
     }
 }
 

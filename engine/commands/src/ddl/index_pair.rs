@@ -44,7 +44,11 @@ impl Pair {
 
     /// The tree's order: by key, then by place.
     pub(super) fn order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
-        Ok(a.prefix.cmp(&b.prefix).then_with(|| a.key().cmp(b.key())).then_with(|| a.tid.cmp(&b.tid)))
+        Ok(Pair::key_order(a, b)?.then_with(|| a.tid.cmp(&b.tid)))
+    }
+
+    pub(super) fn key_order(a: &Pair, b: &Pair) -> PgResult<Ordering> {
+        Ok(a.prefix.cmp(&b.prefix).then_with(|| a.key().cmp(b.key())))
     }
 }
 

@@ -255,3 +255,26 @@ pub(super) fn toast_options(
     });
     Some(Vec::from_iter(without(before, &own).into_iter().flatten().chain(set))).filter(|all| !all.is_empty())
 }
+
+/// `attoptions` of an index column.
+pub(super) fn class_options(
+    class: &redoubt_catalog::rows::PgOpclass,
+    options: &[DefElem],
+) -> PgResult<Option<Vec<Arc<str>>>> {
+    let known: &[_] = match class.opcmethod {
+        _ if options.is_empty() => &[],
+        GIST => &[("siglen", Kind::Int(1, 2024))],
+        BRIN if class.opcname.ends_with("_multi_ops") => &[("values_per_range", Kind::Int(8, 256))],
+        BRIN if class.opcname.ends_with("_bloom_ops") => &[
+            ("n_distinct_per_range", Kind::Real(-1.0, i32::MAX as f64)),
+            ("false_positive_rate", Kind::Real(0.0001, 0.25)),
+        ],
+        _ => {
+            return Err(PgError::new(
+                code::INVALID_PARAMETER_VALUE,
+                format!("operator class {} has no options", class.opcname),
+            ));
+        }
+    };
+    merged(None, options, known)
+}

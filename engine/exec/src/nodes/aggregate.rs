@@ -1,6 +1,7 @@
 //! Aggregate nodes: plain, over sorted input, and hashed.
 
 mod hashed;
+mod rollup;
 mod sorted;
 mod spilled;
 
@@ -11,6 +12,9 @@ use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// The state of an aggregate node.
 pub(crate) fn build(_: &Plan, id: NodeId, node: &Aggregation, child: PlanState) -> Box<dyn Node> {
+    if let (AggStrategy::Sorted, Some(sets)) = (node.strategy, &node.sets) {
+        return Box::new(rollup::RollupState::new(id, child, sets));
+    }
     match node.strategy {
         AggStrategy::Plain | AggStrategy::Sorted => Box::new(sorted::SortedState::new(id, child)),
         AggStrategy::Hashed | AggStrategy::Mixed => Box::new(hashed::HashedState::new(id, child)),

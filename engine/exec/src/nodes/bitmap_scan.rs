@@ -3,15 +3,15 @@
 use super::index_scan;
 use crate::bitmap::{Bitmap, Page, slots};
 use crate::exec::Exec;
-use crate::index_key::brin_bound;
 use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use redoubt_access::{
-    BTreeScan, Brin, BrinSummary, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Tid,
+    BTreeScan, Brin, Direction, FetchBuf, GinSearch, GistColumns, GistSearch, HeapScan, Tid,
 };
 use redoubt_error::PgResult;
 use redoubt_functions::GinClass;
+use redoubt_functions::brin::{BrinLayout, BrinTest};
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::facts::IndexForm;
 use redoubt_plan::scan::{BitmapIndexScan, IndexTest};
@@ -110,9 +110,7 @@ fn make<'a>(x: &mut Exec<'a>, id: NodeId) -> PgResult<Bitmap> {
                 }
                 IndexForm::Searched(columns) => search_gist(x, node, columns, &mut bitmap)?,
                 IndexForm::Inverted(classes) => search_gin(x, node, classes, &mut bitmap)?,
-                IndexForm::Summarized(pages_per_range) => {
-                    search_brin(x, node, *pages_per_range, &mut bitmap)?
-                }
+                IndexForm::Summarized(layout) => search_brin(x, node, layout, &mut bitmap)?,
             };
             let mut tally = ScanTally::of(x, node.index.storage)?;
             (tally.scans, tally.returned) = (1, found);
@@ -222,27 +220,23 @@ fn search_gin<'a>(
 fn search_brin<'a>(
     x: &mut Exec<'a>,
     node: &'a BitmapIndexScan,
-    pages_per_range: u32,
+    layout: &Arc<BrinLayout>,
     bitmap: &mut Bitmap,
 ) -> PgResult<u64> {
     /// What EXPLAIN counts for a page, as in PostgreSQL.
     const ROWS_PER_PAGE: u64 = 10;
-    const EQUAL: u8 = 3;
+
     let mut wanted = Vec::with_capacity(node.conditions.len());
     for condition in &node.conditions {
         let values = match &condition.test {
-            IndexTest::IsNull => BrinSummary::NULL,
-            IndexTest::NotNull | IndexTest::AnyOf { .. } => BrinSummary::between(0..=u128::MAX),
+            IndexTest::IsNull => BrinTest::IsNull,
+            IndexTest::NotNull | IndexTest::AnyOf { .. } => BrinTest::Between(0..=u128::MAX),
             IndexTest::Compare { strategy, value, .. } => {
-                let Some(bound) = brin_bound(&node.index.columns[condition.column], x.value(value)?)? else {
+                let (at, value) = (condition.column, x.value(value)?);
+                if value.is_null() {
                     return Ok(0);
-                };
-                // Even `<` and `>` include the bound, which other values may share.
-                BrinSummary::between(match *strategy {
-                    ..EQUAL => 0..=bound,
-                    EQUAL => bound..=bound,
-                    _ => bound..=u128::MAX,
-                })
+                }
+                crate::brin_key::test(layout.classes[at], &node.index.columns[at], *strategy, value)?
             }
         };
         wanted.push((condition.column, values));
@@ -250,12 +244,15 @@ fn search_brin<'a>(
     let storage = x.ctx.storage;
     storage.index_locks(node.relid, &node.index)?.all();
     let (end, mut pages) = (storage.relations.open(node.relid)?.heap.nblocks(), 0);
-    Brin { tree: storage.open_index(node.index.storage)?, pages_per_range }.search(&wanted, |blocks| {
-        let blocks = blocks.start..blocks.end.min(end);
-        pages += blocks.len() as u64;
-        bitmap.insert_pages(blocks);
-        x.ctx.check_for_interrupts()
-    })?;
+    Brin { tree: storage.open_index(node.index.storage)?, layout: layout.clone() }.search(
+        &wanted,
+        |blocks| {
+            let blocks = blocks.start..blocks.end.min(end);
+            pages += blocks.len() as u64;
+            bitmap.insert_pages(blocks);
+            x.ctx.check_for_interrupts()
+        },
+    )?;
     Ok(pages * ROWS_PER_PAGE)
 }
 

@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
 use only::IndexOnly;
-use redoubt_access::{BTreeScan, Direction, FetchBuf, GistSearch, KeyRange, NearestSearch};
+use redoubt_access::{BTreeScan, Direction, FetchBuf, KeyRange, NearestSearch};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::explain::NodeDetail;
@@ -31,7 +31,7 @@ pub(crate) struct IndexScanState {
     table: Option<TableReader>,
     scan: Option<BTreeScan>,
     /// In place of a scan, in an index that is searched.
-    search: Option<GistSearch>,
+    search: Option<Box<search::Searching>>,
     nearest: Option<Box<NearestSearch>>,
     /// Ranges still to be read, the next one last.
     ranges: Vec<KeyRange>,
@@ -179,6 +179,8 @@ impl Node for IndexScanState {
 struct End {
     value: Datum,
     inclusive: bool,
+    /// The key of the columns that follow.
+    further: Vec<u8>,
 }
 
 /// What the conditions leave of one column.
@@ -206,7 +208,7 @@ pub(super) fn ranges<'a>(
     for (at, column) in index.columns[..index.key_columns].iter().enumerate() {
         let mut range = ColumnRange::default();
         for condition in conditions.iter().filter(|condition| condition.column == at) {
-            restrict(x, column, condition, &mut range)?;
+            restrict(x, &index.columns[at..], condition, &mut range)?;
         }
         if range.empty {
             return Ok(Vec::new());
@@ -275,7 +277,10 @@ fn bounded(prefix: &[u8], column: &IndexColumn, range: &ColumnRange) -> PgResult
         Ok(key)
     };
     let end = |end: &Option<End>| -> PgResult<Option<(Vec<u8>, bool)>> {
-        end.as_ref().map(|end| Ok((encode(&end.value)?, end.inclusive))).transpose()
+        let Some(end) = end else { return Ok(None) };
+        let mut key = encode(&end.value)?;
+        key.extend(&end.further);
+        Ok(Some((key, end.inclusive)))
     };
     // NULLs lie at one end, and no comparison is true for them.
     let nulls = encode(&Datum::Null)?;
@@ -301,10 +306,15 @@ fn bounded(prefix: &[u8], column: &IndexColumn, range: &ColumnRange) -> PgResult
 /// Narrows a column's range by one condition.
 fn restrict<'a>(
     x: &mut Exec<'a>,
-    column: &IndexColumn,
+    columns: &[IndexColumn],
     condition: &'a IndexCondition,
     range: &mut ColumnRange,
 ) -> PgResult<()> {
+    let (column, mut further) = (&columns[0], Vec::new());
+    for (column, value) in columns[1..].iter().zip(&condition.further) {
+        let Fitted::Value(value) = fit(column, x.value(value)?.clone(), 3) else { break };
+        encode_column(column, &value, &mut further)?;
+    }
     match &condition.test {
         IndexTest::IsNull => keep_points(range, vec![Datum::Null], column),
         IndexTest::NotNull => range.not_null = true,
@@ -325,7 +335,7 @@ fn restrict<'a>(
             match fit(column, value, *strategy) {
                 Fitted::Nothing => range.empty = true,
                 Fitted::Everything => range.not_null = true,
-                Fitted::Value(value) => narrow(range, column, *strategy, value),
+                Fitted::Value(value) => narrow(range, column, *strategy, value, further),
             }
         }
     }
@@ -346,7 +356,7 @@ fn keep_points(range: &mut ColumnRange, mut points: Vec<Datum>, column: &IndexCo
 }
 
 /// Takes a comparison into the range. The looser of two ends is dropped.
-fn narrow(range: &mut ColumnRange, column: &IndexColumn, strategy: u8, value: Datum) {
+fn narrow(range: &mut ColumnRange, column: &IndexColumn, strategy: u8, value: Datum, further: Vec<u8>) {
     let tighter = |old: &Option<End>, inclusive: bool, above: bool| {
         old.as_ref().is_none_or(|old| {
             let order = key_order(column).compare(&value, &old.value);
@@ -357,12 +367,12 @@ fn narrow(range: &mut ColumnRange, column: &IndexColumn, strategy: u8, value: Da
     match strategy {
         1 | 2 => {
             if tighter(&range.high, strategy == 2, false) {
-                range.high = Some(End { value, inclusive: strategy == 2 });
+                range.high = Some(End { value, further, inclusive: strategy == 2 });
             }
         }
         4 | 5 => {
             if tighter(&range.low, strategy == 4, true) {
-                range.low = Some(End { value, inclusive: strategy == 4 });
+                range.low = Some(End { value, further, inclusive: strategy == 4 });
             }
         }
         _ => keep_points(range, vec![value], column),

@@ -20,6 +20,10 @@ impl MaterialState {
 }
 
 impl Node for MaterialState {
+    fn go_back(&mut self, row: usize) -> bool {
+        self.next = row;
+        true
+    }
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let slots = &x.plan.nodes[self.child.id().index()].live;
         if self.next < self.store.len() {

@@ -19,11 +19,16 @@ pub(crate) struct SortState {
     /// What is kept of each row: the keys come first.
     slots: Vec<Slot>,
     sorted: Option<ExternalSort<SortedRow>>,
+    /// Of an incremental sort: the row that begins the next batch.
+    pending: Option<SortedRow>,
 }
+
+/// An incremental sort takes small groups together, until it has so many rows.
+const MIN_BATCH: usize = 32;
 
 impl SortState {
     pub(crate) fn new(id: NodeId, child: PlanState) -> Self {
-        SortState { id, child, slots: Vec::new(), sorted: None }
+        SortState { id, child, slots: Vec::new(), sorted: None, pending: None }
     }
 
     fn sort(&mut self, x: &mut Exec<'_>, slots: &[Slot]) -> PgResult<ExternalSort<SortedRow>> {
@@ -32,8 +37,25 @@ impl SortState {
         let work = &x.ctx.storage.work;
         let mut sort = ExternalSort::new(work, work.sort_bytes);
         let mut top: Option<TopItems<SortedRow>> = None;
-        while self.child.next(x)? {
+        let presorted = &keys[..keys.partition_point(|key| key.presorted)];
+        let (mut taken, mut last_group) = (0, None);
+        // The input goes on from the row that it left in the slots.
+        while self.pending.take().map(|row| row.load(x, slots)).is_some() || self.child.next(x)? {
             let row = SortedRow::of(x, slots);
+            taken += 1;
+            if !presorted.is_empty()
+                && taken >= MIN_BATCH
+                && compare_rows(
+                    x,
+                    presorted,
+                    last_group.get_or_insert_with(|| SortedRow::of(x, slots)),
+                    &row,
+                )?
+                .is_ne()
+            {
+                self.pending = Some(row);
+                break;
+            }
             let mut compare = |a: &SortedRow, b: &SortedRow| compare_rows(x, keys, a, b);
             if let Some(top) = &mut top {
                 top.push(&mut sort, row, &mut compare)?;
@@ -121,7 +143,13 @@ impl Node for SortState {
         }
         let (keys, _) = sort_of(x, self.id);
         let sorted = self.sorted.as_mut().expect("just sorted");
-        let Some(row) = sorted.next(&mut |a, b| compare_rows(x, keys, a, b))? else { return Ok(false) };
+        let Some(row) = sorted.next(&mut |a, b| compare_rows(x, keys, a, b))? else {
+            if self.pending.is_none() {
+                return Ok(false);
+            }
+            self.sorted = None;
+            return self.next(x);
+        };
         row.load(x, &self.slots);
         Ok(true)
     }
@@ -129,8 +157,8 @@ impl Node for SortState {
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // A bounded sort may have thrown away what a new bound wants.
         let (keys, bound) = sort_of(x, self.id);
-        if self.child.depends_on(x, changed) || bound.is_some() {
-            self.sorted = None;
+        if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(|key| key.presorted) {
+            (self.sorted, self.pending) = (None, None);
             return self.child.rescan(x, changed);
         }
         match &mut self.sorted {

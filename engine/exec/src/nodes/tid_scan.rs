@@ -3,11 +3,12 @@
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::table::{TableReader, TableRow};
-use redoubt_access::{FetchBuf, Tid};
+use redoubt_access::{Direction, FetchBuf, HeapScan, Tid};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
-use redoubt_plan::scan::TidScan;
+use redoubt_plan::scan::{TidScan, TidTest};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
+use std::ops::Range;
 
 pub(crate) struct TidScanState {
     id: NodeId,
@@ -15,25 +16,27 @@ pub(crate) struct TidScanState {
     places: Option<Vec<Tid>>,
     next: usize,
     buf: FetchBuf,
+    /// Of a scan between bounds.
+    between: Option<(Range<u64>, HeapScan)>,
 }
 
 impl TidScanState {
     pub(crate) fn new(id: NodeId) -> Self {
-        TidScanState { id, table: None, places: None, next: 0, buf: FetchBuf::default() }
+        TidScanState { id, table: None, places: None, next: 0, buf: FetchBuf::default(), between: None }
     }
 }
 
 /// The places that the conditions name now, in order, each once.
-pub(crate) fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
+fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Tid>> {
     let mut places = Vec::new();
     let mut add = |value: &Datum| {
         if let Datum::Tid(place) = value {
             places.push(Tid::new(place.block, place.slot));
         }
     };
-    for (value, is_array) in &node.tids {
+    for (value, _) in &node.tids {
         match x.value(value)? {
-            Datum::Array(array) if *is_array => array.elems.iter().for_each(&mut add),
+            Datum::Array(array) => array.elems.iter().for_each(&mut add),
             value => add(value),
         }
     }
@@ -42,11 +45,63 @@ pub(crate) fn places<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Vec<Ti
     Ok(places)
 }
 
+/// Whether the scan would read this place.
+pub(crate) fn reads<'a>(x: &mut Exec<'a>, node: &'a TidScan, place: Tid) -> PgResult<bool> {
+    Ok(if node.tids[0].1.is_bound() {
+        bounds(x, node)?.contains(&ordinal(place))
+    } else {
+        places(x, node)?.contains(&place)
+    })
+}
+
+fn ordinal(place: Tid) -> u64 {
+    u64::from(place.block) << u16::BITS | u64::from(place.slot)
+}
+
+/// The ordinals that all bounds allow.
+fn bounds<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Range<u64>> {
+    let mut range = 0..u64::MAX;
+    for (value, test) in &node.tids {
+        let Datum::Tid(place) = x.value(value)? else { return Ok(0..0) };
+        let edge = ordinal(Tid::new(place.block, place.slot))
+            + u64::from(matches!(test, TidTest::AtMost | TidTest::Above));
+        match test {
+            TidTest::Below | TidTest::AtMost => range.end = range.end.min(edge),
+            _ => range.start = range.start.max(edge),
+        }
+    }
+    Ok(range)
+}
+
+impl TidScanState {
+    fn next_between<'a>(&mut self, x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<bool> {
+        let table = self.table.as_ref().expect("open");
+        if self.between.is_none() {
+            let (range, heap, snapshot) =
+                (bounds(x, node)?, table.table.heap.clone(), x.ctx.storage.snapshot.clone());
+            let blocks = heap.blocks_to_scan(&snapshot);
+            let [first, end] = [range.start >> u16::BITS, range.end.div_ceil(1 << u16::BITS)]
+                .map(|block| block.min(blocks.into()) as u32);
+            self.between = Some((range, HeapScan::over(heap, snapshot, first, end)));
+        }
+        let (range, scan) = self.between.as_mut().expect("just started");
+        while let Some((tid, tuple)) = scan.next(Direction::Forward)? {
+            if range.contains(&ordinal(tid)) {
+                return table.deliver(&node.scan, tid, tuple, &mut x.frame).map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+}
+
 impl Node for TidScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::TidScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
         if self.table.is_none() {
             self.table = Some(TableReader::open(x, node.scan.range)?);
+        }
+        if node.tids[0].1.is_bound() {
+            return self.next_between(x, node);
         }
         if self.places.is_none() {
             self.places = Some(places(x, node)?);
@@ -68,7 +123,7 @@ impl Node for TidScanState {
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        self.places = None;
+        (self.places, self.between) = (None, None);
         Ok(())
     }
 }

@@ -44,6 +44,8 @@ pub(crate) struct Partition {
     held: Reservation,
     /// NTILE's argument, taken from the first row.
     ntile: Vec<Option<i64>>,
+    /// The run condition has failed.
+    is_spent: bool,
 }
 
 /// An aggregate that goes along with the frame.
@@ -88,7 +90,11 @@ impl WindowState {
         let mut rows = TupleStore::new(work, self.slots.len());
         let mut held = work.reserve();
         let first = match self.pending.take() {
-            Some(row) => row,
+            Some(row) => {
+                // The input goes on from the row that it left in the slots.
+                self.slots.iter().zip(&row).for_each(|(slot, value)| x.set(*slot, value.clone()));
+                row
+            }
             None => {
                 if self.input_done || !self.child.next(x)? {
                     self.input_done = true;
@@ -130,6 +136,7 @@ impl WindowState {
             aggregates: node.calls.iter().map(|_| None).collect(),
             held,
             ntile: vec![None; node.calls.len()],
+            is_spent: false,
         });
         Ok(true)
     }
@@ -194,8 +201,8 @@ fn windowing<'a>(x: &Exec<'a>, id: NodeId) -> &'a Windowing {
     }
 }
 
-impl Node for WindowState {
-    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+impl WindowState {
+    fn next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let node = windowing(x, self.id);
         self.compute_offsets(x, node)?;
         if self.partition.as_ref().is_none_or(|partition| partition.next >= partition.len())
@@ -214,6 +221,7 @@ impl Node for WindowState {
         let mut results = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
             results.push(match &call.function {
+                _ if partition.is_spent => Datum::Null,
                 WindowFunction::Aggregate(aggregate) => {
                     cx.aggregate(x, &mut partition, at, aggregate, row, frame)?
                 }
@@ -228,6 +236,23 @@ impl Node for WindowState {
         }
         self.partition = Some(partition);
         Ok(true)
+    }
+}
+
+impl Node for WindowState {
+    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        let node = windowing(x, self.id);
+        while self.next_row(x)? {
+            let (Some(condition), Some(partition)) = (&node.run_condition, &mut self.partition) else {
+                return Ok(true);
+            };
+            partition.is_spent = !x.run(&condition.program)?;
+            if !partition.is_spent || !node.is_top {
+                return Ok(true);
+            }
+            self.partition = None;
+        }
+        Ok(false)
     }
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {

@@ -44,7 +44,47 @@ pub enum Search {
     PrefixOf,
 }
 
+/// `inet_ops`: a value lies between the first and the last address of its network.
+#[derive(Debug)]
+pub(super) struct Networks;
+
+impl GistClass for Networks {
+    fn keeps_values(&self, _: crate::Oid) -> bool {
+        true
+    }
+
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        let Datum::Inet(value) = value else { return Err(value.mismatch("inet")) };
+        let [low, high] = value.network_ends().map(|end| [&[end.is_v6.into()], end.address_bytes()].concat());
+        out.extend(joined(&low, &high));
+        Ok(())
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], _: bool) -> bool {
+        let (key, query) = (bounds(key), bounds(query));
+        // 19 is <>; then come <, <=, > and >=. All others need networks that overlap.
+        (key.0 <= query.1 || matches!(strategy, 19 | 22 | 23))
+            && (query.0 <= key.1 || matches!(strategy, 19..=21))
+    }
+
+    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+        TEXTS.unite(key, other);
+    }
+
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        TEXTS.penalty(key, added)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        TEXTS.pick_split(keys)
+    }
+}
+
 impl GistClass for Bounds {
+    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+        class_type == crate::types::TEXT
+    }
+
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         let ordered = (self.ordered)(value)?;
         out.extend(joined(cut(&ordered), cut(&ordered)));

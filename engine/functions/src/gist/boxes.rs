@@ -115,6 +115,18 @@ fn may_contain(a: Extent, b: Extent) -> bool {
 }
 
 impl GistClass for Boxes {
+    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+        matches!(class_type, crate::types::POINT | crate::types::BOX)
+    }
+
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let (a, b) = (Extent::read(key), Extent::read(query));
+        let [x, y] = [X, Y].map(|axis| (a.low[axis] - b.high[axis]).max(b.low[axis] - a.high[axis]).max(0.0));
+        let magnitude: f64 = [a.low, a.high, b.low].as_flattened().iter().map(|number| number.abs()).sum();
+        // What is not a finite number makes it 0.
+        (x.hypot(y) - 2.0 * EPSILON - 1e-12 * magnitude).max(0.0)
+    }
+
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         Extent::of(geometry(value, "a geometric value")?).write(out);
         Ok(())

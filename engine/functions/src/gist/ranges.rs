@@ -107,6 +107,10 @@ fn value_of(end: &[u8]) -> &[u8] {
 }
 
 impl GistClass for Ranges {
+    fn keeps_values(&self, class_type: crate::Oid) -> bool {
+        class_type == crate::types::ANYRANGE
+    }
+
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
         let (mut lower, mut upper) = (Vec::new(), Vec::new());
         match value {

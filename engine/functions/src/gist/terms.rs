@@ -3,9 +3,12 @@
 //! GIN has the terms for keys. A GiST key is a signature: one bit for each term, chosen by its CRC-32C.
 
 use crate::{Datum, Env, GinClass, GinQuery, GistClass, Penalty};
+use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
 const SIGNATURE_BYTES: usize = 128;
+/// What an entry has room for.
+const MAX_SIGNATURE_BYTES: usize = 1984;
 /// Parts of a GIN query that are nested deeper are left to the test of the rows.
 const MAX_DEPTH: usize = 64;
 
@@ -112,14 +115,61 @@ impl GinClass for Terms {
     }
 }
 
-impl GistClass for Terms {
-    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-        let mut signature = [0; SIGNATURE_BYTES];
+impl Terms {
+    fn sign(&self, value: &Datum, bytes: usize, out: &mut Vec<u8>) -> PgResult<()> {
+        let start = out.len();
+        out.resize(start + bytes, 0);
         for bit in (self.of_value)(value)?.iter().map(|term| bit_of(term)) {
-            signature[bit / 8] |= 1 << (bit % 8);
+            out[start + bit / 8 % bytes] |= 1 << (bit % 8);
         }
-        out.extend(signature);
         Ok(())
+    }
+}
+
+/// A class with the option `siglen`.
+#[derive(Debug)]
+struct Resized(&'static Terms, usize);
+
+impl GistClass for Resized {
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        self.0.sign(value, self.1, out)
+    }
+
+    fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
+        GistClass::query(self.0, value, strategy, env, out)
+    }
+
+    fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
+        self.0.consistent(key, strategy, query, is_leaf)
+    }
+
+    fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
+        self.0.unite(key, other);
+    }
+
+    fn penalty(&self, key: &[u8], added: &[u8]) -> Penalty {
+        self.0.penalty(key, added)
+    }
+
+    fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
+        self.0.pick_split(keys)
+    }
+}
+
+impl GistClass for Terms {
+    /// Each class is made once for a length, and stays.
+    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+        static MADE: Mutex<Vec<&Resized>> = Mutex::new(Vec::new());
+        let (mut made, bytes) = (MADE.lock(), bytes.clamp(1, MAX_SIGNATURE_BYTES));
+        let known = made.iter().position(|made| std::ptr::eq(made.0, self) && made.1 == bytes);
+        if known.is_none() {
+            made.push(Box::leak(Box::new(Resized(self, bytes))));
+        }
+        Some(made[known.unwrap_or(made.len() - 1)])
+    }
+
+    fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
+        self.sign(value, SIGNATURE_BYTES, out)
     }
 
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env, out: &mut Vec<u8>) -> PgResult<()> {
@@ -127,7 +177,9 @@ impl GistClass for Terms {
     }
 
     fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
-        is_met(query, |bit| key.get(bit / 8).is_none_or(|byte| byte & (1 << (bit % 8)) != 0))
+        is_met(query, |bit| {
+            key.get(bit / 8 % key.len().max(1)).is_none_or(|byte| byte & (1 << (bit % 8)) != 0)
+        })
     }
 
     fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {
@@ -153,11 +205,13 @@ impl GistClass for Terms {
 }
 
 fn bit_of(term: &[u8]) -> usize {
-    crc32c::crc32c(term) as usize % (SIGNATURE_BYTES * 8)
+    crc32c::crc32c(term) as usize
 }
 
 /// The number of bits that `a` has and `b` lacks.
 fn only_in(a: &[u8], b: &[u8]) -> u32 {
-    let words = a.as_chunks().0.iter().zip(b.as_chunks().0);
-    words.map(|(a, b)| (u128::from_ne_bytes(*a) & !u128::from_ne_bytes(*b)).count_ones()).sum()
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks(), b.as_chunks());
+    let words =
+        a.iter().zip(b).map(|(a, b)| (u128::from_ne_bytes(*a) & !u128::from_ne_bytes(*b)).count_ones());
+    words.chain(a_rest.iter().zip(b_rest).map(|(a, b)| (a & !b).count_ones())).sum()
 }

@@ -88,6 +88,8 @@ macro_rules! io_functions {
             ("range_out", typed_output),
             ("range_send", typed_send),
             ("anyrange_out", typed_output),
+            ("anyrange_in", |ctx, args| input(types::ANYRANGE, ctx, args)),
+            ("anyarray_in", |ctx, args| input(types::ANYARRAY, ctx, args)),
             ("anycompatiblerange_out", typed_output),
             ("multirange_in", typed_input),
             ("multirange_out", typed_output),

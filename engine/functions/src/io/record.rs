@@ -200,9 +200,45 @@ fn live(desc: &TupleDesc) -> impl Iterator<Item = (usize, &crate::Attribute)> {
 
 /// Compares rows column by column, as far as both have them.
 fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<Ordering> {
+    let (of_a, of_b) = (collation::declared(ctx.env, a), collation::declared(ctx.env, b));
+    by_fields(ctx, a, b, |type_oid, i, j| {
+        compare::check_ordered(type_oid, ctx.env)?;
+        let collator =
+            collation::of_fields(&of_a.attrs[i], &of_b.attrs[j], &|oid| collation::for_order(ctx.env, oid))?;
+        ValueOrder { type_oid, collator }.compare_in(ctx.env, &a.fields[i], &b.fields[j])
+    })
+}
+
+/// The order of `*<`: by the fields' binary forms, so that 1.0 is not 1.00 and no type needs an order of its own.
+fn image_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<i32> {
+    let image = |value: &Datum, type_oid| -> PgResult<_> {
+        let mut bytes = Vec::new();
+        if !value.is_null() {
+            super::send(value, type_oid, ctx.env, &mut bytes)?;
+        }
+        Ok((value.is_null(), bytes))
+    };
+    Ok(by_fields(ctx, a, b, |oid, i, j| Ok(image(&a.fields[i], oid)?.cmp(&image(&b.fields[j], oid)?)))?
+        as i32)
+}
+
+/// Whether that order is, or is not, `ORDER`.
+fn image_test<const IS: bool, const ORDER: i32>(
+    ctx: &CallContext<'_>,
+    a: &RecordValue,
+    b: &RecordValue,
+) -> PgResult<bool> {
+    Ok((image_cmp(ctx, a, b)? == ORDER) == IS)
+}
+
+fn by_fields(
+    ctx: &CallContext<'_>,
+    a: &RecordValue,
+    b: &RecordValue,
+    order_of: impl Fn(crate::Oid, usize, usize) -> PgResult<Ordering>,
+) -> PgResult<Ordering> {
     let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
     let (mut left, mut right) = (live(&a.desc), live(&b.desc));
-    let (of_a, of_b) = (collation::declared(ctx.env, a), collation::declared(ctx.env, b));
     let mut column = 0;
     loop {
         column += 1;
@@ -217,15 +253,7 @@ fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
                         name(y.type_oid)?
                     )));
                 }
-                compare::check_ordered(x.type_oid, ctx.env)?;
-                let collator = collation::of_fields(&of_a.attrs[i], &of_b.attrs[j], &|oid| {
-                    collation::for_order(ctx.env, oid)
-                })?;
-                let order = ValueOrder { type_oid: x.type_oid, collator }.compare_in(
-                    ctx.env,
-                    &a.fields[i],
-                    &b.fields[j],
-                )?;
+                let order = order_of(x.type_oid, i, j)?;
                 if order.is_ne() {
                     return Ok(order);
                 }
@@ -275,4 +303,11 @@ builtins! {
     "record_gt" = record_gt: (ctx, 2);
     "record_ge" = record_ge: (ctx, 2);
     "btrecordcmp" = record_cmp: (ctx, 2);
+    "record_image_eq" = image_test::<true, 0>: (ctx, 2);
+    "record_image_ne" = image_test::<false, 0>: (ctx, 2);
+    "record_image_lt" = image_test::<true, -1>: (ctx, 2);
+    "record_image_ge" = image_test::<false, -1>: (ctx, 2);
+    "record_image_gt" = image_test::<true, 1>: (ctx, 2);
+    "record_image_le" = image_test::<false, 1>: (ctx, 2);
+    "btrecordimagecmp" = image_cmp: (ctx, 2);
 }

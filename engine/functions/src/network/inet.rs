@@ -124,6 +124,11 @@ impl Inet {
         self.with_number(self.number() & leading_ones(self.bits))
     }
 
+    /// The least and the greatest value inside its network.
+    pub fn network_ends(self) -> [Self; 2] {
+        [self.masked(), Inet { bits: self.max_bits(), ..broadcast(self) }]
+    }
+
     fn text(&self) -> String {
         let mut out = String::new();
         write_address(self, &mut out);

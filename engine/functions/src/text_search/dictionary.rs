@@ -1,12 +1,16 @@
 //! Dictionaries: a token to its lexeme. One is made of its template's symbol and its options, and kept with the catalogs.
 
-use super::files; use super::ispell::Ispell; use super::thesaurus::Thesaurus; use super::options::TsOption;
+use super::files;
+use super::ispell::Ispell;
+use super::options::TsOption;
 use super::snowball::Stemmer;
+use super::thesaurus::Thesaurus;
 use crate::args::{OidArg, arg, builtins};
 use crate::text::unicode::Letters;
 use crate::{ArrayValue, CallContext, Datum, ScalarFn, types};
 use redoubt_error::{PgError, PgResult, code};
-use rustc_hash::{FxHashMap, FxHashSet}; use smallvec::{SmallVec, smallvec};
+use rustc_hash::{FxHashMap, FxHashSet};
+use smallvec::{SmallVec, smallvec};
 
 /// Paragraphs of words; the first of each is the list's name.
 const STOP_WORDS: &str = include_str!("stop_words.txt");
@@ -23,32 +27,44 @@ enum Template {
     Simple {
         accept: bool,
     },
-    Snowball(Stemmer), Ispell(Box<Ispell>), Synonym { synonyms: FxHashMap<String, Forms>, case_sensitive: bool }, Thesaurus(Box<Thesaurus>),
+    Snowball(Stemmer),
+    Ispell(Box<Ispell>),
+    Synonym {
+        synonyms: FxHashMap<String, Forms>,
+        case_sensitive: bool,
+    },
+    Thesaurus(Box<Thesaurus>),
     /// An extension's function from `text` to a `text[]` with the changed token, or to NULL.
     Filter(ScalarFn),
 }
 
 /// A lexeme of a word.
 #[derive(Clone)]
-pub(crate) struct Form { pub text: String,
-/// A word may have several readings, and a reading several lexemes, which are neighbours.
-pub reading: usize,
-/// In a query it matches as a prefix.
-pub prefix: bool }
+pub(crate) struct Form {
+    pub text: String,
+    /// A word may have several readings, and a reading several lexemes, which are neighbours.
+    pub reading: usize,
+    /// In a query it matches as a prefix.
+    pub prefix: bool,
+}
 
 /// The lexemes of a word; a stop word has none.
 pub(crate) type Forms = SmallVec<[Form; 1]>;
 
 impl Form {
-pub(super) fn only(text: String, prefix: bool) -> Forms { smallvec![Form { text, reading: 0, prefix }] }
+    pub(super) fn only(text: String, prefix: bool) -> Forms {
+        smallvec![Form { text, reading: 0, prefix }]
+    }
 }
 
 /// What a dictionary says of a token.
-pub(super) enum Verdict { Unknown, Known(Forms),
-/// The dictionaries that follow get this in the token's place.
-Changed(String),
-/// These words replace the token and so many behind it.
-Phrase(Vec<Forms>, usize),
+pub(super) enum Verdict {
+    Unknown,
+    Known(Forms),
+    /// The dictionaries that follow get this in the token's place.
+    Changed(String),
+    /// These words replace the token and so many behind it.
+    Phrase(Vec<Forms>, usize),
 }
 
 impl TsDictionary {
@@ -60,29 +76,46 @@ impl TsDictionary {
         let (template, stop_list) = match lexize {
             "dsimple_lexize" => {
                 let [accept, stop_list] = values(options, "simple dictionary", ["Accept", "StopWords"])?;
-                (Template::Simple { accept: boolean(accept.unwrap_or("true"), "accept")? }, stop_list) }
-"dispell_lexize" => {
-let [words, affixes, stop_list] = values(options, "Ispell", ["DictFile", "AffFile", "StopWords"])?;
-let affixes = files::read(required(affixes, "AffFile")?, "affix", "affix")?;
-let words = files::read(required(words, "DictFile")?, "dict", "dictionary")?;
-(Template::Ispell(Ispell::parse(&words, &affixes)?.into()), stop_list) }
-"dsynonym_lexize" => {
-let [file, case] = values(options, "synonym", ["Synonyms", "CaseSensitive"])?;
-let case_sensitive = boolean(case.unwrap_or("false"), "casesensitive")?;
-let text = files::read(required(file, "Synonyms")?, "syn", "synonym")?;
-let text = if case_sensitive { text } else { Letters::Unicode.lower_text(&text) };
-(Template::Synonym { synonyms: text.lines().filter_map(synonym).collect(), case_sensitive }, None) }
-"thesaurus_lexize" => {
-let [file, name] = values(options, "Thesaurus", ["DictFile", "Dictionary"])?;
-let text = files::read(required(file, "DictFile")?, "ths", "thesaurus")?;
-(Template::Thesaurus(Thesaurus::parse(&text, other(required(name, "Dictionary")?)?)?.into()), None) }
+                (Template::Simple { accept: boolean(accept.unwrap_or("true"), "accept")? }, stop_list)
+            }
+            "dispell_lexize" => {
+                let [words, affixes, stop_list] =
+                    values(options, "Ispell", ["DictFile", "AffFile", "StopWords"])?;
+                let affixes = files::read(required(affixes, "AffFile")?, "affix", "affix")?;
+                let words = files::read(required(words, "DictFile")?, "dict", "dictionary")?;
+                (Template::Ispell(Ispell::parse(&words, &affixes)?.into()), stop_list)
+            }
+            "dsynonym_lexize" => {
+                let [file, case] = values(options, "synonym", ["Synonyms", "CaseSensitive"])?;
+                let case_sensitive = boolean(case.unwrap_or("false"), "casesensitive")?;
+                let text = files::read(required(file, "Synonyms")?, "syn", "synonym")?;
+                let text = if case_sensitive { text } else { Letters::Unicode.lower_text(&text) };
+                (
+                    Template::Synonym {
+                        synonyms: text.lines().filter_map(synonym).collect(),
+                        case_sensitive,
+                    },
+                    None,
+                )
+            }
+            "thesaurus_lexize" => {
+                let [file, name] = values(options, "Thesaurus", ["DictFile", "Dictionary"])?;
+                let text = files::read(required(file, "DictFile")?, "ths", "thesaurus")?;
+                (
+                    Template::Thesaurus(
+                        Thesaurus::parse(&text, other(required(name, "Dictionary")?)?)?.into(),
+                    ),
+                    None,
+                )
+            }
             "dsnowball_lexize" => {
                 let [language, stop_list] = values(options, "Snowball", ["Language", "StopWords"])?;
                 let language = required(language, "Language")?;
                 (Template::Snowball(Stemmer::of(language)?), stop_list)
             }
             _ => {
-                let missing = || PgError::unsupported(format!("a text search template with the function {lexize}"));
+                let missing =
+                    || PgError::unsupported(format!("a text search template with the function {lexize}"));
                 let filter = crate::builtin(lexize).ok_or_else(missing)?;
                 // A filter has its rules built in, under its extension's name.
                 let name = lexize.split_once(':').map_or(lexize, |(extension, _)| extension);
@@ -98,44 +131,68 @@ let text = files::read(required(file, "DictFile")?, "ths", "thesaurus")?;
     }
 
     /// `following` are the words that could form a phrase with the token, each with its distance in tokens.
-pub(super) fn lexize<'t>(&self, ctx: &CallContext<'_>, letters: Letters, token: &str, following: impl Iterator<Item = (usize, &'t str)>) -> PgResult<Verdict> {
+    pub(super) fn lexize<'t>(
+        &self,
+        ctx: &CallContext<'_>,
+        letters: Letters,
+        token: &str,
+        following: impl Iterator<Item = (usize, &'t str)>,
+    ) -> PgResult<Verdict> {
         Ok(match &self.template {
             Template::Filter(filter) => match filter(ctx, &[Datum::text(token)])? {
                 Datum::Array(changed) => Verdict::Changed(arg::<&str>(&changed.elems, 0)?.into()),
                 _ => Verdict::Unknown,
             },
             Template::Thesaurus(thesaurus) => {
-let words = std::iter::once((0, token)).chain(following.map(|(distance, word)| (distance, word as &str)));
-thesaurus.replace(letters, words).map_or(Verdict::Unknown, |(more, words)| Verdict::Phrase(words.to_vec(), more)) }
-_ => self.forms(letters, token).map_or(Verdict::Unknown, Verdict::Known),
-}) }
+                let words = std::iter::once((0, token))
+                    .chain(following.map(|(distance, word)| (distance, word as &str)));
+                thesaurus
+                    .replace(letters, words)
+                    .map_or(Verdict::Unknown, |(more, words)| Verdict::Phrase(words.to_vec(), more))
+            }
+            _ => self.forms(letters, token).map_or(Verdict::Unknown, Verdict::Known),
+        })
+    }
 
-/// The lexemes of a word by itself.
-pub(super) fn forms(&self, letters: Letters, token: &str) -> Option<Forms> {
-let lower = letters.lower_text(token);
-match &self.template {
-Template::Synonym { synonyms, case_sensitive } => synonyms.get(if *case_sensitive { token } else { &lower }).cloned(),
-Template::Ispell(ispell) => {
-let readings = ispell.readings(&lower);
-let forms = readings.iter().enumerate().flat_map(|(reading, stems)| stems.iter().map(move |stem| Form { text: (*stem).into(), reading, prefix: false }));
-(!readings.is_empty()).then(|| forms.filter(|form| !self.stop_words.contains(&form.text)).collect()) }
-_ if lower.is_empty() || self.stop_words.contains(&lower) => Some(Forms::new()),
-Template::Simple { accept: false } | Template::Filter(_) | Template::Thesaurus(_) => None,
-Template::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => Some(Form::only(stemmer.stem(lower), false)),
-_ => Some(Form::only(lower, false)),
-} } }
-
-fn synonym(line: &str) -> Option<(String, Forms)> {
-let mut words = line.split_whitespace();
-let (word, synonym) = (words.next()?, words.next()?);
-let prefix = synonym.strip_suffix('*').filter(|prefix| !prefix.is_empty());
-Some((word.into(), Form::only(prefix.unwrap_or(synonym).into(), prefix.is_some())))
+    /// The lexemes of a word by itself.
+    pub(super) fn forms(&self, letters: Letters, token: &str) -> Option<Forms> {
+        let lower = letters.lower_text(token);
+        match &self.template {
+            Template::Synonym { synonyms, case_sensitive } => {
+                synonyms.get(if *case_sensitive { token } else { &lower }).cloned()
+            }
+            Template::Ispell(ispell) => {
+                let readings = ispell.readings(&lower);
+                let forms = readings.iter().enumerate().flat_map(|(reading, stems)| {
+                    stems.iter().map(move |stem| Form { text: (*stem).into(), reading, prefix: false })
+                });
+                (!readings.is_empty())
+                    .then(|| forms.filter(|form| !self.stop_words.contains(&form.text)).collect())
+            }
+            _ if lower.is_empty() || self.stop_words.contains(&lower) => Some(Forms::new()),
+            Template::Simple { accept: false } | Template::Filter(_) | Template::Thesaurus(_) => None,
+            Template::Snowball(stemmer) if token.len() <= MAX_STEMMED_BYTES => {
+                Some(Form::only(stemmer.stem(lower), false))
+            }
+            _ => Some(Form::only(lower, false)),
+        }
+    }
 }
 
-fn required<'o>(value: Option<&'o str>, name: &str) -> PgResult<&'o str> { value.ok_or_else(|| invalid(format!("missing {name} parameter"))) }
+fn synonym(line: &str) -> Option<(String, Forms)> {
+    let mut words = line.split_whitespace();
+    let (word, synonym) = (words.next()?, words.next()?);
+    let prefix = synonym.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+    Some((word.into(), Form::only(prefix.unwrap_or(synonym).into(), prefix.is_some())))
+}
+
+fn required<'o>(value: Option<&'o str>, name: &str) -> PgResult<&'o str> {
+    value.ok_or_else(|| invalid(format!("missing {name} parameter")))
+}
 
 fn boolean(value: &str, name: &str) -> PgResult<bool> {
-crate::boolean::parse_bool(value).ok_or_else(|| PgError::new(code::SYNTAX_ERROR, format!("{name} requires a Boolean value")))
+    crate::boolean::parse_bool(value)
+        .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, format!("{name} requires a Boolean value")))
 }
 
 pub(super) fn invalid(message: impl Into<String>) -> PgError {
@@ -165,17 +222,22 @@ fn stop_words(list: &str) -> PgResult<FxHashSet<String>> {
     }
     let found =
         STOP_WORDS.split("\n\n").find_map(|paragraph| paragraph.strip_prefix(list)?.strip_prefix(":\n"));
-    if let Some(words) = found { return Ok(words.split_ascii_whitespace().map(String::from).collect()); }
-let text = Letters::Unicode.lower_text(&files::read(list, "stop", "stop-word")?);
-Ok(text.lines().filter_map(|line| line.split(char::is_whitespace).next()).map(String::from).collect())
+    if let Some(words) = found {
+        return Ok(words.split_ascii_whitespace().map(String::from).collect());
+    }
+    let text = Letters::Unicode.lower_text(&files::read(list, "stop", "stop-word")?);
+    Ok(text.lines().filter_map(|line| line.split(char::is_whitespace).next()).map(String::from).collect())
 }
 
 fn ts_lexize(ctx: &CallContext<'_>, dictionary: OidArg, token: &str) -> PgResult<Option<ArrayValue>> {
     let dictionary = ctx.env.ts_dictionary(dictionary.0)?;
-let forms = match dictionary.lexize(ctx, Letters::of_database(ctx.env), token, std::iter::empty())? {
-Verdict::Unknown => return Ok(None), Verdict::Known(forms) => forms, Verdict::Changed(text) => Form::only(text, false),
-Verdict::Phrase(words, _) => words.into_iter().flatten().collect(), };
-let lexemes = forms.into_iter().map(|form| Datum::text(form.text)).collect();
+    let forms = match dictionary.lexize(ctx, Letters::of_database(ctx.env), token, std::iter::empty())? {
+        Verdict::Unknown => return Ok(None),
+        Verdict::Known(forms) => forms,
+        Verdict::Changed(text) => Form::only(text, false),
+        Verdict::Phrase(words, _) => words.into_iter().flatten().collect(),
+    };
+    let lexemes = forms.into_iter().map(|form| Datum::text(form.text)).collect();
     Ok(Some(ArrayValue::from_elems(types::TEXT, lexemes)))
 }
 

@@ -16,9 +16,11 @@ pub(super) fn read(name: &str, extension: &str, kind: &str) -> PgResult<String> 
     if !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) {
         return Err(invalid(format!("invalid text search configuration file name \"{name}\"")));
     }
-    let directory = DIRECTORY.get().ok_or_else(|| PgError::internal("a dictionary was read outside a server"))?;
+    let directory =
+        DIRECTORY.get().ok_or_else(|| PgError::internal("a dictionary was read outside a server"))?;
     let path = directory.join(format!("{name}.{extension}"));
-    std::fs::read_to_string(&path).map_err(|error| malformed(format!("could not open {kind} file \"{}\": {error}", path.display())))
+    std::fs::read_to_string(&path)
+        .map_err(|error| malformed(format!("could not open {kind} file \"{}\": {error}", path.display())))
 }
 
 pub(super) fn malformed(message: String) -> PgError {

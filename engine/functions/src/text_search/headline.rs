@@ -164,8 +164,10 @@ impl<'a> Headliner<'a> {
         let mut pieces = Vec::new();
         Reader::new(self.ctx, self.config)?.read(text, |token| {
             let fits = |word: &&QueryWord| {
-token.forms.iter().any(|form| if word.prefix { form.text.starts_with(&*word.text) } else { *form.text == *word.text })
-};
+                token.forms.iter().any(|form| {
+                    if word.prefix { form.text.starts_with(&*word.text) } else { *form.text == *word.text }
+                })
+            };
             let mut matched = words.iter().copied().filter(fits);
             let piece = Piece {
                 kind: token.kind,

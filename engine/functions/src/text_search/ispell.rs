@@ -25,7 +25,8 @@ impl Ispell {
         entries.sort_unstable();
         let mut words = FxHashMap::default();
         for homonyms in entries.chunk_by(|a, b| a.0 == b.0) {
-            let flags = homonyms.iter().map(|(_, written)| affixes.flags(written)).collect::<PgResult<Vec<_>>>()?;
+            let flags =
+                homonyms.iter().map(|(_, written)| affixes.flags(written)).collect::<PgResult<Vec<_>>>()?;
             let places = flags.iter().fold(0, |all, flags| all | affixes.places_of_word(flags));
             words.insert(homonyms[0].0.clone(), (flags.concat(), places));
         }
@@ -69,14 +70,22 @@ impl Ispell {
             for prefix in usable(self.affixes.prefixes.get(head), place) {
                 // As in PostgreSQL, two affixes that cross need no flag of the stem.
                 let flag = (!(crosses && prefix.crosses)).then_some(prefix.flag);
-                stems.extend(self.known(&[&prefix.stripped, tail].concat(), flag, place).filter(|stem| prefix.suits(stem)));
+                stems.extend(
+                    self.known(&[&prefix.stripped, tail].concat(), flag, place)
+                        .filter(|stem| prefix.suits(stem)),
+                );
             }
         }
     }
 
     /// The ways to read the rest of a compound. `done` has those of shorter rests, by length.
     #[recursive::recursive]
-    fn splits<'s>(&'s self, rest: &str, place: Places, done: &mut FxHashMap<usize, Vec<Vec<&'s str>>>) -> Vec<Vec<&'s str>> {
+    fn splits<'s>(
+        &'s self,
+        rest: &str,
+        place: Places,
+        done: &mut FxHashMap<usize, Vec<Vec<&'s str>>>,
+    ) -> Vec<Vec<&'s str>> {
         if let Some(found) = done.get(&rest.len()) {
             return found.clone();
         }

@@ -9,7 +9,8 @@ use crate::text::unicode::Letters;
 use crate::{Attribute, CallContext, Datum, Oid, RecordValue, TupleDesc, types};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use rustc_hash::FxHashMap;
-use std::borrow::Cow; use std::collections::VecDeque;
+use std::borrow::Cow;
+use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
@@ -51,30 +52,40 @@ impl<'c> Reader<'c> {
         mut each: impl FnMut(Analyzed<'t>) -> PgResult<()>,
     ) -> PgResult<()> {
         let (mut tokens, mut ahead) = (Tokens::new(text, self.letters).fuse(), VecDeque::new());
-while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
-self.ctx.env.check_interrupts()?;
-if !self.fits(text) { continue; }
-let mut peek = |distance: usize| {
-ahead.extend(tokens.by_ref().take(distance.saturating_sub(ahead.len())));
-ahead.get(distance - 1).copied()
-};
-match self.verdict(kind, text, &mut peek)? {
-Verdict::Known(forms) => each(self.placed(kind, text, forms))?,
-Verdict::Phrase(words, more) => {
-// The phrase's first token bears the first substitute; the others have no text.
-for (forms, text) in words.into_iter().zip(std::iter::once(text).chain(std::iter::repeat(""))) { each(self.placed(kind, text, forms))?; }
-for (kind, text) in ahead.drain(..more) { each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?; }
-}
-_ => each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?,
-} }
-Ok(()) }
+        while let Some((kind, text)) = ahead.pop_front().or_else(|| tokens.next()) {
+            self.ctx.env.check_interrupts()?;
+            if !self.fits(text) {
+                continue;
+            }
+            let mut peek = |distance: usize| {
+                ahead.extend(tokens.by_ref().take(distance.saturating_sub(ahead.len())));
+                ahead.get(distance - 1).copied()
+            };
+            match self.verdict(kind, text, &mut peek)? {
+                Verdict::Known(forms) => each(self.placed(kind, text, forms))?,
+                Verdict::Phrase(words, more) => {
+                    // The phrase's first token bears the first substitute; the others have no text.
+                    for (forms, text) in
+                        words.into_iter().zip(std::iter::once(text).chain(std::iter::repeat("")))
+                    {
+                        each(self.placed(kind, text, forms))?;
+                    }
+                    for (kind, text) in ahead.drain(..more) {
+                        each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?;
+                    }
+                }
+                _ => each(Analyzed { kind, text, forms: Forms::new(), at: self.at })?,
+            }
+        }
+        Ok(())
+    }
 
-fn placed<'t>(&mut self, kind: Kind, text: &'t str, mut forms: Forms) -> Analyzed<'t> {
-// Lower case may take more bytes.
-forms.retain(|form| self.fits(&form.text));
-self.at = (self.at + 1).min(MAX_POSITION);
-Analyzed { kind, text, forms, at: self.at }
-}
+    fn placed<'t>(&mut self, kind: Kind, text: &'t str, mut forms: Forms) -> Analyzed<'t> {
+        // Lower case may take more bytes.
+        forms.retain(|form| self.fits(&form.text));
+        self.at = (self.at + 1).min(MAX_POSITION);
+        Analyzed { kind, text, forms, at: self.at }
+    }
 
     fn fits(&self, word: &str) -> bool {
         if word.len() >= MAX_LEXEME_BYTES {
@@ -86,19 +97,31 @@ Analyzed { kind, text, forms, at: self.at }
         word.len() < MAX_LEXEME_BYTES
     }
 
-    fn verdict<'t>(&mut self, kind: Kind, token: &str, peek: &mut impl FnMut(usize) -> Option<(Kind, &'t str)>) -> PgResult<Verdict> {
+    fn verdict<'t>(
+        &mut self,
+        kind: Kind,
+        token: &str,
+        peek: &mut impl FnMut(usize) -> Option<(Kind, &'t str)>,
+    ) -> PgResult<Verdict> {
         let mut token = Cow::Borrowed(token);
         for (_, oid) in self.mapping.iter().filter(|(mapped, _)| *mapped == kind as i32) {
             let dictionary = match self.dictionaries.entry(*oid) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.ctx.env.ts_dictionary(*oid)?),
             };
-            let following = (1..).map_while(|distance| Some((distance, peek(distance)?)))
-.filter(|(_, (kind, _))| self.mapping.iter().any(|(mapped, _)| *mapped == *kind as i32))
-.map_while(|(distance, (kind, word))| self.mapping.contains(&(kind as i32, *oid)).then_some((distance, word)));
-match dictionary.lexize(self.ctx, self.letters, &token, following)? {
-Verdict::Unknown => {} Verdict::Changed(changed) => token = changed.into(), known => return Ok(known), } }
-Ok(Verdict::Unknown)
+            let following = (1..)
+                .map_while(|distance| Some((distance, peek(distance)?)))
+                .filter(|(_, (kind, _))| self.mapping.iter().any(|(mapped, _)| *mapped == *kind as i32))
+                .map_while(|(distance, (kind, word))| {
+                    self.mapping.contains(&(kind as i32, *oid)).then_some((distance, word))
+                });
+            match dictionary.lexize(self.ctx, self.letters, &token, following)? {
+                Verdict::Unknown => {}
+                Verdict::Changed(changed) => token = changed.into(),
+                known => return Ok(known),
+            }
+        }
+        Ok(Verdict::Unknown)
     }
 }
 
@@ -117,9 +140,13 @@ pub fn vector_of_texts(
     for text in texts {
         let mut has_lexemes = false;
         reader.read(text.as_ref(), |token| {
-            for form in token.forms { has_lexemes = true;
-let positions = found.entry(form.text).or_default();
-if positions.len() < MAX_POSITIONS { positions.push(Position { at: token.at, weight: 0 }); } }
+            for form in token.forms {
+                has_lexemes = true;
+                let positions = found.entry(form.text).or_default();
+                if positions.len() < MAX_POSITIONS {
+                    positions.push(Position { at: token.at, weight: 0 });
+                }
+            }
             Ok(())
         })?;
         reader.at += u16::from(apart && has_lexemes);

@@ -19,8 +19,11 @@ impl Thesaurus {
         let (mut edges, mut substitutes) = (FxHashMap::default(), FxHashMap::default());
         let rules = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
         for (rule, number) in rules.zip(1..) {
-            let sides = rule.split_once(':').filter(|(sample, substitute)| !sample.is_empty() && !substitute.is_empty());
-            let (sample, substitute) = sides.ok_or_else(|| malformed(format!("unexpected end of line (rule {number})")))?;
+            let sides = rule
+                .split_once(':')
+                .filter(|(sample, substitute)| !sample.is_empty() && !substitute.is_empty());
+            let (sample, substitute) =
+                sides.ok_or_else(|| malformed(format!("unexpected end of line (rule {number})")))?;
             let normalized = |word: &str, side: &str| {
                 let flaw = match subdictionary.forms(Letters::Unicode, word) {
                     None => "isn't recognized by subdictionary",
@@ -50,7 +53,11 @@ impl Thesaurus {
     }
 
     /// The substitute of the longest sample that the words begin with, and the label of that sample's last word.
-    pub(super) fn replace<'t>(&self, letters: Letters, words: impl Iterator<Item = (usize, &'t str)>) -> Option<(usize, &[Forms])> {
+    pub(super) fn replace<'t>(
+        &self,
+        letters: Letters,
+        words: impl Iterator<Item = (usize, &'t str)>,
+    ) -> Option<(usize, &[Forms])> {
         let (mut nodes, mut longest) = (vec![0], None);
         for (label, word) in words {
             let keys = self.subdictionary.forms(letters, word).map(|forms| keys(&forms)).unwrap_or_default();
@@ -59,7 +66,8 @@ impl Thesaurus {
             if nodes.is_empty() {
                 break;
             }
-            longest = nodes.iter().find_map(|node| Some((label, &self.substitutes.get(node)?[..]))).or(longest);
+            longest =
+                nodes.iter().find_map(|node| Some((label, &self.substitutes.get(node)?[..]))).or(longest);
         }
         longest
     }
@@ -68,5 +76,9 @@ impl Thesaurus {
 /// One for each reading.
 fn keys(forms: &[Form]) -> Vec<String> {
     let joined = |reading: &[Form]| Vec::from_iter(reading.iter().map(|form| form.text.as_str())).join(" ");
-    if forms.is_empty() { vec![String::new()] } else { forms.chunk_by(|a, b| a.reading == b.reading).map(joined).collect() }
+    if forms.is_empty() {
+        vec![String::new()]
+    } else {
+        forms.chunk_by(|a, b| a.reading == b.reading).map(joined).collect()
+    }
 }

@@ -30,8 +30,12 @@ fn join(join: Join, left: Draft, right: Draft) -> PgResult<Draft> {
 }
 
 fn append(made: &mut Option<Draft>, by: Join, more: Draft) -> PgResult<()> {
-*made = Some(match made.take() { Some(left) => join(by, left, more)?, None => more });
-Ok(()) }
+    *made = Some(match made.take() {
+        Some(left) => join(by, left, more)?,
+        None => more,
+    });
+    Ok(())
+}
 
 fn not(operand: Draft) -> PgResult<Draft> {
     let height = above(operand.height())?;
@@ -43,13 +47,19 @@ fn words(ctx: &CallContext<'_>, config: Oid, word: &QueryWord, by: Join) -> PgRe
     let (mut made, mut last) = (None, 0);
     Reader::new(ctx, config)?.read(&word.text, |token| {
         let mut found = None;
-for reading in token.forms.chunk_by(|a, b| a.reading == b.reading) {
-let mut all = None;
-for form in reading {
-let part = QueryWord { text: form.text.as_str().into(), prefix: word.prefix || form.prefix, ..*word };
-append(&mut all, Join::And, Draft::Word(part))?; }
-append(&mut found, Join::Or, all.unwrap_or(Draft::Stop))?; }
-let Some(found) = found else { return Ok(()) };
+        for reading in token.forms.chunk_by(|a, b| a.reading == b.reading) {
+            let mut all = None;
+            for form in reading {
+                let part = QueryWord {
+                    text: form.text.as_str().into(),
+                    prefix: word.prefix || form.prefix,
+                    ..*word
+                };
+                append(&mut all, Join::And, Draft::Word(part))?;
+            }
+            append(&mut found, Join::Or, all.unwrap_or(Draft::Stop))?;
+        }
+        let Some(found) = found else { return Ok(()) };
         // Words that were left out between two others count for the distance.
         let by = if by == Join::And { by } else { Join::Phrase(token.at - last) };
         last = token.at;

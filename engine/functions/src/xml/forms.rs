@@ -15,8 +15,13 @@ fn element(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         let attribute = attributes.elems.get(at - 2);
         let mut text = text_of(value, ctx.arg_type(at)?, attribute.is_none(), ctx.env)?;
         if let Some(attribute) = attribute {
-            let in_ascii = |c: char| if c.is_ascii() { c.to_string() } else { format!("&#x{:X};", u32::from(c)) };
-            text = format!(" {}=\"{}\"", attribute.as_str()?, String::from_iter(escape_attribute(&text).chars().map(in_ascii)));
+            let in_ascii =
+                |c: char| if c.is_ascii() { c.to_string() } else { format!("&#x{:X};", u32::from(c)) };
+            text = format!(
+                " {}=\"{}\"",
+                attribute.as_str()?,
+                String::from_iter(escape_attribute(&text).chars().map(in_ascii))
+            );
         } else if std::mem::take(&mut is_empty) {
             out.push('>');
         }
@@ -38,21 +43,28 @@ fn forest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 fn instruction(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let refuse = |code, why: &str| {
-        Err(PgError::new(code, "invalid XML processing instruction").detail(format!("XML processing instruction {why}.")))
+        Err(PgError::new(code, "invalid XML processing instruction")
+            .detail(format!("XML processing instruction {why}.")))
     };
     let target: &str = arg(args, 0)?;
     match args.get(1) {
-        _ if target.eq_ignore_ascii_case("xml") => refuse(code::SYNTAX_ERROR, &format!("target name cannot be \"{target}\"")),
+        _ if target.eq_ignore_ascii_case("xml") => {
+            refuse(code::SYNTAX_ERROR, &format!("target name cannot be \"{target}\""))
+        }
         None => format!("<?{target}?>").into_datum(),
         Some(Datum::Null) => Ok(Datum::Null),
-        Some(text) if text.as_str()?.contains("?>") => refuse(code::INVALID_XML_PROCESSING_INSTRUCTION, "cannot contain \"?>\""),
+        Some(text) if text.as_str()?.contains("?>") => {
+            refuse(code::INVALID_XML_PROCESSING_INSTRUCTION, "cannot contain \"?>\"")
+        }
         Some(text) => format!("<?{target} {}?>", text.as_str()?.trim_start_matches(' ')).into_datum(),
     }
 }
 
 /// Without a third argument `standalone` stays as it is.
 fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split) else { return Ok(Datum::Null) };
+    let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split) else {
+        return Ok(Datum::Null);
+    };
     let version = arg::<Option<&str>>(args, 1)?.map(String::from);
     let standalone = if args.len() > 2 { arg(args, 2)? } else { old.standalone };
     (Declaration { version, standalone }.written() + body).into_datum()

@@ -79,7 +79,9 @@ impl<'t> Parser<'t> {
             let at = reader.buffer_position() as usize;
             match reader.read_event() {
                 Ok(Event::Eof) => break,
-                Ok(event) => self.event(event, at, text.get(at..reader.buffer_position() as usize).unwrap_or(""))?,
+                Ok(event) => {
+                    self.event(event, at, text.get(at..reader.buffer_position() as usize).unwrap_or(""))?
+                }
                 Err(Error::Syntax(SyntaxError::UnclosedTag)) => {
                     let (name, line) = (leading_name(text.get(at + 1..).unwrap_or("")), self.line(at));
                     self.fail(text.len(), &format!("Couldn't find end of Start Tag {name} line {line}"));
@@ -182,7 +184,12 @@ impl<'t> Parser<'t> {
                 self.flaw(end, &format!("Attribute {key} redefined"));
             }
             let mut value = String::new();
-            self.expand(&String::from_utf8_lossy(&attribute.value).replace(is_space, " "), at, 0, &mut value)?;
+            self.expand(
+                &String::from_utf8_lossy(&attribute.value).replace(is_space, " "),
+                at,
+                0,
+                &mut value,
+            )?;
             match key.split_once(':').unwrap_or((key, "")) {
                 ("xmlns", prefix) if self.builds => self.declare(prefix, &value, end)?,
                 _ => self.push(Kind::Attribute, key, &value)?,
@@ -195,7 +202,11 @@ impl<'t> Parser<'t> {
     fn declare(&mut self, prefix: &str, uri: &str, at: usize) -> PgResult<()> {
         if uri.contains(['<', '>', ' ', '"', '{', '}', '|', '\\', '^', '`']) {
             self.flaw(at, &format!("xmlns: '{uri}' is not a valid URI"));
-        } else if prefix.is_empty() && !uri.is_empty() && !uri.contains(':') && self.warnings.len() < MAX_FLAWS {
+        } else if prefix.is_empty()
+            && !uri.is_empty()
+            && !uri.contains(':')
+            && self.warnings.len() < MAX_FLAWS
+        {
             self.warnings.push(self.located(at, &format!("xmlns: URI {uri} is not absolute")));
         }
         self.prefixes.entry(prefix.into()).or_default().push(self.nodes.len());
@@ -206,16 +217,25 @@ impl<'t> Parser<'t> {
         let node = &self.nodes[named];
         let (prefix, local) = node.name.split_once(':').unwrap_or(("", ""));
         match self.prefixes.get(prefix).and_then(|declared| declared.last()) {
-            Some(declared) if node.kind == Kind::Element || !prefix.is_empty() => self.nodes[named].namespace = *declared,
-            None if !prefix.is_empty() => self.flaw(at, &format!("Namespace prefix {prefix} on {local} is not defined")),
+            Some(declared) if node.kind == Kind::Element || !prefix.is_empty() => {
+                self.nodes[named].namespace = *declared
+            }
+            None if !prefix.is_empty() => {
+                self.flaw(at, &format!("Namespace prefix {prefix} on {local} is not defined"))
+            }
             _ => {}
         }
     }
 
     fn end(&mut self, name: &str, at: usize) {
-        let Some((opened, start, node)) = self.open.pop() else { return self.fail(at, "chunk is not well balanced") };
+        let Some((opened, start, node)) = self.open.pop() else {
+            return self.fail(at, "chunk is not well balanced");
+        };
         if opened != name {
-            self.flaw(at, &format!("Opening and ending tag mismatch: {opened} line {} and {name}", self.line(start)));
+            self.flaw(
+                at,
+                &format!("Opening and ending tag mismatch: {opened} line {} and {name}", self.line(start)),
+            );
         }
         if self.builds {
             self.nodes[node].end = self.nodes.len();
@@ -232,7 +252,8 @@ impl<'t> Parser<'t> {
         for part in parts {
             let Some((name, rest)) = part.split_once(';').filter(|_| !self.is_lost) else {
                 let name = leading_name(part);
-                let flaw = if name.is_empty() { "xmlParseEntityRef: no name" } else { "EntityRef: expecting ';'" };
+                let flaw =
+                    if name.is_empty() { "xmlParseEntityRef: no name" } else { "EntityRef: expecting ';'" };
                 self.flaw(at + 1 + name.len(), flaw);
                 break;
             };
@@ -264,12 +285,21 @@ impl<'t> Parser<'t> {
         let (parent, end) = (self.open.last().map_or(0, |open| open.2), self.nodes.len() + 1);
         match self.nodes.last_mut() {
             _ if !self.builds || kind == Kind::Text && value.is_empty() => {}
-            Some(last) if matches!(kind, Kind::Text | Kind::CData) && (last.kind, last.parent) == (kind, parent) => {
+            Some(last)
+                if matches!(kind, Kind::Text | Kind::CData) && (last.kind, last.parent) == (kind, parent) =>
+            {
                 crate::limits::push_text(&mut last.value, value)?;
             }
             _ => {
                 crate::memory::claim_growth(&self.nodes, self.nodes.capacity(), 1)?;
-                self.nodes.push(Node { kind, name: name.into(), value: value.into(), parent, end, namespace: 0 });
+                self.nodes.push(Node {
+                    kind,
+                    name: name.into(),
+                    value: value.into(),
+                    parent,
+                    end,
+                    namespace: 0,
+                });
             }
         }
         Ok(())
@@ -303,7 +333,8 @@ impl<'t> Parser<'t> {
 /// Name and value of `name "value"`.
 fn entity(declaration: &str) -> Option<(&str, &str)> {
     let (name, rest) = declaration.trim_ascii_start().split_once(is_space)?;
-    let (quote, rest) = rest.trim_ascii_start().split_at_checked(1).filter(|(first, _)| matches!(*first, "'" | "\""))?;
+    let (quote, rest) =
+        rest.trim_ascii_start().split_at_checked(1).filter(|(first, _)| matches!(*first, "'" | "\""))?;
     Some((name, rest.split_once(quote)?.0))
 }
 

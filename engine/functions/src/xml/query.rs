@@ -25,7 +25,9 @@ fn present<'a>(value: &'a Datum, if_null: &str) -> PgResult<&'a str> {
 
 fn search<'a>(env: &dyn Env, args: &'a [Datum]) -> PgResult<(Value, Evaluator<'a>)> {
     let mut namespaces = HashMap::new();
-    if let Some(Datum::Array(pairs)) = args.get(2) && !pairs.elems.is_empty() {
+    if let Some(Datum::Array(pairs)) = args.get(2)
+        && !pairs.elems.is_empty()
+    {
         if pairs.ndim() != 2 || pairs.dims[1].len != 2 {
             return Err(PgError::new(code::DATA_EXCEPTION, "invalid array for XML namespace mapping")
                 .detail("The array must be two-dimensional with length of the second axis equal to 2."));
@@ -56,16 +58,22 @@ fn exists(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 }
 
 fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
-    let (Some(desc), [rows, Datum::Text(text), Datum::Array(prefixes), rest @ ..]) = (ctx.result_desc, args) else {
+    let (Some(desc), [rows, Datum::Text(text), Datum::Array(prefixes), rest @ ..]) = (ctx.result_desc, args)
+    else {
         return Ok(Box::new(std::iter::empty()));
     };
     let mut evaluator = Evaluator { document: document(text, ctx.env)?, namespaces: HashMap::new() };
     for (prefix, uri) in prefixes.elems.iter().zip(rest) {
         evaluator.namespaces.insert(prefix.as_str()?, present(uri, "namespace URI must not be null")?);
     }
-    let rows = path(present(rows, "row filter expression must not be null")?, "row path filter must not be empty string")?;
+    let rows = path(
+        present(rows, "row filter expression must not be null")?,
+        "row path filter must not be empty string",
+    )?;
     let mut columns = Vec::new();
-    for [name, _, not_null, _, text, default] in rest.get(prefixes.elems.len()..).unwrap_or(&[]).as_chunks::<TABLE_COLUMN_ARGS>().0 {
+    for [name, _, not_null, _, text, default] in
+        rest.get(prefixes.elems.len()..).unwrap_or(&[]).as_chunks::<TABLE_COLUMN_ARGS>().0
+    {
         let name = name.as_str()?;
         let text = present(text, "column filter expression must not be null")
             .map_err(|error| error.detail(format!("Filter for column \"{name}\" is null.")))?;
@@ -73,39 +81,58 @@ fn table(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
         columns.push((name, matches!(not_null, Datum::Bool(true)), path.transpose()?, default));
     }
     let mut found = Vec::new();
-    let items = if let Value::Nodes(items) = evaluator.evaluate(&rows, 0.into())? { items } else { Vec::new() };
+    let items =
+        if let Value::Nodes(items) = evaluator.evaluate(&rows, 0.into())? { items } else { Vec::new() };
     for (item, number) in items.into_iter().zip(1..) {
-        let fields = columns.iter().zip(desc.attrs.iter()).map(|((name, not_null, path, default), attribute)| {
-            let Some(path) = path else { return Ok(Datum::Int4(number)) };
-            match cell(&evaluator, evaluator.evaluate(path, item)?, attribute, ctx.env)? {
-                Some(text) => io::input(attribute.type_oid, attribute.typmod, &text, ctx.env),
-                None if *not_null && default.is_null() => {
-                    Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, format!("null is not allowed in column \"{name}\"")))
+        let fields =
+            columns.iter().zip(desc.attrs.iter()).map(|((name, not_null, path, default), attribute)| {
+                let Some(path) = path else { return Ok(Datum::Int4(number)) };
+                match cell(&evaluator, evaluator.evaluate(path, item)?, attribute, ctx.env)? {
+                    Some(text) => io::input(attribute.type_oid, attribute.typmod, &text, ctx.env),
+                    None if *not_null && default.is_null() => Err(PgError::new(
+                        code::NULL_VALUE_NOT_ALLOWED,
+                        format!("null is not allowed in column \"{name}\""),
+                    )),
+                    None => Ok(Datum::clone(default)),
                 }
-                None => Ok(Datum::clone(default)),
-            }
-        });
-        let row = RecordValue { type_oid: types::RECORD, desc: desc.clone(), fields: fields.collect::<PgResult<_>>()? };
+            });
+        let row = RecordValue {
+            type_oid: types::RECORD,
+            desc: desc.clone(),
+            fields: fields.collect::<PgResult<_>>()?,
+        };
         keep_value(&mut found, Datum::Record(row.into()))?;
     }
     Ok(Box::new(found.into_iter().map(Ok)))
 }
 
 /// What the input function of a column gets.
-fn cell(evaluator: &Evaluator<'_>, value: Value, column: &Attribute, env: &dyn Env) -> PgResult<Option<String>> {
+fn cell(
+    evaluator: &Evaluator<'_>,
+    value: Value,
+    column: &Attribute,
+    env: &dyn Env,
+) -> PgResult<Option<String>> {
     let is_xml = column.type_oid == types::XML;
     Ok(Some(match value {
         Value::Nodes(items) if items.is_empty() => return Ok(None),
         Value::Nodes(items) if is_xml => {
             let mut all = String::new();
-            items.iter().try_for_each(|item| crate::limits::push_text(&mut all, &evaluator.document.markup(*item)))?;
+            items
+                .iter()
+                .try_for_each(|item| crate::limits::push_text(&mut all, &evaluator.document.markup(*item)))?;
             all
         }
         Value::Nodes(items) if items.len() > 1 => {
-            return Err(PgError::new(code::CARDINALITY_VIOLATION, "more than one value returned by column XPath expression"));
+            return Err(PgError::new(
+                code::CARDINALITY_VIOLATION,
+                "more than one value returned by column XPath expression",
+            ));
         }
         Value::Text(text) if is_xml => escape_text(&text),
-        Value::Bool(value) if env.type_info(column.type_oid)?.is_some_and(|info| info.category == 'N') => u8::from(value).to_string(),
+        Value::Bool(value) if env.type_info(column.type_oid)?.is_some_and(|info| info.category == 'N') => {
+            u8::from(value).to_string()
+        }
         other => evaluator.string(&other),
     }))
 }

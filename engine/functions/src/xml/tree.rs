@@ -9,7 +9,16 @@ pub(super) const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
 const XML_DECLARATION: usize = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind { Root, Element, Namespace, Attribute, Text, CData, Comment, Instruction }
+pub(super) enum Kind {
+    Root,
+    Element,
+    Namespace,
+    Attribute,
+    Text,
+    CData,
+    Comment,
+    Instruction,
+}
 
 pub(super) struct Node {
     pub kind: Kind,
@@ -81,7 +90,8 @@ impl Document {
         if !matches!(node.kind, Kind::Root | Kind::Element) {
             return node.value.clone();
         }
-        let texts = self.nodes[item.at..node.end].iter().filter(|node| matches!(node.kind, Kind::Text | Kind::CData));
+        let texts =
+            self.nodes[item.at..node.end].iter().filter(|node| matches!(node.kind, Kind::Text | Kind::CData));
         texts.map(|node| node.value.as_str()).collect()
     }
 
@@ -89,7 +99,8 @@ impl Document {
     pub(super) fn markup(&self, item: Item) -> String {
         let (at, mut seen, mut out) = (item.declaration.unwrap_or(item.at), HashSet::new(), String::new());
         let used = self.nodes[at..self.nodes[at].end].iter().map(|node| node.namespace);
-        let outside = used.filter(|used| (XML_DECLARATION + 1..at).contains(used) && !self.nodes[*used].value.is_empty());
+        let outside = used
+            .filter(|used| (XML_DECLARATION + 1..at).contains(used) && !self.nodes[*used].value.is_empty());
         self.write(at, &Vec::from_iter(outside.filter(|used| seen.insert(*used))), &mut out);
         out
     }
@@ -125,7 +136,9 @@ impl Document {
             Kind::Text | Kind::Attribute | Kind::Namespace => out.push_str(&escape_text(value)),
             Kind::CData => out.extend(["<![CDATA[", &value.replace("]]>", "]]]]><![CDATA[>"), "]]>"]),
             Kind::Comment => out.extend(["<!--", value, "-->"]),
-            Kind::Instruction => out.extend(["<?", name, if value.is_empty() { "" } else { " " }, value, "?>"]),
+            Kind::Instruction => {
+                out.extend(["<?", name, if value.is_empty() { "" } else { " " }, value, "?>"])
+            }
         }
     }
 }

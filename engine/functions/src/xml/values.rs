@@ -24,7 +24,9 @@ pub fn name_of(identifier: &str, fully: bool) -> String {
 /// The inverse of [`name_of`].
 pub fn identifier_of(mut name: &str) -> String {
     let mut out = String::new();
-    while let Some((head, (digits, rest))) = name.split_once("_x").and_then(|(head, rest)| Some((head, rest.split_once('_')?))) {
+    while let Some((head, (digits, rest))) =
+        name.split_once("_x").and_then(|(head, rest)| Some((head, rest.split_once('_')?)))
+    {
         out.extend(head.chars().chain(u32::from_str_radix(digits, 16).ok().and_then(char::from_u32)));
         name = rest;
     }
@@ -45,8 +47,16 @@ pub fn escape_attribute(text: &str) -> String {
 ///
 /// # Errors
 /// `22008` for infinite dates; those of output functions.
-pub fn push_element(out: &mut String, name: &str, value: &Datum, type_oid: Oid, env: &dyn Env) -> PgResult<()> {
-    ["<", name, ">", &text_of(value, type_oid, true, env)?, "</", name, ">"].iter().try_for_each(|part| push_text(out, part))
+pub fn push_element(
+    out: &mut String,
+    name: &str,
+    value: &Datum,
+    type_oid: Oid,
+    env: &dyn Env,
+) -> PgResult<()> {
+    ["<", name, ">", &text_of(value, type_oid, true, env)?, "</", name, ">"]
+        .iter()
+        .try_for_each(|part| push_text(out, part))
 }
 
 /// A value in the form of XML Schema.
@@ -75,7 +85,8 @@ pub(super) fn text_of(value: &Datum, mut type_oid: Oid, escaped: bool, env: &dyn
         Datum::Bytea(bytes) if type_oid == types::BYTEA => match &*env.text_parameter("xmlbinary")? {
             "hex" => crate::bytea::encoding::encode(bytes, "hex")?.to_ascii_uppercase(),
             name => {
-                let lines = bytes.chunks(BASE64_LINE_BYTES).map(|line| crate::bytea::encoding::encode(line, name));
+                let lines =
+                    bytes.chunks(BASE64_LINE_BYTES).map(|line| crate::bytea::encoding::encode(line, name));
                 lines.collect::<PgResult<Vec<_>>>()?.join("\r\n")
             }
         },

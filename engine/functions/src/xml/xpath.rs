@@ -59,9 +59,11 @@ impl Evaluator<'_> {
             Expr::Context => Value::Nodes(vec![focus.item]),
             Expr::Number(number) => Value::Number(*number),
             Expr::Text(text) => Value::Text(text.clone()),
-            Expr::Call(name, args) => {
-                self.call(name, &args.iter().map(|arg| self.value(arg, focus)).collect::<PgResult<Vec<_>>>()?, focus)?
-            }
+            Expr::Call(name, args) => self.call(
+                name,
+                &args.iter().map(|arg| self.value(arg, focus)).collect::<PgResult<Vec<_>>>()?,
+                focus,
+            )?,
             Expr::Chain(first, rest) => {
                 let mut left = self.value(first, focus)?;
                 for (operator, right) in rest {
@@ -99,7 +101,11 @@ impl Evaluator<'_> {
         let is_equality = matches!(operator, "=" | "!=");
         if is_equality && !has_bool && !has_number {
             let (a, b) = (self.strings(a), self.strings(b));
-            return if operator == "=" { !a.is_disjoint(&b) } else { a.iter().any(|a| b.iter().any(|b| a != b)) };
+            return if operator == "=" {
+                !a.is_disjoint(&b)
+            } else {
+                a.iter().any(|a| b.iter().any(|b| a != b))
+            };
         }
         let [a, b] = [a, b].map(|side| match side {
             _ if has_bool && (is_equality || matches!(side, Value::Nodes(_))) => vec![side.is_true().into()],
@@ -142,7 +148,9 @@ impl Evaluator<'_> {
         let namespace = match step.prefix.as_deref() {
             plain @ (None | Some("")) => plain,
             Some("xml") => Some(XML_NAMESPACE),
-            Some(prefix) => Some(*self.namespaces.get(prefix).ok_or_else(|| failure("Undefined namespace prefix"))?),
+            Some(prefix) => {
+                Some(*self.namespaces.get(prefix).ok_or_else(|| failure("Undefined namespace prefix"))?)
+            }
         };
         let fits = |item: &Item| {
             let node = self.document.node(*item);
@@ -150,7 +158,8 @@ impl Evaluator<'_> {
                 && step.name.as_ref().is_none_or(|name| name == node.local_name())
                 && namespace.is_none_or(|uri| uri == self.document.namespace(node))
         };
-        let needed = if let Some(Expr::Number(last)) = step.predicates.first() { *last as usize } else { usize::MAX };
+        let needed =
+            if let Some(Expr::Number(last)) = step.predicates.first() { *last as usize } else { usize::MAX };
         let mut found = BTreeSet::new();
         for item in from {
             interrupts::check()?;
@@ -176,7 +185,9 @@ impl Evaluator<'_> {
             Axis::Descendant => Box::new(descendants),
             Axis::DescendantOrSelf => Box::new(once(item).chain(descendants)),
             Axis::Following => Box::new((end..nodes.len()).filter(is_child).map(Item::from)),
-            Axis::Preceding => Box::new((0..at).rev().filter(is_child).filter(move |other| nodes[*other].end <= at).map(Item::from)),
+            Axis::Preceding => Box::new(
+                (0..at).rev().filter(is_child).filter(move |other| nodes[*other].end <= at).map(Item::from),
+            ),
             _ if !node.is_child() => Box::new(empty()),
             Axis::Child => Box::new(document.children(at, at + 1).map(Item::from)),
             Axis::Attribute => Box::new(document.own(at, Kind::Attribute).map(Item::from)),
@@ -189,7 +200,8 @@ impl Evaluator<'_> {
             Axis::Namespace => {
                 let mut seen = HashSet::new();
                 let declared = document.upward(at).flat_map(move |at| document.own(at, Kind::Namespace));
-                let in_force = declared.filter(move |at| node.kind == Kind::Element && seen.insert(&nodes[*at].name));
+                let in_force =
+                    declared.filter(move |at| node.kind == Kind::Element && seen.insert(&nodes[*at].name));
                 Box::new(in_force.map(move |declaration| Item { at, declaration: Some(declaration) }))
             }
         }

@@ -40,6 +40,27 @@ pub(super) struct Printer<'a> {
 const MARK: &str = "zqxcolumn";
 
 impl Printer<'_> {
+    /// The scanned column that is passed on by a subquery which has no node.
+    fn source_of(&self, var: &Var) -> Option<(usize, i16)> {
+        let (slots, used) = (&self.plan.column_slots, &self.names.used);
+        let own = slots.get(&(var.rt, var.attno)).filter(|_| !used.contains(&var.rt))?;
+        slots
+            .iter()
+            .filter(|(column, slot)| *slot == own && used.contains(&column.0))
+            .map(|(column, _)| *column)
+            .min()
+    }
+
+    /// `excluded.*`, which is planned as the row of its columns.
+    fn whole_new_row(&self, fields: &[Expr]) -> Option<String> {
+        let Expr::Var(Var { rt, .. }) = fields.first()? else { return None };
+        let range = self.plan.ranges.get(*rt).filter(|range| matches!(range.kind, RangeKind::NewRow))?;
+        let in_order = (1..)
+            .zip(fields)
+            .all(|(attno, field)| matches!(field, Expr::Var(var) if (var.rt, var.attno) == (*rt, attno)));
+        (in_order && fields.len() == range.columns.len())
+            .then(|| format!("{}.*", quote_identifier(&range.alias)))
+    }
     /// The COLLATE of a sort key, unless it is its type's own.
     pub(super) fn collate_clause(&self, ty: redoubt_analyze::query::ColumnType) -> PgResult<String> {
         let catalog = self.context.catalog;
@@ -58,6 +79,7 @@ impl Printer<'_> {
         visit::rewrite(&mut expr, 0, &mut |node, _| {
             let replaced = match node {
                 Expr::Var(var) => self.column(var, prefix).map(Some),
+                Expr::Row { fields, .. } => Ok(self.whole_new_row(fields)),
                 _ if node.current_of().is_some() => Ok(node.current_of().map(|row| match &row.args[0] {
                     Expr::Const { value: redoubt_functions::Datum::Text(name), .. } => {
                         format!("CURRENT OF {}", redoubt_functions::quote_identifier(name))
@@ -100,7 +122,7 @@ impl Printer<'_> {
             path: self.context.path,
             pretty: false,
         };
-        let mut text = deparse_expr(&expr, Some(&shape), context)?;
+        let mut text = on_one_line(&deparse_expr(&expr, Some(&shape), context)?);
         for (index, (_, replacement)) in columns.iter().enumerate() {
             text = text.replace(&format!("{MARK}{index}z"), replacement);
         }
@@ -119,10 +141,22 @@ impl Printer<'_> {
         let Some(range) = self.plan.ranges.get(var.rt) else { return Ok("?".to_owned()) };
         if let RangeKind::Computed(exprs) = &range.kind {
             let Some(inner) = exprs.get(var.attno as usize - 1) else { return Ok("?".to_owned()) };
-            let text = self.expr(inner, prefix)?;
+            let text = match inner {
+                Expr::Grouping { keys, .. } => {
+                    let keys =
+                        keys.iter().filter_map(|key| exprs.get(*key)).map(|key| self.expr(key, prefix));
+                    format!("GROUPING({})", keys.collect::<PgResult<Vec<_>>>()?.join(", "))
+                }
+                _ => self.expr(inner, prefix)?,
+            };
             let own = matches!(prefix, Prefix::Aggregate)
                 && matches!(inner, Expr::Aggregate(_) | Expr::Grouping { .. });
             return Ok(if own || matches!(inner, Expr::Var(_)) { text } else { format!("({text})") });
+        }
+        if matches!(range.kind, RangeKind::Subquery)
+            && let Some((rt, attno)) = self.source_of(var)
+        {
+            return self.column(&Var { rt, attno, ..*var }, prefix);
         }
         if let RangeKind::SubPlan(id) = range.kind {
             return Ok(self.subplan(id));
@@ -162,4 +196,20 @@ impl Printer<'_> {
         let hashed = matches!(subplan.kind, SubPlanKind::HashedAny { .. });
         format!("({}SubPlan {})", if hashed { "hashed " } else { "" }, subplan.number)
     }
+}
+
+/// Joins the lines that CASE is laid out in.
+fn on_one_line(text: &str) -> String {
+    let mut joined = String::new();
+    for line in text.split('\n') {
+        if joined.matches('\'').count() % 2 == 1 {
+            joined.extend(["\n", line]);
+        } else {
+            joined.extend([
+                if joined.is_empty() || joined.ends_with('(') { "" } else { " " },
+                line.trim_start(),
+            ]);
+        }
+    }
+    joined
 }

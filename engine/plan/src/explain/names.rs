@@ -13,10 +13,12 @@ pub(super) struct Names {
     pub aliases: Vec<String>,
     /// Columns are shown with their relation's name, except in a scan's own conditions.
     pub prefix: bool,
+    /// The ranges that some node reads.
+    pub used: HashSet<usize>,
 }
 
 /// What a scan of a table is of.
-pub(super) struct TableName {
+pub(super) struct ObjectName {
     pub schema: Arc<str>,
     pub name: Arc<str>,
 }
@@ -44,7 +46,7 @@ impl Names {
             }
             aliases.push(name);
         }
-        Ok(Names { aliases, prefix: entries > 1 })
+        Ok(Names { aliases, used, prefix: entries > 1 })
     }
 }
 
@@ -71,10 +73,26 @@ pub(super) fn table_name(
     plan: &Plan,
     range: usize,
     context: &ExplainContext<'_>,
-) -> PgResult<Option<TableName>> {
+) -> PgResult<Option<ObjectName>> {
     let RangeKind::Relation { relid, .. } = plan.ranges[range].kind else { return Ok(None) };
     let Some(relation) = context.catalog.relation_by_oid(relid)? else { return Ok(None) };
-    let schema = context.catalog.namespace_by_oid(relation.namespace)?;
-    let schema = schema.map_or_else(|| "".into(), |schema| schema.nspname.clone());
-    Ok(Some(TableName { schema, name: relation.name.clone() }))
+    ObjectName::new(relation.namespace, &relation.name, context).map(Some)
+}
+
+impl ObjectName {
+    pub(super) fn new(
+        namespace: redoubt_functions::Oid,
+        name: &Arc<str>,
+        context: &ExplainContext<'_>,
+    ) -> PgResult<Self> {
+        let schema = context
+            .catalog
+            .namespace_by_oid(namespace)?
+            .map(|schema| schema.nspname.clone())
+            .unwrap_or_default();
+        Ok(ObjectName {
+            schema: if schema.starts_with("pg_temp_") { "pg_temp".into() } else { schema },
+            name: name.clone(),
+        })
+    }
 }

@@ -4,7 +4,7 @@ mod details;
 mod output;
 
 use super::expr::{Prefix, Printer};
-use super::names::{Names, table_name};
+use super::names::{Names, ObjectName, table_name};
 use super::{ExplainContext, ExplainOptions, Measurements, NodeStats};
 use crate::aggregate::AggStrategy;
 use crate::join::JoinType;
@@ -14,7 +14,7 @@ use crate::planner::children;
 use crate::program::{Program, Step};
 use crate::range::RangeKind;
 use crate::subplan::SubPlanId;
-use redoubt_analyze::query::{CommandType, SetOp};
+use redoubt_analyze::query::{CommandType, Expr, SetOp};
 use redoubt_error::PgResult;
 use redoubt_functions::quote_identifier;
 
@@ -115,8 +115,10 @@ impl<'a> Explainer<'a> {
                 found.push(subplan);
             }
         }
-        for child in children(&self.node_of(id).kind) {
-            self.init_plans(child, found);
+        if !matches!(self.node_of(id).kind, NodeKind::SubqueryScan { .. }) {
+            for child in children(&self.node_of(id).kind) {
+                self.init_plans(child, found);
+            }
         }
         found.sort_unstable_by_key(|id| self.plan.subplans[id.index()].number);
     }
@@ -221,8 +223,14 @@ impl<'a> Explainer<'a> {
             }
             NodeKind::BitmapAnd(_) => plain("BitmapAnd"),
             NodeKind::BitmapOr(_) => plain("BitmapOr"),
+            NodeKind::TidScan(scan) if scan.tids[0].1.is_bound() => {
+                self.scan_title("Tid Range Scan", scan.scan.range)?
+            }
             NodeKind::TidScan(scan) => self.scan_title("Tid Scan", scan.scan.range)?,
             NodeKind::SubqueryScan { range, .. } => self.scan_title("Subquery Scan", *range)?,
+            NodeKind::FunctionScan(scan) if scan.functions[0].expr.is_xml_table() => {
+                self.scan_title("Table Function Scan", scan.range)?
+            }
             NodeKind::FunctionScan(scan) => self.scan_title("Function Scan", scan.range)?,
             NodeKind::ValuesScan(scan) => self.scan_title("Values Scan", scan.range)?,
             NodeKind::CteScan(scan) => self.scan_title("CTE Scan", scan.range)?,
@@ -233,21 +241,12 @@ impl<'a> Explainer<'a> {
             NodeKind::Hash(_) => plain("Hash"),
             NodeKind::Material(_) => plain("Materialize"),
             NodeKind::Memoize { .. } => plain("Memoize"),
+            NodeKind::Sort { keys, .. } if keys.iter().any(|key| key.presorted) => plain("Incremental Sort"),
             NodeKind::Sort { .. } => plain("Sort"),
             NodeKind::Limit(_) => plain("Limit"),
             NodeKind::Unique { .. } => plain("Unique"),
             NodeKind::Group { .. } => plain("Group"),
-            NodeKind::Aggregate(aggregation) => {
-                let (name, strategy) = match aggregation.strategy {
-                    AggStrategy::Plain => ("Aggregate", "Plain"),
-                    AggStrategy::Sorted if aggregation.calls.is_empty() => ("Group", "Sorted"),
-                    AggStrategy::Sorted => ("GroupAggregate", "Sorted"),
-                    AggStrategy::Hashed => ("HashAggregate", "Hashed"),
-                    AggStrategy::Mixed => ("MixedAggregate", "Mixed"),
-                };
-                let node_type = if name == "Group" { "Group" } else { "Aggregate" };
-                (node_type, name.to_owned(), aggregate_words(strategy))
-            }
+            NodeKind::Aggregate(aggregation) => aggregate_title(aggregation),
             NodeKind::Window(_) => plain("WindowAgg"),
             NodeKind::Append { .. } => plain("Append"),
             NodeKind::MergeAppend(_) => plain("Merge Append"),
@@ -295,13 +294,7 @@ impl<'a> Explainer<'a> {
             RangeKind::Relation { .. } => match table_name(self.plan, range, self.context)? {
                 Some(table) => {
                     words.push(("Relation Name", Property::Text(table.name.to_string())));
-                    if self.options.verbose {
-                        words.push(("Schema", Property::Text(table.schema.to_string())));
-                        let (schema, name) = (quote_identifier(&table.schema), quote_identifier(&table.name));
-                        (format!("{schema}.{name}"), table.name.to_string())
-                    } else {
-                        (quote_identifier(&table.name).to_string(), table.name.to_string())
-                    }
+                    self.qualified(table, &mut words)
                 }
                 None => (quote_identifier(alias).to_string(), alias.clone()),
             },
@@ -311,10 +304,10 @@ impl<'a> Explainer<'a> {
                 words.push(("CTE Name", Property::Text(cte.clone())));
                 (quote_identifier(&cte).to_string(), cte)
             }
-            RangeKind::Function => match self.function_name(range) {
+            RangeKind::Function => match self.function_name(range)? {
                 Some(function) => {
-                    words.push(("Function Name", Property::Text(function.clone())));
-                    (quote_identifier(&function).to_string(), function)
+                    words.push(("Function Name", Property::Text(function.name.to_string())));
+                    self.qualified(function, &mut words)
                 }
                 None => (quote_identifier(alias).to_string(), alias.clone()),
             },
@@ -330,21 +323,26 @@ impl<'a> Explainer<'a> {
     }
 
     /// The function of a FROM item that is one plain call.
-    fn function_name(&self, range: usize) -> Option<String> {
-        use crate::scan::ScanCall;
-        self.plan.nodes.iter().find_map(|node| {
-            let NodeKind::FunctionScan(scan) = &node.kind else { return None };
-            if scan.range != range || scan.functions.len() != 1 {
-                return None;
+    fn function_name(&self, range: usize) -> PgResult<Option<ObjectName>> {
+        let called = self.plan.nodes.iter().find_map(|node| match &node.kind {
+            NodeKind::FunctionScan(scan) if scan.range == range && scan.functions.len() == 1 => {
+                Some(&scan.functions[0].expr)
             }
-            match &scan.functions[0].call {
-                ScanCall::Set(call) => Some(self.plan.call_sites[call.site.0 as usize].name.to_string()),
-                ScanCall::Scalar(value) => value.program.steps.iter().rev().find_map(|step| match step {
-                    Step::Call { site, .. } => Some(self.plan.call_sites[site.0 as usize].name.to_string()),
-                    _ => None,
-                }),
-            }
-        })
+            _ => None,
+        });
+        let Some(Expr::Call(call)) = called else { return Ok(None) };
+        let found = self.context.catalog.proc_by_oid(call.proc_oid)?;
+        found.map(|row| ObjectName::new(row.pronamespace, &row.proname, self.context)).transpose()
+    }
+
+    /// A name as it is shown, and bare.
+    fn qualified(&self, object: ObjectName, words: &mut Vec<(&'static str, Property)>) -> (String, String) {
+        let mut shown = quote_identifier(&object.name).to_string();
+        if self.options.verbose {
+            words.push(("Schema", Property::Text(object.schema.to_string())));
+            shown = format!("{}.{shown}", quote_identifier(&object.schema));
+        }
+        (shown, object.name.to_string())
     }
 
     pub(super) fn own_prefix(&self, range: usize) -> Prefix {
@@ -433,6 +431,13 @@ fn each_program(kind: &NodeKind, f: &mut dyn FnMut(&Program)) {
             f(&call.program);
             call.filter.iter().for_each(|filter| f(&filter.program));
         }),
+        NodeKind::Window(node) => node.calls.iter().for_each(|call| match &call.function {
+            crate::window::WindowFunction::Aggregate(call) => {
+                f(&call.program);
+                call.filter.iter().for_each(|filter| f(&filter.program));
+            }
+            crate::window::WindowFunction::Builtin { program, .. } => f(program),
+        }),
         NodeKind::ModifyTable(node) => {
             f(&node.generated);
             if let Some(update) = node.conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
@@ -454,4 +459,28 @@ fn set_operation_title(
     }
     let words = vec![("Command", Property::Text(command.clone()))];
     ("SetOp", format!("{name} {command}"), words)
+}
+
+fn aggregate_title(
+    aggregation: &crate::aggregate::Aggregation,
+) -> (&'static str, String, Vec<(&'static str, Property)>) {
+    let (name, strategy) = match aggregation.strategy {
+        AggStrategy::Plain => ("Aggregate", "Plain"),
+        AggStrategy::Sorted if aggregation.calls.is_empty() && aggregation.sets.is_none() => {
+            ("Group", "Sorted")
+        }
+        AggStrategy::Sorted => ("GroupAggregate", "Sorted"),
+        AggStrategy::Mixed
+            if aggregation
+                .sets
+                .iter()
+                .flat_map(|sets| &sets.sets)
+                .any(|members| !members.contains(&true)) =>
+        {
+            ("MixedAggregate", "Mixed")
+        }
+        AggStrategy::Hashed | AggStrategy::Mixed => ("HashAggregate", "Hashed"),
+    };
+    let node_type = if name == "Group" { "Group" } else { "Aggregate" };
+    (node_type, name.to_owned(), aggregate_words(strategy))
 }

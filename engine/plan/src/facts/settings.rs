@@ -30,6 +30,8 @@ pub struct PlannerSettings {
     pub enable_material: bool,
     /// `enable_memoize`.
     pub enable_memoize: bool,
+    /// `enable_incremental_sort`.
+    pub enable_incremental_sort: bool,
     pub enable_mergejoin: bool,
     pub enable_hashjoin: bool,
     /// Partitions without wanted rows are left out.
@@ -73,6 +75,7 @@ impl Default for PlannerSettings {
             enable_nestloop: true,
             enable_material: true,
             enable_memoize: true,
+            enable_incremental_sort: true,
             enable_mergejoin: true,
             enable_hashjoin: true,
             enable_partition_pruning: true,

@@ -62,6 +62,11 @@ impl LevelPlanner<'_, '_> {
                     let may_leak = is_barrier && !self.builder.is_leakproof(&clause.expr);
                     may_leak || !super::pushdown::push_down(&mut query, range, &clause.expr)
                 });
+                for clause in std::mem::take(&mut base.restrictions) {
+                    if !self.builder.stop_window_by(&mut query, range, &clause.expr)? {
+                        base.restrictions.push(clause);
+                    }
+                }
                 base.unique_column = unique_column(&query);
                 if self.is_repeatable(base, &query) {
                     if !base.lateral.is_empty() {
@@ -153,6 +158,8 @@ impl LevelPlanner<'_, '_> {
                     return Ok(());
                 }
                 base.indexes = self.builder.ctx.catalog.indexes(*relid)?;
+                // Of indexes that cost the same, the newest is taken.
+                base.indexes.reverse();
             }
             BaseKind::Tree { members } => {
                 base.tuples = members.iter().map(|member| self.bases[member].tuples).sum();
@@ -237,7 +244,7 @@ impl LevelPlanner<'_, '_> {
                 }
                 self.add_index_paths(range, clauses, &mut paths)?;
                 self.add_bitmap_paths(range, clauses, &mut paths)?;
-                self.add_tid_path(range, clauses, &mut paths)?;
+                self.add_tid_paths(range, clauses, &mut paths)?;
             }
             BaseKind::Unopened => return Err(PgError::internal("a relation is opened before it is scanned")),
             BaseKind::Tree { .. } => return Err(PgError::internal("a tree is scanned table by table")),

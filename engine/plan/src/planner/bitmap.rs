@@ -8,7 +8,7 @@ use super::order::DISABLE_COST;
 use super::path::{BitmapKind, BitmapPath, IndexClause, Path, PathKind};
 use super::relset::RelSet;
 use crate::equal::same;
-use crate::facts::IndexFacts;
+use crate::facts::{IndexFacts, IndexForm};
 use redoubt_analyze::query::Expr;
 use redoubt_error::PgResult;
 use std::rc::Rc;
@@ -48,7 +48,16 @@ impl LevelPlanner<'_, '_> {
         let mut found = Vec::new();
         for index in self.bases[&range].indexes.iter().filter(|index| index.valid) {
             let conditions = self.match_clauses(range, index, clauses)?;
-            if !conditions.is_empty() && self.predicate_holds(range, index, all)? {
+            // Without a condition the whole index is read.
+            let is_whole_of_use = || {
+                clauses.len() == all.len()
+                    && matches!(index.form, IndexForm::Ordered | IndexForm::Searched(_))
+                    && (index.predicate.is_some()
+                        || !self.builder.ctx.settings.enable_indexscan
+                            && self.wanted_order.is_empty()
+                            && self.covers(range, index, all, &[]))
+            };
+            if (!conditions.is_empty() || is_whole_of_use()) && self.predicate_holds(range, index, all)? {
                 found.push(Rc::new(self.index_bitmap(range, index, conditions, 1.0)?));
             }
         }
@@ -69,6 +78,10 @@ impl LevelPlanner<'_, '_> {
             if !exprs.iter().any(|known| same(known, &condition.clause.expr)) {
                 exprs.push(condition.clause.expr.clone());
             }
+        }
+        // Pages that the bitmap has whole hold other rows too.
+        if base.restrictions.iter().all(|clause| clause.security_level.is_none()) {
+            exprs.extend(self.predicate_beyond(range, index, &conditions)?);
         }
         Ok(BitmapPath {
             total: cost.total,
@@ -201,9 +214,15 @@ impl LevelPlanner<'_, '_> {
         let run = pages * per_page + (settings.cpu_tuple_cost + quals.total) * tuples;
         let mut guaranteed = Vec::new();
         bitmap.clauses(&mut guaranteed);
+        for clause in clauses.iter().filter(|clause| matches!(clause.expr, Expr::Or(_))) {
+            let certain = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.derives(expr)));
+            if self.implies(&certain, &clause.expr)? {
+                guaranteed.push(clause.clone());
+            }
+        }
         let tested = |clause: &&Rc<Clause>| {
             guaranteed.iter().any(|known| Rc::ptr_eq(known, clause))
-                || bitmap.exprs.iter().any(|expr| same(expr, &clause.expr))
+                || bitmap.exprs.iter().any(|expr| same(expr, &clause.expr) && !bitmap.derives(expr))
         };
         Ok(Path {
             kind: PathKind::BitmapHeap {

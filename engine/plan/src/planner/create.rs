@@ -74,10 +74,10 @@ impl Builder<'_> {
             }
             PathKind::Compute { sub, range } => self.create_compute(level, sub, *range),
             PathKind::ProjectSet { sub, range } => self.create_project_set(level, sub, *range),
-            PathKind::Sort { sub, keys, bounded } => {
+            PathKind::Sort { sub, keys, presorted } => {
                 let child = self.create(level, sub)?;
-                let keys = self.sort_keys(child, keys)?;
-                let _ = bounded;
+                let mut keys = self.sort_keys(child, keys)?;
+                keys[..*presorted].iter_mut().for_each(|key| key.presorted = true);
                 Ok(self.node(NodeKind::Sort { child, keys, bound: None }))
             }
             PathKind::Unique { sub, keys } => {
@@ -175,6 +175,11 @@ impl Builder<'_> {
         ties: Option<&Vec<SortItem>>,
     ) -> PgResult<NodeId> {
         let child = self.create(level, sub)?;
+        if count.is_none()
+            && matches!(offset, Some(Expr::Const { value: redoubt_functions::Datum::Int8(0), .. }))
+        {
+            return Ok(child);
+        }
         let ties = ties.map(|keys| self.group_keys(child, keys)).transpose()?;
         let offset = offset.as_ref().map(|expr| self.compile(expr)).transpose()?;
         let count = count.as_ref().map(|expr| self.compile(expr)).transpose()?;
@@ -206,6 +211,7 @@ impl Builder<'_> {
             .map(|item| {
                 let slot = self.input_slot(child, &item.expr)?;
                 Ok(SortKey {
+                    presorted: false,
                     slot,
                     type_oid: item.expr.ty().type_oid,
                     descending: item.descending,

@@ -5,9 +5,10 @@
 //! PostgreSQL would call its executor for each row: the result is the same, and the planner sees
 //! through it.
 
+use crate::builder::Builder;
 use crate::facts::{PlannerContext, SqlBody};
 use redoubt_analyze::query::*;
-use redoubt_analyze::visit;
+use redoubt_analyze::visit::{self, put_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
@@ -35,7 +36,7 @@ pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> P
 fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     let types: Vec<_> = call.args.iter().map(|arg| arg.ty().type_oid).collect();
     let Some(mut body) = ctx.catalog.sql_body(call.proc_oid, &types)? else { return Ok(None) };
-    let simple = is_expression(&body.query);
+    let simple = body.query.is_expression();
     if !arguments_may_move(call, &mut body, simple) {
         return Ok(None);
     }
@@ -55,30 +56,12 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
         visit::rewrite_query(&mut query, 1, &mut |node, depth| put_argument(node, depth, &call.args));
         Expr::SubLink(Box::new(SubLink { kind: SubLinkKind::Expr, query, tests: Vec::new(), ty: call.ty }))
     };
-    let value = if value.ty() == call.ty {
-        value
-    } else {
-        Expr::Relabel { arg: Box::new(value), ty: call.ty, explicit: false }
-    };
+    let mut value = value.labelled(call.ty);
+    // The function itself reports what is wrong with constants, and says where.
+    if simple && call.volatility == 'i' && fails_at_once(call, &mut value, ctx)? {
+        return Ok(None);
+    }
     Ok(Some(if needs_guard { guarded(value, call) } else { value }))
-}
-
-/// `SELECT expression`, and nothing else.
-fn is_expression(query: &Query) -> bool {
-    query.rtable.is_empty()
-        && query.jointree.items.is_empty()
-        && query.jointree.quals.is_none()
-        && !query.has_aggs
-        && !query.has_target_srfs
-        && query.windows.is_empty()
-        && query.group_by.is_empty()
-        && query.distinct.is_none()
-        && query.sort.is_empty()
-        && query.limit_count.is_none()
-        && query.limit_offset.is_none()
-        && query.ctes.is_empty()
-        && query.set_operation.is_none()
-        && query.target_list.len() == 1
 }
 
 /// An argument that is volatile must be evaluated once; one with a subquery, or inside of one, is left
@@ -101,23 +84,6 @@ fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
         });
         (!volatile || (simple && uses == 1 && !body.strict)) && (!nested || (simple && uses <= 1))
     })
-}
-
-/// Puts the argument in the place of a parameter, `depth` levels below where the argument stood.
-fn put_argument(node: &mut Expr, depth: usize, args: &[Expr]) -> bool {
-    let Expr::Param { number, .. } = node else { return true };
-    let mut arg = args[*number - 1].clone();
-    visit::rewrite(&mut arg, 0, &mut |inner, at| {
-        if let Expr::Var(var) = inner
-            && var.levels_up >= at
-        {
-            var.levels_up += depth;
-        }
-        true
-    });
-    *node = arg;
-    // What has been put in is the caller's: a parameter in it is another one.
-    false
 }
 
 /// Whether the value is certainly NULL when any of the parameters is.
@@ -153,4 +119,16 @@ fn guarded(value: Expr, call: &Call) -> Expr {
     };
     let nothing = Expr::Const { value: Datum::Null, ty: call.ty };
     Expr::Case { arg: None, whens: vec![(condition, nothing)], otherwise: Box::new(value), ty: call.ty }
+}
+
+fn fails_at_once(call: &Call, value: &mut Expr, ctx: &PlannerContext<'_>) -> PgResult<bool> {
+    let is_constant =
+        |arg| !visit::any(arg, &mut |node, _| !matches!(node, Expr::Const { .. } | Expr::Call(_)));
+    if !call.args.iter().all(is_constant) {
+        return Ok(false);
+    }
+    match Builder::new(ctx).fold(value) {
+        Err(error) if error.code() == redoubt_error::code::QUERY_CANCELED => Err(error),
+        folded => Ok(folded.is_err()),
+    }
 }

@@ -41,6 +41,13 @@ impl LevelPlanner<'_, '_> {
         if !srfs_first && self.query.has_target_srfs {
             paths = self.plan_target_sets(paths)?;
         }
+        if self.query.limit_offset.is_some() && self.query.row_marks.is_empty() {
+            // The rows that OFFSET skips have their effects too.
+            let targets = &self.query.target_list;
+            let volatile =
+                Vec::from_iter((0..targets.len()).filter(|at| inspect::is_volatile(&targets[*at].expr)));
+            paths = self.compute_at(paths, &volatile)?;
+        }
         self.plan_end(paths)
     }
 

@@ -231,7 +231,19 @@ impl LevelPlanner<'_, '_> {
         let Some(cheapest) = path::cheapest_total(&paths).cloned() else { return Ok(paths) };
         let costs = self.aggregate_costs(spec)?;
         let mut result = Vec::new();
-        if spec.sets.is_some() {
+        let ordered_input = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
+        if let Some(sets) = &spec.sets {
+            let is_rollup = !spec.keys.is_empty()
+                && sets.iter().all(|set| set.iter().all(|key| *key == 0 || set.contains(&(key - 1))));
+            let avoids_hashing = ordered_input || !self.builder.ctx.settings.enable_hashagg;
+            if let Some(order) = order.filter(|order| {
+                is_rollup && (avoids_hashing || path::order_satisfies(&cheapest.order, order))
+            }) {
+                let input = self.sorted(&cheapest, order, 0.0)?;
+                return Ok(vec![
+                    self.aggregate_path(&input, spec, AggStrategy::Sorted, &costs, Vec::new())?.into(),
+                ]);
+            }
             let path = self.aggregate_path(&cheapest, spec, AggStrategy::Mixed, &costs, Vec::new())?;
             self.add(&mut result, path);
             return Ok(result);
@@ -253,7 +265,6 @@ impl LevelPlanner<'_, '_> {
                 self.add(&mut result, path);
             }
         }
-        let ordered_input = spec.calls.iter().any(|call| call.distinct || !call.order_by.is_empty());
         if !ordered_input && self.keys_hashable(&spec.keys)? {
             let path = self.aggregate_path(&cheapest, spec, AggStrategy::Hashed, &costs, Vec::new())?;
             self.add(&mut result, path);
@@ -283,7 +294,7 @@ impl LevelPlanner<'_, '_> {
             .iter()
             .try_fold(1.0, |product, condition| Ok::<f64, PgError>(product * self.selectivity(condition)?))?;
         let grouped = spec.calls.is_empty() && strategy == AggStrategy::Sorted && spec.groupings.is_empty();
-        let kind = if grouped {
+        let kind = if grouped && spec.sets.is_none() {
             PathKind::Group { sub: sub.clone(), spec: spec.clone() }
         } else {
             PathKind::Aggregate { sub: sub.clone(), spec: spec.clone(), strategy }

@@ -1,10 +1,10 @@
 //! Bounds on an index column that follow from a condition which the index cannot test itself: the fixed prefix of a
-//! pattern, the first column of a row comparison. The condition stays as a filter.
+//! pattern, the ends of a network. The condition stays as a filter.
 
-use super::clause::{Clause, operator_of};
+use super::clause::Clause;
 use super::index_paths::matches_column;
 use super::level::LevelPlanner;
-use crate::facts::IndexColumn;
+use crate::facts::IndexFacts;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, types};
@@ -16,70 +16,89 @@ const LESS: u8 = 1;
 const AT_MOST: u8 = 2;
 const EQUAL: u8 = 3;
 const AT_LEAST: u8 = 4;
+const GREATER: u8 = 5;
+/// `^@`.
+const STARTS_WITH: redoubt_functions::Oid = 3877;
 
 impl LevelPlanner<'_, '_> {
     /// Comparisons of a B-tree's column that hold wherever the clause does.
     pub(super) fn bounds_of(
         &self,
         range: usize,
-        column: &IndexColumn,
+        index: &IndexFacts,
+        column: usize,
         clause: &Clause,
     ) -> PgResult<Vec<Rc<Clause>>> {
-        let (call, bounds) = match (&clause.expr, operator_of(&clause.expr)) {
-            (Expr::RowCompare { calls, op, .. }, _) => {
-                let strategy = if matches!(op, RowCompareOp::Less | RowCompareOp::LessEqual) {
-                    AT_MOST
-                } else {
-                    AT_LEAST
-                };
-                let CallForm::Operator { oid, .. } = calls[0].form else { return Ok(Vec::new()) };
-                let is_member = self.builder.ctx.catalog.strategy(oid, column.family)?.is_some()
-                    && self.builder.index_serves(column, true, oid, calls[0].input_collation)?;
-                (&calls[0], Vec::from_iter(is_member.then(|| (strategy, calls[0].args[1].clone()))))
+        let (Expr::Call(call), column) = (&clause.expr, &index.columns[column]) else {
+            return Ok(Vec::new());
+        };
+        let side = usize::from(matches!(&*call.name, "network_sup" | "network_supeq"));
+        if call.function.is_none()
+            || call.args.len() != 2
+            || !matches_column(range, column, &call.args[side])
+            || !self.builder.is_deterministic(call.input_collation)
+        {
+            return Ok(Vec::new());
+        }
+        let bounds = match (&*call.name, &call.args[1 - side]) {
+            (
+                name @ ("network_sub" | "network_subeq" | "network_sup" | "network_supeq"),
+                Expr::Const { value: Datum::Inet(network), ty },
+            ) => {
+                let [first, last] =
+                    network.network_ends().map(|end| Expr::Const { value: Datum::Inet(end), ty: *ty });
+                vec![(if name.ends_with("eq") { AT_LEAST } else { GREATER }, first), (AT_MOST, last)]
             }
-            (_, Some((call, _)))
-                if call.function.is_some() && self.builder.is_deterministic(call.input_collation) =>
-            {
-                let mut bounds = pattern_bounds(call);
-                bounds.retain(|(strategy, _)| *strategy == EQUAL || column.collator.is_none());
-                (call, bounds)
-            }
-            _ => return Ok(Vec::new()),
+            _ => pattern_bounds(call, column.class_type == types::BPCHAR),
         };
         let mut found = Vec::new();
-        for (strategy, value) in bounds.into_iter().filter(|_| matches_column(range, column, &call.args[0])) {
-            let operator = self.builder.ctx.catalog.btree_operator(
-                column.family,
-                strategy,
-                column.class_type,
-                value.ty().type_oid,
-            )?;
-            if let Some(expr) = self.operator_expr(operator, call.args[0].clone(), value, column.collation)? {
-                found.push(Rc::new(Clause { expr, selectivity: Cell::new(-1.0), ..clause.clone() }));
-            }
+        for (strategy, value) in bounds {
+            let operator = match strategy {
+                _ if index.is_ordered() && (strategy == EQUAL || column.collator.is_none()) => self
+                    .builder
+                    .ctx
+                    .catalog
+                    .btree_operator(column.family, strategy, column.class_type, value.ty().type_oid)?,
+                EQUAL | AT_LEAST if value.ty().type_oid == types::TEXT => STARTS_WITH,
+                _ => continue,
+            };
+            let bound = self.operator_expr(operator, call.args[side].clone(), value, column.collation)?;
+            found.extend(
+                bound.map(|expr| Rc::new(Clause { expr, selectivity: Cell::new(-1.0), ..clause.clone() })),
+            );
         }
         Ok(found)
     }
 }
 
 /// In the order of code points, strings with one prefix lie together.
-fn pattern_bounds(call: &Call) -> Vec<(u8, Expr)> {
+fn pattern_bounds(call: &Call, is_padded: bool) -> Vec<(u8, Expr)> {
     let Expr::Const { value: Datum::Text(pattern), ty } = &call.args[1] else { return Vec::new() };
     let (prefix, is_whole) = match &*call.name {
+        "bpcharlike" if is_padded => like_prefix(pattern),
+        _ if is_padded => return Vec::new(),
         "textlike" | "namelike" => like_prefix(pattern),
+        "texticlike" | "nameiclike" => {
+            let caseless = |c: &char| c.is_ascii() && !c.is_ascii_alphabetic();
+            (like_prefix(pattern).0.chars().take_while(caseless).collect(), false)
+        }
         "textregexeq" | "nameregexeq" => regex_prefix(pattern),
         "starts_with" => (pattern.to_string(), false),
         _ => return Vec::new(),
     };
     let text = |text: &str| Expr::Const {
         value: Datum::text(text),
-        ty: ColumnType { type_oid: types::TEXT, ..*ty },
+        ty: ColumnType { type_oid: if is_padded { types::BPCHAR } else { types::TEXT }, ..*ty },
     };
     if is_whole {
         return vec![(EQUAL, text(&prefix))];
     }
     let mut end = prefix.clone();
-    let Some(next) = end.pop().and_then(|last| char::from_u32(u32::from(last) + 1)) else {
+    let Some(next) = end
+        .pop()
+        .filter(|last| !is_padded || *last >= ' ')
+        .and_then(|last| char::from_u32(u32::from(last) + 1))
+    else {
         return Vec::new();
     };
     end.push(next);

@@ -57,19 +57,24 @@ impl LevelPlanner<'_, '_> {
     ) -> PgResult<IndexCost> {
         let settings = self.builder.ctx.settings;
         let index_pages = f64::from(index.pages.max(1));
-        let index_tuples = if index.tuples >= 0.0 { index.tuples } else { base.tuples }.max(1.0);
+        let mut index_tuples = if index.tuples >= 0.0 { index.tuples } else { base.tuples }.max(1.0);
+        if index.predicate.is_some() {
+            let share = self.selectivity(&Expr::And(self.predicate_beyond(base.range, index, &[])?))?;
+            index_tuples = index_tuples.min(clamp_rows(share * base.tuples));
+        }
         let (bounds, scans) = if index.is_ordered() { bounding(conditions) } else { searching(conditions) };
         let all: Vec<Rc<Clause>> = conditions.iter().map(|condition| condition.clause.clone()).collect();
-        let selectivity = self.clauses_selectivity(&all)?;
-        if let IndexForm::Summarized(pages_per_range) = index.form {
-            return self.brin_cost(base, index, conditions, (pages_per_range, selectivity));
+        let indexed = self.selectivity(&Expr::And(self.predicate_beyond(base.range, index, conditions)?))?;
+        let selectivity = self.clauses_selectivity(&all)? * indexed;
+        if let IndexForm::Summarized(layout) = &index.form {
+            return self.brin_cost(base, index, conditions, (layout.pages_per_range, selectivity));
         }
         let whole_key = index.unique && equality_columns(&bounds) == index.key_columns && scans == 1.0;
         let tuples = if whole_key {
             1.0
         } else {
             let bounding: Vec<Rc<Clause>> = bounds.iter().map(|condition| condition.clause.clone()).collect();
-            let tuples = self.clauses_selectivity(&bounding)? * base.tuples;
+            let tuples = self.clauses_selectivity(&bounding)? * indexed * base.tuples;
             (tuples / scans).round_ties_even().clamp(1.0, index_tuples)
         };
         let pages = if index_pages > 1.0 && index_tuples > 1.0 {

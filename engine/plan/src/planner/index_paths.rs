@@ -37,6 +37,8 @@ impl LevelPlanner<'_, '_> {
                 self.add(paths, path);
             }
             let own = self.match_clauses(range, index, clauses)?;
+            let unsettled = self.unsettled(range, index, clauses)?;
+            let clauses = unsettled.as_deref().unwrap_or(clauses);
             self.add_index_scans(range, index, &own, clauses, RelSet::new(), paths)?;
             // What drives the scans of a tree's tables is the same for all of them.
             if self.builder.ranges[range].parent.is_some() {
@@ -73,11 +75,18 @@ impl LevelPlanner<'_, '_> {
         for column in 0..index.key_columns {
             for clause in clauses.iter().filter(|clause| !clause.constant && may_go_first(clause)) {
                 if let Some(test) = self.match_clause(range, index, column, clause)? {
-                    found.push(IndexClause { column, clause: clause.clone(), test });
-                } else if index.is_ordered() && clause.relids.len() == 1 {
-                    for clause in self.bounds_of(range, &index.columns[column], clause)? {
+                    found.push(IndexClause::new(column, clause.clone(), test));
+                } else if index.is_ordered()
+                    && let Some(bound) = self.row_bound(range, index, column, clause)?
+                {
+                    found.push(bound);
+                } else if clause.relids.len() == 1 {
+                    for clause in self.bounds_of(range, index, column, clause)? {
                         let test = self.match_clause(range, index, column, &clause)?;
-                        found.extend(test.map(|test| IndexClause { column, clause, test }));
+                        found.extend(test.map(|test| IndexClause {
+                            derived: true,
+                            ..IndexClause::new(column, clause, test)
+                        }));
                     }
                 }
             }
@@ -143,7 +152,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// The operator's strategy in the column's operator family; `=` in a hash family as B-trees number it.
-    fn strategy(
+    pub(super) fn strategy(
         &self,
         index: &IndexFacts,
         column: &IndexColumn,
@@ -155,7 +164,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         // Only an order needs values of one kind; else the operator family says what goes together.
-        if is_sorted && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid)) {
+        if index.is_ordered() && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid)) {
             return Ok(None);
         }
         let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
@@ -170,24 +179,28 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether a comparison value is fixed while the index is read.
-    fn is_index_value(&self, range: usize, expr: &Expr) -> bool {
+    pub(super) fn is_index_value(&self, range: usize, expr: &Expr) -> bool {
         !self.local_relids(expr).contains(range) && !inspect::is_volatile(expr)
+    }
+
+    /// The conditions of joins that a scan of the table may test for outer rows.
+    pub(super) fn movable_joins(&self, range: usize) -> impl Iterator<Item = Rc<Clause>> {
+        let all = self.bases[&range].join_clauses.iter();
+        all.filter(move |clause| {
+            clause.relids.contains(range) && !clause.outer_relids.contains(range) && !clause.delayed
+        })
+        .cloned()
     }
 
     /// Clauses that join the table with others and that the index can test, those that follow from
     /// equivalence classes included.
     fn joining_clauses(&mut self, range: usize, index: &IndexFacts) -> PgResult<Vec<IndexClause>> {
-        let joins: Vec<Rc<Clause>> = self.bases[&range]
-            .join_clauses
-            .iter()
-            .filter(|clause| {
-                clause.relids.contains(range) && !clause.outer_relids.contains(range) && !clause.delayed
-            })
-            .cloned()
-            .collect();
+        let joins: Vec<Rc<Clause>> = self.movable_joins(range).collect();
         let mut found = self.match_clauses(range, index, &joins)?;
         for column in 0..index.key_columns {
-            for clause in self.class_clauses(range, &index.columns[column])? {
+            for clause in
+                self.class_clauses(range, |expr| matches_column(range, &index.columns[column], expr))?
+            {
                 let known = found.iter().any(|known| Rc::ptr_eq(&known.clause, &clause));
                 if known
                     || !clause.relids.contains(range)
@@ -197,7 +210,7 @@ impl LevelPlanner<'_, '_> {
                     continue;
                 }
                 if let Some(test) = self.match_clause(range, index, column, &clause)? {
-                    found.push(IndexClause { column, clause, test });
+                    found.push(IndexClause::new(column, clause, test));
                 }
             }
         }
@@ -207,16 +220,21 @@ impl LevelPlanner<'_, '_> {
 
     /// Equalities of an index column with other relations' expressions
     /// (`generate_implied_equalities_for_column`).
-    fn class_clauses(&mut self, range: usize, column: &IndexColumn) -> PgResult<Vec<Rc<Clause>>> {
+    pub(super) fn class_clauses(
+        &mut self,
+        range: usize,
+        is_column: impl Fn(&Expr) -> bool,
+    ) -> PgResult<Vec<Rc<Clause>>> {
         let mut pairs = Vec::new();
         for (class, info) in self.classes.iter().enumerate() {
             if info.merged_into.is_some() || info.has_constant || info.members.len() < 2 || info.broken.get()
             {
                 continue;
             }
-            let own = info.members.iter().position(|member| {
-                member.relids.singleton() == Some(range) && matches_column(range, column, &member.expr)
-            });
+            let own = info
+                .members
+                .iter()
+                .position(|member| member.relids.singleton() == Some(range) && is_column(&member.expr));
             let Some(own) = own else { continue };
             for (other, member) in info.members.iter().enumerate() {
                 let usable = !member.relids.contains(range)
@@ -287,11 +305,20 @@ impl LevelPlanner<'_, '_> {
             // `add_bitmap_paths` sees to the table's own restrictions.
             return Ok(());
         }
-        let index_only = index.is_ordered() && self.covers(range, index, restrictions, conditions);
+        let index_only = self.covers(range, index, restrictions, conditions);
+        if let Some(order) = self.distance_from_point(range, index).filter(|_| outer.is_empty()) {
+            let wanted = self.wanted_order.clone();
+            let mut path =
+                self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;
+            if let PathKind::IndexScan { by_distance, .. } = &mut path.kind {
+                *by_distance = Some(order.into());
+            }
+            self.add(paths, path);
+        }
         // Values are looked for one after the other: in a B-tree's later columns that mixes up the order, and an index
         // that knows no order leaves a list to a bitmap.
         let listed = |condition: &IndexClause| matches!(condition.test, IndexClauseTest::AnyOf { .. });
-        if !index.is_ordered() && (conditions.is_empty() || conditions.iter().any(listed)) {
+        if !index.is_ordered() && (conditions.is_empty() && !index_only || conditions.iter().any(listed)) {
             return Ok(());
         }
         let ordered = index.is_ordered()
@@ -368,7 +395,7 @@ impl LevelPlanner<'_, '_> {
             cost.startup = cost.startup.max(bitmap.total);
             (PathKind::BitmapHeap { range, bitmap, filter }, settings.enable_bitmapscan)
         } else {
-            let enabled = if index_only { settings.enable_indexonlyscan } else { settings.enable_indexscan };
+            let unread = self.unread(range, &index, restrictions, &conditions);
             (
                 PathKind::IndexScan {
                     range,
@@ -378,8 +405,9 @@ impl LevelPlanner<'_, '_> {
                     backward,
                     index_only,
                     by_distance: None,
+                    unread,
                 },
-                enabled,
+                settings.enable_indexscan,
             )
         };
         if !enabled {
@@ -399,21 +427,25 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Whether the index alone has every column of the table that is used.
-    fn covers(
+    pub(super) fn covers(
         &self,
         range: usize,
         index: &IndexFacts,
         restrictions: &[Rc<Clause>],
         conditions: &[IndexClause],
     ) -> bool {
-        if !self.builder.ctx.settings.enable_indexonlyscan {
+        if !self.builder.ctx.settings.enable_indexonlyscan
+            || !(0..index.columns.len()).any(|at| index.returns(at))
+        {
             return false;
         }
-        let _ = (restrictions, conditions);
+        let unread = self.unread(range, index, restrictions, conditions);
+        let is_held =
+            |attno| (0..index.columns.len()).any(|at| index.columns[at].attno == attno && index.returns(at));
         self.builder
             .used_columns(range)
             .iter()
-            .all(|attno| *attno > 0 && index.columns.iter().any(|column| column.attno == *attno))
+            .all(|attno| *attno > 0 && (is_held(*attno) || unread.contains(attno)))
     }
 
     /// The order that reading the index delivers.

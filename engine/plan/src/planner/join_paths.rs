@@ -368,7 +368,9 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether few rows are expected of something whose estimate is a product of guesses.
     fn is_doubtful(&self, path: &Path) -> bool {
-        path.rows < FEW_ROWS && !self.is_table(path)
+        let is_one_value =
+            matches!(path.kind, PathKind::Function { range, .. } if self.lone_value(range).is_some());
+        path.rows < FEW_ROWS && !self.is_table(path) && !is_one_value
     }
 
     fn nested_loop(
@@ -538,7 +540,7 @@ fn tested_inside(path: &Path) -> Vec<Rc<Clause>> {
         | PathKind::Function { clauses, .. }
         | PathKind::Values { clauses, .. }
         | PathKind::Cte { clauses, .. } => clauses.clone(),
-        PathKind::Append { tested, .. } => tested.clone(),
+        PathKind::Append { tested, .. } | PathKind::TidScan { conditions: tested, .. } => tested.clone(),
         PathKind::Material(sub) => tested_inside(sub),
         _ => Vec::new(),
     }

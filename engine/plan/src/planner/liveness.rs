@@ -307,6 +307,7 @@ impl Pass<'_> {
                 scan_writes(&node.scan, effect);
                 self.program(&node.recheck.program, effect);
                 self.conditions(&node.conditions, effect);
+                node.distance.iter().for_each(|distance| self.value(&distance.exact, effect));
             }
             NodeKind::BitmapHeapScan(node) => {
                 scan_writes(&node.scan, effect);
@@ -413,6 +414,7 @@ impl Pass<'_> {
 
     fn conditions(&mut self, conditions: &[IndexCondition], effect: &mut Effect) {
         for condition in conditions {
+            condition.further.iter().for_each(|value| self.value(value, effect));
             match &condition.test {
                 IndexTest::Compare { value, .. } => self.value(value, effect),
                 IndexTest::AnyOf { array, .. } => self.value(array, effect),
@@ -461,6 +463,7 @@ impl Pass<'_> {
     }
 
     fn windowing(&mut self, node: &Windowing, effect: &mut Effect) {
+        self.filter(&node.run_condition, effect);
         effect.reads.extend(node.partition.iter().chain(&node.order).map(|key| key.slot));
         effect.reads.extend(node.order_keys.iter().map(|key| key.slot));
         for bound in [&node.frame.start, &node.frame.end] {

@@ -401,6 +401,7 @@ impl Builder<'_> {
         let old_row = self.new_slots(count);
         node.old_row = Some(old_row);
         let excluded_range = self.row_range(target.range, excluded, count);
+        self.ranges[excluded_range].alias = "excluded".into();
         let old_range = self.row_range(target.range, old_row, count);
         let rewrite = |builder: &mut Self, mut expr: Expr| -> PgResult<Expr> {
             if let Some(range) = conflict.excluded_rt {
@@ -453,6 +454,7 @@ impl Builder<'_> {
         let visible: Vec<TargetEntry> = returning.into_iter().filter(|entry| !entry.junk).collect();
         let first_column = self.new_slots(visible.len());
         let mut columns = Vec::with_capacity(visible.len());
+        let (mark, mut output) = (self.trail_mark(), Vec::with_capacity(visible.len()));
         let mut program = Program::default();
         for (at, entry) in visible.into_iter().enumerate() {
             let ty = entry.expr.ty();
@@ -461,7 +463,9 @@ impl Builder<'_> {
             let step = self.compile_into(&expr, first_column.plus(at))?;
             program.append(step);
             columns.push(OutputColumn { name: entry.name, ty, origin: entry.origin });
+            output.push(expr);
         }
+        self.name_subplans(&mut output, mark);
         node.returning_system = self.system_columns(target.new_range);
         for table in node.tree.iter_mut().flat_map(|tree| &mut tree.tables) {
             table.node.returning_system = node.returning_system.clone();
@@ -471,7 +475,7 @@ impl Builder<'_> {
         }
         let id = self.node(NodeKind::ModifyTable(Box::new(node)));
         let slot = self.node_mut(id);
-        slot.project = program;
+        (slot.project, slot.output) = (program, output);
         slot.estimate = Estimate { rows: if columns.is_empty() { 0.0 } else { estimate.rows }, ..estimate };
         Ok(TopPlan { root: id, columns, first_column })
     }

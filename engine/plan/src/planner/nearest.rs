@@ -47,6 +47,7 @@ impl LevelPlanner<'_, '_> {
                 backward: false,
                 index_only: false,
                 by_distance: Some(Box::new(order)),
+                unread: Vec::new(),
             },
             relids: RelSet::single(range),
             outer: base.lateral.clone(),
@@ -73,8 +74,38 @@ impl LevelPlanner<'_, '_> {
             let (call, _) = operator_of(&member.expr).filter(|(_, found)| *found == operator)?;
             let column = call.args.iter().position(|arg| matches_column(range, &index.columns[0], arg))?;
             let from = &call.args[1 - column];
-            (self.local_relids(from).is_empty() && !inspect::is_volatile(from))
-                .then(|| ByDistance { distance: member.expr.clone(), from: from.clone() })
+            (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
+                distance: member.expr.clone(),
+                from: from.clone(),
+                column: 0,
+            })
         })
+    }
+
+    /// The wanted order, if it is by the distance between a point and a shape of a GiST index.
+    pub(super) fn distance_from_point(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
+        let (IndexForm::Searched(_), [key]) = (&index.form, &self.wanted_order[..]) else { return None };
+        self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
+            |member| {
+                let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
+                let sides = match &*call.name {
+                    "point_distance" => 0..2,
+                    "dist_bp" | "dist_polyp" | "dist_cpoint" => 0..1,
+                    "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
+                    _ => return None,
+                };
+                sides.into_iter().find_map(|side| {
+                    let column = index.columns[..index.key_columns]
+                        .iter()
+                        .position(|column| matches_column(range, column, &call.args[side]))?;
+                    let from = &call.args[1 - side];
+                    (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
+                        distance: member.expr.clone(),
+                        from: from.clone(),
+                        column,
+                    })
+                })
+            },
+        )
     }
 }

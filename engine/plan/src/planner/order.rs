@@ -121,7 +121,7 @@ impl LevelPlanner<'_, '_> {
             kind: PathKind::Sort {
                 sub: sub.clone(),
                 keys: self.sort_items(order, &sub.relids)?,
-                bounded: limit > 0.0,
+                presorted: 0,
             },
             relids: sub.relids.clone(),
             outer: sub.outer.clone(),

@@ -55,6 +55,7 @@ pub(crate) struct ByDistance {
     pub distance: Expr,
     /// The operand that is not the index's column.
     pub from: Expr,
+    pub column: usize,
 }
 
 /// One index condition: the clause it stands for and what the index is asked.
@@ -63,6 +64,16 @@ pub(crate) struct IndexClause {
     pub column: usize,
     pub clause: Rc<Clause>,
     pub test: IndexClauseTest,
+    /// Of a row comparison: the bound's values for the columns that follow.
+    pub further: Vec<Expr>,
+    /// It only follows from a condition, which stays a filter.
+    pub derived: bool,
+}
+
+impl IndexClause {
+    pub(crate) fn new(column: usize, clause: Rc<Clause>, test: IndexClauseTest) -> Self {
+        IndexClause { column, clause, test, further: Vec::new(), derived: false }
+    }
 }
 
 /// What an index condition asks, with the value still an expression.
@@ -97,6 +108,7 @@ pub(crate) enum PathKind {
         backward: bool,
         index_only: bool,
         by_distance: Option<Box<ByDistance>>,
+        unread: Vec<i16>,
     },
     BitmapHeap {
         range: usize,
@@ -105,7 +117,7 @@ pub(crate) enum PathKind {
     },
     TidScan {
         range: usize,
-        tids: Vec<(Expr, bool)>,
+        tids: Vec<(Expr, crate::scan::TidTest)>,
         conditions: Vec<Rc<Clause>>,
         filter: Vec<Rc<Clause>>,
     },
@@ -156,7 +168,7 @@ pub(crate) enum PathKind {
     Sort {
         sub: Rc<Path>,
         keys: Vec<SortItem>,
-        bounded: bool,
+        presorted: usize,
     },
     /// Values computed over a path's rows, which `Var`s of the computed range stand for.
     Compute {
@@ -289,6 +301,11 @@ pub(crate) struct AggregateSpec {
 /// What a window node computes; its outputs are a computed range.
 #[derive(Debug)]
 pub(crate) struct WindowSpec {
+    /// No other window needs its rows.
+    pub is_top: bool,
+    pub run_conditions: Vec<Expr>,
+    /// The run conditions of the windows below the top one.
+    pub filter: Vec<Expr>,
     pub range: usize,
     pub partition: Vec<SortItem>,
     pub order: Vec<SortItem>,
@@ -297,6 +314,17 @@ pub(crate) struct WindowSpec {
 }
 
 impl BitmapPath {
+    /// Whether one of `exprs` only follows from a condition.
+    pub(crate) fn derives(&self, expr: &Expr) -> bool {
+        match &self.kind {
+            BitmapKind::Index { conditions, .. } => {
+                conditions.iter().any(|known| known.derived && known.clause.expr == *expr)
+            }
+            BitmapKind::And(parts) => parts.iter().any(|part| part.derives(expr)),
+            BitmapKind::Or(_) => false,
+        }
+    }
+
     /// Adds the clauses that the bitmap stands for.
     pub(crate) fn clauses(&self, into: &mut Vec<Rc<Clause>>) {
         match &self.kind {

@@ -24,10 +24,36 @@ impl LevelPlanner<'_, '_> {
     /// Pulls up what can be joined directly instead of being run as a subquery.
     pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
         let tree = self.pull_up_sublinks(tree);
+        self.make_constants_subqueries();
         // The rest of the tree is kept where substitutions find it.
         let mut holder = tree;
         self.pull_up_subqueries(&mut holder)?;
         Ok(holder)
+    }
+
+    /// The call of a function in FROM that returns no set.
+    pub(super) fn lone_value(&self, range: usize) -> Option<&Expr> {
+        lone_value(&self.query.rtable[self.builder.local_index[range]])
+    }
+
+    /// A function in FROM that was folded to a constant is pulled up as `(SELECT constant)`.
+    fn make_constants_subqueries(&mut self) {
+        for entry in &mut self.query.rtable {
+            if let Some(value @ Expr::Const { ty, .. }) = lone_value(entry)
+                && entry.columns == [*ty]
+                && ty.type_oid != redoubt_functions::types::RECORD
+            {
+                let target = TargetEntry {
+                    expr: value.clone(),
+                    name: entry.column_names[0].clone(),
+                    junk: false,
+                    target_attno: 0,
+                    origin: (0, 0),
+                };
+                entry.kind =
+                    RteKind::Subquery(Box::new(Query { target_list: vec![target], ..empty_query() }));
+            }
+        }
     }
 
     fn pull_up_sublinks(&mut self, tree: JoinTree) -> JoinTree {
@@ -484,5 +510,16 @@ pub(super) fn each_qual(tree: &mut JoinTree, f: &mut dyn FnMut(&mut Expr)) {
             each_qual(right, f);
             quals.iter_mut().for_each(f);
         }
+    }
+}
+
+fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
+    let RteKind::Function { functions, .. } = &entry.kind else { return None };
+    if let [only] = &functions[..]
+        && !inspect::returns_set(&only.call)
+    {
+        Some(&only.call)
+    } else {
+        None
     }
 }

@@ -46,7 +46,7 @@ fn is_repeatable(expr: &Expr) -> bool {
 }
 
 /// The place in the target list of an output column; none for the whole row.
-fn target_of(query: &Query, attno: i16) -> Option<usize> {
+pub(super) fn target_of(query: &Query, attno: i16) -> Option<usize> {
     let mut shown = (0..query.target_list.len()).filter(|at| !query.target_list[*at].junk);
     shown.nth(usize::try_from(attno - 1).ok()?)
 }

@@ -183,6 +183,7 @@ impl LevelPlanner<'_, '_> {
                 _ => 1.0 / 3.0,
             },
             Expr::Relabel { arg, .. } => self.selectivity(arg)?,
+            Expr::RowCompare { calls, .. } => self.selectivity(&Expr::Call(calls[0].clone().into()))?,
             _ => 0.5,
         };
         Ok(result.clamp(0.0, 1.0))
@@ -231,7 +232,7 @@ impl LevelPlanner<'_, '_> {
             "rangesel" | "multirangesel" => range_selectivity(&call.name),
             "areasel" | "areajoinsel" => 0.005,
             "positionsel" | "positionjoinsel" => 0.1,
-            "matchingsel" | "matchingjoinsel" => 0.010,
+            "networksel" | "matchingsel" | "matchingjoinsel" => 0.010,
             _ => 0.5,
         })
     }
@@ -266,6 +267,10 @@ impl LevelPlanner<'_, '_> {
         };
         let Some(facts) = self.column_facts(column)? else { return Ok(DEFAULT_INEQ) };
         let Expr::Const { value, .. } = strip_relabel(other) else { return Ok(DEFAULT_INEQ) };
+        if let (Expr::Var(var @ Var { attno: -1, .. }), Datum::Tid(place)) = (column, value) {
+            let below = ((f64::from(place.block) + 0.5) / self.bases[&var.rt].pages.max(1.0)).min(1.0);
+            return Ok(if greater { 1.0 - below } else { below });
+        }
         let Some(stats) = &facts.stats else { return Ok(DEFAULT_INEQ) };
         Ok(histogram_selectivity(stats, &facts, value, greater, or_equal))
     }

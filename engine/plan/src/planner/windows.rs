@@ -14,8 +14,9 @@ impl LevelPlanner<'_, '_> {
     /// Computes all window functions; afterwards the target list refers to their results.
     pub(crate) fn plan_windows(&mut self, mut paths: Vec<Rc<Path>>) -> PgResult<Vec<Rc<Path>>> {
         paths = self.compute_window_keys(paths)?;
-        for window in self.active_windows() {
-            paths = self.plan_window(paths, window)?;
+        let active = self.active_windows();
+        for window in &active {
+            paths = self.plan_window(paths, *window, &active)?;
         }
         Ok(paths)
     }
@@ -51,12 +52,18 @@ impl LevelPlanner<'_, '_> {
             });
         }
         active.sort_unstable();
+        let Query { sort, group_by, windows, .. } = &self.query;
+        let all_keys = sort
+            .iter()
+            .chain(group_by)
+            .chain(windows.iter().flat_map(|window| window.order_by.iter().chain(&window.partition_by)));
+        let first_use = |target| all_keys.clone().position(|key| key.target == target);
         let keys = |window: &usize| {
             let window = &self.query.windows[*window];
             let all = window.partition_by.iter().chain(&window.order_by);
-            all.map(|key| (key.target, key.sort_operator, key.nulls_first)).collect::<Vec<_>>()
+            all.map(|key| (first_use(key.target), key.sort_operator, key.nulls_first)).collect::<Vec<_>>()
         };
-        // A list that another one begins with comes after it; otherwise later targets come first.
+        // A list that another one begins with comes after it; otherwise keys named later come first, so that ORDER BY may need no sort.
         active.sort_by(|a, b| {
             let (a, b) = (keys(a), keys(b));
             for (left, right) in a.iter().zip(&b) {
@@ -70,7 +77,12 @@ impl LevelPlanner<'_, '_> {
         active
     }
 
-    fn plan_window(&mut self, paths: Vec<Rc<Path>>, window: usize) -> PgResult<Vec<Rc<Path>>> {
+    fn plan_window(
+        &mut self,
+        paths: Vec<Rc<Path>>,
+        window: usize,
+        active: &[usize],
+    ) -> PgResult<Vec<Rc<Path>>> {
         let definition = self.query.windows[window].clone();
         let targets = self.query.target_list.clone();
         let keys: Vec<SortGroup> =
@@ -100,18 +112,53 @@ impl LevelPlanner<'_, '_> {
             self.replace_computed(&mut expr, &outputs, range);
             self.query.target_list[at].expr = expr;
         }
-        let spec = Rc::new(WindowSpec { range, partition, order: ordering, frame: definition.frame, calls });
+        let is_top = active.last() == Some(&window);
+        let below = active.iter().filter(|other| is_top && **other != window);
+        let filter = below.flat_map(|other| self.run_conditions(*other)).collect();
+        let run_conditions = self.run_conditions(window);
+        let spec = Rc::new(WindowSpec {
+            range,
+            is_top,
+            filter,
+            run_conditions,
+            partition,
+            order: ordering,
+            frame: definition.frame,
+            calls,
+        });
         let Some(cheapest) = path::cheapest_total(&paths).cloned() else { return Ok(paths) };
         let mut result = Vec::new();
         for path in &paths {
             let presorted = path::order_satisfies(&path.order, &order);
             if presorted || Rc::ptr_eq(path, &cheapest) {
-                let sorted = self.sorted(path, &order, 0.0)?;
+                let sorted = self.sorted_further(path, &order)?;
                 let windowed = self.window_path(&sorted, &spec)?;
                 self.add(&mut result, windowed);
             }
         }
         Ok(result)
+    }
+
+    /// Those of a window that has been planned, over its results.
+    fn run_conditions(&self, window: usize) -> Vec<Expr> {
+        let over_result = |(target, mut condition): (usize, Expr)| {
+            inspect::replace_vars(&mut condition, &mut |_| Some(self.query.target_list[target].expr.clone()));
+            condition
+        };
+        self.query.windows[window].run_conditions.iter().cloned().map(over_result).collect()
+    }
+
+    /// Sorts only among rows that are equal in the keys by which they are in order already.
+    fn sorted_further(&self, sub: &Rc<Path>, order: &[path::PathKey]) -> PgResult<Rc<Path>> {
+        let mut sorted = self.sorted(sub, order, 0.0)?;
+        if self.builder.ctx.settings.enable_incremental_sort
+            && let Some(Path { kind: PathKind::Sort { presorted, .. }, .. }) = Rc::get_mut(&mut sorted)
+        {
+            *presorted = (1..order.len())
+                .take_while(|keys| path::order_satisfies(&sub.order, &order[..*keys]))
+                .count();
+        }
+        Ok(sorted)
     }
 
     /// The functions over one window, each once.

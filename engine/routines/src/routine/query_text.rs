@@ -4,7 +4,8 @@ use super::{called, deeper};
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
-use redoubt_functions::{CallContext, Datum}; use redoubt_statement::client::OutputColumn;
+use redoubt_functions::{CallContext, Datum};
+use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::scope::StatementScope;
 

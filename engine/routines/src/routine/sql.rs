@@ -29,6 +29,8 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
 use std::sync::Arc;
 
+const SQL_LANGUAGE: Oid = 14;
+
 /// A function, ready to be called with arguments of certain types.
 pub(crate) struct SqlFunction {
     row: Arc<PgProc>,
@@ -160,6 +162,12 @@ impl SqlFunction {
     fn new(env: &StatementEnv<'_>, row: &Arc<PgProc>, call: &CallShape) -> PgResult<SqlFunction> {
         let context =
             AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
+        if call.result == redoubt_functions::types::ANYARRAY {
+            return Err(PgError::new(
+                code::INVALID_FUNCTION_DEFINITION,
+                "return type anyarray is not supported for SQL functions",
+            ));
+        }
         let outputs = output_types(row, &call.arguments, context)?;
         let mut names = argument_names(row);
         names.names.resize(call.arguments.len(), VariableName::default());
@@ -270,7 +278,15 @@ pub(crate) fn check_result(
         path: context.path,
         params: context.params.clone(),
     };
-    let Some(at) = coerce_results(query, &wanted, again)? else { return Ok(()) };
+    let typmods = match shape {
+        Shape::Row { type_oid, desc } if wanted != [*type_oid] => &desc.attrs[..],
+        _ => &[],
+    };
+    let typmods =
+        typmods.iter().filter(|field| !field.dropped).map(|field| field.typmod).chain(std::iter::repeat(-1));
+    let Some(at) = coerce_results(query, &Vec::from_iter(wanted.iter().copied().zip(typmods)), again)? else {
+        return Ok(());
+    };
     let actual = shown(found[at])?;
     Err(match shape {
         Shape::Scalar(_) => mismatch(declared, format!("Actual return type is {actual}.")),
@@ -338,6 +354,9 @@ fn run_utility(
         _ if function.row.provolatile != 'v' => {
             refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
         }
+        UtilityStatement::DeclareCursor(declare) => {
+            caller.host.declare_cursor(declare, &function.row.prosrc, &function.params, args)
+        }
         UtilityStatement::Call(call) => {
             run_call(caller, &find_call(caller.tx, call, function.params.clone(), args)?, true).map(drop)
         }
@@ -393,4 +412,53 @@ fn run_statement(
         }
     }
     Ok(())
+}
+
+/// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
+///
+/// # Errors
+/// Those of analyzing it.
+pub fn body_to_inline(
+    env: &StatementEnv<'_>,
+    call: &redoubt_analyze::query::Call,
+) -> PgResult<Option<Query>> {
+    let Some(row) = env.catalog.proc_by_oid(call.proc_oid)? else { return Ok(None) };
+    if row.prolang != SQL_LANGUAGE
+        || row.prokind != 'f'
+        || row.prosecdef
+        || row.proconfig.is_some()
+        || row.proacl.is_some()
+    {
+        return Ok(None);
+    }
+    let shape = CallShape {
+        function: row.oid,
+        arguments: call.arg_types.clone(),
+        result: call.ty.type_oid,
+        collation: call.input_collation,
+    };
+    let analyzed = SqlFunction::new(env, &row, &shape).and_then(|function| {
+        let [BodyStatement { action: Action::Query(dml), .. }] = &function.statements[..] else {
+            return Ok(None);
+        };
+        if !matches!(**dml, DmlStatement::Select(_)) {
+            return Ok(None);
+        }
+        let path = body_path(&row);
+        let context = || AnalyzeContext {
+            catalog: env.catalog,
+            env,
+            path: path.as_deref().unwrap_or(env.path),
+            params: function.params.clone(),
+        };
+        let (mut query, _) = analyze_statement(dml, context())?;
+        if !call.returns_set && !query.is_expression() {
+            return Ok(None);
+        }
+        check_result(&mut query, &function.shape, &function.declared, context())?;
+        Ok(Some(query))
+    });
+    analyzed.map_err(|error| {
+        in_body(error, &row).context(format!("SQL function \"{}\" during inlining", row.proname))
+    })
 }

@@ -254,6 +254,7 @@ fn partition_key(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Dat
             _ => None,
         };
         let column = IndexColumn {
+            options: Vec::new(),
             attnum: *number,
             expression,
             type_oid: 0,

@@ -3,12 +3,14 @@
 
 use super::{Family, session_functions};
 use redoubt_catalog::{BTREE, GIST, Index, IndexMethod, SPGIST};
+use redoubt_commands::ddl::summarize::{desummarize_range, summarize_ranges};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: Family = session_functions! {
-    "gin_clean_pending_list": |env, _, args| backlog(env, &args[0], redoubt_catalog::GIN, "GIN").map(Datum::Int8);
+    "gin_clean_pending_list": |env, _, args| owned_index(env, &args[0], redoubt_catalog::GIN, "GIN").map(|_| Datum::Int8(0));
+    "brin_desummarize_range": desummarize;
     "brin_summarize_new_values": summarize;
     "brin_summarize_range": summarize;
     "pg_indexam_has_property": of_method;
@@ -112,19 +114,35 @@ fn gives_back(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult
 }
 
 fn summarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    if let Some(Datum::Int8(block)) = args.get(1)
-        && u32::try_from(*block).is_err()
-    {
-        return Err(PgError::new(
-            code::NUMERIC_VALUE_OUT_OF_RANGE,
-            format!("block number out of range: {block}"),
-        ));
-    }
-    backlog(env, &args[0], redoubt_catalog::BRIN, "BRIN").map(|ranges| Datum::Int4(ranges as i32))
+    // The greatest number stands for all blocks.
+    let block = args.get(1).map(block_number).transpose()?.filter(|block| *block != u32::MAX);
+    let index = owned_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?;
+    summarize_ranges(env.tx, &index, block).map(|ranges| Datum::Int4(ranges as i32))
 }
 
-/// How much work an index has put off. None does: see `docs/decisions/0031-gin-and-brin-on-the-b-tree.md`.
-fn backlog(env: &Env<'_>, index: &Datum, method: Oid, method_name: &str) -> PgResult<i64> {
+fn desummarize(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let block = block_number(&args[1])?;
+    desummarize_range(env.tx, &*owned_index(env, &args[0], redoubt_catalog::BRIN, "BRIN")?, block)
+        .map(|()| Datum::Void)
+}
+
+fn block_number(value: &Datum) -> PgResult<u32> {
+    let &Datum::Int8(block) = value else { return Err(value.mismatch("int8")) };
+    u32::try_from(block).map_err(|_| {
+        PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("block number out of range: {block}"))
+    })
+}
+
+/// An index that the user may maintain. GIN has no pending list, so that this check is all there is to do for it.
+fn owned_index(
+    env: &Env<'_>,
+    index: &Datum,
+    method: Oid,
+    method_name: &str,
+) -> PgResult<std::sync::Arc<Index>> {
+    if crate::session::Session::of(env.tx).in_recovery() {
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress"));
+    }
     let oid = index.as_oid()?;
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("could not open relation with OID {oid}"));
     let relation = env.catalog.relation_by_oid(oid)?.ok_or_else(missing)?;
@@ -134,7 +152,9 @@ fn backlog(env: &Env<'_>, index: &Datum, method: Oid, method_name: &str) -> PgRe
         Some(index) if index.method != method => {
             (code::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a {method_name} index"))
         }
-        Some(_) if env.catalog.has_privileges_of(env.facts.user_oid(), relation.owner)? => return Ok(0),
+        Some(index) if env.catalog.has_privileges_of(env.facts.user_oid(), relation.owner)? => {
+            return Ok(index);
+        }
         Some(_) => (code::INSUFFICIENT_PRIVILEGE, format!("must be owner of index {name}")),
     };
     Err(PgError::new(code, message))

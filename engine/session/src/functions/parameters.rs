@@ -64,6 +64,10 @@ fn set_config(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
 
 /// The schema that unqualified new objects go to.
 fn current_schema(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
+    // Nothing is made there, but it is the current one.
+    if let Some(first) = env.tx.settings.search_path().first().filter(|name| *name == "pg_catalog") {
+        return Ok(Datum::text(first.as_str()));
+    }
     let Ok(oid) = env.scope.creation_namespace() else { return Ok(Datum::Null) };
     let oid = match oid.or_else(|| env.scope.own_temporary_schema()) {
         Some(oid) => oid,

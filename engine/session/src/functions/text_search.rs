@@ -3,8 +3,9 @@
 use super::{Family, SetFamily, all_rows, columns, row, session_functions, session_sets};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::text_search::rewrite_by_rules;
-use redoubt_functions::{CallContext, Datum, Oid, Env, RegKind, Rows, builtin, types}; use redoubt_statement::client::OutputColumn;
+use redoubt_functions::{CallContext, Datum, Env, Oid, RegKind, Rows, builtin, types};
 use redoubt_routines::routine::read_query;
+use redoubt_statement::client::OutputColumn;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::settings::Parameter;
 use std::collections::BTreeMap;
@@ -129,5 +130,5 @@ fn statistics(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum])
 }
 
 fn of_types(wanted: &[Oid]) -> impl Fn(&[OutputColumn]) -> bool {
-move |found| found.iter().map(|column| &column.type_oid).eq(wanted)
+    move |found| found.iter().map(|column| &column.type_oid).eq(wanted)
 }

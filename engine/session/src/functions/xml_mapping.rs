@@ -30,7 +30,11 @@ pub(super) const BUILTINS: Family = session_functions! {
 };
 
 #[derive(Clone, Copy, PartialEq)]
-enum Parts { Data, Schema, Both }
+enum Parts {
+    Data,
+    Schema,
+    Both,
+}
 
 struct Mapping<'a> {
     env: &'a StatementEnv<'a>,
@@ -57,7 +61,13 @@ enum Content {
 
 type Finder = fn(&Mapping<'_>, &[Datum]) -> PgResult<Object>;
 
-fn map(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum], find: Finder, parts: Parts) -> PgResult<Datum> {
+fn map(
+    env: &StatementEnv<'_>,
+    context: &CallContext<'_>,
+    args: &[Datum],
+    find: Finder,
+    parts: Parts,
+) -> PgResult<Datum> {
     let [subject @ .., Datum::Bool(nulls), Datum::Bool(forest), Datum::Text(namespace)] = args else {
         return Err(PgError::internal("a mapping to XML lacks its options"));
     };
@@ -104,7 +114,19 @@ fn table(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
     let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"));
     let relation = mapping.env.scope.catalog().relation_by_oid(oid)?.ok_or_else(missing)?;
     let text = format!("TABLE {}", io::output_string(&args[0], types::REGCLASS, mapping.env)?);
-    Ok(Object { path: mapping.path(relation.namespace, &relation.name)?, ..query(mapping, &[Datum::text(text)])? })
+    // A query's description has no domains.
+    let columns = relation
+        .desc
+        .attrs
+        .iter()
+        .filter(|column| !column.dropped)
+        .map(|column| (name_of(&column.name, true), column.type_oid))
+        .collect();
+    Ok(Object {
+        path: mapping.path(relation.namespace, &relation.name)?,
+        columns,
+        ..query(mapping, &[Datum::text(text)])?
+    })
 }
 
 fn schema(mapping: &Mapping<'_>, args: &[Datum]) -> PgResult<Object> {
@@ -159,11 +181,14 @@ impl Mapping<'_> {
         let tags = if self.forest { [tag.as_str(), &name] } else { ["row"; 2] };
         match &object.content {
             Content::Query(text) => {
-                read_query(self.env, self.context, text, |_| true, &mut |row| self.row(object, tags, row, out))?;
+                read_query(self.env, self.context, text, |_| true, &mut |row| {
+                    self.row(object, tags, row, out)
+                })?;
             }
             Content::Cursor(name, count) => {
                 let direction = FetchDirection::Forward(*count);
-                Session::of(self.env.tx).advance_cursor(name, direction, &mut |row, _| self.row(object, tags, row, out))?;
+                Session::of(self.env.tx)
+                    .advance_cursor(name, direction, &mut |row, _| self.row(object, tags, row, out))?;
             }
             Content::Members(members) => {
                 for member in members {

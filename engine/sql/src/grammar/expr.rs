@@ -195,8 +195,9 @@ impl Cursor<'_> {
                 return self.is_normalized(*arg, negated, pos);
             }
             Some("document") => {
-let test = super::special::system_call("xmlisdocument", vec![*arg], pos);
-if negated { Expr::Not { arg: test.into(), pos } } else { test } }
+                let test = super::special::system_call("xmlisdocument", vec![*arg], pos);
+                if negated { Expr::Not { arg: test.into(), pos } } else { test }
+            }
             _ => return self.unexpected(),
         };
         self.advance();

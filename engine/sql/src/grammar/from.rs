@@ -103,8 +103,16 @@ impl Cursor<'_> {
         }
         if self.at("xmltable") && *self.peek_nth(1) == Token::LParen {
             let (calls, alias) = (vec![(self.nested(Self::xml_table)?, Vec::new())], self.optional_alias()?);
-let table = TableFunction { lateral, calls, rows_from: false, ordinality: false, alias, columns: Vec::new(), pos };
-return Ok(TableRef::Function(Box::new(table)));
+            let table = TableFunction {
+                lateral,
+                calls,
+                rows_from: false,
+                ordinality: false,
+                alias,
+                columns: Vec::new(),
+                pos,
+            };
+            return Ok(TableRef::Function(Box::new(table)));
         }
         if lateral || self.at_table_function() {
             return self.table_function(lateral, pos);

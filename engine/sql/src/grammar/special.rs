@@ -68,8 +68,13 @@ impl Cursor<'_> {
             "treat" => Self::treat,
             "trim" => Self::trim,
             "xmlconcat" => |c, pos| Ok(system_call("xmlconcat", c.expr_list()?, pos)),
-"xmlexists" => |c, pos| Ok(system_call("xmlexists", c.xml_passing()?, pos)),
-"xmlelement" => Self::xml_element, "xmlforest" => Self::xml_forest, "xmlparse" => Self::xml_parse, "xmlpi" => Self::xml_instruction, "xmlroot" => Self::xml_root, "xmlserialize" => Self::xml_serialize,
+            "xmlexists" => |c, pos| Ok(system_call("xmlexists", c.xml_passing()?, pos)),
+            "xmlelement" => Self::xml_element,
+            "xmlforest" => Self::xml_forest,
+            "xmlparse" => Self::xml_parse,
+            "xmlpi" => Self::xml_instruction,
+            "xmlroot" => Self::xml_root,
+            "xmlserialize" => Self::xml_serialize,
             _ => return Ok(None),
         };
         self.advance();

@@ -11,7 +11,10 @@ impl Cursor<'_> {
     /// The name, the attributes as a forest, the content.
     pub(super) fn xml_element(&mut self, pos: usize) -> PgResult<Expr> {
         let mut args = vec![self.xml_name()?, labelled("xmlforest", Vec::new(), pos)];
-        if self.at_nth(1, "xmlattributes") && *self.peek_nth(2) == Token::LParen && self.eat_token(&Token::Comma) {
+        if self.at_nth(1, "xmlattributes")
+            && *self.peek_nth(2) == Token::LParen
+            && self.eat_token(&Token::Comma)
+        {
             self.advance();
             self.expect_lparen()?;
             args[1] = self.xml_forest(pos)?;
@@ -24,7 +27,9 @@ impl Cursor<'_> {
     }
 
     pub(super) fn xml_forest(&mut self, pos: usize) -> PgResult<Expr> {
-        let args = self.comma_list(|c| Ok(FuncArg { value: c.expr()?, name: c.eat("as").then(|| c.col_label()).transpose()? }))?;
+        let args = self.comma_list(|c| {
+            Ok(FuncArg { value: c.expr()?, name: c.eat("as").then(|| c.col_label()).transpose()? })
+        })?;
         Ok(labelled("xmlforest", args, pos))
     }
 
@@ -84,7 +89,10 @@ impl Cursor<'_> {
             self.expect_lparen()?;
             namespaces = self.comma_list(|c| {
                 if c.at("default") {
-                    return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "DEFAULT namespace is not supported"));
+                    return Err(PgError::new(
+                        code::FEATURE_NOT_SUPPORTED,
+                        "DEFAULT namespace is not supported",
+                    ));
                 }
                 let value = c.restricted_expr()?;
                 c.expect("as")?;
@@ -116,15 +124,25 @@ impl Cursor<'_> {
                 word @ ("null" | "not") if word == "null" || self.eat("null") => {
                     not_null.replace(word == "not").map(|_| twice("NULL / NOT NULL declaration"))
                 }
-                word if word.starts_with("__pg__") => Some(format!("option name \"{word}\" cannot be used in XMLTABLE")),
+                word if word.starts_with("__pg__") => {
+                    Some(format!("option name \"{word}\" cannot be used in XMLTABLE"))
+                }
                 word => Some(format!("unrecognized column option \"{word}\"")),
             };
             if let Some(flaw) = flaw {
                 return Err(PgError::new(code::SYNTAX_ERROR, flaw).at(Some(option.pos)));
             }
         }
-        let (not_null, has_path) = (flag((!counts).then_some(not_null == Some(true)), pos), flag(Some(path.is_some()), pos));
-        Ok([name.clone(), null_of(type_name), not_null, has_path, path.unwrap_or(name), default.unwrap_or(flag(None, pos))])
+        let (not_null, has_path) =
+            (flag((!counts).then_some(not_null == Some(true)), pos), flag(Some(path.is_some()), pos));
+        Ok([
+            name.clone(),
+            null_of(type_name),
+            not_null,
+            has_path,
+            path.unwrap_or(name),
+            default.unwrap_or(flag(None, pos)),
+        ])
     }
 
     fn xml_name(&mut self) -> PgResult<Expr> {

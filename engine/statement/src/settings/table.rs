@@ -123,7 +123,7 @@ parameters! {
     EnableGathermerge "enable_gathermerge" Kind::Bool, "on", User, [Explain Inert], "Query Tuning / Planner Method Configuration", NO_WORKERS;
     EnableHashagg "enable_hashagg" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner group by hashing.";
     EnableHashjoin "enable_hashjoin" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner use hash joins.";
-    EnableIncrementalSort "enable_incremental_sort" Kind::Bool, "on", User, [Explain Inert], "Query Tuning / Planner Method Configuration", NO_PLAN;
+    EnableIncrementalSort "enable_incremental_sort" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the sort for a window make use of the order that its rows have.";
     EnableIndexonlyscan "enable_indexonlyscan" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner use index-only scans.";
     EnableIndexscan "enable_indexscan" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner use index scans.";
     EnableMaterial "enable_material" Kind::Bool, "on", User, [Explain], "Query Tuning / Planner Method Configuration", "Lets the planner keep rows for reading again.";

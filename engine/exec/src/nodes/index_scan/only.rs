@@ -35,8 +35,16 @@ impl IndexOnly {
         if !node.index_only || !node.scan.system.is_empty() || node.scan.whole_row.is_some() {
             return None;
         }
-        let place = |attno: i16| node.index.columns.iter().position(|column| column.attno == attno);
-        let columns = node.scan.columns.iter().map(|&(attno, slot)| Some((place(attno)?, slot)));
+        let index = &node.index;
+        let place = |attno: i16| {
+            (0..index.columns.len()).find(|at| index.columns[*at].attno == attno && index.returns(*at))
+        };
+        let columns = node
+            .scan
+            .columns
+            .iter()
+            .filter(|(attno, _)| !node.unread.contains(attno))
+            .map(|&(attno, slot)| Some((place(attno)?, slot)));
         let columns: Vec<(usize, Slot)> = columns.collect::<Option<_>>()?;
         let width = columns.iter().map(|(at, _)| at + 1).max().unwrap_or(0);
         Some(IndexOnly {

@@ -2,9 +2,14 @@
 
 use super::IndexScanState;
 use crate::exec::Exec;
-use redoubt_access::{GistColumns, GistCondition, GistSearch, GistTest};
+use redoubt_access::{
+    GistColumns, GistCondition, GistEntry, GistSearch, GistTest, IndexEntry, gist_distance_rank,
+};
 use redoubt_error::PgResult;
+use redoubt_functions::Datum;
 use redoubt_plan::scan::{IndexCondition, IndexScan, IndexTest};
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 /// The conditions with the values that they compare with; nothing if no row can satisfy them.
@@ -37,6 +42,16 @@ pub(in crate::nodes) fn search_conditions<'a>(
     Ok(Some(found))
 }
 
+/// A search under way.
+pub(super) struct Searching {
+    search: GistSearch,
+    /// In an order by distance: rows by their exact rank, which wait until nothing nearer can come.
+    held: BinaryHeap<Reverse<GistEntry>>,
+    /// No row that the search has yet to find is nearer.
+    reached: u64,
+    is_ordered: bool,
+}
+
 impl IndexScanState {
     /// The next row of a search.
     pub(super) fn next_found<'a>(
@@ -46,32 +61,85 @@ impl IndexScanState {
         columns: &Arc<GistColumns>,
     ) -> PgResult<bool> {
         if !self.started {
-            self.open_table(x, node)?;
+            self.search = self.start_search(x, node, columns)?;
             self.started = true;
-            let conditions = search_conditions(x, columns, &node.conditions)?;
-            self.search = match conditions {
-                None => None,
-                Some(conditions) => {
-                    x.ctx.storage.index_locks(node.scan.relid, &node.index)?.gist(columns, &conditions);
-                    let tree = x.ctx.storage.open_gist(node.index.storage)?;
-                    Some(GistSearch::new(tree, columns.clone(), conditions))
-                }
-            };
         }
-        let Some(search) = &mut self.search else { return Ok(false) };
-        let table = self.table.as_ref().expect("opened at the start");
-        while let Some(root) = search.next_tid()? {
-            self.tally.returned += 1;
+        while let Some(state) = &mut self.search {
             x.ctx.check_for_interrupts()?;
-            let found = table.table.heap.fetch_from_index(root, &x.ctx.storage.snapshot, &mut self.buf)?;
-            let Some(tid) = found else { continue };
+            let is_held = state.held.peek().is_some_and(|first| first.0.rank <= state.reached);
+            let next =
+                if is_held { state.held.pop().map(|first| first.0) } else { state.search.next_entry()? };
+            let Some(entry) = next else {
+                state.reached = u64::MAX;
+                self.search.take_if(|state| state.held.is_empty());
+                continue;
+            };
+            state.reached = state.reached.max(entry.rank);
+            let distance = node.distance.as_ref().filter(|_| state.is_ordered && !is_held);
+            self.tally.returned += u64::from(!is_held);
+            if !self.deliver_found(x, node, &entry)? {
+                continue;
+            }
+            let (Some(distance), Some(state)) = (distance, &mut self.search) else { return Ok(true) };
+            let exact =
+                if let Datum::Float8(exact) = x.value(&distance.exact)? { Some(*exact) } else { None };
+            redoubt_functions::memory::keep(size_of::<GistEntry>() + entry.payload.len())?;
+            state.held.push(Reverse(GistEntry { rank: gist_distance_rank(exact), ..entry }));
+        }
+        self.note(x);
+        Ok(false)
+    }
+
+    fn start_search<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a IndexScan,
+        columns: &Arc<GistColumns>,
+    ) -> PgResult<Option<Box<Searching>>> {
+        self.open_table(x, node)?;
+        if let (Some(only), Some(table)) = (&mut self.only, &self.table) {
+            // Entries wait for their turn, so all leaves count as read now.
+            only.forget();
+            only.entry_read(0, table.table.heap.visibility_marks());
+        }
+        let Some(conditions) = search_conditions(x, columns, &node.conditions)? else { return Ok(None) };
+        let mut origin = None;
+        if let Some(distance) = &node.distance
+            && let point = x.value(&distance.origin)?
+            && !point.is_null()
+        {
+            columns[distance.column].compress(point, &mut origin.insert((distance.column, Vec::new())).1)?;
+        }
+        x.ctx.storage.index_locks(node.scan.relid, &node.index)?.gist(columns, &conditions);
+        let (tree, is_ordered) = (x.ctx.storage.open_gist(node.index.storage)?, origin.is_some());
+        let search = GistSearch::new(tree, columns.clone(), conditions).for_scan(origin, self.only.is_some());
+        Ok(Some(Box::new(Searching { search, held: BinaryHeap::new(), reached: 0, is_ordered })))
+    }
+
+    /// Whether the entry's row is visible and satisfies the conditions.
+    fn deliver_found<'a>(
+        &mut self,
+        x: &mut Exec<'a>,
+        node: &'a IndexScan,
+        entry: &GistEntry,
+    ) -> PgResult<bool> {
+        let table = self.table.as_ref().expect("opened at the start");
+        let (heap, snapshot) = (&table.table.heap, &x.ctx.storage.snapshot);
+        let entry = IndexEntry { key: &[], tid: entry.tid, payload: &entry.payload };
+        if let Some(only) = &mut self.only
+            && only.deliver(heap, snapshot, &node.index, &entry, &mut x.frame)?
+        {
+            table.last.set(Some((node.scan.relid, entry.tid)));
+        } else {
+            let Some(tid) = heap.fetch_from_index(entry.tid, snapshot, &mut self.buf)? else {
+                return Ok(false);
+            };
             self.tally.fetched += 1;
             table.deliver(&node.scan, tid, self.buf.tuple(), &mut x.frame)?;
-            if x.run(&node.recheck.program)? {
-                return Ok(true);
-            }
-            x.note(self.id, |stats| stats.recheck_filtered += 1);
         }
-        Ok(false)
+        let holds = x.run(&node.recheck.program)?;
+        x.note(self.id, |stats| stats.recheck_filtered += u64::from(!holds));
+        self.note(x);
+        Ok(holds)
     }
 }

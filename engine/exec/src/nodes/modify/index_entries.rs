@@ -68,7 +68,7 @@ pub(super) fn enter(
     let mut inserted = Inserted::Done;
     match &mut target.indexes[at] {
         OpenIndex::Nearest(index) => index.insert(key, tid)?,
-        OpenIndex::Gist(tree, columns) => tree.insert(columns, key, tid, 0)?,
+        OpenIndex::Gist(tree, columns) => tree.insert(columns, &[key, payload].concat(), tid, 0)?,
         OpenIndex::Brin(brin) => brin.add(tid, key)?,
         OpenIndex::Gin(tree) => {
             for key in gin_entries(key) {

@@ -34,12 +34,20 @@ pub(super) struct Affix {
 
 impl Affix {
     pub(super) fn suits(&self, stem: &str) -> bool {
-        self.compiled.get_or_init(|| Regex::new(&self.condition).ok()).as_ref().is_some_and(|regex| regex.is_match(stem))
+        self.compiled
+            .get_or_init(|| Regex::new(&self.condition).ok())
+            .as_ref()
+            .is_some_and(|regex| regex.is_match(stem))
     }
 }
 
 #[derive(Default)]
-enum Notation { #[default] Letter, Pair, Number }
+enum Notation {
+    #[default]
+    Letter,
+    Pair,
+    Number,
+}
 
 #[derive(Default)]
 pub(super) struct Affixes {
@@ -119,11 +127,13 @@ impl Affixes {
     fn read_ispell(&mut self, text: &str) -> PgResult<()> {
         let mut group = Group::default();
         for line in text.lines() {
-            let line: String = line.chars().take_while(|c| *c != '#').filter(|c| !c.is_whitespace()).collect();
+            let line: String =
+                line.chars().take_while(|c| *c != '#').filter(|c| !c.is_whitespace()).collect();
             if line.eq_ignore_ascii_case("prefixes") || line.eq_ignore_ascii_case("suffixes") {
                 group.is_suffix = line.starts_with(['s', 'S']);
             } else if let Some((condition, change)) = line.split_once('>').filter(|_| group.flag != 0) {
-                let (stripped, added) = change.strip_prefix('-').and_then(|both| both.split_once(',')).unwrap_or(("", change));
+                let (stripped, added) =
+                    change.strip_prefix('-').and_then(|both| both.split_once(',')).unwrap_or(("", change));
                 self.add(group, [condition, stripped, if added == "-" { "" } else { added }])?;
             } else if let Some(flag) = line.strip_prefix("flag").filter(|rest| !rest.starts_with("marker")) {
                 group.crosses = flag.starts_with('*');
@@ -137,11 +147,20 @@ impl Affixes {
     fn add(&mut self, Group { is_suffix, flag, crosses, marks }: Group, parts: [&str; 3]) -> PgResult<()> {
         let [condition, stripped, added] = parts.map(|part| Letters::Unicode.lower_text(part));
         let condition = if is_suffix { format!("{condition}$") } else { format!("^{condition}") };
-        regex_syntax::parse(&condition).map_err(|_| malformed(format!("invalid affix condition \"{}\"", parts[0])))?;
+        regex_syntax::parse(&condition)
+            .map_err(|_| malformed(format!("invalid affix condition \"{}\"", parts[0])))?;
         // The ends of a compound are inflected like those of any word.
-        let (table, outside) = if is_suffix { (&mut self.suffixes, LAST) } else { (&mut self.prefixes, FIRST) };
+        let (table, outside) =
+            if is_suffix { (&mut self.suffixes, LAST) } else { (&mut self.prefixes, FIRST) };
         let places = if marks & FORBIDDEN == 0 { places(marks) | outside } else { places(marks) & ALONE };
-        table.entry(added).or_default().push(Affix { flag, stripped, crosses, places, condition, compiled: OnceLock::new() });
+        table.entry(added).or_default().push(Affix {
+            flag,
+            stripped,
+            crosses,
+            places,
+            condition,
+            compiled: OnceLock::new(),
+        });
         Ok(())
     }
 

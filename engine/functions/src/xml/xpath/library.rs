@@ -27,7 +27,8 @@ impl Evaluator<'_> {
         let here = Value::Nodes(vec![focus.item]);
         let arg = |at: usize| args.get(at).unwrap_or(&here);
         let (text, number) = (|at| self.string(arg(at)), |at| self.number(arg(at)));
-        let node = || arg(0).nodes().map(|items| self.document.node(items.first().copied().unwrap_or(0.into())));
+        let node =
+            || arg(0).nodes().map(|items| self.document.node(items.first().copied().unwrap_or(0.into())));
         Ok(match (name, args.len()) {
             ("last", 0) => Value::Number(focus.size as f64),
             ("position", 0) => Value::Number(focus.position as f64),
@@ -48,16 +49,26 @@ impl Evaluator<'_> {
             ("substring", count @ (2 | 3)) => {
                 let first = round(number(1));
                 let wanted = first..if count == 3 { first + round(number(2)) } else { f64::INFINITY };
-                Value::Text(text(0).chars().zip(1_u32..).filter_map(|(c, at)| wanted.contains(&f64::from(at)).then_some(c)).collect())
+                Value::Text(
+                    text(0)
+                        .chars()
+                        .zip(1_u32..)
+                        .filter_map(|(c, at)| wanted.contains(&f64::from(at)).then_some(c))
+                        .collect(),
+                )
             }
             ("string-length", 0 | 1) => Value::Number(text(0).chars().count() as f64),
-            ("normalize-space", 0 | 1) => Value::Text(Vec::from_iter(text(0).split_ascii_whitespace()).join(" ")),
+            ("normalize-space", 0 | 1) => {
+                Value::Text(Vec::from_iter(text(0).split_ascii_whitespace()).join(" "))
+            }
             ("translate", 3) => Value::Text(translate(&text(0), &text(1), &text(2))),
             ("boolean" | "not", 1) => Value::Bool(arg(0).is_true() == (name == "boolean")),
             ("true" | "false", 0) => Value::Bool(name == "true"),
             ("lang", 1) => Value::Bool(self.is_in_language(focus.item, &text(0))),
             ("number", 0 | 1) => Value::Number(number(0)),
-            ("sum", 1) => Value::Number(arg(0).nodes()?.iter().fold(0.0, |sum, item| sum + number_of(&self.document.string(*item)))),
+            ("sum", 1) => Value::Number(
+                arg(0).nodes()?.iter().fold(0.0, |sum, item| sum + number_of(&self.document.string(*item))),
+            ),
             ("floor", 1) => Value::Number(number(0).floor()),
             ("ceiling", 1) => Value::Number(number(0).ceil()),
             ("round", 1) => Value::Number(round(number(0))),
@@ -69,7 +80,9 @@ impl Evaluator<'_> {
     fn is_in_language(&self, item: Item, wanted: &str) -> bool {
         let attributes = self.document.upward(item.at).flat_map(|at| self.document.own(at, Kind::Attribute));
         let found = attributes.map(|at| &self.document.nodes[at]).find(|node| node.name == "xml:lang");
-        found.is_some_and(|node| (node.value.to_ascii_lowercase() + "-").starts_with(&(wanted.to_ascii_lowercase() + "-")))
+        found.is_some_and(|node| {
+            (node.value.to_ascii_lowercase() + "-").starts_with(&(wanted.to_ascii_lowercase() + "-"))
+        })
     }
 }
 
@@ -82,7 +95,9 @@ pub(super) fn number_of(text: &str) -> f64 {
 /// Fifteen digits, with an exponent where PostgreSQL has one.
 fn text_of(number: f64) -> String {
     let scientific = format!("{number:.14e}");
-    let Some((digits, exponent)) = scientific.split_once('e') else { return scientific.replace("inf", "Infinity") };
+    let Some((digits, exponent)) = scientific.split_once('e') else {
+        return scientific.replace("inf", "Infinity");
+    };
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let trimmed = |digits: &str| digits.trim_end_matches('0').trim_end_matches('.').to_owned();
     if f64::from(number as i32) == number {

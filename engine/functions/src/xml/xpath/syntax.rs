@@ -32,18 +32,43 @@ pub(in crate::xml) struct Step {
 
 #[derive(Clone, Copy)]
 pub(in crate::xml) enum Axis {
-    Ancestor, AncestorOrSelf, Attribute, Child, Descendant, DescendantOrSelf, Following, FollowingSibling, Namespace, Parent, Preceding, PrecedingSibling, Itself,
+    Ancestor,
+    AncestorOrSelf,
+    Attribute,
+    Child,
+    Descendant,
+    DescendantOrSelf,
+    Following,
+    FollowingSibling,
+    Namespace,
+    Parent,
+    Preceding,
+    PrecedingSibling,
+    Itself,
 }
 
 const AXES: [(&str, Axis); 13] = [
-    ("ancestor", Axis::Ancestor), ("ancestor-or-self", Axis::AncestorOrSelf), ("attribute", Axis::Attribute), ("child", Axis::Child),
-    ("descendant", Axis::Descendant), ("descendant-or-self", Axis::DescendantOrSelf), ("following", Axis::Following),
-    ("following-sibling", Axis::FollowingSibling), ("namespace", Axis::Namespace), ("parent", Axis::Parent),
-    ("preceding", Axis::Preceding), ("preceding-sibling", Axis::PrecedingSibling), ("self", Axis::Itself),
+    ("ancestor", Axis::Ancestor),
+    ("ancestor-or-self", Axis::AncestorOrSelf),
+    ("attribute", Axis::Attribute),
+    ("child", Axis::Child),
+    ("descendant", Axis::Descendant),
+    ("descendant-or-self", Axis::DescendantOrSelf),
+    ("following", Axis::Following),
+    ("following-sibling", Axis::FollowingSibling),
+    ("namespace", Axis::Namespace),
+    ("parent", Axis::Parent),
+    ("preceding", Axis::Preceding),
+    ("preceding-sibling", Axis::PrecedingSibling),
+    ("self", Axis::Itself),
 ];
 
-const NODE_TYPES: [(&str, Option<Kind>); 4] =
-    [("node", None), ("text", Some(Kind::Text)), ("comment", Some(Kind::Comment)), ("processing-instruction", Some(Kind::Instruction))];
+const NODE_TYPES: [(&str, Option<Kind>); 4] = [
+    ("node", None),
+    ("text", Some(Kind::Text)),
+    ("comment", Some(Kind::Comment)),
+    ("processing-instruction", Some(Kind::Instruction)),
+];
 
 pub(in crate::xml) fn parse(text: &str) -> PgResult<Expr> {
     crate::memory::claim(text.len().saturating_mul(size_of::<Step>()))?;
@@ -128,12 +153,19 @@ impl<'t> Parser<'t> {
             }
             steps.push(self.step()?);
         }
-        Some(if steps.is_empty() && predicates.is_empty() { start } else { Expr::Path(start.into(), predicates, steps) })
+        Some(if steps.is_empty() && predicates.is_empty() {
+            start
+        } else {
+            Expr::Path(start.into(), predicates, steps)
+        })
     }
 
     fn start(&mut self) -> Option<Expr> {
         if self.eat("(") {
-            return self.nested(0).filter(|_| self.eat(")")).map(|inner| Expr::Chain(inner.into(), Vec::new()));
+            return self
+                .nested(0)
+                .filter(|_| self.eat(")"))
+                .map(|inner| Expr::Chain(inner.into(), Vec::new()));
         }
         if let Some(text) = self.literal() {
             return Some(Expr::Text(text));
@@ -144,7 +176,9 @@ impl<'t> Parser<'t> {
             return Some(Expr::Number(number));
         }
         let mut ahead = *self;
-        let Some(name) = ahead.name_before("(").filter(|name| NODE_TYPES.iter().all(|known| known.0 != *name)) else {
+        let Some(name) =
+            ahead.name_before("(").filter(|name| NODE_TYPES.iter().all(|known| known.0 != *name))
+        else {
             return Some(if self.rest.starts_with('/') { Expr::Root } else { Expr::Context });
         };
         *self = ahead;

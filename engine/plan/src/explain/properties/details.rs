@@ -7,7 +7,8 @@ use crate::explain::{NodeDetail, NodeStats};
 use crate::modify::ModifyTable;
 use crate::node::{Filter, GroupKey, MergeAppend, NodeId, NodeKind, PlanNode, SortKey};
 use crate::range::RangeKind;
-use redoubt_analyze::query::Expr;
+use redoubt_analyze::query::{CallForm, Expr};
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::cmp::Reverse;
 
@@ -19,8 +20,8 @@ impl Explainer<'_> {
         match &node.kind {
             NodeKind::IndexScan(scan) => {
                 let prefix = self.own_prefix(scan.scan.range);
-                self.condition(&mut list, "Index Cond", &scan.recheck.exprs, prefix)?;
-                self.condition(&mut list, "Order By", &scan.order_by, prefix)?;
+                self.index_condition(&mut list, "Index Cond", &scan.recheck.exprs, scan.scan.range)?;
+                self.index_condition(&mut list, "Order By", &scan.order_by, scan.scan.range)?;
                 self.filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapHeapScan(scan) => {
@@ -30,7 +31,7 @@ impl Explainer<'_> {
                 self.filter(&mut list, node, prefix, stats)?;
             }
             NodeKind::BitmapIndexScan(scan) => {
-                self.condition(&mut list, "Index Cond", &scan.exprs, self.own_prefix(scan.range))?;
+                self.index_condition(&mut list, "Index Cond", &scan.exprs, scan.range)?;
             }
             NodeKind::TidScan(scan) => {
                 let prefix = self.own_prefix(scan.scan.range);
@@ -50,6 +51,7 @@ impl Explainer<'_> {
                 self.filter(&mut list, node, self.own_prefix(scan.scan.range), stats)?
             }
             NodeKind::FunctionScan(scan) => {
+                list.extend(self.function_calls(scan)?);
                 self.filter(&mut list, node, self.own_prefix(scan.range), stats)?
             }
             NodeKind::ValuesScan(scan) => self.filter(&mut list, node, self.own_prefix(scan.range), stats)?,
@@ -90,7 +92,11 @@ impl Explainer<'_> {
                 self.filter(&mut list, node, Prefix::ByPlan, stats)?;
             }
             NodeKind::Sort { keys, .. } | NodeKind::MergeAppend(MergeAppend { keys, .. }) => {
-                list.push(("Sort Key", self.sort_key_list(keys)?));
+                self.sort_properties(&mut list, keys)?
+            }
+            NodeKind::Window(window) => {
+                self.filter(&mut list, node, Prefix::ByPlan, stats)?;
+                self.run_condition(&mut list, node, window)?;
             }
             NodeKind::ModifyTable(modify) => self.modify_properties(&mut list, modify)?,
             _ => self.filter(&mut list, node, Prefix::ByPlan, stats)?,
@@ -99,6 +105,45 @@ impl Explainer<'_> {
             measured(&mut list, detail);
         }
         Ok(list)
+    }
+
+    fn function_calls(&self, scan: &crate::scan::FunctionScan) -> PgResult<Option<(&'static str, Property)>> {
+        if !self.options.verbose {
+            return Ok(None);
+        }
+        let name =
+            if scan.functions[0].expr.is_xml_table() { "Table Function Call" } else { "Function Call" };
+        let calls = scan.functions.iter().map(|function| self.printer().expr(&function.expr, Prefix::Always));
+        Ok(Some((name, Property::Text(calls.collect::<PgResult<Vec<_>>>()?.join(", ")))))
+    }
+
+    /// As the index takes it: with its column on the left.
+    fn index_condition(
+        &self,
+        list: &mut Properties,
+        name: &'static str,
+        exprs: &[Expr],
+        range: usize,
+    ) -> PgResult<()> {
+        let mut exprs = exprs.to_vec();
+        for call in exprs.iter_mut().flat_map(|expr| match expr {
+            Expr::Call(call) => std::slice::from_mut(&mut **call),
+            Expr::RowCompare { calls, .. } => calls,
+            _ => &mut [],
+        }) {
+            let is_own =
+                |arg| visit::any(arg, &mut |node, _| matches!(node, Expr::Var(var) if var.rt == range));
+            if let (CallForm::Operator { oid, .. }, [left, right]) = (&mut call.form, &call.args[..])
+                && !is_own(left)
+                && is_own(right)
+                && let Some(operator) =
+                    self.context.catalog.operator_by_oid(*oid)?.filter(|operator| operator.oprcom != 0)
+            {
+                *oid = operator.oprcom;
+                call.args.reverse();
+            }
+        }
+        self.condition(list, name, &exprs, self.own_prefix(range))
     }
 
     fn condition(
@@ -152,7 +197,9 @@ impl Explainer<'_> {
         for members in hashed {
             let members = node.keys.iter().zip(members).filter(|(_, member)| **member);
             let keys: Vec<GroupKey> = members.map(|(key, _)| key.clone()).collect();
-            list.push(("Hash Key", self.group_key_list(&keys, node.child)?));
+            let label =
+                if node.strategy == crate::aggregate::AggStrategy::Sorted { "Group Key" } else { "Hash Key" };
+            list.push((label, self.group_key_list(&keys, node.child)?));
         }
         list.extend(whole.iter().map(|_| ("Group Key", Property::Text("()".to_owned()))));
         Ok(())
@@ -283,5 +330,28 @@ fn removed(
     if dropped > 0 {
         let per_loop = dropped as f64 / stats.loops.max(1) as f64;
         list.push((name, Property::Count(per_loop.round() as u64)));
+    }
+}
+
+impl Explainer<'_> {
+    fn sort_properties(&self, list: &mut Properties, keys: &[SortKey]) -> PgResult<()> {
+        list.push(("Sort Key", self.sort_key_list(keys)?));
+        let presorted =
+            keys.iter().filter(|key| key.presorted).map(|key| self.printer().expr(&key.expr, Prefix::ByPlan));
+        let presorted: Vec<String> = presorted.collect::<PgResult<_>>()?;
+        list.extend((!presorted.is_empty()).then_some(("Presorted Key", Property::List(presorted))));
+        Ok(())
+    }
+
+    fn run_condition(
+        &self,
+        list: &mut Properties,
+        node: &PlanNode,
+        window: &crate::window::Windowing,
+    ) -> PgResult<()> {
+        let mut exprs =
+            Vec::from_iter(window.run_condition.iter().flat_map(|condition| condition.exprs.clone()));
+        exprs.iter_mut().for_each(|expr| self.spell_out(node, expr));
+        self.condition(list, "Run Condition", &exprs, Prefix::ByPlan)
     }
 }

@@ -17,10 +17,7 @@ impl Explainer<'_> {
     pub(super) fn output(&self, node: &PlanNode) -> PgResult<Option<(&'static str, Property)>> {
         use NodeKind as K;
         if !self.options.verbose
-            || matches!(
-                node.kind,
-                K::Append { .. } | K::MergeAppend(_) | K::RecursiveUnion(_) | K::ModifyTable(_)
-            )
+            || matches!(node.kind, K::Append { .. } | K::MergeAppend(_) | K::RecursiveUnion(_))
         {
             return Ok(None);
         }
@@ -29,13 +26,22 @@ impl Explainer<'_> {
             self.spell_out(node, &mut expr);
             printer.expr(&expr, Prefix::ByPlan)
         };
-        let exprs = if node.output.is_empty() { self.live_columns(node) } else { node.output.clone() };
+        let mut exprs = if node.output.is_empty() { self.live_columns(node) } else { node.output.clone() };
+        let feeds_update = |above: &PlanNode| matches!(&above.kind, K::ModifyTable(modify) if std::ptr::eq(self.node_of(modify.child), node));
+        if !node.output.is_empty() && self.plan.nodes.iter().any(feeds_update) {
+            // The places of the rows go with their new values.
+            exprs.extend(
+                self.live_columns(node)
+                    .into_iter()
+                    .filter(|column| matches!(column, Expr::Var(var) if var.attno < 0)),
+            );
+        }
         let texts: Vec<String> = exprs.into_iter().map(print).collect::<PgResult<_>>()?;
         Ok((!texts.is_empty()).then_some(("Output", Property::List(texts))))
     }
 
     /// What the node computes itself is shown as such; what comes from below keeps its parentheses.
-    fn spell_out(&self, node: &PlanNode, expr: &mut Expr) {
+    pub(super) fn spell_out(&self, node: &PlanNode, expr: &mut Expr) {
         let below = children(&node.kind);
         visit::rewrite(expr, 0, &mut |part, _| {
             while let Expr::Var(var) = part
@@ -44,6 +50,7 @@ impl Explainer<'_> {
                 && let Some(slot) = self.plan.column_slots.get(&(var.rt, var.attno))
                 && !below.iter().any(|child| self.node_of(*child).live.contains(slot))
                 && let Some(inner) = exprs.get(var.attno as usize - 1)
+                && !matches!(inner, Expr::Grouping { .. })
             {
                 *part = inner.clone();
             }

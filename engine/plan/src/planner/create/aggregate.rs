@@ -128,12 +128,18 @@ impl Builder<'_> {
                 }
             };
             order.push(SortKey {
+                presorted: false,
                 slot,
                 type_oid: key.expr.ty().type_oid,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 collator: self.sort_collator(&key.expr, key.sort_operator)?,
-                less: None,
+                less: self.special_less(&crate::planner::path::SortItem {
+                    expr: key.expr.clone(),
+                    descending: key.descending,
+                    nulls_first: key.nulls_first,
+                    operator: key.sort_operator,
+                })?,
                 expr: key.expr.clone(),
                 operator: key.sort_operator,
             });
@@ -174,6 +180,7 @@ impl Builder<'_> {
             let slot = first.plus(index + 1);
             if !order.iter().any(|key| key.slot == slot) {
                 order.push(SortKey {
+                    presorted: false,
                     slot,
                     type_oid: arg.ty().type_oid,
                     descending: false,

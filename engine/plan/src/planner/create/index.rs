@@ -1,28 +1,45 @@
 //! Index scan nodes.
 
 use crate::builder::Builder;
+use crate::facts::IndexForm;
 use crate::node::{Estimate, Filter, NodeId, NodeKind};
 use crate::planner::clause::Clause;
 use crate::planner::path::{BitmapKind, BitmapPath, IndexClause, IndexClauseTest, Path, PathKind};
-use crate::scan::{BitmapHeapScan, BitmapIndexScan, IndexCondition, IndexScan, IndexTest};
+use crate::scan::{BitmapHeapScan, BitmapIndexScan, Distance, IndexCondition, IndexScan, IndexTest};
 use redoubt_error::{PgError, PgResult};
 use std::rc::Rc;
 
 impl Builder<'_> {
     pub(super) fn create_index_scan(&mut self, path: &Path) -> PgResult<NodeId> {
-        let PathKind::IndexScan { range, index, conditions, filter, backward, index_only, by_distance } =
-            &path.kind
+        let PathKind::IndexScan {
+            range,
+            index,
+            conditions,
+            filter,
+            backward,
+            index_only,
+            by_distance,
+            unread,
+        } = &path.kind
         else {
             return Err(PgError::internal("not an index scan"));
         };
         let filter = self.clause_filter(filter)?;
         let mut tests = self.index_conditions(conditions)?;
+        let (mut distance, mut order_by) = (None, Vec::new());
         if let Some(order) = by_distance {
-            let (value, type_oid) = (self.compile(&order.from)?, order.from.ty().type_oid);
-            tests.push(IndexCondition {
-                column: 0,
-                test: IndexTest::Compare { strategy: 1, value, type_oid },
-            });
+            let (origin, type_oid) = (self.compile(&order.from)?, order.from.ty().type_oid);
+            order_by.push(order.distance.clone());
+            if let IndexForm::Searched(_) = index.form {
+                distance = Some(Box::new(Distance {
+                    column: order.column,
+                    origin,
+                    exact: self.compile(&order.distance)?,
+                }));
+            } else {
+                let test = IndexTest::Compare { strategy: 1, value: origin, type_oid };
+                tests.push(IndexCondition { column: 0, test, further: Vec::new() });
+            }
         }
         let recheck = self.recheck(conditions)?;
         let scan = self.scan_of(*range)?;
@@ -33,7 +50,9 @@ impl Builder<'_> {
             recheck,
             backward: *backward,
             index_only: *index_only,
-            order_by: by_distance.iter().map(|order| order.distance.clone()).collect(),
+            order_by,
+            distance,
+            unread: unread.clone(),
         }));
         self.node_mut(id).filter = filter;
         Ok(id)
@@ -47,7 +66,8 @@ impl Builder<'_> {
         filter: &[Rc<Clause>],
     ) -> PgResult<NodeId> {
         let child = self.create_bitmap(range, bitmap)?;
-        let recheck = self.filter(&bitmap.exprs)?.unwrap_or_default();
+        let exact = Vec::from_iter(bitmap.exprs.iter().filter(|expr| !bitmap.derives(expr)).cloned());
+        let recheck = self.filter(&exact)?.unwrap_or_default();
         let filter = self.clause_filter(filter)?;
         let scan = self.scan_of(range)?;
         let id = self.node(NodeKind::BitmapHeapScan(BitmapHeapScan { scan, bitmap: child, recheck }));
@@ -68,7 +88,7 @@ impl Builder<'_> {
                     range,
                     index: index.clone(),
                     conditions: self.index_conditions(conditions)?,
-                    exprs: bitmap.exprs.clone(),
+                    exprs: conditions.iter().map(|condition| condition.clause.expr.clone()).collect(),
                 };
                 (NodeKind::BitmapIndexScan(scan), 0.0)
             }
@@ -97,7 +117,9 @@ impl Builder<'_> {
                     IndexClauseTest::IsNull => IndexTest::IsNull,
                     IndexClauseTest::NotNull => IndexTest::NotNull,
                 };
-                Ok(IndexCondition { column: condition.column, test })
+                let further =
+                    condition.further.iter().map(|value| self.compile(value)).collect::<PgResult<_>>()?;
+                Ok(IndexCondition { column: condition.column, test, further })
             })
             .collect()
     }

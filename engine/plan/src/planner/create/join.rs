@@ -147,6 +147,7 @@ impl Builder<'_> {
                 continue;
             }
             keys.push(SortKey {
+                presorted: false,
                 slot,
                 type_oid: expr.ty().type_oid,
                 descending: key.descending,

@@ -35,11 +35,19 @@ impl Builder<'_> {
             PathKind::TidScan { range, tids, conditions, filter } => {
                 let filter = self.clause_filter(filter)?;
                 let mut places = Vec::with_capacity(tids.len());
-                for (tid, is_array) in tids {
-                    places.push((self.compile(tid)?, *is_array));
+                for (tid, test) in tids {
+                    places.push((self.compile(tid)?, *test));
                 }
                 let scan = self.scan_of(*range)?;
-                let exprs = conditions.iter().map(|clause| clause.expr.clone()).collect();
+                let mut exprs: Vec<Expr> = conditions.iter().map(|clause| clause.expr.clone()).collect();
+                // A class's equality has no sides of its own.
+                if let Expr::Call(equality) = &mut exprs[0]
+                    && conditions[0].pushed_down
+                    && conditions[0].relids.len() > 1
+                    && conditions[0].right.contains(*range)
+                {
+                    equality.args.reverse();
+                }
                 let id = self.node(NodeKind::TidScan(TidScan { scan, tids: places, exprs }));
                 self.node_mut(id).filter = filter;
                 Ok(id)
@@ -62,11 +70,15 @@ impl Builder<'_> {
                 let filter = self.clause_filter(clauses)?;
                 self.filter_after_projection(id, *range, filter)
             }
-            PathKind::Subquery { range, level, sub, clauses } => {
-                let child = self.create(level, sub)?;
-                self.subquery_columns(child, level, *range)?;
+            PathKind::Subquery { range, level: inner, sub, clauses } => {
+                let child = self.create(inner, sub)?;
+                self.subquery_columns(child, inner, *range)?;
                 self.whole_row(child, *range)?;
-                if clauses.is_empty() && !self.rechecks {
+                // As in PostgreSQL, a scan stands between windows and a query that takes only some of their columns.
+                let narrows = matches!(self.nodes[child.index()].kind, NodeKind::Window(_))
+                    && (inner.targets.iter().any(|target| target.junk)
+                        || level.locals == path.relids && level.targets.len() < inner.targets.len());
+                if clauses.is_empty() && !self.rechecks && !narrows {
                     return Ok(child);
                 }
                 let filter = self.clause_filter(clauses)?;
@@ -265,7 +277,13 @@ impl Builder<'_> {
                 true => function.columns.iter().map(|column| column.type_oid).collect(),
                 false => Box::default(),
             };
-            scan_functions.push(ScanFunction { call, columns, composite, expected, expr: function.call.clone() });
+            scan_functions.push(ScanFunction {
+                call,
+                columns,
+                composite,
+                expected,
+                expr: function.call.clone(),
+            });
         }
         let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
         let correlated = functions.iter().any(|function| {
@@ -294,7 +312,7 @@ impl Builder<'_> {
         let program = self.compile_all_into(pairs)?;
         let proc = self.ctx.catalog.proc(call.proc_oid)?;
         let function = proc.as_ref().map(|proc| proc.symbol()).or(expr.is_xml_table().then_some(&*call.name));
-let function = function.and_then(|symbol| self.ctx.catalog.set_function(symbol));
+        let function = function.and_then(|symbol| self.ctx.catalog.set_function(symbol));
         let site = self.site(CallSite {
             arg_types: call.arg_types.clone().into(),
             result_type: call.ty.type_oid,

@@ -32,7 +32,19 @@ impl Builder<'_> {
             let out = self.column(spec.range, index as i16 + 1);
             calls.push(self.window_call(call, out, moves)?);
         }
-        Ok(self.node(NodeKind::Window(Windowing { child, partition, order, order_keys, frame, calls })))
+        let (run_condition, is_top) = (self.filter(&spec.run_conditions)?, spec.is_top);
+        let id = self.node(NodeKind::Window(Windowing {
+            run_condition,
+            is_top,
+            child,
+            partition,
+            order,
+            order_keys,
+            frame,
+            calls,
+        }));
+        self.node_mut(id).filter = self.filter(&spec.filter)?;
+        Ok(id)
     }
 
     fn frame_bound(&mut self, bound: &FrameBound) -> PgResult<Bound> {

@@ -13,22 +13,39 @@ impl Mapping<'_> {
     pub(super) fn schema(&self, object: &Object) -> PgResult<String> {
         let mut out = String::from("<xsd:schema\n    xmlns:xsd=\"http://www.w3.org/2001/XMLSchema\"");
         if !self.namespace.is_empty() {
-            out += &format!("\n    targetNamespace=\"{}\"\n    elementFormDefault=\"qualified\"", self.namespace);
+            out += &format!(
+                "\n    targetNamespace=\"{}\"\n    elementFormDefault=\"qualified\"",
+                self.namespace
+            );
         }
         out += ">\n\n";
         out += &self.column_types(object)?;
         let own = self.object_type(object);
         if let Content::Members(members) = &object.content {
-            let (group, occurs) = if self.forest && object.path.len() > 1 { ("sequence", REPEATED) } else { ("all", "") };
-            let each = members.iter().map(|member| element(&self.element_name(member), &self.object_type(member), occurs) + "/>");
+            let (group, occurs) =
+                if self.forest && object.path.len() > 1 { ("sequence", REPEATED) } else { ("all", "") };
+            let each = members
+                .iter()
+                .map(|member| element(&self.element_name(member), &self.object_type(member), occurs) + "/>");
             out += &complex_type(&format!("name=\"{own}\""), group, each);
         } else {
             let row_type = dotted("RowType", &object.path);
             let occurs = if self.nulls { " nillable=\"true\"" } else { " minOccurs=\"0\"" };
-            let each = object.columns.iter().map(|(name, oid)| Ok(element(name, &self.type_name(*oid, -1)?, occurs) + "></xsd:element>"));
-            out += &complex_type(&format!("name=\"{row_type}\""), "sequence", each.collect::<PgResult<Vec<_>>>()?);
+            let each = object
+                .columns
+                .iter()
+                .map(|(name, oid)| Ok(element(name, &self.type_name(*oid, -1)?, occurs) + "></xsd:element>"));
+            out += &complex_type(
+                &format!("name=\"{row_type}\""),
+                "sequence",
+                each.collect::<PgResult<Vec<_>>>()?,
+            );
             if !self.forest {
-                out += &complex_type(&format!("name=\"{own}\""), "sequence", [element("row", &row_type, REPEATED) + "/>"]);
+                out += &complex_type(
+                    &format!("name=\"{own}\""),
+                    "sequence",
+                    [element("row", &row_type, REPEATED) + "/>"],
+                );
             }
         }
         Ok(out + &element(&self.element_name(object), &own, "") + "/>\n\n</xsd:schema>")
@@ -60,10 +77,17 @@ impl Mapping<'_> {
     }
 
     fn definition(&self, oid: Oid) -> PgResult<String> {
-        let restriction = |base: &str, body: &str| format!("  <xsd:restriction base=\"xsd:{base}\">{body}</xsd:restriction>\n");
+        let restriction = |base: &str, body: &str| {
+            format!("  <xsd:restriction base=\"xsd:{base}\">{body}</xsd:restriction>\n")
+        };
         let facet = |name: &str, value: String| format!("\n    <xsd:{name} value=\"{value}\"/>");
         let integer = |base, max: i64| {
-            restriction(base, &(facet("maxInclusive", max.to_string()) + &facet("minInclusive", (!max).to_string()) + "\n  "))
+            restriction(
+                base,
+                &(facet("maxInclusive", max.to_string())
+                    + &facet("minInclusive", (!max).to_string())
+                    + "\n  "),
+            )
         };
         let pattern = |base, parts: &[&str]| restriction(base, &(facet("pattern", parts.concat()) + "\n  "));
         let body = match oid {
@@ -86,7 +110,9 @@ impl Mapping<'_> {
             types::TIMESTAMPTZ => pattern("dateTime", &[DATE, "T", TIME, ZONE]),
             _ => match self.env.scope.catalog().base_type(oid, -1)? {
                 (base, _) if base == oid => String::new(),
-                (base, typmod) => format!("  <xsd:restriction base=\"{}\"/>\n", self.type_name(base, typmod)?),
+                (base, typmod) => {
+                    format!("  <xsd:restriction base=\"{}\"/>\n", self.type_name(base, typmod)?)
+                }
             },
         };
         Ok(format!("<xsd:simpleType name=\"{}\">\n{body}</xsd:simpleType>\n\n", self.type_name(oid, -1)?))
@@ -110,8 +136,16 @@ impl Mapping<'_> {
             types::TIMESTAMPTZ => "TIMESTAMP_WTZ",
             types::XML => "XML",
             _ => {
-                let row = self.env.scope.catalog().type_by_oid(oid)?.ok_or_else(|| PgError::internal("a column's type has gone"))?;
-                return Ok(dotted(if row.typtype == 'd' { "Domain" } else { "UDT" }, &self.path(row.typnamespace, &row.typname)?));
+                let row = self
+                    .env
+                    .scope
+                    .catalog()
+                    .type_by_oid(oid)?
+                    .ok_or_else(|| PgError::internal("a column's type has gone"))?;
+                return Ok(dotted(
+                    if row.typtype == 'd' { "Domain" } else { "UDT" },
+                    &self.path(row.typnamespace, &row.typname)?,
+                ));
             }
         };
         let written = self.env.type_name(oid, typmod)?;
@@ -131,5 +165,7 @@ fn element(name: &str, type_name: &str, occurs: &str) -> String {
 
 fn complex_type(attribute: &str, group: &str, members: impl IntoIterator<Item = String>) -> String {
     let members = members.into_iter().fold(String::new(), |all, member| all + "    " + &member + "\n");
-    format!("<xsd:complexType {attribute}>\n  <xsd:{group}>\n{members}  </xsd:{group}>\n</xsd:complexType>\n\n")
+    format!(
+        "<xsd:complexType {attribute}>\n  <xsd:{group}>\n{members}  </xsd:{group}>\n</xsd:complexType>\n\n"
+    )
 }

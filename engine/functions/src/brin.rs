@@ -1,0 +1,211 @@
+//! What a block range index keeps of the values in a range. `engine/access/src/brin/README.md` has the format.
+
+use crate::GistClass;
+use md5::{Digest, Md5};
+use redoubt_error::{PgError, PgResult, code};
+use std::ops::RangeInclusive;
+
+/// A bound is moved beyond a new value by this part of the width.
+const SLACK_DIVISOR: u128 = 16;
+const BOUND_BYTES: usize = 16;
+const HEAD_BYTES: usize = 1 + 2 * BOUND_BYTES;
+/// The columns share one B-tree entry.
+const ENTRY_BYTES: usize = 2600;
+
+/// What is kept of a column beside its least and greatest value.
+#[derive(Clone, Copy, Debug)]
+pub enum BrinClass {
+    /// Nothing.
+    MinMax,
+    /// At most so many intervals.
+    Intervals(usize),
+    /// A Bloom filter of so many bytes and hash functions.
+    Bloom(usize, usize),
+    /// The GiST key that stands for all values, which have no order.
+    Inclusion(&'static dyn GistClass),
+}
+
+/// What is looked for in a column. Keys are memory-comparable.
+pub enum BrinTest {
+    /// IS NULL.
+    IsNull,
+    /// A value whose [`bound`] lies there.
+    Between(RangeInclusive<u128>),
+    /// The value with this key.
+    Equal(Vec<u8>),
+    /// A strategy and a query of an inclusion class.
+    Operator(i16, Vec<u8>),
+}
+
+/// How an index summarizes.
+#[derive(Debug)]
+pub struct BrinLayout {
+    /// The blocks of a new range.
+    pub pages_per_range: u32,
+    /// One for each column.
+    pub classes: Vec<BrinClass>,
+}
+
+/// The first bytes of a key.
+pub fn bound(key: &[u8]) -> u128 {
+    u128::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
+}
+
+#[derive(Clone, Copy)]
+struct Summary<'a> {
+    has_nulls: bool,
+    min: u128,
+    max: u128,
+    /// The class's own. If it is empty, it rules nothing out.
+    detail: &'a [u8],
+}
+
+const NOTHING: Summary<'_> = Summary { has_nulls: false, min: u128::MAX, max: 0, detail: &[] };
+
+impl Summary<'_> {
+    fn write(self, class: BrinClass, out: &mut Vec<u8>) {
+        out.push(u8::from(self.has_nulls));
+        out.extend([self.min, self.max].map(u128::to_be_bytes).as_flattened());
+        if !matches!(class, BrinClass::MinMax) {
+            out.extend((self.detail.len() as u16).to_be_bytes());
+            out.extend(self.detail);
+        }
+    }
+
+    fn may_have(self, class: BrinClass, test: &BrinTest) -> bool {
+        match (test, if self.detail.is_empty() { BrinClass::MinMax } else { class }) {
+            (BrinTest::IsNull, _) => self.has_nulls,
+            (BrinTest::Equal(key), BrinClass::Bloom(_, hashes)) => {
+                bloom_bits(key, hashes, self.detail.len()).all(|(at, bit)| self.detail[at] & bit != 0)
+            }
+            (BrinTest::Equal(key), _) => self.may_have(class, &BrinTest::Between(bound(key)..=bound(key))),
+            (BrinTest::Between(wanted), BrinClass::Intervals(_)) => {
+                intervals(self.detail).any(|[low, high]| low <= *wanted.end() && *wanted.start() <= high)
+            }
+            (BrinTest::Between(wanted), _) => self.min.max(*wanted.start()) <= self.max.min(*wanted.end()),
+            (BrinTest::Operator(strategy, query), BrinClass::Inclusion(class)) => {
+                class.consistent(self.detail, *strategy, query, false)
+            }
+            (BrinTest::Operator(..), _) => self.min <= self.max,
+        }
+    }
+}
+
+impl BrinLayout {
+    /// The summary of no rows.
+    pub fn empty(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.classes.iter().for_each(|class| NOTHING.write(*class, &mut out));
+        out
+    }
+
+    /// Appends a column's summary of one value, given as its key or, in an inclusion class, its GiST key.
+    pub fn summarize(&self, column: usize, key: Option<&[u8]>, out: &mut Vec<u8>) {
+        let class = self.classes[column];
+        let Some(key) = key else { return Summary { has_nulls: true, ..NOTHING }.write(class, out) };
+        let (at, detail) = match class {
+            BrinClass::MinMax => (bound(key), Vec::new()),
+            BrinClass::Intervals(_) => (bound(key), bound(key).to_be_bytes().repeat(2)),
+            BrinClass::Bloom(bytes, hashes) => {
+                let mut filter = vec![0; bytes.clamp(1, self.detail_bytes())];
+                bloom_bits(key, hashes, filter.len()).for_each(|(at, bit)| filter[at] |= bit);
+                (0, filter)
+            }
+            BrinClass::Inclusion(_) => (0, key.to_vec()),
+        };
+        // A filter that is given up leaves the bounds alone to answer.
+        let max = if matches!(class, BrinClass::Bloom(..)) { u128::MAX } else { at };
+        Summary { has_nulls: false, min: at, max, detail: self.fitting(&detail) }.write(class, out);
+    }
+
+    /// A summary of the rows of both. `with_slack` moves the bounds of `one` further than `other` needs.
+    ///
+    /// # Errors
+    /// `XX002` for a damaged summary.
+    pub fn unite(&self, one: &[u8], other: &[u8], with_slack: bool) -> PgResult<Vec<u8>> {
+        let mut out = Vec::with_capacity(one.len());
+        for ((a, b), &class) in self.read(one)?.into_iter().zip(self.read(other)?).zip(&self.classes) {
+            let (min, max) = (a.min.min(b.min), a.max.max(b.max));
+            let slack =
+                |moves: bool| if moves && with_slack { max.saturating_sub(min) / SLACK_DIVISOR } else { 0 };
+            let (min, max) = (min.saturating_sub(slack(min < a.min)), max.saturating_add(slack(max > a.max)));
+            let mut detail = a.detail.to_vec();
+            match class {
+                _ if a.min > a.max || b.min > b.max => detail.extend(b.detail),
+                _ if a.detail.is_empty() || b.detail.is_empty() => detail.clear(),
+                BrinClass::Intervals(most) => {
+                    detail = merged(a.detail, b.detail, most.min(self.detail_bytes() / (2 * BOUND_BYTES)))
+                }
+                BrinClass::Bloom(..) if detail.len() == b.detail.len() => {
+                    detail.iter_mut().zip(b.detail).for_each(|(a, b)| *a |= b)
+                }
+                BrinClass::Inclusion(class) => class.unite(&mut detail, b.detail),
+                _ => detail.clear(),
+            }
+            Summary { has_nulls: a.has_nulls || b.has_nulls, min, max, detail: self.fitting(&detail) }
+                .write(class, &mut out);
+        }
+        Ok(out)
+    }
+
+    /// Whether a summarized row may pass all tests, each of a column.
+    ///
+    /// # Errors
+    /// As [`BrinLayout::unite`].
+    pub fn may_match(&self, summary: &[u8], tests: &[(usize, BrinTest)]) -> PgResult<bool> {
+        let columns = self.read(summary)?;
+        Ok(tests.iter().all(|(at, test)| columns[*at].may_have(self.classes[*at], test)))
+    }
+
+    fn detail_bytes(&self) -> usize {
+        ENTRY_BYTES / self.classes.len() - HEAD_BYTES - 2
+    }
+
+    fn fitting<'a>(&self, detail: &'a [u8]) -> &'a [u8] {
+        if detail.len() <= self.detail_bytes() { detail } else { &[] }
+    }
+
+    fn read<'a>(&self, mut bytes: &'a [u8]) -> PgResult<Vec<Summary<'a>>> {
+        let columns = self.classes.iter().map(|class| {
+            let head = bytes.split_off(..HEAD_BYTES)?;
+            let len = match class {
+                BrinClass::MinMax => 0,
+                _ => u16::from_be_bytes(*bytes.split_off(..2)?.first_chunk()?),
+            };
+            let detail = bytes.split_off(..usize::from(len))?;
+            Some(Summary {
+                has_nulls: head[0] != 0,
+                min: bound(&head[1..]),
+                max: bound(&head[1 + BOUND_BYTES..]),
+                detail,
+            })
+        });
+        columns
+            .collect::<Option<_>>()
+            .ok_or_else(|| PgError::new(code::INDEX_CORRUPTED, "a summary of a BRIN index is damaged"))
+    }
+}
+
+/// Byte and bit for each hash function, by double hashing.
+fn bloom_bits(key: &[u8], hashes: usize, bytes: usize) -> impl Iterator<Item = (usize, u8)> + use<> {
+    let digest = bound(&Md5::digest(key));
+    let bits = (0..hashes as u128)
+        .map(move |turn| ((digest >> 64) + turn * u128::from(digest as u64 | 1)) % (bytes as u128 * 8));
+    bits.map(|bit| (bit as usize / 8, 1 << (bit % 8)))
+}
+
+fn intervals(detail: &[u8]) -> impl Iterator<Item = [u128; 2]> {
+    detail.as_chunks().0.as_chunks().0.iter().map(|ends| ends.map(u128::from_be_bytes))
+}
+
+/// Closes the narrowest gaps until no more than `most` intervals are left.
+fn merged(one: &[u8], other: &[u8], most: usize) -> Vec<u8> {
+    let mut all = Vec::from_iter(intervals(one).chain(intervals(other)));
+    all.sort_unstable();
+    while let Some((gap, at)) = (1..all.len()).map(|at| (all[at][0].saturating_sub(all[at - 1][1]), at)).min()
+        && (gap == 0 || all.len() > most)
+    {
+        all[at - 1][1] = all.remove(at)[1].max(all[at - 1][1]);
+    }
+    all.into_iter().flatten().flat_map(u128::to_be_bytes).collect()
+}

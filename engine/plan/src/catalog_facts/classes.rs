@@ -1,0 +1,75 @@
+//! Operator classes that take options.
+
+use super::CatalogFacts;
+use crate::facts::IndexForm;
+use redoubt_catalog::{Index, IndexColumn};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::brin::{BrinClass, BrinLayout};
+use redoubt_functions::{GistClass, gist_class, types};
+use std::f64::consts::LN_2;
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// What a negative `n_distinct_per_range` is a share of.
+const MAX_ROWS_PER_PAGE: f64 = 291.0;
+
+impl CatalogFacts<'_> {
+    /// By GiST's `consistent`, SP-GiST's `config`.
+    pub(super) fn searched_form(&self, index: &Index) -> PgResult<IndexForm> {
+        let sized = |(class, column): (&&'static dyn GistClass, &IndexColumn)| match option(
+            &column.options,
+            "siglen=",
+        ) {
+            Some(bytes) => class
+                .with_signature(bytes)
+                .ok_or_else(|| PgError::unsupported("siglen in this operator class")),
+            None => Ok(*class),
+        };
+        self.classes(index, 1, gist_class)?
+            .iter()
+            .zip(&index.columns)
+            .map(sized)
+            .collect::<PgResult<_>>()
+            .map(IndexForm::Searched)
+    }
+
+    pub(super) fn summarized_form(&self, index: &Index) -> PgResult<IndexForm> {
+        let pages_per_range = option(&index.options, "pages_per_range=").unwrap_or(128).max(1);
+        let symbols = self.classes(index, 1, |symbol| Some(symbol.to_owned()))?;
+        let classes = symbols.iter().zip(&index.columns).map(|(symbol, column)| {
+            let missing = || {
+                PgError::unsupported(format!("operator class of indexes with the support function {symbol}"))
+            };
+            brin_class(symbol, column, pages_per_range).ok_or_else(missing)
+        });
+        Ok(IndexForm::Summarized(
+            BrinLayout { pages_per_range, classes: classes.collect::<PgResult<_>>()? }.into(),
+        ))
+    }
+}
+
+fn brin_class(symbol: &str, column: &IndexColumn, pages_per_range: u32) -> Option<BrinClass> {
+    Some(match (symbol, column.input_type) {
+        ("brin_minmax_opcinfo", _) => BrinClass::MinMax,
+        ("brin_minmax_multi_opcinfo", _) => {
+            BrinClass::Intervals(option(&column.options, "values_per_range=").unwrap_or(32) / 2)
+        }
+        ("brin_bloom_opcinfo", _) => {
+            let rows = MAX_ROWS_PER_PAGE * f64::from(pages_per_range);
+            let distinct = option(&column.options, "n_distinct_per_range=").unwrap_or(-0.1_f64);
+            let distinct = if distinct < 0.0 { -distinct * rows } else { distinct }.clamp(16.0, rows);
+            let hashes = -option(&column.options, "false_positive_rate=").unwrap_or(0.01_f64).log2();
+            BrinClass::Bloom((distinct * hashes / LN_2 / 8.0).ceil() as usize, hashes as usize)
+        }
+        ("brin_inclusion_opcinfo", types::BOX) => BrinClass::Inclusion(gist_class("gist_box_consistent")?),
+        ("brin_inclusion_opcinfo", types::INET) => BrinClass::Inclusion(gist_class("inet_gist_consistent")?),
+        ("brin_inclusion_opcinfo", types::ANYRANGE) => {
+            BrinClass::Inclusion(gist_class("range_gist_consistent")?)
+        }
+        _ => return None,
+    })
+}
+
+fn option<T: FromStr>(options: &[Arc<str>], head: &str) -> Option<T> {
+    options.iter().find_map(|text| text.strip_prefix(head)?.parse().ok())
+}

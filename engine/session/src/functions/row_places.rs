@@ -1,0 +1,78 @@
+//! `currtid2`: where a row that was at a place is now. ODBC's updatable cursors ask for it.
+
+use super::{Family, session_functions};
+use redoubt_access::Tid;
+use redoubt_analyze::analyze_statement;
+use redoubt_analyze::query::{Expr, Query, RteKind};
+use redoubt_catalog::Relation;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Relations;
+use redoubt_functions::{CallContext, Datum, Oid, TidValue, io, types};
+use redoubt_statement::env::StatementEnv;
+use redoubt_statement::scope::analysis;
+use redoubt_txn::LockMode;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "currtid_byrelname": current_place;
+};
+
+fn current_place(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Datum::Tid(place) = args[1] else { return Err(PgError::internal("a tid was expected")) };
+    follow(env, io::input(types::REGCLASS, -1, args[0].as_str()?, env)?.as_oid()?, place).map(Datum::Tid)
+}
+
+fn follow(env: &StatementEnv<'_>, relid: Oid, place: TidValue) -> PgResult<TidValue> {
+    env.tx.lock_relation(env.scope, relid, LockMode::AccessShare)?;
+    let missing = || PgError::new(code::UNDEFINED_TABLE, format!("relation with OID {relid} does not exist"));
+    let relation = env.catalog.relation_by_oid(relid)?.ok_or_else(missing)?;
+    let name = &relation.name;
+    if !env.tx.may_read(env.scope, relid, &[-1])? {
+        return Err(PgError::new(
+            code::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied for table {name}"),
+        ));
+    }
+    match relation.class.relkind {
+        'r' | 'm' | 'S' => {}
+        'v' => return follow(env, table_of_view(env, &relation)?, place),
+        'i' | 'I' => return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("\"{name}\" is an index"))),
+        _ => {
+            let schema = env.catalog.namespace_by_oid(relation.namespace)?.ok_or_else(missing)?;
+            return Err(refusal(&format!(
+                "cannot look at latest visible tid for relation \"{}.{name}\"",
+                schema.nspname
+            )));
+        }
+    }
+    let (table, TidValue { block, slot }) = (env.scope.open(relid)?, place);
+    if slot == 0 || block >= table.heap.nblocks() {
+        let message = format!("tid ({block}, {slot}) is not valid for relation \"{name}\"");
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    }
+    let seen = table.heap.version_seen(Tid::new(block, slot), &env.scope.snapshot)?;
+    Ok(seen.map_or(place, |tid| TidValue { block: tid.block, slot: tid.slot }))
+}
+
+/// The table whose `ctid` a view shows under that name.
+fn table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
+    let at = view.desc.attrs.iter().position(|column| &*column.name == "ctid");
+    let at = at.ok_or_else(|| refusal("currtid cannot handle views with no CTID"))?;
+    if view.desc.attrs[at].type_oid != types::TID {
+        return Err(refusal("ctid isn't of type TID"));
+    }
+    let unfit = || refusal("currtid cannot handle this view");
+    let select = redoubt_sql::parse(view.view_definition().ok_or_else(unfit)?)?
+        .pop()
+        .and_then(|statement| statement.kind.as_dml());
+    let Query { target_list, rtable, .. } =
+        analyze_statement(&select.ok_or_else(unfit)?, analysis(env.scope, env))?.0;
+    let Expr::Var(var) = &target_list[at].expr else { return Err(unfit()) };
+    match rtable[var.rt].kind {
+        RteKind::Relation { relid, .. } if var.attno == -1 => Ok(relid),
+        _ => Err(unfit()),
+    }
+}
+
+fn refusal(message: &str) -> PgError {
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+}

@@ -1,0 +1,142 @@
+//! Calls of users' functions in language SQL, replaced by their bodies before planning, so that conditions and indexes
+//! reach through them (PostgreSQL's `inline_function` and `inline_set_returning_function`).
+//!
+//! It comes before row security and privileges are looked at: what a body reads and calls is checked as the statement's.
+
+use crate::env::StatementEnv;
+use redoubt_analyze::query::{Call, CallForm, ColumnType, CommandType, Expr, Query, RangeTblEntry, RteKind};
+use redoubt_analyze::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::PgResult;
+use redoubt_functions::{Oid, types};
+
+/// Calls that nest deeper stay calls.
+const MAX_DEPTH: usize = 6;
+
+pub(crate) fn inline_calls(env: &StatementEnv<'_>, query: &mut Query) -> PgResult<()> {
+    Inliner { env, open: Vec::new(), is_endless: false }.query(query)
+}
+
+struct Inliner<'a, 'e> {
+    env: &'a StatementEnv<'e>,
+    /// The functions whose bodies are being read.
+    open: Vec<Oid>,
+    /// One of them calls itself, so all of them stay calls.
+    is_endless: bool,
+}
+
+impl Inliner<'_, '_> {
+    fn query(&mut self, query: &mut Query) -> PgResult<()> {
+        if !visit::any_in_query(query, &mut |node, _| candidate(node).is_some()) {
+            return Ok(());
+        }
+        let mut done = Ok(());
+        visit::each_query(query, 0, &mut |query, _| {
+            if done.is_ok() {
+                done = query.rtable.iter_mut().try_for_each(|entry| self.table(entry));
+            }
+        });
+        visit::rewrite_query(query, 0, &mut |node, _| {
+            if done.is_ok() {
+                done = self.scalar(node);
+            }
+            done.is_ok()
+        });
+        done
+    }
+
+    fn body(&mut self, call: &Call) -> PgResult<Option<Query>> {
+        self.is_endless |= self.open.contains(&call.proc_oid) || self.open.len() == MAX_DEPTH;
+        if self.is_endless {
+            return Ok(None);
+        }
+        let Some(mut body) = self.env.tx.host.body_to_inline(self.env, call)? else { return Ok(None) };
+        if !call.returns_set && !body.is_expression() {
+            return Ok(None);
+        }
+        self.open.push(call.proc_oid);
+        self.query(&mut body)?;
+        self.open.pop();
+        let body = (!self.is_endless).then_some(body);
+        self.is_endless &= !self.open.is_empty();
+        Ok(body)
+    }
+
+    fn scalar(&mut self, node: &mut Expr) -> PgResult<()> {
+        // Indexes and partition keys know an immutable function by its call.
+        let is_fit =
+            |call: &&Call| !call.returns_set && call.volatility != 'i' && call.ty.type_oid != types::RECORD;
+        let Some(call) = candidate(node).filter(is_fit) else { return Ok(()) };
+        let Some(mut body) = self.body(call)? else { return Ok(()) };
+        let mut value = body.target_list.swap_remove(0).expr;
+        if value.ty().type_oid != call.ty.type_oid
+            || visit::any(&value, &mut |node, _| {
+                matches!(node, Expr::SubLink(_)) || call.volatility != 'v' && is_volatile(node)
+            })
+            || !(1..).zip(&call.args).all(|(number, arg)| may_move(arg, uses(&value, number)))
+        {
+            return Ok(());
+        }
+        visit::rewrite(&mut value, 0, &mut |node, depth| visit::put_argument(node, depth, &call.args));
+        *node = value.labelled(call.ty);
+        Ok(())
+    }
+
+    fn table(&mut self, entry: &mut RangeTblEntry) -> PgResult<()> {
+        let RteKind::Function { functions, with_ordinality: false } = &entry.kind else { return Ok(()) };
+        let [function] = &functions[..] else { return Ok(()) };
+        let Some(call) = candidate(&function.call).filter(|call| call.returns_set) else { return Ok(()) };
+        if visit::any(&function.call, &mut |node, _| {
+            is_volatile(node) || matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. })
+        }) {
+            return Ok(());
+        }
+        let Some(mut body) = self.body(call)? else { return Ok(()) };
+        let mut only_reads = true;
+        visit::each_query(&mut body, 0, &mut |query, _| {
+            only_reads &= query.command == CommandType::Select && query.row_marks.is_empty()
+        });
+        let found = Vec::from_iter(
+            body.target_list.iter().filter(|target| !target.junk).map(|target| target.expr.ty()),
+        );
+        let fits = |(found, wanted): (&ColumnType, &ColumnType)| {
+            found == wanted || ColumnType { typmod: -1, ..*found } == *wanted
+        };
+        if only_reads && found.len() == entry.columns.len() && found.iter().zip(&entry.columns).all(fits) {
+            visit::rewrite_query(&mut body, 1, &mut |node, depth| {
+                visit::put_argument(node, depth, &call.args)
+            });
+            entry.lateral = visit::any(&function.call, &mut |node, _| matches!(node, Expr::Var(_)));
+            entry.kind = RteKind::Subquery(Box::new(body));
+        }
+        Ok(())
+    }
+}
+
+fn candidate(node: &Expr) -> Option<&Call> {
+    let Expr::Call(call) = node else { return None };
+    let is_plain = matches!(call.form, CallForm::Function | CallForm::Named(_));
+    (call.proc_oid >= FIRST_NORMAL_OID && is_plain && !call.strict).then_some(call)
+}
+
+fn is_volatile(node: &Expr) -> bool {
+    visit::own_calls(node).any(|call| call.volatility == 'v')
+}
+
+fn uses(value: &Expr, parameter: usize) -> usize {
+    let mut count = 0;
+    visit::visit(value, 0, &mut |node, _| {
+        count += usize::from(matches!(node, Expr::Param { number, .. } if *number == parameter));
+        true
+    });
+    count
+}
+
+/// Whether an argument can be written in so many places of the body.
+fn may_move(arg: &Expr, uses: usize) -> bool {
+    let is_bound_to_place = visit::any(arg, &mut |node, _| match node {
+        Expr::Call(call) => call.returns_set,
+        other => matches!(other, Expr::CaseTest { .. }),
+    });
+    matches!(arg, Expr::Var(_) | Expr::Const { .. } | Expr::Param { .. }) || uses == 1 && !is_bound_to_place
+}
