@@ -21,6 +21,7 @@ FETCH LAST c;
 FETCH FIRST c;
 COMMIT;
 FETCH ALL c;
+ALTER SEQUENCE s RESTART;
 SELECT nextval('s') FROM t LIMIT 1 OFFSET 2;
 -- ROLLUP over sorted rows.
 SELECT g, nullif(v / 7, 0), grouping(g, nullif(v / 7, 0)), sum(DISTINCT v), count(*) FROM t GROUP BY ROLLUP (1, 2);

@@ -77,7 +77,8 @@ impl Session {
             let message = "invalid cursor name: must not be empty";
             return Err(PgError::new(code::INVALID_CURSOR_NAME, message));
         }
-self.tx().ensure_transaction()?; let planned = self.plan_cursor(declare, &bound.params())?;
+        self.tx().ensure_transaction()?;
+        let planned = self.plan_cursor(declare, &bound.params())?;
         if !declare.hold && !matches!(self.block.state(), State::Block | State::Implicit) {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
@@ -102,7 +103,13 @@ self.tx().ensure_transaction()?; let planned = self.plan_cursor(declare, &bound.
         Ok(planned)
     }
 
-    pub(crate) fn declare_with(&self, declare: &DeclareCursor, text: &str, planned: Planned, values: &[Datum]) -> PgResult<()> {
+    pub(crate) fn declare_with(
+        &self,
+        declare: &DeclareCursor,
+        text: &str,
+        planned: Planned,
+        values: &[Datum],
+    ) -> PgResult<()> {
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
         if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {

@@ -343,7 +343,8 @@ impl Printer<'_> {
         {
             self.text(row);
             self.text(".");
-            let name = self.field_name(arg, field, name)?; self.ident(&name);
+            let name = self.field_name(arg, field, name)?;
+            self.ident(&name);
             return Ok(());
         }
         let parens = !matches!(arg, Expr::Subscript { .. } | Expr::FieldSelect { .. });
@@ -355,7 +356,8 @@ impl Printer<'_> {
             self.text(")");
         }
         self.text(".");
-        let name = self.field_name(arg, field, name)?; self.ident(&name);
+        let name = self.field_name(arg, field, name)?;
+        self.ident(&name);
         Ok(())
     }
 
@@ -414,7 +416,8 @@ impl Printer<'_> {
                 StorePart::Subscript { indexes, slice } => self.subscripts(indexes, *slice)?,
                 StorePart::Field(field) => {
                     self.text(".");
-                    let name = self.field_name(&store.old, *field, "?")?; self.ident(&name);
+                    let name = self.field_name(&store.old, *field, "?")?;
+                    self.ident(&name);
                 }
             }
             let value = match &store.new {

@@ -15,6 +15,9 @@ use redoubt_functions::Datum;
 use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
 
+/// A longer OR proves nothing: the effort grows with its square.
+const MAX_ARMS: usize = 16;
+
 impl LevelPlanner<'_, '_> {
     /// Whether the predicate holds wherever all the conditions do.
     pub(crate) fn implies(&self, conditions: &[&Expr], predicate: &Expr) -> PgResult<bool> {
@@ -49,6 +52,14 @@ impl LevelPlanner<'_, '_> {
                 if self.implied_by_one(&parts, predicate)? {
                     return Ok(true);
                 }
+            }
+            if let Expr::Or(arms) = condition
+                && arms.len() <= MAX_ARMS
+                && arms
+                    .iter()
+                    .try_fold(true, |all, arm| PgResult::Ok(all && self.implies(&[arm], predicate)?))?
+            {
+                return Ok(true);
             }
             if self.comparison_implies(condition, predicate)? {
                 return Ok(true);
