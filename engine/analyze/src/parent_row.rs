@@ -33,9 +33,12 @@ impl Analyzer<'_> {
         let (arg, wanted) = (Box::new(row), self.catalog.composite_desc(parent)?);
         let fields =
             wanted.attrs.iter().map(|column| match own.position(&column.name).filter(|_| !column.dropped) {
-                Some(at) => {
-                    Expr::FieldSelect { arg: arg.clone(), field: at as i16 + 1, ty: column_type(column) }
-                }
+                Some(at) => Expr::FieldSelect {
+                    name: column.name.clone(),
+                    arg: arg.clone(),
+                    field: at as i16 + 1,
+                    ty: column_type(column),
+                },
                 None => crate::coerce::constant(Datum::Null, types::INT4),
             });
         let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty });
