@@ -72,4 +72,8 @@ CREATE FUNCTION two() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.b = 2; RETU
 CREATE TRIGGER two BEFORE INSERT ON n FOR EACH ROW EXECUTE FUNCTION two();
 \copy n (a) FROM PROGRAM 'seq 4001 6000'
 SELECT b, count(*) FROM n GROUP BY b ORDER BY b;
+CREATE TABLE numbered (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, a int, last int8 NOT NULL DEFAULT nullif(lastval(), 3500));
+\copy numbered (a) FROM PROGRAM 'seq 2000'
+\copy numbered (a) FROM PROGRAM 'seq 2000'
+SELECT count(*), (SELECT a FROM numbered WHERE id = 1999) FROM numbered WHERE id = a AND last = a;
 \! rm "$DATA"

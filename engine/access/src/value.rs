@@ -30,6 +30,10 @@ use redoubt_functions::{
 
 mod numeric;
 mod range;
+mod short;
+
+pub use short::put_text;
+use short::{put_signed, put_unsigned, put_varint};
 
 const NULL: u8 = 0x00;
 const FALSE: u8 = 0x01;
@@ -210,20 +214,6 @@ fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
     }
 }
 
-/// Appends a string with so many blanks behind it.
-#[inline]
-pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
-    match text.len() + blanks {
-        len @ ..128 => out.push(SHORT_TEXT | len as u8),
-        len => {
-            out.push(TEXT);
-            put_varint(out, len as u64);
-        }
-    }
-    out.extend_from_slice(text.as_bytes());
-    out.resize(out.len() + blanks, b' ');
-}
-
 fn put(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.push(tag);
     out.extend_from_slice(bytes);
@@ -271,26 +261,6 @@ fn put_numeric(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> PgResult<(
         out.extend(body);
     }
     Ok(())
-}
-
-/// The fewest bytes from which the sign extends to the value.
-fn put_signed(out: &mut Vec<u8>, tag: u8, value: i64) {
-    let significant_bits = 64 - (value ^ value >> 63).leading_zeros();
-    let len = if value == 0 { 0 } else { (significant_bits as usize + 1).div_ceil(8) };
-    put(out, tag + len as u8, &value.to_le_bytes()[..len]);
-}
-
-fn put_unsigned(out: &mut Vec<u8>, tag: u8, value: u32) {
-    let len = (32 - value.leading_zeros() as usize).div_ceil(8);
-    put(out, tag + len as u8, &value.to_le_bytes()[..len]);
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 /// A cursor over stored values. Damaged bytes are answered with `XX001`, never with a panic.

@@ -16,31 +16,25 @@ const MAX_DIGITS: u32 = 18;
 pub(super) struct Former {
     options: CopyOptions,
     columns: Vec<ReadColumn>,
-    /// Per attribute of the table: its place among the fields; nothing for one that is always NULL.
+    /// Per attribute of the table: its place among the fields; nothing for one that the data lack.
     places: Vec<Option<usize>>,
     settings: Settings,
     now_us: i64,
 }
 
 impl Former {
-    /// Nothing if a value needs the session: a default, or a type whose input reads the catalogs.
+    /// Nothing if a value needs the session, as when its type's input reads the catalogs.
     pub(super) fn new(
         desc: &TupleDesc,
         columns: &[ReadColumn],
         options: &CopyOptions,
         env: &dyn Env,
     ) -> Option<Former> {
-        let place = |attribute: &Attribute| match columns
-            .iter()
-            .position(|read| read.attribute.name == attribute.name)
-        {
-            _ if attribute.dropped => Some(None),
-            _ if !is_self_contained(attribute.type_oid) => None,
-            None if attribute.has_default || attribute.not_null => None,
-            found => Some(found),
+        let place = |attribute: &Attribute| {
+            columns.iter().position(|read| !attribute.dropped && read.attribute.name == attribute.name)
         };
-        Some(Former {
-            places: desc.attrs.iter().map(place).collect::<Option<_>>()?,
+        columns.iter().all(|read| is_self_contained(read.attribute.type_oid)).then(|| Former {
+            places: desc.attrs.iter().map(place).collect(),
             options: options.clone(),
             columns: columns.to_vec(),
             settings: Settings::clone(&env.settings()),
@@ -53,7 +47,7 @@ impl Former {
         PlainEnv::new(self.settings.clone(), self.now_us)
     }
 
-    /// Makes `tuple` the line's row. It has no NULL where the table forbids one.
+    /// Makes `tuple` the line's row. No field of it is NULL where the table forbids that.
     pub(super) fn form(
         &self,
         line: &str,

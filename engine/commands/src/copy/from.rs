@@ -65,7 +65,7 @@ pub(super) fn copy_from(
     }
     let env = scope.env();
     let mut rows = CopyRows::new(input, options, columns, target.relation.name.clone(), &env);
-    let feed = Feed::new(plan)?;
+    let feed = Feed::new(plan, target.columns.clone())?;
     if feed.takes_formed_rows() {
         rows.former = Former::new(&target.relation.desc, &rows.columns, &rows.options, &env);
         rows.workers = tx.settings.int(Parameter::MaxParallelMaintenanceWorkers) as usize;

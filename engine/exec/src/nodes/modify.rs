@@ -4,6 +4,7 @@ mod change;
 mod conflict;
 mod exclusion;
 mod feed;
+mod formed;
 mod index_entries;
 mod insert;
 mod merge;

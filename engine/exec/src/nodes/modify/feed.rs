@@ -4,6 +4,7 @@
 //! row as every INSERT does, and puts rows into the heap and the indexes many at a time: a page is
 //! latched and logged once for all the rows that it takes.
 
+use super::formed::FormedRows;
 use super::routing::place_row;
 use super::{Target, exclusion, index_entries, modify_table};
 use crate::context::{ExecContext, OpenIndex};
@@ -39,7 +40,7 @@ pub trait RowSource {
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>>;
 
     /// The current row as the table stores it, in place of parameters; only if [`Feed::takes_formed_rows`]. The source
-    /// answers for NOT NULL.
+    /// answers for NOT NULL in its own columns, and leaves the others NULL.
     fn formed_row(&self) -> Option<&[u8]> {
         None
     }
@@ -55,16 +56,19 @@ pub trait RowSource {
 #[derive(Debug)]
 pub struct Feed {
     plan: Arc<Plan>,
+    columns: Vec<usize>,
 }
 
 impl Feed {
-    /// Takes a plan of one INSERT whose values are parameters.
+    /// Takes a plan of one INSERT whose values for the columns at these positions are parameters.
     ///
     /// # Errors
     /// `XX000` for any other plan.
-    pub fn new(plan: Arc<Plan>) -> PgResult<Feed> {
+    pub fn new(plan: Arc<Plan>, columns: Vec<usize>) -> PgResult<Feed> {
         match &plan.nodes[plan.root.index()].kind {
-            NodeKind::ModifyTable(node) if node.conflict.is_none() && !node.shows_rows() => Ok(Feed { plan }),
+            NodeKind::ModifyTable(node) if node.conflict.is_none() && !node.shows_rows() => {
+                Ok(Feed { plan, columns })
+            }
             _ => Err(PgError::internal("only a plain INSERT can be fed")),
         }
     }
@@ -97,19 +101,14 @@ impl Feed {
         let mut target = Target::open(&x, node)?;
         let mut batch = Batch::default();
         let mut params = Vec::new();
-        let has_checks = !node.checks.is_empty() || node.partition.is_some();
-        let needed = slots_of(node, |at| has_checks || node.indexed[at]);
+        let formed = FormedRows::new(node, &self.columns);
         loop {
             ctx.check_for_interrupts()?;
             params.clear();
             let Some(line) = source.next_row(&mut params)? else { break };
             let desc = &target.table.desc;
             if let Some(tuple) = source.formed_row() {
-                deform_into(version(tuple)?, desc, &needed, &mut x.frame)?;
-                if has_checks {
-                    x.check_row(node, &target.table.table)?;
-                }
-                tuple.clone_into(batch.next_tuple());
+                formed.complete(&mut x, &mut child, &target, tuple, batch.next_tuple())?;
             } else {
                 if !compute_row(&mut x, node, &mut child, &mut params)?
                     || !x.before_row(node, TriggerEvent::Insert)?
@@ -291,12 +290,12 @@ fn load(x: &mut Exec<'_>, node: &ModifyTable, target: &Target, tuple: &[u8]) -> 
     deform_into(version(tuple)?, &target.table.desc, &slots_of(node, |_| true), &mut x.frame)
 }
 
-fn version(tuple: &[u8]) -> PgResult<TupleRef<'_>> {
+pub(super) fn version(tuple: &[u8]) -> PgResult<TupleRef<'_>> {
     TupleRef::new(tuple).ok_or_else(|| PgError::internal("a row version without a header"))
 }
 
 /// Attribute numbers and slots of some of the new row's columns.
-fn slots_of(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, Slot)> {
+pub(super) fn slots_of(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, Slot)> {
     (0..node.rules.desc.len())
         .filter(|at| is_wanted(*at))
         .map(|at| (at as i16 + 1, node.new_row.plus(at)))
@@ -304,7 +303,7 @@ fn slots_of(node: &ModifyTable, is_wanted: impl Fn(usize) -> bool) -> Vec<(i16, 
 }
 
 /// Makes the new row of parameters and defaults; false if WHERE leaves it out.
-fn compute_row<'a>(
+pub(super) fn compute_row<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
     child: &mut PlanState,

@@ -1,0 +1,37 @@
+//! Strings and integers in as few bytes as they need.
+
+use super::{SHORT_TEXT, TEXT, put};
+
+/// Appends a string with so many blanks behind it.
+#[inline]
+pub fn put_text(text: &str, blanks: usize, out: &mut Vec<u8>) {
+    match text.len() + blanks {
+        len @ ..128 => out.push(SHORT_TEXT | len as u8),
+        len => {
+            out.push(TEXT);
+            put_varint(out, len as u64);
+        }
+    }
+    out.extend_from_slice(text.as_bytes());
+    out.resize(out.len() + blanks, b' ');
+}
+
+/// The fewest bytes from which the sign extends to the value.
+pub(super) fn put_signed(out: &mut Vec<u8>, tag: u8, value: i64) {
+    let significant_bits = 64 - (value ^ value >> 63).leading_zeros();
+    let len = if value == 0 { 0 } else { (significant_bits as usize + 1).div_ceil(8) };
+    put(out, tag + len as u8, &value.to_le_bytes()[..len]);
+}
+
+pub(super) fn put_unsigned(out: &mut Vec<u8>, tag: u8, value: u32) {
+    let len = (32 - value.leading_zeros() as usize).div_ceil(8);
+    put(out, tag + len as u8, &value.to_le_bytes()[..len]);
+}
+
+pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
