@@ -41,7 +41,7 @@ impl Drain for Nobody {
 }
 
 impl Receive for Nobody {
-    fn receive(&mut self, _data: &mut Vec<u8>) -> PgResult<CopyData> {
+    fn receive(&mut self, _data: &mut Vec<u8>, _: Option<std::time::Duration>) -> PgResult<CopyData> {
         Ok(CopyData::Done)
     }
 }

@@ -31,12 +31,25 @@ const LOOK_AROUND: Duration = Duration::from_millis(50);
 struct Outgoing<S> {
     half: WriteHalf<S>,
     lifeline: Lifeline,
+    /// `wal_sender_timeout`, once it has streamed.
+    timeout: Option<Duration>,
     instance: Arc<Instance>,
 }
 
 impl<S: AsyncWrite + Send + 'static> Drain for Outgoing<S> {
     fn drain(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()> {
-        wait_for(self.write(buffer, hold))
+        let Some(timeout) = self.timeout else { return wait_for(self.write(buffer, hold)) };
+        // The limit is for a piece, so that a slow client can take a large row.
+        while !buffer.is_empty() {
+            let mut piece = buffer.split_to(buffer.len().min(KEEP_BYTES));
+            wait_for(tokio::time::timeout(timeout, self.write(&mut piece, hold)))
+                .map_err(|late| connection_lost(late.into()))??;
+        }
+        Ok(())
+    }
+
+    fn set_timeout(&mut self, timeout: Option<Duration>) {
+        self.timeout = timeout;
     }
 }
 
@@ -78,7 +91,7 @@ struct Incoming<S> {
 }
 
 impl<S: AsyncRead + Send> Receive for Incoming<S> {
-    fn receive(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData> {
+    fn receive(&mut self, data: &mut Vec<u8>, patience: Option<Duration>) -> PgResult<CopyData> {
         loop {
             if let Some(found) = next_copy_data(&mut self.bytes, data)? {
                 return Ok(found);
@@ -87,8 +100,10 @@ impl<S: AsyncRead + Send> Receive for Incoming<S> {
             let read = Wait::ClientRead.during(|| {
                 wait_for(async {
                     tokio::select! {
+                        biased;
                         read = half.read_buf(bytes) => Some(read),
                         () = woken.notified() => None,
+                        () = tokio::time::sleep(patience.unwrap_or_default()), if patience.is_some() => None,
                     }
                 })
             });
@@ -154,7 +169,8 @@ where
         let woken = Arc::new(Notify::new());
         let notify = woken.clone();
         session.on_interrupt(move || notify.notify_one());
-        let outgoing = Outgoing { half, lifeline: session.lifeline(), instance: instance.clone() };
+        let outgoing =
+            Outgoing { half, timeout: None, lifeline: session.lifeline(), instance: instance.clone() };
         let incoming = Incoming { half: reader, bytes: input, woken };
         Connection {
             output: Output::new(outgoing, incoming),

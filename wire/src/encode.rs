@@ -7,17 +7,20 @@ use redoubt_functions::{Datum, Encoding, Env, Oid, io};
 use redoubt_page::Lsn;
 use redoubt_session::{Client, CopyData, Format, OutputColumn};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The way to the client in the middle of a statement. It blocks (announced), and fails when the client is gone.
 pub trait Drain: Send + 'static {
     /// Writes and clears `buffer` once the volume is durable up to `hold`.
     fn drain(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()>;
+    /// From now on a client that takes nothing for this long is gone.
+    fn set_timeout(&mut self, _timeout: Option<Duration>) {}
 }
 
 /// Where COPY's data come from. It blocks (announced), and fails when the client is gone.
 pub trait Receive: Send {
-    /// Waits for data and appends what has arrived to `data`.
-    fn receive(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData>;
+    /// Waits for data and appends what has arrived to `data`; interrupted after `patience`.
+    fn receive(&mut self, data: &mut Vec<u8>, patience: Option<Duration>) -> PgResult<CopyData>;
 }
 
 /// Long results leave in pieces of about this size.
@@ -289,7 +292,18 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData> {
-        self.receive.receive(data)
+        self.receive.receive(data, None)
+    }
+
+    fn copy_both(&mut self, timeout: Option<Duration>) -> PgResult<()> {
+        self.copy_response(b'W', Format::Text, 0);
+        self.pending.lock().drain.iter_mut().for_each(|drain| drain.set_timeout(timeout));
+        Ok(())
+    }
+
+    fn exchange_copy(&mut self, data: &mut Vec<u8>, patience: Duration) -> PgResult<CopyData> {
+        self.pending.lock().drain()?;
+        self.receive.receive(data, Some(patience))
     }
 
     fn copy_out(&mut self, format: Format, columns: usize) {

@@ -182,9 +182,6 @@ impl Threshold<'_> {
             .get("user")
             .filter(|user| !user.is_empty())
             .ok_or_else(|| invalid("no PostgreSQL user name specified in startup packet".into()))?;
-        if packet.get("replication").is_some_and(|value| !matches!(value, "false" | "off" | "no" | "0")) {
-            return Err(PgError::unsupported("replication mode"));
-        }
         let database = packet.get("database").filter(|name| !name.is_empty()).unwrap_or(user);
         self.rules.admit(&self.visitor, user, database)
     }

@@ -56,6 +56,7 @@ impl Handover {
         let changed = self.changed.clone();
         instance.on_session_left(move || changed.notify_one());
         self.has_begun.store(true, Ordering::SeqCst);
+        instance.end_replication_connections();
         instance.wake_all();
         self.wait_until(patience, all_stopped).await;
         instance.shut_down();

@@ -17,6 +17,10 @@ pub const FREE_EXTENTS: PageKind = PageKind::new(5);
 pub const TRANSACTION_STATUS: PageKind = PageKind::new(8);
 /// A piece of a prepared transaction's record.
 pub const PREPARED_TRANSACTION: PageKind = PageKind::new(9);
+/// A replication slot, or how far a subscription has applied.
+pub const REPLICATION_STATE: PageKind = PageKind::new(10);
+/// Changes that are kept for replication slots.
+pub const CHANGE_LOG: PageKind = PageKind::new(11);
 /// Rows of a table.
 pub const HEAP: PageKind = PageKind::new(16);
 /// One bit per heap page: visible to everybody.

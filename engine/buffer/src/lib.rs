@@ -36,12 +36,12 @@ pub use client::report as report_volume_error;
 pub use last_changes::LastChanges;
 pub use latch::{PinnedPage, ReadGuard};
 pub use memory::MemVolume;
-pub use mtr::{Latched, Mtr};
+pub use mtr::{Latched, Mtr, last_appended};
 pub use pool::{Access, BufferPool, PoolStats};
 pub use space::{
-    BlockNo, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork, PREPARED_TRANSACTIONS_NODE, Register,
-    RelKey, RelNode, Relation, Space, TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack,
-    pages_in_use,
+    BlockNo, CHANGE_LOG_NODE, Ceiling, EXTENT_PAGES, FIRST_ORDINARY_NODE, Fate, Fork,
+    PREPARED_TRANSACTIONS_NODE, REPLICATION_STATE_NODE, Register, RelKey, RelNode, Relation, Space,
+    TRANSACTION_STATUS_NODE, backtrack_origin, note_backtrack, pages_in_use,
 };
 pub use usage::{Count, Reads, Usage};
 pub use volume::{Appended, Budget, PageChange, PageVolume};

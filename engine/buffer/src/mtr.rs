@@ -4,7 +4,7 @@
 //! the operations, one record per page. Its commit appends all records under consecutive LSNs, stamps the
 //! pages, and lets go of the latches. Others see all of it or nothing, and so does recovery.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::mem;
 
 use redoubt_error::PgResult;
@@ -47,7 +47,13 @@ struct LatchedPage {
     before: Option<Page>,
 }
 
+/// The consistency point of the last mini-transaction of this thread.
+pub fn last_appended() -> Lsn {
+    LAST_APPENDED.get()
+}
+
 thread_local! {
+    static LAST_APPENDED: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
     /// Emptied vectors of the last MTR of this thread, so that the next one allocates nothing.
     static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
@@ -200,6 +206,7 @@ impl<'p> Mtr<'p> {
         Count::RedoRecords.note(self.used as u64);
         Count::RedoBytes.note(self.ops_bytes as u64);
         self.forget_changes();
+        LAST_APPENDED.set(appended.cpl);
         appended.cpl
     }
 

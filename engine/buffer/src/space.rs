@@ -89,6 +89,10 @@ impl RelKey {
 pub const TRANSACTION_STATUS_NODE: RelNode = RelNode(1);
 /// Records of prepared transactions.
 pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
+/// Replication slots and origins.
+pub const REPLICATION_STATE_NODE: RelNode = RelNode(3);
+/// The change log of logical replication.
+pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
 /// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 

@@ -54,6 +54,12 @@ pub trait Relations {
     /// Notes changed rows for the statistics.
     fn count_changes(&self, relid: Oid, changes: crate::Changes);
 
+    /// Hands a changed row to logical replication.
+    ///
+    /// # Errors
+    /// Those of reading the catalogs and of writing pages.
+    fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()>;
+
     /// Whether the user may read these columns of a table, or all that it has, if none is named: messages show him no
     /// other values.
     ///

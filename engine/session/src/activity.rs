@@ -44,6 +44,8 @@ pub(crate) struct Activity {
     pub user: Oid,
     /// It is no client's, but looks after tables.
     pub automatic: bool,
+    /// If it is a replication connection.
+    pub sender: Option<crate::replication::Progress>,
     pub application_name: String,
     pub client_address: Option<(IpAddr, u16)>,
     pub encryption: Option<EncryptionFacts>,
@@ -86,6 +88,7 @@ impl Default for Activity {
             database: 0,
             user: 0,
             automatic: false,
+            sender: None,
             application_name: String::new(),
             client_address: None,
             encryption: None,

@@ -37,6 +37,7 @@ mod visibility;
 mod xml_mapping;
 
 pub(crate) use activity::{check_may_signal, may_see};
+pub(crate) use replication::record;
 
 /// Turns functions of the session into entries of the table of built-ins.
 macro_rules! session_functions {
@@ -124,6 +125,7 @@ static FAMILIES: &[Family] = &[
     xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
     crate::notify::BUILTINS,
+    crate::replication::functions::BUILTINS,
     crate::sequence_functions::BUILTINS,
     crate::waiting::WAITING,
     crate::cursor::current_of::BUILTINS,
@@ -150,6 +152,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     crate::history::SETS,
     crate::two_phase::SETS,
     crate::notify::SETS,
+    crate::replication::functions::SETS,
     crate::prepared::SETS,
 ];
 

@@ -128,6 +128,7 @@ impl Instance {
         redoubt_statement::work::clean(&settings);
         redoubt_functions::text_search::set_directory(&settings.text(Parameter::TsearchData));
         redoubt_functions::memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
+        engine.txns().limit_change_log(crate::replication::retention_bytes(&settings));
         Arc::new(Instance {
             statement_statistics: crate::statement_statistics::if_loaded(&settings),
             shared: Shared::new(engine, catalog),
@@ -189,6 +190,7 @@ impl Instance {
         let mut adopted = (**settings).clone();
         let refused = adopted.adopt(new);
         self.pending_restart.lock().clone_from(&refused);
+        self.shared.engine.txns().limit_change_log(crate::replication::retention_bytes(&adopted));
         *settings = Arc::new(adopted);
         self.reloads.fetch_add(1, Ordering::Release);
         refused

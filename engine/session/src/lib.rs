@@ -28,6 +28,7 @@ mod notices;
 mod notify;
 mod portal;
 mod prepared;
+mod replication;
 mod sequence_functions;
 mod session;
 mod set;

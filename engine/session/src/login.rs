@@ -20,6 +20,7 @@ pub(crate) struct Found {
     pub database: Oid,
     pub user: Oid,
     pub superuser: bool,
+    pub may_replicate: bool,
     /// The database's LC_COLLATE and LC_CTYPE, and its default collation.
     locale: (String, String, redoubt_functions::collation::Collation),
     /// What ALTER DATABASE and ALTER ROLE ... SET keep for them, the weakest first.
@@ -95,7 +96,14 @@ pub(crate) fn find(
     }
     let kept = with_catalog(instance, &txn, |catalog| kept_settings(catalog, row.oid, role.oid))?;
     let locale = (row.datcollate.to_string(), row.datctype.to_string(), row.collation()?);
-    Ok(Found { database: row.oid, user: role.oid, superuser: role.rolsuper, locale, kept })
+    Ok(Found {
+        database: row.oid,
+        user: role.oid,
+        superuser: role.rolsuper,
+        may_replicate: role.rolsuper || role.rolreplication,
+        locale,
+        kept,
+    })
 }
 
 /// What keeps ordinary users out: the privilege to connect, and how many may.

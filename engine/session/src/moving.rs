@@ -123,7 +123,8 @@ impl Session {
     /// Describes a session that is between transactions; nothing if it has temporary objects, cursors or advisory locks.
     pub fn describe_for_move(&self) -> Option<MovedSession> {
         let is_tied = self.state.temporary.schema_name().is_some() || !self.cursors.borrow().is_empty();
-        if is_tied || self.facts.backend.has_session_locks() {
+        let has_slot = self.txns().slots().iter().any(|slot| slot.pid == Some(self.process_id()));
+        if is_tied || has_slot || self.replication.is_some() || self.facts.backend.has_session_locks() {
             return None;
         }
         let (settings, sequences) = (self.settings.borrow(), self.sequences.borrow());

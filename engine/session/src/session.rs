@@ -82,6 +82,7 @@ pub struct Session {
     pub(crate) seen_reloads: u32,
     /// `statement_timeout`, while a statement runs.
     pub(crate) statement_timer: Option<Timer>,
+    pub(crate) replication: Option<crate::replication::ReplicationConnection>,
     /// Whom its lines in the log are about.
     pub(crate) subject: Arc<crate::log::Subject>,
 }
@@ -137,6 +138,8 @@ impl Session {
         apply_startup(&mut settings, &start.parameters, found.superuser)?;
         settings.set_fact(Parameter::SessionAuthorization, &user);
         settings.set_fact(Parameter::IsSuperuser, if found.superuser { "on" } else { "off" });
+        let replication =
+            crate::replication::admit(instance, &registration, &start.parameters, found.may_replicate)?;
         let session = Session {
             instance: instance.clone(),
             parameters: start.parameters,
@@ -185,6 +188,7 @@ impl Session {
             routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,
             statement_timer: None,
+            replication,
         };
         session.apply_timeouts();
         session.report_start(start.encryption);

@@ -46,7 +46,7 @@ pub(crate) fn columns(name: Option<&str>) -> Vec<OutputColumn> {
     vec![text_column(Parameter::by_name(name).map_or(name, |parameter| parameter.definition().name))]
 }
 
-fn text_column(name: &str) -> OutputColumn {
+pub(crate) fn text_column(name: &str) -> OutputColumn {
     OutputColumn {
         name: name.into(),
         table_oid: 0,

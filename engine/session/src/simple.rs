@@ -77,6 +77,7 @@ impl Session {
         self.facts.statement_timestamp_us = timestamp::now_us();
         self.facts.backend.interrupts().clear(Interrupt::Cancel);
         self.adopt_reloaded_settings();
+        self.withdraw_slot_snapshot();
     }
 
     /// Tells an error to the client and undoes what it undoes; fatal errors pass on.
@@ -103,6 +104,9 @@ impl Session {
     }
 
     fn run_statements(&mut self, text: &str, client: &mut dyn Client) -> PgResult<()> {
+        if self.replication.is_some() && self.run_replication_command(text, client)? {
+            return Ok(());
+        }
         self.start_statement_timer()?;
         let began = self.begin_counting();
         let known = self.frames.get_mut().get_mut(text).cloned();

@@ -7,6 +7,7 @@
 pub mod keywords;
 pub mod lexer;
 pub mod plpgsql;
+pub mod replication;
 pub mod tree;
 
 mod cursor;

@@ -3,6 +3,7 @@
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Encoding, Env, Oid};
 use redoubt_page::Lsn;
+use std::time::Duration;
 
 /// Text (0) or binary (1) representation of a value on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -84,6 +85,14 @@ pub trait Client {
     fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData>;
     /// COPY's data follow, of this many columns.
     fn copy_out(&mut self, format: Format, columns: usize);
+    /// Data go both ways from now on. A client that takes none for `timeout` has lost its connection.
+    fn copy_both(&mut self, _timeout: Option<Duration>) -> PgResult<()> {
+        Err(PgError::unsupported("replication without a connection"))
+    }
+    /// Sends what has gathered; then as [`Client::read_copy`], but interrupted after `patience`.
+    fn exchange_copy(&mut self, data: &mut Vec<u8>, _patience: Duration) -> PgResult<CopyData> {
+        self.read_copy(data)
+    }
     /// A piece of COPY's data.
     fn copy_data(&mut self, data: &[u8]) -> PgResult<()>;
     /// COPY's data are complete.

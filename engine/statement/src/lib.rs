@@ -3,6 +3,7 @@
 
 pub mod block;
 pub mod captured;
+pub mod changes;
 pub mod client;
 mod current_role;
 mod domain_check;

@@ -78,7 +78,7 @@ impl StatementScope<'_> {
     }
 
     /// The key of the index that is the replica identity, if one is.
-    fn identity(&self, table: &Relation) -> PgResult<Vec<Arc<str>>> {
+    pub(crate) fn identity(&self, table: &Relation) -> PgResult<Vec<Arc<str>>> {
         let indexes = self.catalog().indexes_of(table)?;
         let usable = indexes.iter().filter(|index| index.row.indisvalid && index.row.indimmediate);
         let chosen = usable.filter(|index| match table.class.relreplident {

@@ -11,7 +11,7 @@ use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{DeferredEvents, ExecContext, Fired, OpenTable, Relations, RowEvaluator, Storage};
-use redoubt_functions::{Env, Oid, TupleDesc};
+use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_page::Lsn;
 use redoubt_plan::facts::{PgTrigger, TableRules};
 use redoubt_txn::{Isolation, Snapshot};
@@ -375,6 +375,10 @@ impl<'a> StatementScope<'a> {
 impl Relations for StatementScope<'_> {
     fn count_changes(&self, relid: Oid, changes: redoubt_exec::Changes) {
         self.tx.count_changes(relid, changes);
+    }
+
+    fn log_change(&self, relid: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
+        self.log_row(relid, old, new)
     }
 
     fn open(&self, relid: Oid) -> PgResult<OpenTable> {

@@ -50,6 +50,7 @@ pub struct StatementState {
     /// Plans of foreign keys' actions.
     pub(crate) internal_plans: RefCell<InternalPlans>,
     pub(crate) domain_checks: RefCell<DomainChecks>,
+    pub(crate) described: RefCell<crate::changes::DescribedTables>,
     pub(crate) path: RefCell<Option<KnownPath>>,
     pub(crate) roles: RefCell<ChosenRoles>,
     /// Where statements keep what they hold back.
@@ -79,6 +80,7 @@ impl StatementState {
             statements: RefCell::default(),
             internal_plans: RefCell::default(),
             domain_checks: RefCell::default(),
+            described: RefCell::default(),
             path: RefCell::default(),
             roles: RefCell::default(),
             work_space: crate::work::space(settings, process_id),

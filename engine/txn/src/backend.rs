@@ -63,6 +63,9 @@ pub struct Backend {
     pub(crate) row_locks: Mutex<Vec<HeldRowLock>>,
     /// What its next commit has to tell readers.
     pub(crate) effects: Mutex<Effects>,
+    /// See [`crate::Txn::logs_changes`].
+    pub(crate) logs_changes: AtomicBool,
+    pub(crate) changes: Mutex<Option<crate::changes::Pending>>,
     pub(crate) wait_log: Mutex<Option<WaitLog>>,
 }
 
@@ -85,6 +88,8 @@ impl Backend {
             waiting_for: Mutex::new(None),
             row_locks: Mutex::default(),
             effects: Mutex::default(),
+            logs_changes: AtomicBool::new(false),
+            changes: Mutex::new(None),
             wait_log: Mutex::new(None),
         }
     }

@@ -14,6 +14,7 @@
 //! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for`] whoever is in the way |
 //! | be serializable | [`Snapshot::serial_reader`] for what is read, [`Txn::note_write`] for what is written |
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
+//! | replicate logically | [`Txn::log_change`]; [`TxnManager::hold_slot`] → [`HeldSlot::reader`] |
 //! | remove the dead | [`TxnManager::horizon`] → [`Horizon::all_see`] |
 //! | answer the client | when VDL has reached what `commit` returned; for rows and errors within a transaction, [`Backend::dependency`] |
 //! | stop | [`Backend::interrupts`] → [`Interrupts::raise`]; [`Backend::check_for_interrupts`] in every loop |
@@ -21,6 +22,7 @@
 //! `README.md` says how visibility follows from commit LSNs, and has the locking rules.
 
 mod backend;
+mod changes;
 mod combo;
 mod commit_record;
 mod exported;
@@ -41,6 +43,9 @@ mod transaction;
 mod xid;
 
 pub use backend::{Backend, BackendId};
+pub use changes::{
+    ChangeReader, HeldSlot, LogEnd, LoggedChange, LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus,
+};
 pub use combo::RowCommand;
 pub use commit_record::commit_time_us;
 pub use interrupts::{Interrupt, Interrupts};

@@ -9,6 +9,7 @@ use redoubt_buffer::{Ceiling, Fate, Lsn, Space};
 use redoubt_error::{PgError, PgResult, code};
 
 use crate::backend::{Backend, BackendId, Backends};
+use crate::changes::{ChangeLog, NewItem};
 use crate::exported::Exported;
 use crate::gate::Gate;
 use crate::journal::{Commit, Journal};
@@ -47,7 +48,8 @@ pub(crate) struct Inner {
     pub(crate) prepared: PreparedTransactions,
     pub(crate) exported: parking_lot::RwLock<Vec<Exported>>,
     /// Held while a number is given out.
-    assigning: Mutex<()>,
+    pub(crate) assigning: Mutex<()>,
+    pub(crate) changes: ChangeLog,
     pub(crate) next_xid: AtomicU64,
     /// All transactions below have failed, or committed at or below what VDL was at some time.
     pub(crate) settled: AtomicU64,
@@ -80,6 +82,7 @@ impl TxnManager {
         let backends = Arc::<Backends>::default();
         Ok(Self {
             inner: Arc::new(Inner {
+                changes: ChangeLog::new(space.clone()),
                 space,
                 status,
                 table: CommitTable::new(next),
@@ -112,6 +115,7 @@ impl TxnManager {
         assert!(backend.top_xid().is_none(), "a connection ends after its transaction");
         assert!(backend.snapshots.lock().is_empty(), "a connection ends after its snapshots");
         self.inner.locks.release_session(backend);
+        self.inner.changes.disconnect(backend);
         self.inner.backends.remove(backend);
     }
 
@@ -323,13 +327,22 @@ impl Inner {
         if journal.is_some() {
             effects.locks.extend(backend.held.lock().exclusive());
         }
-        let lsn = self.status.commit(&self.space, xids, time_us, !effects.locks.is_empty(), |lsn| {
-            xids.iter().for_each(|&xid| self.table.set_committed(xid, lsn));
-            on_append(lsn);
-            if let Some(journal) = journal {
-                journal.commits.lock().push_back(Commit { lsn, time_us, xids: xids.to_vec(), effects });
+        let append = |logged: Option<&NewItem<'_>>| {
+            self.status.commit(&self.space, xids, time_us, !effects.locks.is_empty(), logged, |lsn| {
+                xids.iter().for_each(|&xid| self.table.set_committed(xid, lsn));
+                on_append(lsn);
+                if let Some(journal) = journal {
+                    journal.commits.lock().push_back(Commit { lsn, time_us, xids: xids.to_vec(), effects });
+                }
+            })
+        };
+        let mut changes = backend.logs_changes.load(Ordering::Relaxed).then(|| backend.changes.lock());
+        let lsn = match changes.as_deref_mut() {
+            Some(Some(pending)) => {
+                self.changes.commit(xids[0], pending, time_us, |item, _| append(Some(item)))?
             }
-        })?;
+            _ => append(None)?,
+        };
         self.locks.note_commit(lsn);
         Ok(lsn)
     }
@@ -355,6 +368,7 @@ impl Inner {
     pub(crate) fn release(&self, backend: &Arc<Backend>, xids: &[Xid], lsn: Lsn) {
         backend.top_xid.store(0, Ordering::Release);
         backend.combos.clear();
+        self.changes.end(backend, xids);
         self.row_locks.release_above(backend, 0, self);
         self.locks.release_transaction(backend, lsn);
         self.locks.transactions_ended(xids);
@@ -401,7 +415,7 @@ pub(crate) fn too_many_subtransactions() -> PgError {
 }
 
 /// The time in microseconds since 2000-01-01, as PostgreSQL counts.
-fn now_us() -> i64 {
+pub(crate) fn now_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH + POSTGRES_EPOCH).unwrap_or_default();
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }

@@ -87,13 +87,22 @@ impl Txn {
         let locks = session.held.lock().transferable().ok_or_else(|| {
             refuse("while holding both session-level and transaction-level locks on the same object")
         })?;
+        session.changes.lock().iter_mut().try_for_each(|pending| inner.changes.spill(info.xid, pending))?;
+        let changes = session.changes.lock().clone();
         let serial = self.serial();
         serial.iter().try_for_each(|serial| serial.decide(inner))?;
         let tables_read = serial.as_deref().map(Serial::detach);
         // Registered until the prepared transaction holds the horizon itself.
         let now = self.manager().snapshot_now(session, self.command());
-        let mut record =
-            Record { info, xids: self.end(), xmin: now.xmin(), locks, row_locks: Vec::new(), tables_read };
+        let mut record = Record {
+            info,
+            xids: self.end(),
+            xmin: now.xmin(),
+            locks,
+            row_locks: Vec::new(),
+            tables_read,
+            changes,
+        };
         let backend = inner.adopt(&record);
         *backend.effects.lock() = std::mem::take(&mut *session.effects.lock());
         let row_locks = inner.row_locks.transfer(session, &backend, &record.xids).into_iter();
@@ -157,13 +166,14 @@ impl TxnManager {
         Ok(lsn)
     }
 
-    /// Takes over what earlier writers have prepared; whatever else they left running has failed. `successor` gives the
+    /// Takes over what earlier writers have prepared, and their slots; whatever else they left running has failed. `successor` gives the
     /// version that has replaced a row version.
     ///
     /// # Errors
     /// `XX001` for a damaged record; what the volume says.
     pub fn recover_prepared(&self, successor: impl Fn(RowKey) -> PgResult<Option<RowKey>>) -> PgResult<()> {
         let inner = &self.inner;
+        inner.changes.recover()?;
         let is_inherited = |xid: &Xid| inner.table.state(*xid) == Some(XidState::Running(WRITER));
         let Contents { records, unused } = Store::read(&inner.space, |xid| Ok(is_inherited(&xid)))?;
         inner.prepared.store.free(&unused);
@@ -258,6 +268,7 @@ impl Inner {
         let backend = self.backends.add(0);
         backend.top_xid.store(record.info.xid.get(), Ordering::Release);
         record.locks.iter().for_each(|&(tag, mode)| self.locks.grant(&backend, tag, mode));
+        record.changes.iter().for_each(|pending| self.changes.adopt(&backend, record.info.xid, pending));
         for &xid in &record.xids {
             self.table.set_running(xid, backend.id());
             self.locks.change_owner(xid, &backend);

@@ -12,6 +12,7 @@ use redoubt_buffer::{
 use redoubt_error::PgResult;
 use redoubt_page::{MAX_MTR_PAGES, Op, PatchTarget};
 
+use crate::changes::NewItem;
 use crate::xid::Xid;
 
 /// Bytes before the bits: when the last transaction on the page committed.
@@ -80,6 +81,7 @@ impl StatusLog {
         xids: &[Xid],
         time_us: i64,
         is_exclusive: bool,
+        logged: Option<&NewItem<'_>>,
         on_cpl: impl FnOnce(Lsn),
     ) -> PgResult<Lsn> {
         let mut groups = Vec::with_capacity(1);
@@ -88,10 +90,12 @@ impl StatusLog {
         }
         let max_bytes: usize =
             groups.iter().map(|(_, group)| 64 + (group.len() * 16).min(BITS_BYTES + 64)).sum();
-        let mut mtr = space.pool().begin_mtr(groups.len() + 1, max_bytes + 32)?;
+        let (more_pages, more_bytes) = logged.map_or((1, 32), |item| (2, 96 + item.bytes.len()));
+        let mut mtr = space.pool().begin_mtr(groups.len() + more_pages, max_bytes + more_bytes)?;
         if is_exclusive {
             space.count_exclusive_commit(&mut mtr);
         }
+        logged.iter().for_each(|item| item.put(&mut mtr));
         for (pin, group) in &groups {
             mark_committed(&mut mtr, pin, group, time_us);
         }
@@ -109,7 +113,7 @@ impl StatusLog {
 /// Whether one mini-transaction can record transactions that lie so far apart.
 pub(crate) fn fits_one_commit(first: Xid, last: Xid) -> bool {
     let pages = block_of(last) - block_of(first) + 1;
-    (pages as usize) < MAX_MTR_PAGES
+    pages as usize + 2 <= MAX_MTR_PAGES
 }
 
 fn mark_committed(mtr: &mut Mtr<'_>, pin: &PinnedPage, group: &[Xid], time_us: i64) {

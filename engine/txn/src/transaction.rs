@@ -205,6 +205,7 @@ impl Txn {
                     let xid = inner.assign(self.backend.id())?;
                     if top.is_none() {
                         self.backend.top_xid.store(xid.get(), Ordering::Release);
+                        inner.changes.begin(&self.backend);
                     }
                     serial.iter().for_each(|serial| inner.conflicts.lock().add_xid(serial, xid));
                     level.xid = Some(xid);

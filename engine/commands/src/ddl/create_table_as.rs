@@ -132,6 +132,7 @@ pub(super) fn fill_from(
         while execution.next(&context)? {
             form_tuple(&desc, execution.row(), &mut tuple)?;
             target.heap.insert(tx.txn(), &mut tuple, options)?;
+            scope.log_row(table, None, Some(execution.row()))?;
             rows += 1;
         }
         tx.count_changes(table, redoubt_exec::Changes::inserted(rows));

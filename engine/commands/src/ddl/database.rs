@@ -180,6 +180,10 @@ pub fn drop_database(
     })?;
     tx.facts.backend.depend_on(tx.facts.shared.engine.txns().last_commit());
     let scope = StatementScope::current(tx)?;
+    let txns = scope.engine().txns();
+    for slot in txns.slots().iter().filter(|slot| slot.definition.database == row.oid) {
+        txns.hold_slot(&slot.definition.name, tx.facts.backend.pid())?.remove()?;
+    }
     Ddl::new(scope.store(), &scope.path).drop_database(row.oid)?;
     redoubt_buffer::blocking(|| drop_database_storage(scope.store(), row.oid))
 }

@@ -57,6 +57,9 @@ pub(super) fn create(
     let schemas = listed_schemas(&scope, members)?;
     check_superuser(tx, !schemas.is_empty(), "create FOR TABLES IN SCHEMA publication")?;
     change_members(tx, &row, ListAction::Add, members, &schemas)?;
+    if &*tx.settings.text(redoubt_statement::settings::Parameter::WalLevel) == "logical" {
+        return Ok(());
+    }
     let message = "wal_level is insufficient to publish logical changes";
     let warning = PgError::report(Severity::Warning, code::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
     tx.notice(warning.hint("Set wal_level to \"logical\" before creating subscriptions."));

@@ -57,6 +57,7 @@ pub fn truncate(
             restart_sequences_of(tx, table)?;
         }
     }
+    tx.log_truncation(&tables, matches!(behavior, DropBehavior::Cascade), restart_identity)?;
     fire_truncate(tx, &tables, TriggerTiming::After)
 }
 

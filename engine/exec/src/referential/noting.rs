@@ -38,6 +38,10 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
         x.keep_for_transitions(node, event);
     }
     let storage = x.ctx.storage;
+    if storage.txn.logs_changes() {
+        let (old, new) = x.rows_of(node, event);
+        storage.relations.log_change(node.rules.relid, old, new)?;
+    }
     for trigger in &node.rules.relation.triggers {
         if !trigger.is_for(event) || !storage.relations.is_enabled(trigger) {
             continue;

@@ -118,7 +118,13 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         fields[1] = Datum::Int4(pid);
         fields[2] = Datum::Oid(seen.user);
         fields[3] = Datum::text(seen.application_name.as_str());
-        fields[17] = Datum::text(if seen.automatic { "autovacuum worker" } else { "client backend" });
+        fields[17] = Datum::text(if seen.automatic {
+            "autovacuum worker"
+        } else if seen.sender.is_some() {
+            "walsender"
+        } else {
+            "client backend"
+        });
         if may_see(env, seen.user)? {
             let backend = backends.iter().find(|backend| backend.pid() == pid);
             fields[4] = Datum::text(seen.doing.as_str());

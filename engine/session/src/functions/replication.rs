@@ -109,7 +109,7 @@ fn promote(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Bool(!waits || session.wait_for_goal(Goal::Promoted, Duration::from_secs(wait_s as u64))?))
 }
 
-fn record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Datum {
+pub(crate) fn record<const N: usize>(fields: [(&str, Oid, Datum); N]) -> Datum {
     let desc = columns(&fields.each_ref().map(|(name, type_oid, _)| (*name, *type_oid)));
     row(&desc, fields.map(|(_, _, value)| value).into())
 }
@@ -136,7 +136,7 @@ fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
             ("reply_time", TIMESTAMPTZ, reported(Datum::TimestampTz(sender.replied_us))),
         ]))
     });
-    Ok(all_rows(rows.collect()))
+    Ok(all_rows(rows.chain(crate::replication::functions::senders(env)?).collect()))
 }
 
 /// A volume has one timeline, and the stream no slot and no connection string.

@@ -225,7 +225,7 @@ parameters! {
     LogParserStats "log_parser_stats" Kind::Bool, "off", Superuser, [Inert], "Statistics / Monitoring", NO_STATISTICS;
     LogPlannerStats "log_planner_stats" Kind::Bool, "off", Superuser, [Inert], "Statistics / Monitoring", NO_STATISTICS;
     LogRecoveryConflictWaits "log_recovery_conflict_waits" Kind::Bool, "off", Sighup, [Inert], "Reporting and Logging / What to Log", NO_REPLICATION;
-    LogReplicationCommands "log_replication_commands" Kind::Bool, "off", Superuser, [Inert], "Reporting and Logging / What to Log", NO_REPLICATION;
+    LogReplicationCommands "log_replication_commands" Kind::Bool, "off", Superuser, [], "Reporting and Logging / What to Log", "Logs the commands of replication connections.";
     LogRotationAge "log_rotation_age" Kind::Int(0, 35_791_394, Unit::Min), "1440", Sighup, [Inert], "Reporting and Logging / Where to Log", NO_LOG;
     LogRotationSize "log_rotation_size" Kind::Int(0, 2_097_151, Unit::KB), "10240", Sighup, [Inert], "Reporting and Logging / Where to Log", NO_LOG;
     LogStartupProgressInterval "log_startup_progress_interval" Kind::Int(0, MAX_INT, Unit::Ms), "10000", Sighup, [Inert], "Reporting and Logging / When to Log", NO_LOG;
@@ -254,13 +254,13 @@ parameters! {
     MaxPredLocksPerRelation "max_pred_locks_per_relation" Kind::Int(-2_147_483_648, MAX_INT, Unit::None), "-2", Sighup, [], "Lock Management", "Rows, pages or key ranges of a relation that a serializable transaction locks singly.";
     MaxPredLocksPerTransaction "max_pred_locks_per_transaction" Kind::Int(10, MAX_INT, Unit::None), "64", Postmaster, [], "Lock Management", "What a negative max_pred_locks_per_relation is a share of.";
     MaxPreparedTransactions "max_prepared_transactions" Kind::Int(0, 262_143, Unit::None), "0", Postmaster, [], "Resource Usage / Memory", "Transactions that may be prepared for two-phase commit.";
-    MaxReplicationSlots "max_replication_slots" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [Inert], "Replication / Sending Servers", NO_REPLICATION;
-    MaxSlotWalKeepSize "max_slot_wal_keep_size" Kind::Int(-1, MAX_INT, Unit::MB), "-1", Sighup, [Inert], "Replication / Sending Servers", NO_REPLICATION;
+    MaxReplicationSlots "max_replication_slots" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [], "Replication / Sending Servers", "How many replication slots there may be.";
+    MaxSlotWalKeepSize "max_slot_wal_keep_size" Kind::Int(-1, MAX_INT, Unit::MB), "10240", Sighup, [], "Replication / Sending Servers", "How much of the change log is kept for replication slots; -1 is no limit.";
     MaxStackDepth "max_stack_depth" Kind::Int(100, MAX_INT, Unit::KB), "2048", Superuser, [], "Resource Usage / Memory", "How deeply functions may call each other; a call counts as 3 kB.";
     MaxStandbyArchiveDelay "max_standby_archive_delay" Kind::Int(-1, MAX_INT, Unit::Ms), "30000", Sighup, [], "Replication / Standby Servers", "How long a standby waits for transactions before it ends their sessions; -1 is for ever.";
     MaxStandbyStreamingDelay "max_standby_streaming_delay" Kind::Int(-1, MAX_INT, Unit::Ms), "30000", Sighup, [], "Replication / Standby Servers", "How long a reader waits for locks of its sessions before it ends them; -1 is for ever.";
     MaxSyncWorkersPerSubscription "max_sync_workers_per_subscription" Kind::Int(0, 262_143, Unit::None), "2", Sighup, [Inert], "Replication / Subscribers", NO_REPLICATION;
-    MaxWalSenders "max_wal_senders" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [Inert], "Replication / Sending Servers", NO_REPLICATION;
+    MaxWalSenders "max_wal_senders" Kind::Int(0, 262_143, Unit::None), "10", Postmaster, [], "Replication / Sending Servers", "How many replication connections there may be.";
     MaxWalSize "max_wal_size" Kind::Int(2, MAX_INT, Unit::MB), "1024", Sighup, [Inert], "Write-Ahead Log / Checkpoints", NO_WAL;
     MaxWorkerProcesses "max_worker_processes" Kind::Int(0, 262_143, Unit::None), "8", Postmaster, [Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MinDynamicSharedMemory "min_dynamic_shared_memory" Kind::Int(0, MAX_INT, Unit::MB), "0", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
@@ -435,7 +435,7 @@ parameters! {
     WalDecodeBufferSize "wal_decode_buffer_size" Kind::Int(65536, 1_073_741_823, Unit::B), "524288", Postmaster, [Inert], "Write-Ahead Log / Recovery", NO_REPLICATION;
     WalInitZero "wal_init_zero" Kind::Bool, "on", Superuser, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WalKeepSize "wal_keep_size" Kind::Int(0, MAX_INT, Unit::MB), "0", Sighup, [Inert], "Replication / Sending Servers", NO_REPLICATION;
-    WalLevel "wal_level" Kind::Only(&Kind::Enum(&["minimal", "replica", "logical"]), &["replica", "minimal"]), "replica", Postmaster, [], "Write-Ahead Log / Settings", "How much the log tells; there is no logical decoding.";
+    WalLevel "wal_level" Kind::Enum(&["minimal", "replica", "logical"]), "replica", Postmaster, [], "Write-Ahead Log / Settings", "Replication slots can be made and read when it is logical.";
     WalLogHints "wal_log_hints" Kind::Bool, "off", Postmaster, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WalReceiverCreateTempSlot "wal_receiver_create_temp_slot" Kind::Bool, "off", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     WalReceiverStatusInterval "wal_receiver_status_interval" Kind::Int(0, 2_147_483, Unit::S), "10", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
@@ -443,7 +443,7 @@ parameters! {
     WalRecycle "wal_recycle" Kind::Bool, "on", Superuser, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WalRetrieveRetryInterval "wal_retrieve_retry_interval" Kind::Int(1, MAX_INT, Unit::Ms), "5000", Sighup, [Inert], "Replication / Standby Servers", NO_REPLICATION;
     WalSegmentSize "wal_segment_size" Kind::Int(1_048_576, 1_073_741_824, Unit::B), "16777216", Internal, [NotInSample RuntimeComputed Inert], "Preset Options", NO_WAL;
-    WalSenderTimeout "wal_sender_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "60000", User, [Inert], "Replication / Sending Servers", NO_REPLICATION;
+    WalSenderTimeout "wal_sender_timeout" Kind::Int(0, MAX_INT, Unit::Ms), "60000", User, [], "Replication / Sending Servers", "How long a replication client may be silent; 0 is for ever.";
     WalSkipThreshold "wal_skip_threshold" Kind::Int(0, MAX_INT, Unit::KB), "2048", User, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WalSyncMethod "wal_sync_method" Kind::Enum(&["fsync", "fdatasync", "open_sync", "open_datasync"]), "fdatasync", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;
     WalWriterDelay "wal_writer_delay" Kind::Int(1, 10000, Unit::Ms), "200", Sighup, [Inert], "Write-Ahead Log / Settings", NO_WAL;

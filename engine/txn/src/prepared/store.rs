@@ -33,6 +33,8 @@ pub(super) struct Record {
     pub(super) row_locks: Vec<(u32, u32, u16, RowLockMode)>,
     /// If it is serializable.
     pub(super) tables_read: Option<Vec<TableId>>,
+    /// What it has in the change log.
+    pub(super) changes: Option<crate::changes::Pending>,
 }
 
 #[derive(Default)]

@@ -132,7 +132,11 @@ impl ModifyTableState {
             let result = heap.delete(x.ctx.storage.txn, tid, LockWait::Block)?;
             if result == TmResult::Ok {
                 x.count_changes(&heap, Changes::deleted(1));
-                if node.returning || node.has_triggers() || !node.rules.referenced_by.is_empty() {
+                if node.returning
+                    || node.has_triggers()
+                    || !node.rules.referenced_by.is_empty()
+                    || x.ctx.storage.txn.logs_changes()
+                {
                     self.fetch_old(x, node, target, tid)?;
                 }
                 row_changed(x, node, Change::Deleted)?;

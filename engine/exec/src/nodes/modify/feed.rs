@@ -269,7 +269,7 @@ impl Batch {
                     }
                 }
             }
-            if node.rules.relation.triggers.iter().any(|trigger| trigger.is_for(TriggerEvent::Insert)) {
+            if x.ctx.storage.txn.logs_changes() || node.rules.relation.triggers.iter().any(|trigger| trigger.is_for(TriggerEvent::Insert)) {
                 load(x, node, target, &self.tuples[row])?;
                 row_changed(x, node, Change::Inserted(self.tids[row]))?;
             }

@@ -1,0 +1,245 @@
+//! Slots from SQL, and the functions behind their views.
+
+use super::decoding::{Decoder, Sink};
+use super::{invalid, refuse_two_phase, retention_bytes};
+use crate::functions::{
+    Family, SetFamily, all_rows, columns, may_see, record, row, session_functions, session_sets,
+};
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::types::{
+    BOOL, BYTEA, INT4, INT8, INTERVAL, NAME, OID, PG_LSN, TEXT, TIMESTAMPTZ, XID,
+};
+use redoubt_functions::{CallContext, Datum, Rows, memory, timestamp};
+use redoubt_page::Lsn;
+use redoubt_sql::replication::{Options, format_lsn};
+use redoubt_statement::changes::format::Message;
+use redoubt_statement::env::StatementEnv as Env;
+use redoubt_txn::{LoggedCommit, SlotDefinition, SlotStatistics, SlotStatus};
+
+pub(crate) const BUILTINS: Family = session_functions! {
+    "pg_create_logical_replication_slot": create;
+    "pg_copy_logical_replication_slot_a": copy;
+    "pg_copy_logical_replication_slot_b": copy;
+    "pg_copy_logical_replication_slot_c": copy;
+    "pg_drop_replication_slot": |env, _, args| replicator(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
+    "pg_replication_slot_advance": advance;
+    "pg_logical_emit_message_text": |env, _, args| emit(env, args, args[2].as_str()?.as_bytes());
+    "pg_logical_emit_message_bytea": |env, _, args| emit(env, args, args[2].as_bytes()?);
+    "pg_stat_get_replication_slot": statistics;
+    "pg_stat_reset_replication_slot": reset_statistics;
+};
+
+pub(crate) const SETS: SetFamily = session_sets! {
+    "pg_get_replication_slots": slots;
+    "pg_logical_slot_get_changes": |env, _, args| changes(env, args, true, false);
+    "pg_logical_slot_peek_changes": |env, _, args| changes(env, args, false, false);
+    "pg_logical_slot_get_binary_changes": |env, _, args| changes(env, args, true, true);
+    "pg_logical_slot_peek_binary_changes": |env, _, args| changes(env, args, false, true);
+};
+
+/// The session, if its role may use slots.
+fn replicator<'a>(env: &Env<'a>) -> PgResult<&'a Session> {
+    if env.catalog.role_by_oid(env.facts.user_oid())?.is_some_and(|role| role.rolsuper || role.rolreplication)
+    {
+        return Ok(Session::of(env.tx));
+    }
+    Err(PgError::new(
+        code::INSUFFICIENT_PRIVILEGE,
+        "must be superuser or replication role to use replication slots",
+    ))
+}
+
+fn status(env: &Env<'_>, name: &str) -> PgResult<SlotStatus> {
+    let found = Session::of(env.tx).txns().slots().into_iter().find(|slot| slot.definition.name == name);
+    found.ok_or_else(|| {
+        PgError::new(code::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
+    })
+}
+
+fn slot_at(name: &Datum, column: &str, lsn: Lsn) -> Datum {
+    record([("slot_name", NAME, name.clone()), (column, PG_LSN, Datum::Lsn(lsn.get()))])
+}
+
+fn create(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (session, name, plugin) = (replicator(env)?, args[0].as_str()?.into(), args[1].as_str()?.into());
+    refuse_two_phase(args[3].as_bool()?)?;
+    let definition =
+        SlotDefinition { name, plugin, database: env.facts.database, is_temporary: args[2].as_bool()? };
+    Ok(slot_at(&args[0], "lsn", session.create_slot(definition)?.lsn()))
+}
+
+fn copy(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let (session, source) = (replicator(env)?, status(env, args[0].as_str()?)?.definition);
+    session.check_own_database(&source)?;
+    let slot = session.reserve_slot(SlotDefinition {
+        name: args[1].as_str()?.into(),
+        is_temporary: args.get(2).map_or(Ok(source.is_temporary), Datum::as_bool)?,
+        plugin: args.get(3).map_or(Ok(source.plugin.as_str()), Datum::as_str)?.into(),
+        database: source.database,
+    })?;
+    slot.start_like(&source.name).map(|()| slot_at(&args[1], "lsn", slot.confirmed_lsn()))
+}
+
+fn advance(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let session = replicator(env)?;
+    let Datum::Lsn(target @ 1..) = args[1] else { return Err(invalid("invalid target WAL LSN")) };
+    let slot = session.hold_slot(args[0].as_str()?)?;
+    if target < slot.confirmed_lsn().get() {
+        let [target, least] = [target, slot.confirmed_lsn().get()].map(format_lsn);
+        let message = format!("cannot advance replication slot to {target}, minimum is {least}");
+        return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    env.facts.backend.note_permanent(slot.confirm(Lsn::new(target))?);
+    Ok(slot_at(&args[0], "end_lsn", slot.confirmed_lsn()))
+}
+
+fn emit(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
+    Session::of(env.tx).check_not_in_recovery("pg_logical_emit_message()")?;
+    let message = Message { prefix: args[1].as_str()?.into(), content: content.into() };
+    Ok(Datum::Lsn(env.tx.log_message(&message, args[0].as_bool()?)?.get()))
+}
+
+struct Gathered {
+    is_binary: bool,
+    rows: Vec<Vec<Datum>>,
+}
+
+impl Sink for Gathered {
+    fn send(&mut self, lsn: Lsn, _: bool, commit: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
+        let data = match self.is_binary {
+            true => Datum::Bytea(data.into()),
+            // A message may have any bytes.
+            false => Datum::text(String::from_utf8_lossy(&data).replace('\0', "\u{fffd}")),
+        };
+        memory::keep_row(&mut self.rows, &[Datum::Lsn(lsn.get()), Datum::Oid(commit.xid.low_bits()), data])
+    }
+}
+
+fn changes(env: &Env<'_>, args: &[Datum], consumes: bool, is_binary: bool) -> PgResult<Rows> {
+    let session = replicator(env)?;
+    if args[0].is_null() {
+        return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "slot name must not be null"));
+    }
+    let (options, slot) = (plugin_options(&args[3])?, session.hold_slot(args[0].as_str()?)?);
+    let (mut decoder, end) = (Decoder::new(&slot, &options, env.scope)?, slot.log_end()?);
+    if decoder.plugin.is_binary() && !is_binary {
+        let (plugin, verb) = (&slot.definition.plugin, if consumes { "get" } else { "peek" });
+        let message = format!(
+            "logical decoding output plugin \"{plugin}\" produces binary output, but function \
+             \"pg_logical_slot_{verb}_changes(name,pg_lsn,integer,text[])\" expects textual data"
+        );
+        return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    }
+    let mut up_to = if let Datum::Lsn(lsn @ 1..) = args[1] { end.lsn.min(Lsn::new(lsn)) } else { end.lsn };
+    let mut gathered = Gathered { is_binary, rows: Vec::new() };
+    while let Some(commit) = decoder.reader.next_commit(&end, up_to)? {
+        decoder.decode(&commit, env.scope, &mut gathered)?;
+        if matches!(args[2], Datum::Int4(limit @ 1..) if gathered.rows.len() >= limit as usize) {
+            up_to = commit.end_lsn();
+        }
+    }
+    if consumes {
+        env.facts.backend.note_permanent(slot.confirm(up_to)?);
+    }
+    let desc = columns(&[("lsn", PG_LSN), ("xid", XID), ("data", if is_binary { BYTEA } else { TEXT })]);
+    Ok(Box::new(gathered.rows.into_iter().map(move |fields| Ok(row(&desc, fields)))))
+}
+
+fn plugin_options(array: &Datum) -> PgResult<Options> {
+    let Datum::Array(array) = array else {
+        return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, "options array must not be null"));
+    };
+    let pair = |pair: &[Datum]| match pair {
+        [Datum::Text(name), Datum::Text(value)] => Ok((name.to_string(), Some(value.to_string()))),
+        [_] => Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "array must have even number of elements")),
+        _ => Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "array must not contain nulls")),
+    };
+    array.elems.chunks(2).map(pair).collect()
+}
+
+/// A slot holds no row versions back, so it has no `xmin`.
+fn slots(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let limit = retention_bytes(&env.tx.settings.borrow());
+    let rows = Session::of(env.tx).txns().slots().into_iter().map(|slot| {
+        let room = limit.zip(slot.retained_bytes).map(|(limit, retained)| limit as i64 - retained as i64);
+        record([
+            ("slot_name", NAME, Datum::text(slot.definition.name)),
+            ("plugin", NAME, Datum::text(slot.definition.plugin)),
+            ("slot_type", TEXT, Datum::text("logical")),
+            ("datoid", OID, Datum::Oid(slot.definition.database)),
+            ("temporary", BOOL, Datum::Bool(slot.definition.is_temporary)),
+            ("active", BOOL, Datum::Bool(slot.pid.is_some())),
+            ("active_pid", INT4, slot.pid.map_or(Datum::Null, Datum::Int4)),
+            ("xmin", XID, Datum::Null),
+            ("catalog_xmin", XID, Datum::Null),
+            (
+                "restart_lsn",
+                PG_LSN,
+                slot.retained_bytes.and(slot.confirmed_lsn).map_or(Datum::Null, Datum::Lsn),
+            ),
+            ("confirmed_flush_lsn", PG_LSN, slot.confirmed_lsn.map_or(Datum::Null, Datum::Lsn)),
+            (
+                "wal_status",
+                TEXT,
+                Datum::text(if slot.retained_bytes.is_some() { "reserved" } else { "lost" }),
+            ),
+            ("safe_wal_size", INT8, room.map_or(Datum::Null, Datum::Int8)),
+            ("two_phase", BOOL, Datum::Bool(false)),
+        ])
+    });
+    Ok(all_rows(rows.collect()))
+}
+
+/// Decoding neither spills nor streams.
+fn statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let counted = status(env, args[0].as_str()?).map(|slot| slot.statistics).unwrap_or_default();
+    let count = |name, value: u64| (name, INT8, Datum::Int8(value as i64));
+    Ok(record([
+        ("slot_name", TEXT, args[0].clone()),
+        count("spill_txns", 0),
+        count("spill_count", 0),
+        count("spill_bytes", 0),
+        count("stream_txns", 0),
+        count("stream_count", 0),
+        count("stream_bytes", 0),
+        count("total_txns", counted.transactions),
+        count("total_bytes", counted.bytes),
+        ("stats_reset", TIMESTAMPTZ, counted.reset_us.map_or(Datum::Null, Datum::TimestampTz)),
+    ]))
+}
+
+fn reset_statistics(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let txns = Session::of(env.tx).txns();
+    let reset = SlotStatistics { reset_us: Some(timestamp::now_us()), ..SlotStatistics::default() };
+    for slot in if args[0].is_null() { txns.slots() } else { vec![status(env, args[0].as_str()?)?] } {
+        txns.count_for_slot(&slot.definition.name, |counted| *counted = reset)?;
+    }
+    Ok(Datum::Void)
+}
+
+/// The rows of replication connections for `pg_stat_get_wal_senders`.
+pub(crate) fn senders(env: &Env<'_>) -> PgResult<Vec<Datum>> {
+    let mut rows = Vec::new();
+    for (pid, activity) in Session::of(env.tx).instance.activities() {
+        let Some(progress) = activity.sender else { continue };
+        let is_shown = may_see(env, activity.user)?;
+        let shown = |value| if is_shown { value } else { Datum::Null };
+        let lsn = |name, lsn| (name, PG_LSN, if lsn == 0 { Datum::Null } else { shown(Datum::Lsn(lsn)) });
+        rows.push(record([
+            ("pid", INT4, Datum::Int4(pid)),
+            ("state", TEXT, shown(Datum::text(progress.state.unwrap_or("startup")))),
+            lsn("sent_lsn", progress.sent_lsn),
+            lsn("write_lsn", progress.reported_lsns[0]),
+            lsn("flush_lsn", progress.reported_lsns[1]),
+            lsn("replay_lsn", progress.reported_lsns[2]),
+            ("write_lag", INTERVAL, Datum::Null),
+            ("flush_lag", INTERVAL, Datum::Null),
+            ("replay_lag", INTERVAL, Datum::Null),
+            ("sync_priority", INT4, shown(Datum::Int4(0))),
+            ("sync_state", TEXT, shown(Datum::text("async"))),
+            ("reply_time", TIMESTAMPTZ, shown(progress.replied_us.map_or(Datum::Null, Datum::TimestampTz))),
+        ]));
+    }
+    Ok(rows)
+}

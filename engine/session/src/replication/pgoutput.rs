@@ -1,0 +1,322 @@
+//! The output plugin `pgoutput`: the changes of some publications, in the logical replication protocol.
+
+use super::decoding::{Plugin, logged_type};
+use super::{boolean, check_distinct, invalid, refuse_two_phase};
+use bytes::BufMut;
+use redoubt_analyze::TableShape;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::{Relations, RowEvaluator};
+use redoubt_functions::{Attribute, Datum, Encoding, Env, Oid, TupleDesc, builtin_type, io};
+use redoubt_page::Lsn;
+use redoubt_sql::replication::Options;
+use redoubt_statement::changes::format::{
+    Column, Description, Membership, Message, RowChange, Table, Truncation, damaged,
+};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::split_identifiers;
+use redoubt_statement::stored_text::read_over;
+use redoubt_txn::LoggedCommit;
+use rustc_hash::FxHashMap;
+
+struct PgOutput {
+    publications: Vec<String>,
+    sends_binary: bool,
+    sends_messages: bool,
+    encoding: Encoding,
+    tables: FxHashMap<Oid, Published>,
+}
+
+/// How a table's changes are sent.
+struct Published {
+    /// The table under whose name they are.
+    shown: Table,
+    /// Where each of that one's columns is in a logged row.
+    places: Vec<usize>,
+    /// Which of them are sent.
+    sent: Vec<usize>,
+    /// Each publication's actions and row filter.
+    rules: Vec<(std::sync::Arc<str>, Option<RowEvaluator>)>,
+    is_announced: bool,
+}
+
+pub(super) fn start(options: &Options, scope: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
+    check_distinct(options)?;
+    let (mut version, mut publications, mut sends_binary, mut sends_messages, mut streams) =
+        (0, Vec::new(), false, false, false);
+    for (name, value) in options {
+        let text = value.as_deref().unwrap_or_default();
+        match name.as_str() {
+            "proto_version" => version = text.parse::<u32>().map_err(|_| invalid("invalid proto_version"))?,
+            "publication_names" => {
+                publications = split_identifiers(text)
+                    .ok_or_else(|| PgError::new(code::INVALID_NAME, "invalid publication_names syntax"))?;
+            }
+            "binary" => sends_binary = boolean(name, value)?,
+            "messages" => sends_messages = boolean(name, value)?,
+            // It allows the server to send what has not committed, which the server need not do.
+            "streaming" => streams = boolean(name, value)?,
+            "two_phase" => refuse_two_phase(boolean(name, value)?)?,
+            _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
+        }
+    }
+    let refuse = |message| Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+    match version {
+        0 => return refuse("client sent proto_version=0 but we only support protocol 1 or higher".into()),
+        4.. => {
+            return refuse(format!(
+                "client sent proto_version={version} but we only support protocol 3 or lower"
+            ));
+        }
+        1 if streams => {
+            return refuse("requested proto_version=1 does not support streaming, need 2 or higher".into());
+        }
+        _ if publications.is_empty() => return Err(invalid("publication_names parameter missing")),
+        _ => {}
+    }
+    let encoding = scope.tx.client_encoding();
+    Ok(Box::new(PgOutput {
+        publications,
+        sends_binary,
+        sends_messages,
+        encoding,
+        tables: FxHashMap::default(),
+    }))
+}
+
+impl Plugin for PgOutput {
+    fn is_binary(&self) -> bool {
+        true
+    }
+
+    fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
+        let mut out = vec![b'B'];
+        out.put_u64(commit.lsn.get());
+        out.put_i64(commit.time_us);
+        out.put_u32(commit.xid.low_bits());
+        out
+    }
+
+    fn commit(&self, commit: &LoggedCommit, _: &StatementScope<'_>) -> PgResult<Vec<u8>> {
+        let mut out = vec![b'C', 0];
+        out.put_u64(commit.lsn.get());
+        out.put_u64(commit.end_lsn().get());
+        out.put_i64(commit.time_us);
+        Ok(out)
+    }
+
+    fn describe(
+        &mut self,
+        Description { tables, mut publications }: Description,
+        scope: &StatementScope<'_>,
+    ) -> PgResult<()> {
+        publications.retain(|member| self.publications.iter().any(|name| **name == *member.publication));
+        // Changes must not be passed over because a name is mistyped.
+        let existing = scope.catalog().publications()?;
+        let known = || {
+            existing
+                .iter()
+                .map(|row| &row.pubname)
+                .chain(publications.iter().map(|member| &member.publication))
+        };
+        if let Some(name) = self.publications.iter().find(|name| known().all(|known| **known != ***name)) {
+            return Err(PgError::new(
+                code::UNDEFINED_OBJECT,
+                format!("publication \"{name}\" does not exist"),
+            ));
+        }
+        let own = &tables[0];
+        self.tables.remove(&own.oid);
+        if let Some(shown) =
+            tables.iter().rfind(|table| publications.iter().any(|member| member.shown_as == table.oid))
+        {
+            publications.retain(|member| member.shown_as == shown.oid);
+            // The client's idea of that name is about to be replaced.
+            self.tables
+                .values_mut()
+                .filter(|other| other.shown.oid == shown.oid)
+                .for_each(|other| other.is_announced = false);
+            self.tables.insert(own.oid, Published::new(own, shown, &publications, scope)?);
+        }
+        Ok(())
+    }
+
+    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let Some(table) = self.tables.get_mut(&change.table) else { return Ok(()) };
+        let arranged = |row: Vec<Datum>| table.places.iter().map(|at| row[*at].clone()).collect::<Vec<_>>();
+        let (old, new) = (change.old.map(arranged), change.new.map(arranged));
+        let mut passes = |row: &Option<Vec<Datum>>| {
+            row.as_ref().map(|row| table.passes(change.action, row, scope)).transpose()
+        };
+        // A row that enters or leaves the filter is inserted or deleted.
+        let (action, old, new) = match (passes(&old)?, passes(&new)?) {
+            (None | Some(false), None | Some(false)) => return Ok(()),
+            (Some(false), Some(true)) => (b'I', None, new),
+            (Some(true), Some(false)) => (b'D', old, None),
+            _ => (change.action, old, new),
+        };
+        table.announce(self.encoding, out);
+        let mut message = vec![action];
+        message.put_u32(table.shown.oid);
+        for (tag, row) in [(if table.shown.identity == b'f' { b'O' } else { b'K' }, old), (b'N', new)] {
+            let Some(row) = row else { continue };
+            message.put_u8(tag);
+            message.put_u16(table.sent.len() as u16);
+            let env = scope.env();
+            for at in &table.sent {
+                put_value(
+                    &mut message,
+                    &table.shown.columns[*at],
+                    &row[*at],
+                    self.sends_binary,
+                    self.encoding,
+                    &env,
+                )?;
+            }
+        }
+        out.push(message);
+        Ok(())
+    }
+
+    fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let mut oids = Vec::new();
+        for oid in &change.tables {
+            // A partition that goes by its root's name cannot be emptied alone.
+            if let Some(table) = self.tables.get_mut(oid).filter(|table| table.shown.oid == *oid)
+                && table.rules.iter().any(|(actions, _)| actions.contains('T'))
+            {
+                table.announce(self.encoding, out);
+                oids.push(*oid);
+            }
+        }
+        let mut message = vec![b'T'];
+        message.put_u32(oids.len() as u32);
+        message.put_u8(u8::from(change.cascades) | u8::from(change.restarts) << 1);
+        oids.iter().for_each(|oid| message.put_u32(*oid));
+        out.extend((!oids.is_empty()).then_some(message));
+        Ok(())
+    }
+
+    fn message(&self, message: &Message, is_transactional: bool, lsn: Lsn) -> Option<Vec<u8>> {
+        self.sends_messages.then(|| {
+            let mut out = vec![b'M', is_transactional.into()];
+            out.put_u64(lsn.get());
+            put_name(&mut out, &message.prefix, self.encoding);
+            out.put_u32(message.content.len() as u32);
+            out.put_slice(&message.content);
+            out
+        })
+    }
+}
+
+impl Published {
+    fn new(
+        own: &Table,
+        shown: &Table,
+        members: &[Membership],
+        scope: &StatementScope<'_>,
+    ) -> PgResult<Published> {
+        let place =
+            |column: &Column| own.columns.iter().position(|own| own.name == column.name).ok_or_else(damaged);
+        let sent_by = |member: &Membership| -> Vec<usize> {
+            let is_sent = |column: &Column| {
+                !column.is_generated && member.columns.as_ref().is_none_or(|list| list.contains(&column.name))
+            };
+            (0..shown.columns.len()).filter(|at| is_sent(&shown.columns[*at])).collect()
+        };
+        let sent = sent_by(&members[0]);
+        if members.iter().any(|member| sent_by(member) != sent) {
+            let message = format!(
+                "cannot use different column lists for table \"{}.{}\" in different publications",
+                shown.schema, shown.name
+            );
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+        }
+        let attribute = |column: &Column| Attribute {
+            collation: column.collation,
+            ..Attribute::new(column.name.clone(), logged_type(column)).with_typmod(column.typmod)
+        };
+        let desc = TupleDesc::new(shown.columns.iter().map(attribute).collect::<Vec<_>>());
+        let shape = TableShape { name: shown.name.clone(), relid: 0, desc, row_type: 0 };
+        let compile = |text: &str| scope.compile(&read_over(scope, text, Some(&shape))?, &shape.desc);
+        let rules = members
+            .iter()
+            .map(|member| Ok((member.actions.clone(), member.filter.as_deref().map(compile).transpose()?)));
+        Ok(Published {
+            shown: shown.clone(),
+            places: shown.columns.iter().map(place).collect::<PgResult<_>>()?,
+            sent,
+            rules: rules.collect::<PgResult<_>>()?,
+            is_announced: false,
+        })
+    }
+
+    /// Whether some publication wants this action on this row.
+    fn passes(&mut self, action: u8, row: &[Datum], scope: &StatementScope<'_>) -> PgResult<bool> {
+        for (_, filter) in self.rules.iter_mut().filter(|(actions, _)| actions.as_bytes().contains(&action)) {
+            let Some(filter) = filter else { return Ok(true) };
+            scope.with_executor(|context| filter.evaluate(context, row))?;
+            if matches!(filter.output(0), Datum::Bool(true)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The messages Type and Relation, if the client has not had them.
+    fn announce(&mut self, encoding: Encoding, out: &mut Vec<Vec<u8>>) {
+        if std::mem::replace(&mut self.is_announced, true) {
+            return;
+        }
+        let named = |kind, oid, schema: &str, name: &str| {
+            let mut message = vec![kind];
+            message.put_u32(oid);
+            put_name(&mut message, if schema == "pg_catalog" { "" } else { schema }, encoding);
+            put_name(&mut message, name, encoding);
+            message
+        };
+        let mut relation = named(b'R', self.shown.oid, &self.shown.schema, &self.shown.name);
+        relation.put_u8(self.shown.identity);
+        relation.put_u16(self.sent.len() as u16);
+        for column in self.sent.iter().map(|at| &self.shown.columns[*at]) {
+            out.extend(
+                column.user_type.iter().map(|user| named(b'Y', column.type_oid, &user.schema, &user.name)),
+            );
+            relation.put_u8(column.is_key.into());
+            put_name(&mut relation, &column.name, encoding);
+            relation.put_u32(column.type_oid);
+            relation.put_i32(column.typmod);
+        }
+        out.push(relation);
+    }
+}
+
+fn put_name(out: &mut Vec<u8>, name: &str, encoding: Encoding) {
+    out.extend(encoding.encode_lossy(name));
+    out.put_u8(0);
+}
+
+fn put_value(
+    out: &mut Vec<u8>,
+    column: &Column,
+    value: &Datum,
+    binary: bool,
+    encoding: Encoding,
+    env: &dyn Env,
+) -> PgResult<()> {
+    if value.is_null() {
+        out.put_u8(b'n');
+        return Ok(());
+    }
+    let binary = binary && builtin_type(column.type_oid).is_some_and(|info| info.send != 0);
+    out.put_slice(&[if binary { b'b' } else { b't' }, 0, 0, 0, 0]);
+    let start = out.len();
+    if binary {
+        io::send(value, column.type_oid, env, out)?;
+    } else {
+        io::output(value, logged_type(column), env, out)?;
+        encoding.encode_tail(out, start)?;
+    }
+    let length = (out.len() - start) as u32;
+    out[start - 4..start].copy_from_slice(&length.to_be_bytes());
+    Ok(())
+}

@@ -1,0 +1,182 @@
+//! START_REPLICATION: commits go out as they become durable, and the client's reports move its slot.
+
+use super::decoding::{Decoder, Sink};
+use crate::session::Session;
+use bytes::{Buf, BufMut};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::timestamp::now_us;
+use redoubt_page::Lsn;
+use redoubt_sql::replication::Options;
+use redoubt_statement::client::{Client, CopyData};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::{HeldSlot, LoggedCommit};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How often a busy sender listens to its client, and an idle one tells it of commits that changed no published row.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// A sender's row in `pg_stat_replication`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// Nothing before START_REPLICATION.
+    pub state: Option<&'static str>,
+    pub sent_lsn: u64,
+    /// Written, flushed, applied; 0 for unknown.
+    pub reported_lsns: [u64; 3],
+    pub replied_us: Option<i64>,
+}
+
+struct Sender<'a> {
+    session: &'a Session,
+    client: &'a mut dyn Client,
+    slot: HeldSlot,
+    progress: Progress,
+    timeout: Option<Duration>,
+    listened: Instant,
+    heard: Instant,
+    has_asked: bool,
+    /// The client has ended its half of the stream.
+    is_done: bool,
+}
+
+pub(super) fn stream(
+    session: &Session,
+    slot: &str,
+    start: Lsn,
+    options: &Options,
+    client: &mut dyn Client,
+) -> PgResult<()> {
+    let slot = session.hold_slot(slot)?;
+    let decoder = Decoder::new(&slot, options, &StatementScope::latest(session.tx())?)?;
+    let timeout = Some(Duration::from_millis(session.settings.int(Parameter::WalSenderTimeout) as u64))
+        .filter(|time| !time.is_zero());
+    let progress =
+        Progress { state: Some("catchup"), sent_lsn: slot.confirmed_lsn().get(), ..Progress::default() };
+    let now = Instant::now();
+    client.copy_both(timeout)?;
+    session.registration.activity.lock().transaction_start_us = 0;
+    let result = Sender {
+        session,
+        client,
+        slot,
+        progress,
+        timeout,
+        listened: now,
+        heard: now,
+        has_asked: false,
+        is_done: false,
+    }
+    .run(decoder, start);
+    session.registration.activity.lock().sender = Some(Progress::default());
+    result?;
+    client.copy_done();
+    client.command_complete("COPY 0");
+    Ok(())
+}
+
+impl Sender<'_> {
+    fn run(mut self, mut decoder: Decoder, start: Lsn) -> PgResult<()> {
+        let (instance, pid) = (self.session.instance.clone(), self.session.process_id());
+        let wake = Arc::new(move || instance.wake(pid));
+        let mut told = Lsn::ZERO;
+        self.listen(Duration::ZERO)?;
+        while !self.is_done {
+            self.slot.wake_at_next_commit(wake.clone());
+            let end = self.slot.log_end()?;
+            while let Some(commit) = decoder.reader.next_commit(&end, Lsn::MAX)? {
+                if commit.lsn >= start {
+                    decoder.decode(&commit, &StatementScope::latest(self.session.tx())?, &mut self)?;
+                }
+                self.progress.sent_lsn = commit.end_lsn().get();
+                self.attend()?;
+                if self.is_done {
+                    return Ok(());
+                }
+            }
+            (self.progress.state, self.progress.sent_lsn) = (Some("streaming"), end.lsn.get());
+            if std::mem::replace(&mut told, end.lsn) != end.lsn {
+                self.keep_alive(false)?;
+            }
+            self.listen(LOOK)?;
+        }
+        Ok(())
+    }
+
+    /// Sends what has gathered, and takes the client's reports.
+    fn listen(&mut self, patience: Duration) -> PgResult<()> {
+        let mut data = Vec::new();
+        self.session.registration.activity.lock().sender = Some(self.progress);
+        match self.client.exchange_copy(&mut data, patience)? {
+            CopyData::Some => self.take_reports(&data)?,
+            CopyData::Done | CopyData::Failed(_) => self.is_done = true,
+            CopyData::Interrupted => {}
+        }
+        self.listened = Instant::now();
+        self.session.facts.backend.check_for_interrupts()?;
+        let Some(timeout) = self.timeout.filter(|timeout| self.heard.elapsed() > *timeout / 2) else {
+            return Ok(());
+        };
+        if !std::mem::replace(&mut self.has_asked, true) {
+            // The time to answer runs from now, however long the sender was busy.
+            self.heard = self.listened - timeout / 2;
+            return self.keep_alive(true);
+        }
+        if self.heard.elapsed() > timeout {
+            let message = "terminating walsender process due to replication timeout";
+            return Err(PgError::report(Severity::Fatal, code::CONNECTION_EXCEPTION, message));
+        }
+        Ok(())
+    }
+
+    fn take_reports(&mut self, mut data: &[u8]) -> PgResult<()> {
+        const STATUS_BYTES: usize = 33;
+        const STANDBY_FEEDBACK_BYTES: usize = 24;
+        (self.heard, self.has_asked) = (Instant::now(), false);
+        let mut wants_reply = false;
+        while data.has_remaining() {
+            match data.get_u8() {
+                b'r' if data.len() >= STATUS_BYTES => {
+                    self.progress.reported_lsns = [(); 3].map(|()| data.get_u64());
+                    self.progress.replied_us = Some(data.get_i64());
+                    wants_reply |= data.get_u8() != 0;
+                }
+                // It is about a physical standby's snapshots.
+                b'h' if data.len() >= STANDBY_FEEDBACK_BYTES => data.advance(STANDBY_FEEDBACK_BYTES),
+                _ => {
+                    return Err(PgError::report(
+                        Severity::Fatal,
+                        code::PROTOCOL_VIOLATION,
+                        "invalid standby message",
+                    ));
+                }
+            }
+        }
+        // What the reader has yet to pass must stay.
+        let flushed = Lsn::new(self.progress.reported_lsns[1].min(self.progress.sent_lsn));
+        if flushed > self.slot.confirmed_lsn() {
+            self.session.facts.backend.note_permanent(self.slot.confirm(flushed)?);
+        }
+        if wants_reply { self.keep_alive(false) } else { Ok(()) }
+    }
+
+    fn keep_alive(&mut self, wants_reply: bool) -> PgResult<()> {
+        let mut message = vec![b'k'];
+        message.put_u64(self.progress.sent_lsn);
+        message.put_i64(now_us());
+        message.put_u8(wants_reply.into());
+        self.client.copy_data(&message)
+    }
+}
+
+impl Sink for Sender<'_> {
+    fn send(&mut self, lsn: Lsn, is_last: bool, _: &LoggedCommit, data: Vec<u8>) -> PgResult<()> {
+        let lsn = if is_last { lsn.get() } else { 0 }.to_be_bytes();
+        self.client.copy_data(&[&b"w"[..], &lsn, &lsn, &now_us().to_be_bytes(), &data].concat())
+    }
+
+    fn attend(&mut self) -> PgResult<()> {
+        if self.is_done || self.listened.elapsed() < LOOK { Ok(()) } else { self.listen(Duration::ZERO) }
+    }
+}

@@ -1,0 +1,152 @@
+//! The output plugin `test_decoding`: a line of text for each change.
+
+use super::decoding::{Plugin, logged_type};
+use super::{boolean, invalid};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env, Oid, io, quote_identifier, types};
+use redoubt_page::Lsn;
+use redoubt_sql::replication::Options;
+use redoubt_statement::changes::format::{Description, Message, RowChange, Table, Truncation, damaged};
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::LoggedCommit;
+use rustc_hash::FxHashMap;
+
+#[derive(Default)]
+struct TestDecoding {
+    hides_xids: bool,
+    shows_time: bool,
+    is_binary: bool,
+    tables: FxHashMap<Oid, Table>,
+}
+
+pub(super) fn start(options: &Options, _: &StatementScope<'_>) -> PgResult<Box<dyn Plugin>> {
+    let mut plugin = TestDecoding::default();
+    for (name, value) in options {
+        match name.as_str() {
+            "include-xids" => plugin.hides_xids = !boolean(name, value)?,
+            "include-timestamp" => plugin.shows_time = boolean(name, value)?,
+            "force-binary" => plugin.is_binary = boolean(name, value)?,
+            // Empty transactions are not in the log, and none is sent before it has committed.
+            "skip-empty-xacts" | "stream-changes" => drop(boolean(name, value)?),
+            "only-local" | "include-rewrites" if !boolean(name, value)? => {}
+            "only-local" | "include-rewrites" => {
+                return Err(redoubt_error::PgError::unsupported(format!(
+                    "option \"{name}\" of test_decoding"
+                )));
+            }
+            _ => {
+                return Err(invalid(format!(
+                    "option \"{name}\" = \"{}\" is unknown",
+                    value.as_deref().unwrap_or("(null)")
+                )));
+            }
+        }
+    }
+    Ok(Box::new(plugin))
+}
+
+impl TestDecoding {
+    fn frame(&self, word: &str, commit: &LoggedCommit) -> String {
+        if self.hides_xids { word.into() } else { format!("{word} {}", commit.xid.low_bits()) }
+    }
+}
+
+impl Plugin for TestDecoding {
+    fn is_binary(&self) -> bool {
+        self.is_binary
+    }
+
+    fn begin(&self, commit: &LoggedCommit) -> Vec<u8> {
+        self.frame("BEGIN", commit).into()
+    }
+
+    fn commit(&self, commit: &LoggedCommit, scope: &StatementScope<'_>) -> PgResult<Vec<u8>> {
+        let mut line = self.frame("COMMIT", commit);
+        if self.shows_time {
+            line += &format!(
+                " (at {})",
+                io::output_string(&Datum::TimestampTz(commit.time_us), types::TIMESTAMPTZ, &scope.env())?
+            );
+        }
+        Ok(line.into())
+    }
+
+    fn describe(&mut self, description: Description, _: &StatementScope<'_>) -> PgResult<()> {
+        self.tables.extend(description.tables.into_iter().next().map(|table| (table.oid, table)));
+        Ok(())
+    }
+
+    fn row(&mut self, change: RowChange, scope: &StatementScope<'_>, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let (table, env) = (&self.tables[&change.table], scope.env());
+        let values = match (&change.old, &change.new) {
+            (None, None) => " (no-tuple-data)".into(),
+            (Some(old), None) => tuple(table, old, false, &env)?,
+            (None, Some(new)) => tuple(table, new, true, &env)?,
+            (Some(old), Some(new)) => format!(
+                " old-key:{} new-tuple:{}",
+                tuple(table, old, false, &env)?,
+                tuple(table, new, true, &env)?
+            ),
+        };
+        let verb = match change.action {
+            b'I' => "INSERT",
+            b'U' => "UPDATE",
+            _ => "DELETE",
+        };
+        out.push(format!("table {}: {verb}:{values}", qualified(table)).into());
+        Ok(())
+    }
+
+    fn truncate(&mut self, change: &Truncation, out: &mut Vec<Vec<u8>>) -> PgResult<()> {
+        let names: Option<Vec<_>> =
+            change.tables.iter().map(|oid| self.tables.get(oid).map(qualified)).collect();
+        let flags = match (change.restarts, change.cascades) {
+            (true, true) => "restart_seqs cascade",
+            (true, false) => "restart_seqs",
+            (false, true) => "cascade",
+            (false, false) => "(no-flags)",
+        };
+        out.push(format!("table {}: TRUNCATE: {flags}", names.ok_or_else(damaged)?.join(", ")).into());
+        Ok(())
+    }
+
+    fn message(
+        &self,
+        Message { prefix, content }: &Message,
+        is_transactional: bool,
+        _: Lsn,
+    ) -> Option<Vec<u8>> {
+        let head = format!(
+            "message: transactional: {} prefix: {prefix}, sz: {} content:",
+            u8::from(is_transactional),
+            content.len()
+        );
+        Some([head.as_bytes(), content].concat())
+    }
+}
+
+fn qualified(table: &Table) -> String {
+    format!("{}.{}", quote_identifier(&table.schema), quote_identifier(&table.name))
+}
+
+fn tuple(table: &Table, row: &[Datum], shows_nulls: bool, env: &dyn Env) -> PgResult<String> {
+    use types::{BIT, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, OID, VARBIT};
+    let mut line = String::new();
+    for (column, value) in table.columns.iter().zip(row).filter(|(_, value)| shows_nulls || !value.is_null())
+    {
+        let text = || io::output_string(value, logged_type(column), env);
+        let literal = match (value, column.type_oid) {
+            (Datum::Null, _) => "null".into(),
+            (Datum::Bool(value), _) => value.to_string(),
+            (_, INT2 | INT4 | INT8 | OID | FLOAT4 | FLOAT8 | NUMERIC) => text()?,
+            (_, BIT | VARBIT) => format!("B'{}'", text()?),
+            _ => format!("'{}'", text()?.replace('\'', "''")),
+        };
+        let type_name = match &column.user_type {
+            Some(user_type) => user_type.shown.to_string(),
+            None => env.format_type(column.type_oid, None)?,
+        };
+        line += &format!(" {}[{type_name}]:{literal}", quote_identifier(&column.name));
+    }
+    Ok(line)
+}

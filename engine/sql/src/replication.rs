@@ -1,0 +1,119 @@
+//! The commands of replication connections.
+#![allow(missing_docs)] // Fields bear the protocol's own names.
+
+use crate::cursor::Cursor;
+use redoubt_error::{PgError, PgResult, code};
+use sqlparser::tokenizer::Token;
+
+/// Names, each with or without a value.
+pub type Options = Vec<(String, Option<String>)>;
+
+/// A command of logical replication.
+pub enum Command {
+    IdentifySystem,
+    CreateSlot { name: String, temporary: bool, plugin: String, options: Options },
+    DropSlot { name: String, wait: bool },
+    Start { slot: String, lsn: u64, options: Options },
+}
+
+/// The command that `text` is; nothing if it is SQL.
+///
+/// # Errors
+/// `42601`; `0A000` for physical replication.
+pub fn parse(text: &str) -> PgResult<Option<Command>> {
+    let mut c = Cursor::new(text);
+    let command = if c.eat("identify_system") {
+        Command::IdentifySystem
+    } else if c.eat("create_replication_slot") {
+        let (name, temporary) = (label(&mut c)?, c.eat("temporary"));
+        if c.expect_one(&["logical", "physical"])? == "physical" {
+            return Err(physical());
+        }
+        Command::CreateSlot { name, temporary, plugin: label(&mut c)?, options: slot_options(&mut c)? }
+    } else if c.eat("drop_replication_slot") {
+        Command::DropSlot { name: label(&mut c)?, wait: c.eat("wait") }
+    } else if c.eat("start_replication") {
+        let slot = c.eat("slot").then(|| label(&mut c)).transpose()?;
+        let Some(slot) = slot.filter(|_| c.eat("logical")) else { return Err(physical()) };
+        // A position is no token of SQL.
+        let rest = text[c.end_of_last()..].trim_start();
+        let after = rest.trim_start_matches(|c: char| c.is_ascii_hexdigit() || c == '/');
+        let lsn = parse_lsn(&rest[..rest.len() - after.len()])
+            .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, "syntax error"))?;
+        c = Cursor::new(after);
+        Command::Start { slot, lsn, options: options(&mut c)? }
+    } else if c.at_any(&["base_backup", "timeline_history", "read_replication_slot"]) {
+        return Err(physical());
+    } else {
+        return Ok(None);
+    };
+    c.eat_token(&Token::SemiColon);
+    c.expect_end().map(|()| Some(command))
+}
+
+/// A position as the protocol writes it.
+pub fn format_lsn(lsn: u64) -> String {
+    format!("{:X}/{:X}", lsn >> 32, lsn as u32)
+}
+
+/// The reverse.
+pub fn parse_lsn(text: &str) -> Option<u64> {
+    let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
+    let (high, low) = text.split_once('/')?;
+    Some(half(high)? << 32 | half(low)?)
+}
+
+/// Refuses what cannot be a slot's name.
+///
+/// # Errors
+/// `42602`, `42622`.
+pub fn check_slot_name(name: &str) -> PgResult<()> {
+    let wrong = |code, why| PgError::new(code, format!("replication slot name \"{name}\" {why}"));
+    match name.len() {
+        0 => Err(wrong(code::INVALID_NAME, "is too short")),
+        64.. => Err(wrong(code::NAME_TOO_LONG, "is too long")),
+        _ if name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) => Ok(()),
+        _ => Err(wrong(code::INVALID_NAME, "contains invalid character")
+            .hint("Replication slot names may only contain lower case letters, numbers, and the underscore character.")),
+    }
+}
+
+fn physical() -> PgError {
+    PgError::unsupported("physical replication")
+}
+
+fn label(c: &mut Cursor<'_>) -> PgResult<String> {
+    Ok(c.col_label()?.name.to_string())
+}
+
+/// In parentheses, or the key words of before PostgreSQL 15.
+fn slot_options(c: &mut Cursor<'_>) -> PgResult<Options> {
+    const WORDS: [(&str, &str, &str); 4] = [
+        ("export_snapshot", "snapshot", "export"),
+        ("noexport_snapshot", "snapshot", "nothing"),
+        ("use_snapshot", "snapshot", "use"),
+        ("two_phase", "two_phase", "true"),
+    ];
+    let mut all = options(c)?;
+    while let Some((_, name, value)) = WORDS.iter().find(|(word, ..)| c.eat(word)) {
+        all.push((name.to_string(), Some(value.to_string())));
+    }
+    Ok(all)
+}
+
+fn options(c: &mut Cursor<'_>) -> PgResult<Options> {
+    if !c.eat_token(&Token::LParen) {
+        return Ok(Vec::new());
+    }
+    let options = c.comma_list(|c| {
+        let name = label(c)?;
+        let value = match c.peek() {
+            Token::Comma | Token::RParen => None,
+            Token::Number(..) => Some(c.numeric_only()?),
+            _ if c.at_string_nth(0) => Some(c.string()?),
+            _ => Some(label(c)?),
+        };
+        Ok((name, value))
+    })?;
+    c.expect_rparen().map(|()| options)
+}

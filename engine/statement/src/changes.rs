@@ -1,0 +1,207 @@
+//! Writing changed rows to the change log, while their database has a replication slot.
+
+pub mod format;
+
+use crate::scope::StatementScope;
+use crate::stored_text::printing;
+use crate::transaction::Transaction;
+use format::{
+    Column, Description, Membership, Message, RowChange, Table, Truncation, UserType, encoded, kind,
+};
+use redoubt_catalog::{CatalogState, Relation};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Env, Oid, builtin_type, io};
+use redoubt_page::Lsn;
+use redoubt_txn::{CommandId, SubId, Xid};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// The tables that a session has described.
+#[derive(Default)]
+pub(crate) struct DescribedTables {
+    /// The command for which the rest has been checked.
+    checked: Option<(Xid, SubId, CommandId)>,
+    has_slot: bool,
+    catalogs: Option<CatalogState>,
+    /// With the transaction that has logged the description. Nothing for a table that is not replicated.
+    tables: FxHashMap<Oid, Option<(Arc<Described>, Xid)>>,
+}
+
+struct Described {
+    bytes: Vec<u8>,
+    table: Table,
+    /// Where each column is in a row.
+    places: Vec<usize>,
+}
+
+impl StatementScope<'_> {
+    /// Logs a row that has just been inserted, updated or deleted.
+    pub fn log_row(&self, table: Oid, old: Option<&[Datum]>, new: Option<&[Datum]>) -> PgResult<()> {
+        let Some(described) = self.tx.log_description(table)? else { return Ok(()) };
+        let values = |row: &[Datum], only_key: bool| -> PgResult<Vec<Datum>> {
+            let value = |(column, at): (&Column, &usize)| match &row[*at] {
+                _ if only_key && !column.is_key => Ok(Datum::Null),
+                value if value.is_null() || column.user_type.is_none() => Ok(value.clone()),
+                value => io::output_string(value, column.type_oid, &printing(self)).map(Datum::text),
+            };
+            described.table.columns.iter().zip(&described.places).map(value).collect()
+        };
+        let action = match (old, new) {
+            (None, _) => b'I',
+            (_, None) => b'D',
+            _ => b'U',
+        };
+        let has_key = described.table.columns.iter().any(|column| column.is_key);
+        let mut old = old.filter(|_| has_key).map(|row| values(row, true)).transpose()?;
+        if let (Some(key), Some(new)) = (&old, new)
+            && described.table.identity != b'f'
+            && encoded(kind::ROW, key)? == encoded(kind::ROW, &values(new, true)?)?
+        {
+            old = None;
+        }
+        let new = new.map(|row| values(row, false)).transpose()?;
+        self.tx.log(&encoded(kind::ROW, &RowChange { table, old, new, action })?).map(drop)
+    }
+
+    fn describe(&self, oid: Oid) -> PgResult<Option<Described>> {
+        let (catalog, relation) = (self.catalog(), self.relation(oid)?);
+        if !relation.class.is_publishable() {
+            return Ok(None);
+        }
+        let table = self.describe_table(&relation)?;
+        let mut description = Description { tables: vec![table.clone()], publications: Vec::new() };
+        for row in catalog.publications()?.iter().filter(|row| row.pubviaroot || relation.kind != 'p') {
+            let Some(shown) = catalog.published_as(row, &relation)? else { continue };
+            let is_whole = catalog.published_schema(row.oid, shown.namespace)?.is_some();
+            let member = catalog.published_table(row.oid, shown.oid)?.filter(|_| !is_whole);
+            let (filter, columns) = member.map(|member| (member.prqual, member.prattrs)).unwrap_or_default();
+            let name = |attnum: i16| shown.desc.attrs[attnum as usize - 1].name.clone();
+            let actions =
+                [('I', row.pubinsert), ('U', row.pubupdate), ('D', row.pubdelete), ('T', row.pubtruncate)];
+            description.publications.push(Membership {
+                publication: row.pubname.clone(),
+                actions: actions
+                    .iter()
+                    .filter(|(_, is_on)| *is_on)
+                    .map(|(letter, _)| letter)
+                    .collect::<String>()
+                    .into(),
+                shown_as: shown.oid,
+                filter,
+                columns: columns.map(|attnums| attnums.into_iter().map(name).collect()),
+            });
+            if description.tables.iter().all(|known| known.oid != shown.oid) {
+                description.tables.push(self.describe_table(&shown)?);
+            }
+        }
+        // The topmost comes last: it wins when a client asks for several publications.
+        let (mut above, mut level) = (Vec::new(), relation.clone());
+        while let Some(parent) = level.parents.first().filter(|_| level.class.relispartition) {
+            above.push(*parent);
+            level = self.relation(*parent)?;
+        }
+        description.tables.sort_by_key(|table| above.iter().position(|oid| *oid == table.oid));
+        let places = (0..relation.desc.len()).filter(|at| !relation.desc.attrs[*at].dropped).collect();
+        Ok(Some(Described { bytes: encoded(kind::DESCRIPTION, &description)?, table, places }))
+    }
+
+    fn describe_table(&self, table: &Relation) -> PgResult<Table> {
+        let (catalog, key, identity) =
+            (self.catalog(), self.identity(table)?, table.class.relreplident as u8);
+        let schema = |oid| {
+            catalog.namespace_by_oid(oid).map(|row| row.map(|row| row.nspname.clone()).unwrap_or_default())
+        };
+        let user_type = |oid| -> PgResult<UserType> {
+            let base = catalog.type_must(catalog.base_type(oid, -1)?.0)?;
+            let shown = self.env().format_type(oid, None)?.into();
+            Ok(UserType { shown, schema: schema(base.row.typnamespace)?, name: base.row.typname.clone() })
+        };
+        let columns = table.desc.attrs.iter().filter(|column| !column.dropped).map(|column| {
+            Ok(Column {
+                name: column.name.clone(),
+                type_oid: column.type_oid,
+                typmod: column.typmod,
+                collation: column.collation,
+                is_key: identity == b'f' || key.contains(&column.name),
+                is_generated: column.generated != 0,
+                user_type: builtin_type(column.type_oid)
+                    .is_none()
+                    .then(|| user_type(column.type_oid))
+                    .transpose()?,
+            })
+        });
+        let columns = columns.collect::<PgResult<_>>()?;
+        Ok(Table {
+            oid: table.oid,
+            schema: schema(table.namespace)?,
+            name: table.name.clone(),
+            identity,
+            columns,
+        })
+    }
+}
+
+impl Transaction<'_> {
+    /// Logs that tables have just been emptied.
+    pub fn log_truncation(self, emptied: &[Arc<Relation>], cascades: bool, restarts: bool) -> PgResult<()> {
+        let mut tables = Vec::new();
+        for table in emptied {
+            tables.extend(self.log_description(table.oid)?.map(|_| table.oid));
+        }
+        if tables.is_empty() {
+            return Ok(());
+        }
+        self.log(&encoded(kind::TRUNCATION, &Truncation { tables, cascades, restarts })?).map(drop)
+    }
+
+    /// `pg_logical_emit_message`.
+    pub fn log_message(self, message: &Message, is_transactional: bool) -> PgResult<Lsn> {
+        let (txn, database, bytes) = (self.txn(), self.facts.database, encoded(kind::MESSAGE, message)?);
+        let is_unlogged = is_transactional && txn.xid().map(|_| !txn.logs_changes())?;
+        if is_unlogged || !txn.manager().has_slot_in(database) {
+            return Ok(self.facts.shared.engine.pool().vdl());
+        }
+        if !is_transactional {
+            return txn
+                .manager()
+                .log_change_at_once(database, &bytes)
+                .inspect(|lsn| self.facts.backend.note_permanent(*lsn));
+        }
+        txn.manager().advance_change_position()?;
+        self.log(&bytes)
+    }
+
+    fn log(self, change: &[u8]) -> PgResult<Lsn> {
+        self.txn().log_change(self.facts.database, self.txn().xid()?, change)
+    }
+
+    /// Makes sure that the transaction has logged a table's description, if its changes are logged at all.
+    fn log_description(self, table: Oid) -> PgResult<Option<Arc<Described>>> {
+        let txn = self.txn();
+        let Some(top) = txn.top_xid().filter(|_| txn.logs_changes()) else { return Ok(None) };
+        let known = &mut *self.state.described.borrow_mut();
+        let now = Some((top, txn.current_sub(), txn.command()));
+        if known.checked != now {
+            if known.checked.is_none_or(|(xid, ..)| xid != top) {
+                known.has_slot = txn.manager().has_slot_in(self.facts.database);
+            }
+            // The statement's own view may be older than a slot that did not wait for it, and than that slot's publication.
+            let catalogs =
+                if known.has_slot { StatementScope::latest(self)?.catalog().state() } else { None };
+            if catalogs.is_none() || catalogs != known.catalogs {
+                known.tables.clear();
+            }
+            (known.checked, known.catalogs) = (now, catalogs);
+        }
+        if known.has_slot && !known.tables.contains_key(&table) {
+            let described = StatementScope::latest(self)?.describe(table)?;
+            known.tables.insert(table, described.map(|described| (Arc::new(described), Xid::INVALID)));
+        }
+        let Some(Some((described, logged_by))) = known.tables.get_mut(&table) else { return Ok(None) };
+        if *logged_by != top {
+            txn.log_change(self.facts.database, top, &described.bytes)?;
+            *logged_by = top;
+        }
+        Ok(Some(described.clone()))
+    }
+}

@@ -1,0 +1,281 @@
+//! The change log: what transactions have done, in the order of their commits, kept for replication slots
+//! (`docs/decisions/0032-the-change-log.md`). What a change says is the business of the layers above.
+
+mod origins;
+mod reading;
+mod register;
+mod ring;
+mod slots;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use redoubt_buffer::{Lsn, Space};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::PAGE_BYTES;
+use serde::{Deserialize, Serialize};
+
+use crate::backend::Backend;
+use crate::manager::{TxnManager, now_us};
+use crate::transaction::Txn;
+use crate::xid::Xid;
+pub use reading::{ChangeReader, LogEnd, LoggedChange};
+use register::Register;
+pub use ring::LoggedCommit;
+pub(crate) use ring::NewItem;
+use ring::{Place, Ring};
+pub use slots::{HeldSlot, SlotDefinition, SlotStatistics, SlotStatus};
+
+/// A transaction's changes go to the log's pages when so many have gathered.
+const BUFFER_BYTES: usize = 32 << 10;
+/// A change's length, subtransaction and position.
+const FRAME_BYTES: usize = 20;
+
+pub(crate) struct ChangeLog {
+    space: Arc<Space>,
+    /// Whether there is a slot. Each transaction looks once, when it has got its number.
+    is_on: AtomicBool,
+    limit_pages: AtomicU64,
+    /// Held across a logged commit, so that the log's order is that of the commit LSNs.
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Made with the first slot.
+    ring: Option<Ring>,
+    register: Register,
+    slots: BTreeMap<String, slots::Slot>,
+    origins: BTreeMap<u32, origins::Origin>,
+    /// The first page of each running transaction that has pieces in the ring.
+    open: BTreeMap<Xid, u64>,
+    last_commit: Lsn,
+}
+
+/// The changes of a running transaction. Part of a prepared transaction's record.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Pending {
+    database: u32,
+    first_page: Option<u64>,
+    last_piece: Option<Place>,
+    /// The position of the last change.
+    last_lsn: u64,
+    buffer: Vec<u8>,
+}
+
+/// A place between two commits, and the first page that later commits may have pieces on.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Cursor {
+    place: Place,
+    first_page: u64,
+}
+
+impl Txn {
+    /// Whether there was a slot, in any database, when it got its number.
+    #[inline]
+    pub fn logs_changes(&self) -> bool {
+        self.backend().logs_changes.load(Ordering::Relaxed)
+    }
+
+    /// Adds a change that counts if `by`, which is this transaction or one of its subtransactions, commits. Its position,
+    /// which is returned, is that of the last record that this thread has appended.
+    ///
+    /// # Errors
+    /// What the volume says; `54000` for a change of 4 GB.
+    pub fn log_change(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
+        let (log, top) = (&self.manager().inner.changes, self.top_xid().expect("it has changed something"));
+        let mut pending = self.backend().changes.lock();
+        let pending = pending.get_or_insert_with(|| Pending { database, ..Pending::default() });
+        let lsn = pending.push(by, redoubt_buffer::last_appended(), change)?;
+        if pending.buffer.len() >= BUFFER_BYTES {
+            log.spill(top, pending)?;
+        }
+        Ok(lsn)
+    }
+}
+
+impl TxnManager {
+    /// Bounds the change log. Slots that need what is overwritten for that are lost.
+    pub fn limit_change_log(&self, bytes: Option<u64>) {
+        self.inner
+            .changes
+            .limit_pages
+            .store(bytes.unwrap_or(u64::MAX) / PAGE_BYTES as u64, Ordering::Relaxed);
+    }
+
+    /// Appends a record that says nothing, so that the next change has a position of its own.
+    ///
+    /// # Errors
+    /// What the volume says.
+    pub fn advance_change_position(&self) -> PgResult<Lsn> {
+        let log = &self.inner.changes;
+        let mut state = log.state.lock();
+        log.make_room(&mut state)?;
+        state.ring().piece(None, &[]).append(&log.space)
+    }
+
+    /// Logs a change that belongs to no transaction, in a database that has or had a slot. Returns where it ends.
+    ///
+    /// # Errors
+    /// As [`Txn::log_change`].
+    pub fn log_change_at_once(&self, database: u32, change: &[u8]) -> PgResult<Lsn> {
+        let (log, mut pending) = (&self.inner.changes, Pending { database, ..Pending::default() });
+        pending.push(Xid::INVALID, Lsn::ZERO, change)?;
+        let mut end = Lsn::ZERO;
+        log.commit(Xid::INVALID, &mut pending, now_us(), |item, commit| {
+            end = commit.end_lsn();
+            item.append_with_filler(&log.space)
+        })?;
+        Ok(end)
+    }
+}
+
+impl Pending {
+    fn push(&mut self, by: Xid, lsn: Lsn, change: &[u8]) -> PgResult<Lsn> {
+        let length = u32::try_from(change.len()).map_err(|_| {
+            PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "row is too large for logical replication")
+        })?;
+        self.last_lsn = self.last_lsn.max(lsn.get());
+        for part in [&length.to_le_bytes()[..], &by.get().to_le_bytes(), &self.last_lsn.to_le_bytes(), change]
+        {
+            self.buffer.extend_from_slice(part);
+        }
+        Ok(Lsn::new(self.last_lsn))
+    }
+}
+
+impl ChangeLog {
+    pub(crate) fn new(space: Arc<Space>) -> Self {
+        Self {
+            space,
+            is_on: AtomicBool::new(false),
+            limit_pages: AtomicU64::new(u64::MAX),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Reads what earlier writers have left.
+    pub(crate) fn recover(&self) -> PgResult<()> {
+        let mut state = self.state.lock();
+        *state = State { ring: Ring::open(&self.space)?, ..State::default() };
+        for record in state.register.read(&self.space)? {
+            match record {
+                register::Record::Slot(slot) => drop(state.slots.insert(slot.definition.name.clone(), slot)),
+                register::Record::Origin(origin) => drop(state.origins.insert(origin.subscription, origin)),
+            }
+        }
+        if state.ring.is_none() && !state.slots.is_empty() {
+            return Err(ring::damaged());
+        }
+        self.is_on.store(!state.slots.is_empty(), Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// A transaction has got its number.
+    pub(crate) fn begin(&self, backend: &Backend) {
+        backend.logs_changes.store(self.is_on.load(Ordering::SeqCst), Ordering::Relaxed);
+    }
+
+    /// Gives a prepared transaction's backend its changes.
+    pub(crate) fn adopt(&self, backend: &Backend, xid: Xid, pending: &Pending) {
+        self.state.lock().open.extend(pending.first_page.map(|page| (xid, page)));
+        *backend.changes.lock() = Some(pending.clone());
+        backend.logs_changes.store(true, Ordering::Relaxed);
+    }
+
+    /// A transaction has ended, or left its session.
+    pub(crate) fn end(&self, backend: &Backend, xids: &[Xid]) {
+        if !backend.logs_changes.load(Ordering::Relaxed) {
+            return;
+        }
+        backend.logs_changes.store(false, Ordering::Relaxed);
+        if let (Some(Pending { first_page: Some(_), .. }), Some(top)) =
+            (backend.changes.lock().take(), xids.first())
+        {
+            self.state.lock().open.remove(top);
+        }
+    }
+
+    /// Moves a transaction's buffer to the ring. Others may commit between two pieces.
+    pub(crate) fn spill(&self, xid: Xid, pending: &mut Pending) -> PgResult<()> {
+        let (mut done, mut result) = (0, Ok(()));
+        while result.is_ok() && done < pending.buffer.len() {
+            result = self.write_piece(&mut self.state.lock(), xid, pending, done).map(|bytes| done += bytes);
+        }
+        pending.buffer.drain(..done);
+        pending.buffer.shrink_to(2 * BUFFER_BYTES);
+        result
+    }
+
+    fn write_piece(
+        &self,
+        state: &mut State,
+        xid: Xid,
+        pending: &mut Pending,
+        from: usize,
+    ) -> PgResult<usize> {
+        let bytes = self.make_room(state)?.min(pending.buffer.len() - from);
+        let place = state.ring().end();
+        state.ring().piece(pending.last_piece, &pending.buffer[from..from + bytes]).append(&self.space)?;
+        pending.last_piece = Some(place);
+        state.open.insert(xid, *pending.first_page.get_or_insert(place.page));
+        Ok(bytes)
+    }
+
+    /// Has `append` put the commit's item into the log, in a mini-transaction of at least two records. So the position that
+    /// clients are given, and the one after it, are at or below the commit's LSN and above every earlier [`LogEnd`].
+    pub(crate) fn commit(
+        &self,
+        xid: Xid,
+        pending: &mut Pending,
+        time_us: i64,
+        append: impl FnOnce(&NewItem<'_>, &LoggedCommit) -> PgResult<Lsn>,
+    ) -> PgResult<Lsn> {
+        let (mut state, mut done) = (self.state.lock(), 0);
+        // A failure here fails the transaction; a prepared one, which may be tried again, has no buffer.
+        while self.make_room(&mut state)? < pending.buffer.len() - done {
+            done += self.write_piece(&mut state, xid, pending, done)?;
+        }
+        let lsn = self.complete_to(&state).max(Lsn::new(pending.last_lsn)).next();
+        let first_page = state.end_without(xid).first_page;
+        let commit = LoggedCommit { xid, lsn, time_us, database: pending.database, first_page };
+        state.last_commit =
+            append(&state.ring().commit(pending.last_piece, &commit, &pending.buffer[done..]), &commit)?;
+        state.open.remove(&xid);
+        state.slots.values_mut().filter_map(|slot| slot.waker.take()).for_each(|wake| wake());
+        Ok(state.last_commit)
+    }
+
+    /// Every commit that is not in the ring yet will have a higher position.
+    fn complete_to(&self, state: &State) -> Lsn {
+        state.last_commit.max(self.space.pool().vdl())
+    }
+
+    /// Turns the page if it is full. Returns how many bytes of changes an item can have.
+    fn make_room(&self, state: &mut State) -> PgResult<usize> {
+        if state.ring().room_bytes() == 0 {
+            let oldest = state.ring().oldest_page;
+            let mut needed =
+                state.slots.values().map(|slot| slot.cursor.first_page).chain(state.open.values().copied());
+            let reuses = !needed.any(|page| page == oldest)
+                || state.ring().pages() >= self.limit_pages.load(Ordering::Relaxed);
+            state.ring.as_mut().expect("it has just been read").turn_page(&self.space, reuses)?;
+        }
+        Ok(state.ring().room_bytes())
+    }
+}
+
+impl State {
+    fn ring(&self) -> &Ring {
+        self.ring.as_ref().expect("the ring is made before the first slot")
+    }
+
+    /// The end of the ring, once `xid` has committed.
+    fn end_without(&self, xid: Xid) -> Cursor {
+        let (place, others) =
+            (self.ring().end(), self.open.iter().filter(|(open, _)| **open != xid && open.is_valid()));
+        Cursor { place, first_page: others.fold(place.page, |first, (_, page)| first.min(*page)) }
+    }
+}

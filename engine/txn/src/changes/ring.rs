@@ -1,0 +1,234 @@
+//! The pages of the change log: a circular list that grows when its oldest page is still needed (`docs/page-format.md`).
+
+use std::sync::Arc;
+
+use redoubt_buffer::fields::{u32_at, u64_at};
+use redoubt_buffer::{
+    Access, BlockNo, CHANGE_LOG_NODE, Lsn, Mtr, PinnedPage, RelKey, Relation, Space, kinds,
+};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Op, Page, PatchTarget, SLOT_BYTES};
+use serde::{Deserialize, Serialize};
+
+use crate::xid::Xid;
+
+pub(super) const KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
+/// A page's number, and the next block.
+const SPECIAL_BYTES: usize = 12;
+const AT_NEXT: u16 = 8;
+/// An item's kind, and the place of the piece before.
+const PIECE_BYTES: usize = 15;
+const COMMIT_BYTES: usize = 36;
+
+/// Where an item is. Pages are numbered from 1 as they are begun, so a block that was used again has another number.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Place {
+    pub(super) page: u64,
+    pub(super) block: BlockNo,
+    pub(super) slot: u16,
+}
+
+/// A commit in the change log.
+#[derive(Clone, Copy, Debug)]
+pub struct LoggedCommit {
+    /// [`Xid::INVALID`] for a change outside transactions.
+    pub xid: Xid,
+    /// Its position for clients: above those of earlier commits, below the LSN of its commit record.
+    pub lsn: Lsn,
+    /// Microseconds since 2000-01-01.
+    pub time_us: i64,
+    pub(super) database: u32,
+    /// No later commit has pieces before this page.
+    pub(super) first_page: u64,
+}
+
+impl LoggedCommit {
+    /// What a client confirms when it has the transaction.
+    pub fn end_lsn(&self) -> Lsn {
+        self.lsn.next()
+    }
+}
+
+pub(super) struct Ring {
+    relation: Arc<Relation>,
+    /// Block 0, whose next block is the tail.
+    head: PinnedPage,
+    tail: PinnedPage,
+    tail_page: u64,
+    pub(super) oldest_page: u64,
+}
+
+/// An item for the tail, which has room for it.
+pub(crate) struct NewItem<'a> {
+    ring: &'a Ring,
+    pub(crate) bytes: Vec<u8>,
+}
+
+/// An item as it is read.
+pub(super) struct Item<'a> {
+    pub(super) previous: Option<Place>,
+    pub(super) commit: Option<LoggedCommit>,
+    pub(super) changes: &'a [u8],
+}
+
+impl Ring {
+    pub(super) fn open(space: &Space) -> PgResult<Option<Ring>> {
+        let Some(relation) = space.relation(KEY)?.filter(|relation| relation.nblocks() > 1) else {
+            return Ok(None);
+        };
+        let head = space.pin(&relation, 0)?;
+        let (_, tail_block) = links(&head.read())?;
+        let tail = space.pin(&relation, tail_block)?;
+        let (tail_page, oldest_block) = links(&tail.read())?;
+        let (oldest_page, _) = links(&space.pin(&relation, oldest_block)?.read())?;
+        Ok(Some(Ring { relation, head, tail, tail_page, oldest_page }))
+    }
+
+    pub(super) fn create(space: &Space) -> PgResult<Ring> {
+        let relation = space.relation(KEY)?.map_or_else(|| space.create_relation(KEY, 0), Ok)?;
+        for block in relation.nblocks()..2 {
+            space.extend(&relation, kinds::CHANGE_LOG, &special(block.into(), 1))?;
+        }
+        Ring::open(space)?.ok_or_else(damaged)
+    }
+
+    pub(super) fn pages(&self) -> u64 {
+        self.tail_page.saturating_sub(self.oldest_page) + 1
+    }
+
+    /// Where the next item goes.
+    pub(super) fn end(&self) -> Place {
+        let block = next_block(&self.head);
+        Place { page: self.tail_page, block, slot: self.tail.read().slot_count() }
+    }
+
+    pub(super) fn room_bytes(&self) -> usize {
+        self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + PIECE_BYTES + COMMIT_BYTES)
+    }
+
+    /// Begins a page: in the place of the oldest, or in a new block before it.
+    pub(super) fn turn_page(&mut self, space: &Space, reuses: bool) -> PgResult<()> {
+        let (oldest, reuses) = (next_block(&self.tail), reuses && self.pages() > 1);
+        let (block, pin) = match reuses {
+            true => (oldest, space.pin(&self.relation, oldest)?),
+            false => space.extend(&self.relation, kinds::CHANGE_LOG, &[])?,
+        };
+        let next = if reuses { links(&pin.read())?.1 } else { oldest };
+        // Commits would wait for that read.
+        space.fetch_meanwhile(&self.relation, [next].into_iter().filter(|_| reuses), Access::Normal)?;
+        let mut mtr = space.pool().begin_mtr(3, 192)?;
+        link(&mut mtr, &self.head, block);
+        link(&mut mtr, &self.tail, block);
+        let page = mtr.latch(&pin);
+        mtr.change(
+            page,
+            &Op::Initialise { kind: kinds::CHANGE_LOG, special: &special(self.tail_page + 1, next) },
+        );
+        mtr.commit();
+        (self.tail, self.tail_page) = (pin, self.tail_page + 1);
+        self.oldest_page += u64::from(reuses);
+        Ok(())
+    }
+
+    pub(super) fn piece(&self, previous: Option<Place>, changes: &[u8]) -> NewItem<'_> {
+        self.item(previous, &[], changes)
+    }
+
+    pub(super) fn commit(
+        &self,
+        previous: Option<Place>,
+        commit: &LoggedCommit,
+        changes: &[u8],
+    ) -> NewItem<'_> {
+        let words = [commit.xid.get(), commit.lsn.get(), commit.time_us.cast_unsigned(), commit.first_page];
+        self.item(
+            previous,
+            &[words.map(u64::to_le_bytes).as_flattened(), &commit.database.to_le_bytes()].concat(),
+            changes,
+        )
+    }
+
+    fn item(&self, previous: Option<Place>, commit: &[u8], changes: &[u8]) -> NewItem<'_> {
+        let Place { page, block, slot } = previous.unwrap_or(Place { page: 0, block: 0, slot: 0 });
+        let kind = [u8::from(!commit.is_empty())];
+        let bytes =
+            [&kind[..], &page.to_le_bytes(), &block.to_le_bytes(), &slot.to_le_bytes(), commit, changes]
+                .concat();
+        NewItem { ring: self, bytes }
+    }
+}
+
+impl NewItem<'_> {
+    pub(crate) fn put(&self, mtr: &mut Mtr<'_>) {
+        let page = mtr.latch(&self.ring.tail);
+        let slot = mtr.page(page).slot_count();
+        mtr.change(page, &Op::InsertItem { slot, bytes: &self.bytes, shift: false });
+    }
+
+    pub(super) fn append(&self, space: &Space) -> PgResult<Lsn> {
+        let mut mtr = space.pool().begin_mtr(1, 64 + self.bytes.len())?;
+        self.put(&mut mtr);
+        Ok(mtr.commit())
+    }
+
+    /// Takes two LSNs, as a commit does.
+    pub(super) fn append_with_filler(&self, space: &Space) -> PgResult<Lsn> {
+        let mut mtr = space.pool().begin_mtr(2, 128 + self.bytes.len())?;
+        link(&mut mtr, &self.ring.head, next_block(&self.ring.head));
+        self.put(&mut mtr);
+        Ok(mtr.commit())
+    }
+}
+
+impl Item<'_> {
+    pub(super) fn read(page: &Page, slot: u16) -> PgResult<Item<'_>> {
+        let (head, changes) =
+            page.item(slot).and_then(|item| item.split_at_checked(PIECE_BYTES)).ok_or_else(damaged)?;
+        let previous = Place {
+            page: u64_at(head, 1),
+            block: u32_at(head, 9),
+            slot: u16::from_le_bytes([head[13], head[14]]),
+        };
+        let previous = (previous.page != 0).then_some(previous);
+        if head[0] == 0 {
+            return Ok(Item { previous, commit: None, changes });
+        }
+        let (head, changes) = changes.split_at_checked(COMMIT_BYTES).ok_or_else(damaged)?;
+        let [xid, lsn, time_us, first_page] = [0, 8, 16, 24].map(|at| u64_at(head, at));
+        let (xid, lsn, time_us) = (Xid::new(xid), Lsn::new(lsn), time_us.cast_signed());
+        Ok(Item {
+            previous,
+            commit: Some(LoggedCommit { xid, lsn, time_us, first_page, database: u32_at(head, 32) }),
+            changes,
+        })
+    }
+}
+
+/// A page's number and the next block.
+pub(super) fn links(page: &Page) -> PgResult<(u64, BlockNo)> {
+    let special = page.special();
+    if page.kind() != kinds::CHANGE_LOG || special.len() != SPECIAL_BYTES {
+        return Err(damaged());
+    }
+    Ok((u64_at(special, 0), u32_at(special, AT_NEXT.into())))
+}
+
+pub(super) fn damaged() -> PgError {
+    PgError::new(code::DATA_CORRUPTED, "the change log of logical replication is damaged")
+}
+
+fn next_block(checked: &PinnedPage) -> BlockNo {
+    u32_at(checked.read().special(), AT_NEXT.into())
+}
+
+fn link(mtr: &mut Mtr<'_>, from: &PinnedPage, to: BlockNo) {
+    let page = mtr.latch(from);
+    mtr.change(
+        page,
+        &Op::PatchBytes { target: PatchTarget::Special, offset: AT_NEXT, bytes: &to.to_le_bytes() },
+    );
+}
+
+fn special(page: u64, next: BlockNo) -> Vec<u8> {
+    [&page.to_le_bytes()[..], &next.to_le_bytes()].concat()
+}
