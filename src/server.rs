@@ -252,6 +252,7 @@ impl Writing {
         // Snapshots see a commit once it is durable, and the first session must see the sweep's.
         volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
         instance.start_autovacuum().map_err(no_threads)?;
+        instance.start_subscriptions().map_err(no_threads)?;
         archiving::start(&volume, instance, &start.directory)?;
         cloning::attend(&volume, engine.pool(), &start.directory).map_err(no_threads)?;
         let port = instance.settings().int(Parameter::Port);

@@ -39,18 +39,36 @@ pub struct Target {
     pub port: u16,
     /// Whether PostgreSQL flushes its log, as Redoubt always does.
     pub fsync: bool,
+    /// Further settings of PostgreSQL.
+    pub settings: &'static [&'static str],
     child: Option<Child>,
 }
 
 impl Target {
     /// Redoubt, as `binary`.
     pub fn redoubt(suite: &Suite, binary: PathBuf, home: PathBuf, port: u16) -> Target {
-        Target { kind: Kind::Redoubt(binary), suite: suite.clone(), home, port, fsync: false, child: None }
+        Target {
+            kind: Kind::Redoubt(binary),
+            suite: suite.clone(),
+            home,
+            port,
+            fsync: false,
+            settings: &[],
+            child: None,
+        }
     }
 
     /// PostgreSQL from the suite. `reset` goes to pg_resetwal after initdb.
     pub fn postgres(suite: &Suite, reset: &'static [&'static str], home: PathBuf, port: u16) -> Target {
-        Target { kind: Kind::Postgres(reset), suite: suite.clone(), home, port, fsync: false, child: None }
+        Target {
+            kind: Kind::Postgres(reset),
+            suite: suite.clone(),
+            home,
+            port,
+            fsync: false,
+            settings: &[],
+            child: None,
+        }
     }
 
     /// Makes a fresh data directory and starts on it.
@@ -99,7 +117,7 @@ impl Target {
                 // need a library of its own.
                 let fsync = if self.fsync { "fsync=on" } else { "fsync=off" };
                 let own = ["max_prepared_transactions=2", "listen_addresses=127.0.0.1", fsync, "jit=off"];
-                command.args(own.iter().flat_map(|setting| ["-c", setting]));
+                command.args(own.iter().chain(self.settings).flat_map(|setting| ["-c", setting]));
                 command
             }
         };

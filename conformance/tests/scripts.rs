@@ -2,8 +2,9 @@
 //!
 //! `conformance/scripts/<topic>.sql` is fed to `psql -X -a -q`; `<topic>.out` is PostgreSQL's output, errors
 //! included. Each script runs against a server and data directory of its own. `SCRIPT=topic` selects one.
+//! A first line `-- start: ARGUMENTS` is for the server.
 
-use redoubt_conformance::{Server, scratch_dir};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -27,7 +28,14 @@ fn scripts() -> Vec<PathBuf> {
 fn run(script: &Path) -> String {
     let name = script.file_stem().expect("a script has a name").to_string_lossy().into_owned();
     let scratch = scratch_dir(&name);
-    let server = Server::start(&scratch.join("data"));
+    let source = fs::read(script).expect("the script can be read");
+    let source = String::from_utf8_lossy(&source);
+    let arguments = source.lines().next().and_then(|line| line.strip_prefix("-- start:")).unwrap_or_default();
+    let server = Server::start_with(
+        &scratch.join("data"),
+        unused_port(),
+        &Vec::from_iter(arguments.split_whitespace()),
+    );
     let file = scratch.join("out");
     let output = fs::File::create(&file).expect("the scratch directory is writable");
     let errors = output.try_clone().expect("file handles can be copied");

@@ -7,6 +7,7 @@ mod histories;
 mod machines;
 mod maintenance;
 mod readers;
+mod replication;
 mod serverless;
 mod two_phase;
 

@@ -3,6 +3,7 @@
 mod configuration;
 mod neighbours;
 mod protocol;
+mod replication;
 mod serializable;
 mod two_phase;
 

@@ -93,3 +93,5 @@ pub const TS_TEMPLATE_OID: Oid = 3767;
 pub const TYPE_NAME: Oid = 2704;
 pub const TYPE_OID: Oid = 2703;
 pub const USER_MAPPING_USER: Oid = 175;
+pub const SUBSCRIPTION_OID: Oid = 6114;
+pub const SUBSCRIPTION_REL_SRRELID: Oid = 6117;

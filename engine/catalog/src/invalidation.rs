@@ -193,8 +193,8 @@ impl Keys {
                     &row.dictname,
                 );
             }
-            // Members count too: plans were checked against them.
-            6104 | 6106 | 6237 => self.oid(Lookup::Publications, 0),
+            // Members count too: plans were checked against them. Workers look at their subscriptions again.
+            6100 | 6102 | 6104 | 6106 | 6237 => self.oid(Lookup::Publications, 0),
             1260 => {
                 let row = PgAuthid::from_datums(row)?;
                 self.named(Lookup::RoleByOid, row.oid, Lookup::RoleByName, 0, &row.rolname);

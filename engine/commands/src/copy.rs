@@ -126,8 +126,7 @@ impl Target {
         let name = &self.relation.name;
         let what =
             match self.relation.kind {
-                'r' | 'p' => return Ok(()),
-                'f' => return Err(PgError::unsupported("COPY to a foreign table")),
+                'r' | 'p' | 'f' => return Ok(()),
                 'v' if self.relation.triggers.iter().any(|trigger| {
                     trigger.is_row() && trigger.is_for(redoubt_catalog::TriggerEvent::Insert)
                 }) =>

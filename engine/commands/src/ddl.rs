@@ -93,6 +93,7 @@ mod sequence_options;
 mod serial;
 pub(crate) mod statistics;
 mod storage_options;
+pub mod subscription;
 pub mod summarize;
 mod tablespace;
 mod temporary;

@@ -4,6 +4,8 @@
 pub mod copy;
 pub mod ddl;
 pub mod options;
+pub mod postgres_fdw;
+pub mod remote;
 pub mod scram;
 pub mod sequence;
 pub mod steps;

@@ -1,5 +1,6 @@
 //! What an execution works with: session, storage, transaction.
 
+use crate::foreign::{ForeignChange, ForeignRead};
 use crate::offload::Offload;
 use crate::referential::DeferredEvents;
 use crate::row_evaluator::RowEvaluator;
@@ -81,11 +82,22 @@ pub trait Relations {
     /// Those of what is done, and of reading the catalogs.
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
-    /// Hands every row of a foreign table to `take`.
+    /// Hands the next rows of a foreign table to `take`, and says whether there may be more. `cursor` is empty at first.
     ///
     /// # Errors
     /// Those of its wrapper, and of `take`.
-    fn read_foreign(&self, relid: Oid, take: &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
+    fn read_foreign(
+        &self,
+        read: &ForeignRead<'_>,
+        cursor: &mut Option<u64>,
+        take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<bool>;
+
+    /// Changes a row of a foreign table, and gives it as it is stored; nothing if no row has changed.
+    ///
+    /// # Errors
+    /// Those of its wrapper.
+    fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>>;
 
     /// Runs something as the next command of the statement: `snapshot`, and what the transaction has changed since.
     ///

@@ -16,6 +16,7 @@ mod ltree;
 mod pg_stat_statements;
 mod pg_trgm;
 mod pgcrypto;
+mod postgres_fdw;
 mod tablefunc;
 mod triggers;
 mod unaccent;
@@ -58,6 +59,7 @@ pub static EXTENSIONS: &[Extension] = &[
     pg_stat_statements::EXTENSION,
     pg_trgm::EXTENSION,
     pgcrypto::EXTENSION,
+    postgres_fdw::EXTENSION,
     tablefunc::EXTENSION,
     unaccent::EXTENSION,
     uuid_ossp::EXTENSION,

@@ -248,6 +248,7 @@ impl Builder<'_> {
                 _ => 'v',
             };
             self.permissions.push(Permission {
+                range: self.ranges.len(),
                 relid: entry.perms_relid,
                 relkind,
                 check_as_user: entry.check_as_user,

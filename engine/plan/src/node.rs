@@ -93,6 +93,8 @@ pub struct OutputColumn {
 /// Privileges that a statement needs on a relation.
 #[derive(Clone, Debug)]
 pub struct Permission {
+    /// The range-table entry that needs it.
+    pub range: usize,
     /// The relation.
     pub relid: Oid,
     /// Its kind, for the message.

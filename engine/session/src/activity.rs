@@ -44,6 +44,8 @@ pub(crate) struct Activity {
     pub user: Oid,
     /// It is no client's, but looks after tables.
     pub automatic: bool,
+    /// It is a subscription's worker.
+    pub applies: bool,
     /// If it is a replication connection.
     pub sender: Option<crate::replication::Progress>,
     pub application_name: String,
@@ -88,6 +90,7 @@ impl Default for Activity {
             database: 0,
             user: 0,
             automatic: false,
+            applies: false,
             sender: None,
             application_name: String::new(),
             client_address: None,

@@ -155,7 +155,11 @@ fn needs(instance: &Instance, relation: &Relation, counted: &Counted) -> (bool, 
 
 impl Session {
     /// A session for automatic work in a database; `None` if there is no such database any more.
-    fn start_worker(instance: &Arc<Instance>, user: &str, database: Oid) -> PgResult<Option<Session>> {
+    pub(crate) fn start_worker(
+        instance: &Arc<Instance>,
+        user: &str,
+        database: Oid,
+    ) -> PgResult<Option<Session>> {
         let Some(name) = crate::login::database_name(instance, database)? else { return Ok(None) };
         let parameters = vec![("user".into(), user.into()), ("database".into(), name.to_string())];
         let session = Session::start(instance, SessionStart { parameters, ..SessionStart::default() })?;

@@ -125,6 +125,7 @@ static FAMILIES: &[Family] = &[
     xml_mapping::BUILTINS,
     crate::advisory::BUILTINS,
     crate::notify::BUILTINS,
+    crate::subscriber::BUILTINS,
     crate::replication::functions::BUILTINS,
     crate::sequence_functions::BUILTINS,
     crate::waiting::WAITING,
@@ -152,6 +153,7 @@ static SET_FAMILIES: &[SetFamily] = &[
     crate::history::SETS,
     crate::two_phase::SETS,
     crate::notify::SETS,
+    crate::subscriber::SETS,
     crate::replication::functions::SETS,
     crate::prepared::SETS,
 ];

@@ -54,6 +54,7 @@ pub struct Instance {
     stopping: AtomicBool,
     started_us: i64,
     pub(crate) autovacuum: Arc<Autovacuum>,
+    pub(crate) subscriptions: Arc<crate::subscriber::Subscriptions>,
     pub(crate) notifications: Notifications,
     pub(crate) timekeeper: Timekeeper,
     pub(crate) history: Mutex<crate::history::History>,
@@ -142,6 +143,7 @@ impl Instance {
             stopping: AtomicBool::new(false),
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
+            subscriptions: Arc::default(),
             notifications: Notifications::default(),
             timekeeper: Timekeeper::default(),
             history: Mutex::default(),
@@ -284,6 +286,7 @@ impl Instance {
     pub fn shut_down(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         self.autovacuum.stop();
+        self.subscriptions.stop();
         for session in self.sessions.lock().values() {
             raise(session, Interrupt::Terminate);
         }

@@ -4,8 +4,10 @@ use crate::functions::{self, check_may_signal};
 use crate::session::Session;
 use redoubt_analyze::query::{Call, Query};
 use redoubt_commands::ddl::OtherSessions;
+use redoubt_commands::postgres_fdw;
 use redoubt_commands::steps::Steps;
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{ForeignChange, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use redoubt_routines::caller::{Caller, RoutineHost, Sink};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
@@ -59,6 +61,14 @@ impl Connection for Session {
         Session::catch_up(self)
     }
 
+    fn foreign_connections(&self) -> &dyn Any {
+        &self.foreign
+    }
+
+    fn subscription_changes(&self, subscription: Oid, stops_worker: bool) {
+        self.instance.subscription_changes(subscription, stops_worker);
+    }
+
     fn has_portal_on(&self, relation: Oid) -> bool {
         Session::has_portal_on(self, relation)
     }
@@ -101,10 +111,22 @@ impl Functions for Session {
     fn read_foreign(
         &self,
         scope: &StatementScope<'_>,
-        table: Oid,
+        read: &ForeignRead<'_>,
+        cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<()> {
-        redoubt_commands::copy::read_foreign_table(scope, table, take)
+    ) -> PgResult<bool> {
+        if scope.catalog().is_postgres_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {
+            return postgres_fdw::read(scope, read, cursor, take);
+        }
+        redoubt_commands::copy::read_foreign_table(scope, read.relid, take).map(|()| false)
+    }
+
+    fn change_foreign(
+        &self,
+        scope: &StatementScope<'_>,
+        change: &ForeignChange<'_>,
+    ) -> PgResult<Option<Vec<Datum>>> {
+        postgres_fdw::change(scope, change)
     }
 
     fn call_trigger(&self, occasion: &Occasion<'_>) -> PgResult<Datum> {

@@ -36,6 +36,7 @@ mod show;
 mod simple;
 mod startup_options;
 mod statement_statistics;
+mod subscriber;
 mod subtransaction;
 mod temporary_cleanup;
 mod timekeeper;

@@ -218,7 +218,10 @@ pub(crate) fn database_name(instance: &Instance, database: Oid) -> PgResult<Opti
 }
 
 /// Reads the shared catalogs where there is no session.
-fn read_shared<T>(instance: &Instance, read: impl FnOnce(CatalogView<'_>) -> PgResult<T>) -> PgResult<T> {
+pub(crate) fn read_shared<T>(
+    instance: &Instance,
+    read: impl FnOnce(CatalogView<'_>) -> PgResult<T>,
+) -> PgResult<T> {
     let backend = instance.shared.engine.txns().connect(0);
     let result = {
         let txn = instance.shared.engine.txns().begin(&backend, Isolation::ReadCommitted);

@@ -82,6 +82,7 @@ pub struct Session {
     pub(crate) seen_reloads: u32,
     /// `statement_timeout`, while a statement runs.
     pub(crate) statement_timer: Option<Timer>,
+    pub(crate) foreign: redoubt_commands::postgres_fdw::Connections,
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
     /// Whom its lines in the log are about.
     pub(crate) subject: Arc<crate::log::Subject>,
@@ -145,6 +146,7 @@ impl Session {
             parameters: start.parameters,
             state: StatementState::new(&settings, registration.process_id),
             said: RefCell::default(),
+            foreign: Default::default(),
             subject: crate::log::Subject::new(
                 &backend,
                 registration.activity.clone(),
@@ -322,7 +324,9 @@ impl Session {
     /// Commits the transaction, and leaves it there, ended.
     pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
         let ready = self.finish_deferred_work().and_then(|()| ddl::act_on_commit(self.tx()));
-        if let Err(error) = ready.and_then(|()| self.check_room_to_speak()) {
+        if let Err(error) =
+            ready.and_then(|()| self.check_room_to_speak()).and_then(|()| self.foreign.commit())
+        {
             self.undo(0);
             return Err(error);
         }
@@ -347,6 +351,7 @@ impl Session {
                 self.settings.end_level(level, true);
                 self.tx().apply_role();
                 if changed_catalogs {
+                    self.instance.subscriptions.look_again();
                     self.sweep_storage();
                 }
                 Ok(lsn)

@@ -17,6 +17,7 @@ impl Session {
             redoubt_buffer::Count::Rollbacks.note(1);
             txn.abort();
         }
+        self.foreign.end_level(0, false);
         self.tx().publish_changes(0, false);
         self.catalog.transaction_ended();
         self.settings.end_level(level, false);
@@ -35,6 +36,7 @@ impl TransactionControl for Session {
     fn commit_subtransaction(&self) {
         let level = self.tx().subtransactions();
         self.tx().txn().commit_sub();
+        self.foreign.end_level(level, true);
         self.state.ledger.borrow_mut().release(level);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(true);
         self.release_cursors(level - 1);
@@ -47,6 +49,7 @@ impl TransactionControl for Session {
     fn abort_subtransaction(&self) {
         let level = self.tx().subtransactions();
         self.tx().txn().abort_sub();
+        self.foreign.end_level(level, false);
         self.tx().publish_changes(level, false);
         self.state.triggers.deferred.borrow_mut().end_subtransaction(false);
         self.drop_cursors(level);

@@ -42,6 +42,7 @@ impl Session {
         tx.fire_deferred(true)?;
         self.state.triggers.deferred.take();
         let bound_to_session = [
+            (self.foreign.are_in_use(), "operated on postgres_fdw foreign tables"),
             (self.has_new_held_cursor(), "created a cursor WITH HOLD"),
             (tx.txn().has_used_temporary(), "operated on temporary objects"),
             (!self.said.borrow().is_empty(), "executed LISTEN, UNLISTEN, or NOTIFY"),
@@ -88,6 +89,7 @@ impl Session {
             Count::Rollbacks.note(1);
         }
         if changes_catalog {
+            self.instance.subscriptions.look_again();
             self.sweep_storage();
         }
         if commit && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply" {

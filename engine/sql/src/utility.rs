@@ -26,6 +26,7 @@ mod routine;
 mod sequence;
 mod set;
 mod statement;
+mod subscription;
 mod text_search;
 mod transaction;
 mod trigger;

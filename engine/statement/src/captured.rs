@@ -12,7 +12,12 @@ pub struct Captured {
     pub columns: Vec<OutputColumn>,
     /// Its rows.
     pub rows: Vec<Vec<Datum>>,
+    /// What COPY FROM STDIN reads.
+    pub copy_source: Option<CopySource>,
 }
+
+/// Gives piece after piece, and nothing at the end.
+pub type CopySource = Box<dyn FnMut() -> PgResult<Option<Vec<u8>>>>;
 
 impl Client for Captured {
     fn row_description(&mut self, columns: &[OutputColumn]) {
@@ -27,11 +32,18 @@ impl Client for Captured {
     }
 
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
-        Err(PgError::internal("a function has no client to copy from"))
+        self.copy_source
+            .as_ref()
+            .map(drop)
+            .ok_or_else(|| PgError::internal("a function has no client to copy from"))
     }
 
-    fn read_copy(&mut self, _: &mut Vec<u8>) -> PgResult<CopyData> {
-        Err(PgError::internal("a function has no client to copy from"))
+    fn read_copy(&mut self, data: &mut Vec<u8>) -> PgResult<CopyData> {
+        let Some(piece) = self.copy_source.as_mut().map_or(Ok(None), |next| next())? else {
+            return Ok(CopyData::Done);
+        };
+        data.extend(piece);
+        Ok(CopyData::Some)
     }
 
     fn copy_data(&mut self, _: &[u8]) -> PgResult<()> {

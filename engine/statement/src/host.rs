@@ -1,9 +1,11 @@
 //! What a statement asks of the layers above this crate. The session implements it.
 
 use crate::env::StatementEnv;
+use crate::scope::StatementScope;
 use crate::triggers::Occasion;
 use redoubt_analyze::query::{Call, Query};
 use redoubt_error::{PgError, PgResult};
+use redoubt_exec::{ForeignChange, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
@@ -18,6 +20,10 @@ pub trait Connection {
     fn apply_timeouts(&self);
     /// A transaction begins on a reader: waits for the writer's commits, if the session wants that.
     fn catch_up(&self) -> PgResult<()>;
+    /// The connections of `postgres_fdw`.
+    fn foreign_connections(&self) -> &dyn Any;
+    /// A subscription is about to be made, changed or dropped.
+    fn subscription_changes(&self, subscription: Oid, stops_worker: bool);
     /// Whether a cursor or a portal has rows of a relation still to give.
     fn has_portal_on(&self, relation: Oid) -> bool;
 }
@@ -43,10 +49,18 @@ pub trait Functions {
     /// Reads a foreign table through its wrapper.
     fn read_foreign(
         &self,
-        scope: &crate::scope::StatementScope<'_>,
-        table: Oid,
+        scope: &StatementScope<'_>,
+        read: &ForeignRead<'_>,
+        cursor: &mut Option<u64>,
         take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
-    ) -> PgResult<()>;
+    ) -> PgResult<bool>;
+
+    /// Changes a row of a foreign table through its wrapper.
+    fn change_foreign(
+        &self,
+        scope: &StatementScope<'_>,
+        change: &ForeignChange<'_>,
+    ) -> PgResult<Option<Vec<Datum>>>;
 
     /// Runs an event trigger's function.
     fn call_event_trigger(&self, function: Oid, event: &str, tag: &str) -> PgResult<()>;

@@ -19,7 +19,7 @@ pub(crate) struct InternalPlans(HashMap<(String, Vec<Oid>), CachedPlan>);
 
 impl Transaction<'_> {
     /// A plan for a statement of the server's own, its tables locked. All names in the text are qualified.
-    pub(crate) fn internal_plan(self, text: &str, types: &[Oid]) -> PgResult<Arc<Plan>> {
+    pub fn internal_plan(self, text: &str, types: &[Oid]) -> PgResult<Arc<Plan>> {
         let key = (text.to_string(), types.to_vec());
         let known = self.state.internal_plans.borrow_mut().0.remove(&key);
         if let Some(cached) = known

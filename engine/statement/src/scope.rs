@@ -10,7 +10,10 @@ use redoubt_analyze::{AnalyzeContext, Params};
 use redoubt_catalog::acl::{AclObject, Privileges};
 use redoubt_catalog::{CatalogState, CatalogView, PageStore};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{DeferredEvents, ExecContext, Fired, OpenTable, Relations, RowEvaluator, Storage};
+use redoubt_exec::{
+    DeferredEvents, ExecContext, Fired, ForeignChange, ForeignRead, OpenTable, Relations, RowEvaluator,
+    Storage,
+};
 use redoubt_functions::{Datum, Env, Oid, TupleDesc};
 use redoubt_page::Lsn;
 use redoubt_plan::facts::{PgTrigger, TableRules};
@@ -387,7 +390,8 @@ impl Relations for StatementScope<'_> {
             .relation_by_oid(relid)?
             .ok_or_else(|| PgError::internal(format!("could not open relation with OID {relid}")))?;
         if relation.kind == 'f' {
-            return Err(catalog.foreign_refusal(&relation, "change or lock rows of"));
+            catalog.check_foreign_changes(&relation, "change or lock rows of")?;
+            return Err(PgError::unsupported(format!("this use of foreign table \"{}\"", relation.name)));
         }
         let schema: Arc<str> = catalog
             .namespace_by_oid(relation.namespace)?
@@ -436,16 +440,21 @@ impl Relations for StatementScope<'_> {
         StatementScope::new(self.tx, snapshot.at_command(txn.command()))?.with_executor(run)
     }
 
+    fn change_foreign(&self, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
+        self.tx.host.change_foreign(self, change)
+    }
+
     fn read_foreign(
         &self,
-        relid: Oid,
-        take: &mut dyn FnMut(&[redoubt_functions::Datum]) -> PgResult<()>,
-    ) -> PgResult<()> {
+        read: &ForeignRead<'_>,
+        cursor: &mut Option<u64>,
+        take: &mut dyn FnMut(&[Datum]) -> PgResult<()>,
+    ) -> PgResult<bool> {
         if self.tx.settings.text(Parameter::RestrictNonsystemRelationKind).contains("foreign-table") {
             let message = "access to non-system foreign table is restricted";
             return Err(PgError::new(redoubt_error::code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        self.tx.host.read_foreign(self, relid, take)
+        self.tx.host.read_foreign(self, read, cursor, take)
     }
 
     fn rules_of(&self, relid: Oid) -> PgResult<Option<Arc<TableRules>>> {

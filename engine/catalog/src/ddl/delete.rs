@@ -375,6 +375,7 @@ impl Ddl<'_> {
             _ => {}
         }
         self.remove_all::<PgInherits>(index::INHERITS_RELID, &key)?;
+        self.remove_all::<crate::rows::PgSubscriptionRel>(index::SUBSCRIPTION_REL_SRRELID, &key)?;
         self.remove_all::<PgStatistic>(index::STATISTIC_RELID, &key)?;
         self.remove_all::<PgAttribute>(index::ATTRIBUTE_ATTNUM, &key)?;
         self.remove_object_row(ObjectAddress::relation(oid))

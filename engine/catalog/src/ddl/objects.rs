@@ -165,7 +165,9 @@ impl Ddl<'_> {
             };
             // Operator classes of different access methods may share a name, as may operators of different types.
             let same_method = match named.class {
-                class::OPCLASS | class::OPFAMILY => other[1].as_oid()? == row[1].as_oid()?,
+                class::OPCLASS | class::OPFAMILY | class::SUBSCRIPTION => {
+                    other[1].as_oid()? == row[1].as_oid()?
+                }
                 class::OPERATOR => {
                     let operands = |row: &[Datum]| {
                         ["oprleft", "oprright"].map(|side| row[catalog.column(side)].as_oid().ok())
@@ -255,6 +257,9 @@ impl CatalogView<'_> {
                 return Ok(());
             }
             let place = match named.schema {
+                None if class == class::SUBSCRIPTION => {
+                    (row[catalog.column("subdbid")].as_oid()? == self.database()).then_some(0)
+                }
                 None => Some(0),
                 Some(column) => {
                     let own = row[catalog.column(column)].as_oid()?;

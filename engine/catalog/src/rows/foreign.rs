@@ -88,6 +88,7 @@ catalog_row! {
 
 catalog_row! {
     /// A row of `pg_subscription`.
+    #[derive(PartialEq)]
     PgSubscription: 6100, "pg_subscription" {
         oid: Oid = OID,
         subdbid: Oid = OID,
@@ -108,6 +109,7 @@ catalog_row! {
 
 catalog_row! {
     /// A row of `pg_subscription_rel`.
+    #[derive(PartialEq)]
     PgSubscriptionRel: 6102, "pg_subscription_rel" {
         srsubid: Oid = OID,
         srrelid: Oid = OID,

@@ -2,7 +2,7 @@
 
 use super::CatalogView;
 use crate::index_oids as index;
-use crate::rows::{PgForeignDataWrapper, PgForeignServer, PgForeignTable};
+use crate::rows::{PgForeignDataWrapper, PgForeignServer, PgForeignTable, PgProc};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
@@ -37,10 +37,26 @@ impl CatalogView<'_> {
         Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 
-    /// The error for changing a foreign table's rows, which no wrapper here can do.
-    pub fn foreign_refusal(&self, table: &crate::Relation, verb: &str) -> PgError {
-        let failure = self.foreign_table(table.oid).and_then(|row| self.working_wrapper(row.ftserver)).err();
-        let message = format!("cannot {verb} foreign table \"{}\"", table.name);
-        failure.unwrap_or_else(|| PgError::new(code::FEATURE_NOT_SUPPORTED, message))
+    /// Whether a server's wrapper has the handler of `postgres_fdw`.
+    ///
+    /// # Errors
+    /// As [`CatalogView::working_wrapper`].
+    pub fn is_postgres_server(&self, server: Oid) -> PgResult<bool> {
+        let handler: PgProc = self.row_by_oid(self.working_wrapper(server)?.fdwhandler)?;
+        Ok(&*handler.prosrc == "postgres_fdw:postgres_fdw_handler()")
+    }
+
+    /// Only `postgres_fdw` can change a foreign table's rows.
+    ///
+    /// # Errors
+    /// `0A000` for any other wrapper; as [`CatalogView::working_wrapper`].
+    pub fn check_foreign_changes(&self, table: &crate::Relation, verb: &str) -> PgResult<()> {
+        if self.is_postgres_server(self.foreign_table(table.oid)?.ftserver)? {
+            return Ok(());
+        }
+        Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            format!("cannot {verb} foreign table \"{}\"", table.name),
+        ))
     }
 }

@@ -172,6 +172,15 @@ pub fn drop_database(
     if row.oid == tx.facts.database {
         return Err(PgError::new(code::OBJECT_IN_USE, "cannot drop the currently open database"));
     }
+    if StatementScope::current(tx)?
+        .catalog()
+        .scan::<redoubt_catalog::rows::PgSubscription>()?
+        .iter()
+        .any(|other| other.subdbid == row.oid)
+    {
+        let message = format!("database \"{}\" is being used by logical replication subscription", name.name);
+        return Err(PgError::new(code::OBJECT_IN_USE, message));
+    }
     if force {
         others.terminate(row.oid)?;
     }

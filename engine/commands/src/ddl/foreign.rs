@@ -8,7 +8,8 @@ use redoubt_catalog::rows::{PgForeignDataWrapper, PgForeignServer, PgProc, PgUse
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_sql::tree::{
-    ForeignOption, Ident, ListAction, ObjectName, ObjectType, RoleSpec, Server, UserMapping, Wrapper,
+    ForeignOption, Ident, ImportForeignSchema, ListAction, ObjectName, ObjectStatement, ObjectType, RoleSpec,
+    Server, Statement, StatementKind, UserMapping, UtilityStatement, Wrapper,
 };
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -196,15 +197,37 @@ fn change_mapping(scope: &StatementScope<'_>, mapping: &UserMapping) -> PgResult
     }
 }
 
-pub(super) fn import_schema(tx: Transaction<'_>, server: &Ident, into: &Ident) -> PgResult<()> {
+pub(super) fn import_schema(tx: Transaction<'_>, import: &ImportForeignSchema) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    let server = usable_server(&scope, server)?;
-    scope.check_may_create_in(scope.schema_named(into.as_str())?)?;
+    let server = usable_server(&scope, &import.server)?;
+    scope.check_may_create_in(scope.schema_named(import.into.as_str())?)?;
+    if scope.catalog().is_postgres_server(server)? {
+        for (name, sql) in
+            crate::postgres_fdw::table_definitions(&scope, &scope.catalog().row_by_oid(server)?, import)?
+        {
+            create_imported(tx, &sql, import).map_err(|error| {
+                error.in_internal_query(sql).context(format!("importing foreign table \"{name}\""))
+            })?;
+        }
+        return Ok(());
+    }
     let name = scope.catalog().working_wrapper(server)?.fdwname;
     Err(PgError::new(
         code::FDW_NO_SCHEMAS,
         format!("foreign-data wrapper \"{name}\" does not support IMPORT FOREIGN SCHEMA"),
     ))
+}
+
+/// Parts of the text come from the other server.
+fn create_imported(tx: Transaction<'_>, sql: &str, import: &ImportForeignSchema) -> PgResult<()> {
+    if let [Statement { kind: StatementKind::Utility(utility), .. }] = &redoubt_sql::parse(sql)?[..]
+        && let UtilityStatement::Object(statement) = &**utility
+        && let ObjectStatement::CreateForeignTable { table, options, .. } = &**statement
+    {
+        super::foreign_table::create(tx, table, &import.server, options)?;
+        return tx.txn().advance_command();
+    }
+    Err(crate::remote::violation())
 }
 
 pub(super) fn usable_server(scope: &StatementScope<'_>, name: &Ident) -> PgResult<Oid> {

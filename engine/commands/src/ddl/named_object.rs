@@ -41,7 +41,10 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
         S::CreateForeignTable { table, server, options } => {
             super::foreign_table::create(tx, table, server, options)
         }
-        S::ImportForeignSchema { server, into } => foreign::import_schema(tx, server, into),
+        S::ImportForeignSchema(import) => foreign::import_schema(tx, import),
+        S::Subscription { name, action, options } => {
+            super::subscription::statement(tx, name, action, options)
+        }
         S::CreateAccessMethod { name, for_tables, handler } => {
             super::access_method::create(tx, name, *for_tables, handler)
         }
@@ -238,6 +241,7 @@ pub(super) fn set_owner(
 pub(super) fn give(scope: &StatementScope<'_>, address: ObjectAddress, owner: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     let reserved = match address.class {
+        class::SUBSCRIPTION => Some("a subscription"),
         class::EVENT_TRIGGER => Some("an event trigger"),
         class::FOREIGN_DATA_WRAPPER => Some("a foreign-data wrapper"),
         _ if scope.facts().superuser() => None,

@@ -50,14 +50,16 @@ pub fn truncate(
         DropBehavior::Restrict => refuse_referencing(tx, &tables)?,
     }
     fire_truncate(tx, &tables, TriggerTiming::Before)?;
-    for table in &tables {
+    let cascades = matches!(behavior, DropBehavior::Cascade);
+    crate::postgres_fdw::truncate(&StatementScope::current(tx)?, &tables, cascades, restart_identity)?;
+    for table in tables.iter().filter(|table| table.kind != 'f') {
         empty(tx, table.oid)?;
         tx.txn().note_write(table.table_id(), Write::Table)?;
         if restart_identity {
             restart_sequences_of(tx, table)?;
         }
     }
-    tx.log_truncation(&tables, matches!(behavior, DropBehavior::Cascade), restart_identity)?;
+    tx.log_truncation(&tables, cascades, restart_identity)?;
     fire_truncate(tx, &tables, TriggerTiming::After)
 }
 
@@ -95,7 +97,7 @@ fn restart_sequences_of(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
 fn check_may_truncate(scope: &StatementScope<'_>, table: &Relation) -> PgResult<()> {
     match table.kind {
         'r' | 'p' => {}
-        'f' => return Err(scope.catalog().foreign_refusal(table, "truncate")),
+        'f' => scope.catalog().check_foreign_changes(table, "truncate")?,
         _ => {
             let message = format!("\"{}\" is not a table", table.name);
             return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));

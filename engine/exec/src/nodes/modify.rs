@@ -4,6 +4,7 @@ mod change;
 mod conflict;
 mod exclusion;
 mod feed;
+mod foreign;
 mod formed;
 mod index_entries;
 mod insert;
@@ -32,6 +33,8 @@ pub(crate) struct ModifyTableState {
     target: Option<Target>,
     /// The tables of an inheritance tree, those that a row was met of.
     tables: Vec<Option<Target>>,
+    /// The same for foreign tables.
+    foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
     done: bool,
     /// Partitions that rows have gone to.
@@ -90,6 +93,7 @@ impl ModifyTableState {
             target: None,
             tables: Vec::new(),
             leaves: Vec::new(),
+            foreign_tables: Default::default(),
             has_begun: false,
             done: false,
             original: None,
@@ -184,6 +188,14 @@ impl Node for ModifyTableState {
         }
         if let Some(routing) = &node.routing {
             return self.next_routed(x, node, routing);
+        }
+        if node.rules.relation.kind == 'f' {
+            while self.next_source_row(x)? {
+                if foreign::change_row(x, node, node.operation)? && finish_row(x, node)? {
+                    return Ok(true);
+                }
+            }
+            return Ok(false);
         }
         let mut target = match self.target.take() {
             Some(target) => target,

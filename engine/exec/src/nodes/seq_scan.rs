@@ -37,7 +37,7 @@ impl Node for SeqScanState {
             if let redoubt_plan::range::RangeKind::Relation { relkind: 'f', desc, .. } =
                 &x.plan.ranges[node.scan.range].kind
             {
-                return self.foreign.next(x, &node.scan, desc);
+                return self.foreign.next(x, self.id, &node.scan, desc);
             }
             let reader = TableReader::open(x, node.scan.range)?;
             let scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());

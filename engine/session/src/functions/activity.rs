@@ -118,7 +118,9 @@ fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
         fields[1] = Datum::Int4(pid);
         fields[2] = Datum::Oid(seen.user);
         fields[3] = Datum::text(seen.application_name.as_str());
-        fields[17] = Datum::text(if seen.automatic {
+        fields[17] = Datum::text(if seen.applies {
+            "logical replication worker"
+        } else if seen.automatic {
             "autovacuum worker"
         } else if seen.sender.is_some() {
             "walsender"

@@ -7,6 +7,7 @@ use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{CatalogRow, PgClass, PgProc};
 use redoubt_commands::ddl::event_trigger::{DROP, END, REWRITE, text_array};
+use redoubt_commands::postgres_fdw::{self, Connections};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_functions::{ArrayValue, io, types};
@@ -14,21 +15,32 @@ use redoubt_functions::{Attribute, CallContext, Rows, TupleDesc};
 use redoubt_statement::env::StatementEnv;
 
 pub(super) const BUILTINS: Family = session_functions! {
-"pg_identify_object": identify;
-"pg_identify_object_as_address": identify_as_address;
-"pg_get_object_address": address;
-"pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][0].clone());
-"pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][1].clone());
-"postgresql_fdw_validator": validate_connection;
-"file_fdw:file_fdw_validator(text[],oid)": |env, _, args| {
-    redoubt_commands::copy::validate_file_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
-};
-"test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
+    "pg_identify_object": identify;
+    "pg_identify_object_as_address": identify_as_address;
+    "pg_get_object_address": address;
+    "pg_event_trigger_table_rewrite_oid": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][0].clone());
+    "pg_event_trigger_table_rewrite_reason": |env, context, _| Ok(event_rows(env, context, REWRITE)?[0][1].clone());
+    "postgresql_fdw_validator": validate_connection;
+    "file_fdw:file_fdw_validator(text[],oid)": |env, _, args| {
+        redoubt_commands::copy::validate_file_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
+    };
+    "postgres_fdw:postgres_fdw_validator(text[],oid)": |env, _, args| {
+        postgres_fdw::validate_options(env.tx, &texts(&args[0])?, args[1].as_oid()?).map(|()| Datum::Void)
+    };
+    "postgres_fdw:postgres_fdw_disconnect(text)": |env, _, args| {
+        Connections::of(env.tx).disconnect(env.scope, Some(args[0].as_str()?)).map(Datum::Bool)
+    };
+    "postgres_fdw:postgres_fdw_disconnect_all()": |env, _, _| Connections::of(env.tx).disconnect(env.scope, None).map(Datum::Bool);
+    "test_fdw_handler": |_, _, _| Err(PgError::unsupported("test_fdw_handler"));
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
     "pg_event_trigger_dropped_objects": |env, context, _| results(env, context, event_rows(env, context, DROP)?);
     "pg_event_trigger_ddl_commands": |env, context, _| results(env, context, event_rows(env, context, END)?);
+    "postgres_fdw:postgres_fdw_get_connections()": |env, context, _| {
+        let all = Connections::of(env.tx).list(env.scope)?.into_iter();
+        results(env, context, all.map(|(name, is_valid)| vec![super::text_or_null(name), Datum::Bool(is_valid)]).collect())
+    };
     "pg_get_publication_tables": published_tables;
     "pg_stats_ext_mcvlist_items": common_combinations;
 };

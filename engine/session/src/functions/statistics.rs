@@ -101,8 +101,6 @@ pub(super) const BUILTINS: Family = answers! {
 
 pub(super) const SETS: SetFamily = session_sets! {
     "pg_stat_get_progress_info": none;
-    "pg_stat_get_subscription": none;
-    "pg_show_replication_origin_status": none;
     "pg_stat_get_recovery_prefetch": prefetch;
 };
 

@@ -49,9 +49,11 @@ pub enum ObjectStatement {
         server: Ident,
         options: Vec<ForeignOption>,
     },
-    ImportForeignSchema {
-        server: Ident,
-        into: Ident,
+    ImportForeignSchema(ImportForeignSchema),
+    Subscription {
+        name: Ident,
+        action: SubscriptionAction,
+        options: Vec<DefElem>,
     },
     CreateStatistics(CreateStatistics),
     /// CREATE ACCESS METHOD
@@ -129,6 +131,31 @@ pub enum Published {
     Schema(Option<Ident>),
 }
 
+/// What is done to a subscription.
+#[derive(Clone, Debug)]
+pub enum SubscriptionAction {
+    Create { connection: String, publications: Vec<Ident> },
+    Connection(String),
+    Publications(ListAction, Vec<Ident>),
+    Refresh,
+    Enable(bool),
+    Set,
+    Skip,
+    Drop { if_exists: bool },
+}
+
+/// IMPORT FOREIGN SCHEMA.
+#[derive(Clone, Debug)]
+pub struct ImportForeignSchema {
+    pub schema: Ident,
+    /// `tables` are those of LIMIT TO, not of EXCEPT.
+    pub is_limited: bool,
+    pub tables: Vec<Ident>,
+    pub server: Ident,
+    pub into: Ident,
+    pub options: Vec<ForeignOption>,
+}
+
 /// What is done to a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListAction {
@@ -193,6 +220,11 @@ impl ObjectStatement {
             Self::AlterEventTrigger { .. } => ("ALTER", O::EventTrigger),
             Self::CreatePublication { .. } => ("CREATE", O::Publication),
             Self::AlterPublicationOptions { .. } | Self::AlterPublication { .. } => ("ALTER", O::Publication),
+            Self::Subscription { action: SubscriptionAction::Create { .. }, .. } => {
+                ("CREATE", O::Subscription)
+            }
+            Self::Subscription { action: SubscriptionAction::Drop { .. }, .. } => ("DROP", O::Subscription),
+            Self::Subscription { .. } => ("ALTER", O::Subscription),
             Self::CreateWrapper(_) => ("CREATE", O::ForeignDataWrapper),
             Self::AlterWrapper(_) => ("ALTER", O::ForeignDataWrapper),
             Self::CreateServer { .. } => ("CREATE", O::ForeignServer),

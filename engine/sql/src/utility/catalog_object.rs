@@ -119,6 +119,7 @@ impl Cursor<'_> {
         let name = full.last().clone();
         let statement = match object {
             ObjectType::Statistics => return self.alter_statistics(full, false),
+            ObjectType::Subscription => self.alter_subscription(name)?,
             ObjectType::Publication => self.alter_publication(name)?,
             ObjectType::ForeignDataWrapper => ObjectStatement::AlterWrapper(self.wrapper(name, true)?),
             ObjectType::ForeignServer => self.alter_server(name)?,

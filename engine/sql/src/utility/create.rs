@@ -6,8 +6,7 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 /// Objects whose CREATE is recognised but not built.
-const NOT_YET: &[(&[&str], &str)] =
-    &[(&["subscription"], "CREATE SUBSCRIPTION"), (&["transform"], "CREATE TRANSFORM")];
+const NOT_YET: &[(&[&str], &str)] = &[(&["transform"], "CREATE TRANSFORM")];
 
 impl Cursor<'_> {
     pub(super) fn create(&mut self) -> PgResult<UtilityStatement> {
@@ -37,6 +36,7 @@ impl Cursor<'_> {
             Some("policy") => self.create_policy(),
             Some("rule") => self.create_rule(false),
             Some("event") => self.create_event_trigger(),
+            Some("subscription") => self.create_subscription(),
             Some("publication") => self.create_publication(),
             Some("statistics") => self.create_statistics(),
             Some("foreign") => self.create_foreign(),

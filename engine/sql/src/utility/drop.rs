@@ -69,7 +69,7 @@ impl Cursor<'_> {
             Some("trigger" | "rule" | "policy") => self.drop_of_relation(),
             Some("cast") => self.drop_cast(),
             Some("transform") => self.not_yet("DROP TRANSFORM"),
-            Some("subscription") => self.not_yet("DROP SUBSCRIPTION"),
+            Some("subscription") => self.drop_subscription(),
             _ => self.unexpected(),
         }
     }

@@ -93,19 +93,24 @@ impl Cursor<'_> {
         Ok(ObjectStatement::UserMapping(UserMapping { action, may_skip, user, server, options }).into())
     }
 
-    /// No wrapper can import, so only what decides the error is kept.
     pub(super) fn import_foreign_schema(&mut self) -> PgResult<UtilityStatement> {
         self.expect_seq(&["import", "foreign", "schema"])?;
-        self.col_id()?;
-        if self.eat_phrase(&["limit", "to"])? || self.eat("except") {
-            self.column_list()?;
-        }
+        let (schema, is_limited) = (self.col_id()?, self.eat_phrase(&["limit", "to"])?);
+        let tables = if is_limited || self.eat("except") { self.column_list()? } else { Vec::new() };
         self.expect_seq(&["from", "server"])?;
         let server = self.col_id()?;
         self.expect("into")?;
         let into = self.col_id()?;
-        self.foreign_options(false)?;
-        Ok(ObjectStatement::ImportForeignSchema { server, into }.into())
+        let options = self.foreign_options(false)?;
+        Ok(ObjectStatement::ImportForeignSchema(ImportForeignSchema {
+            schema,
+            is_limited,
+            tables,
+            server,
+            into,
+            options,
+        })
+        .into())
     }
 
     /// `OPTIONS (name 'value', ...)`, if it is there; in ALTER with ADD, SET and DROP.

@@ -95,7 +95,7 @@ impl Feed {
         let node = modify_table(&x, plan.root);
         let mut child = PlanState::new(&plan, node.child);
         x.before_statement(node)?;
-        if node.routing.is_some() || node.rules.relation.kind == 'v' {
+        if node.routing.is_some() || matches!(node.rules.relation.kind, 'v' | 'f') {
             return run_singly(&mut x, node, &mut child, source);
         }
         let mut target = Target::open(&x, node)?;
@@ -269,7 +269,9 @@ impl Batch {
                     }
                 }
             }
-            if x.ctx.storage.txn.logs_changes() || node.rules.relation.triggers.iter().any(|trigger| trigger.is_for(TriggerEvent::Insert)) {
+            if x.ctx.storage.txn.logs_changes()
+                || node.rules.relation.triggers.iter().any(|trigger| trigger.is_for(TriggerEvent::Insert))
+            {
                 load(x, node, target, &self.tuples[row])?;
                 row_changed(x, node, Change::Inserted(self.tids[row]))?;
             }
@@ -322,7 +324,7 @@ pub(super) fn compute_row<'a>(
 }
 
 /// Rows of a partitioned table go to their partitions one by one.
-/// So do the rows for a view's triggers.
+/// So do the rows for a view's triggers and for a foreign table.
 fn run_singly<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -342,6 +344,7 @@ fn run_singly<'a>(
         }
         let counts = match &node.routing {
             Some(routing) => place_row(x, node, routing, &mut leaves)?,
+            None if node.rules.relation.kind == 'f' => super::foreign::change_row(x, node, node.operation)?,
             None => super::view::instead_of_row(x, node)?,
         };
         if counts && node.sets_tag {

@@ -4,6 +4,7 @@ use super::tree::copy;
 use super::{ModifyTableState, Target, finish_row, insert};
 use crate::exec::Exec;
 use crate::interpret::is_true;
+use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io};
 use redoubt_plan::modify::{ModifyTable, Router, RouterPlace, Routing};
@@ -57,6 +58,11 @@ pub(super) fn place_row<'a>(
     leaves.resize_with(routing.leaves.len(), || None);
     let at = find_leaf(x, &routing.router)?;
     let leaf = &routing.leaves[at];
+    if leaf.node.rules.relation.kind == 'f' {
+        copy(x, &leaf.given);
+        return super::foreign::change_row(x, &leaf.node, CommandType::Insert)
+            .inspect(|_| copy(x, &leaf.returned));
+    }
     let mut target = match leaves[at].take() {
         Some(target) => target,
         None => {

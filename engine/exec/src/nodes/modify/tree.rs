@@ -35,6 +35,13 @@ impl ModifyTableState {
         self.tables.resize_with(tree.tables.len(), || None);
         let at = table_of_row(x, tree)?;
         let table = &tree.tables[at];
+        if table.node.rules.relation.kind == 'f' {
+            if self.foreign_tables.insert(at) {
+                x.enter_table(&table.node);
+            }
+            return super::foreign::change_row(x, &table.node, operation)
+                .inspect(|_| copy(x, &table.returned));
+        }
         let mut target = match self.tables[at].take() {
             Some(target) => target,
             None => {

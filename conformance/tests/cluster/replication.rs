@@ -1,0 +1,200 @@
+//! Logical replication and `postgres_fdw` with a real PostgreSQL at the other end.
+
+use crate::{Client, Cluster, local, wait};
+use redoubt_conformance::{Suite, Target, readable_copy, scratch_dir, unused_port};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+/// `history` has no key, so a repeated change stays visible. `counter` is updated by all, so a wrong order does.
+const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('low', 'high');
+    CREATE TABLE counter (id int PRIMARY KEY, n bigint, large text);
+    CREATE TABLE history (n bigint, at timestamptz DEFAULT now(), m mood DEFAULT 'low', filler text);
+    ALTER TABLE history REPLICA IDENTITY FULL";
+const PUBLISH: &str =
+    "INSERT INTO counter SELECT 1, 0, string_agg(md5(g::text), '') FROM generate_series(1, 300) g;
+    CREATE PUBLICATION everything FOR ALL TABLES";
+const CONTENTS: &str = "SET timezone = 'UTC'; SELECT n, md5(large) FROM counter;
+    SELECT count(*), md5(string_agg(h::text, '' ORDER BY h::text COLLATE \"C\")) FROM history h";
+const SETTINGS: &[&str] =
+    &["wal_level=logical", "wal_retrieve_retry_interval=100", "max_prepared_transactions=2"];
+const COPIED: &str = "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel";
+
+struct Postgres {
+    target: Target,
+    home: std::path::PathBuf,
+}
+
+impl Postgres {
+    fn start() -> Postgres {
+        let home = scratch_dir("postgresql");
+        let suite = readable_copy(&Suite::fetch().expect("PostgreSQL"), &home).expect("a copy");
+        let mut target = Target::postgres(&suite, &[], home.join("server"), unused_port());
+        target.settings = SETTINGS;
+        target.start_fresh().expect("PostgreSQL starts");
+        Postgres { target, home }
+    }
+
+    fn client(&self) -> Client {
+        Client::connect(self.target.port)
+    }
+}
+
+fn subscription(port: u16) -> String {
+    format!(
+        "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port={port} user=postgres dbname=postgres' PUBLICATION everything"
+    )
+}
+
+fn wait_for(client: &mut Client, sql: &str, expected: &str) {
+    wait(&format!("{sql} gives {expected}"), || {
+        // A PostgreSQL's own work is not to be starved.
+        client.run("SELECT pg_sleep(0.02)");
+        client.run(sql) == expected
+    });
+}
+
+/// Runs `during` while two clients write. Its argument waits for some more of their commits.
+fn under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
+    const WRITE: &str = "BEGIN; INSERT INTO history (filler) VALUES (repeat('x', (random() ^ 9 * 50000)::int));
+        SAVEPOINT a; INSERT INTO history VALUES (-1); ROLLBACK TO a;
+        WITH next AS (UPDATE counter SET n = n + 1 RETURNING n) INSERT INTO history SELECT n FROM next;
+        UPDATE history SET m = 'high' WHERE n = (SELECT n - 1 FROM counter WHERE n % 8 = 0); COMMIT; SELECT pg_sleep(0.02)";
+    let (is_over, commits) = (AtomicBool::new(false), AtomicU32::new(0));
+    let write = || {
+        while !is_over.load(Ordering::SeqCst) {
+            let Ok(mut client) = Client::connect_at(local(port), "postgres") else { continue };
+            while !is_over.load(Ordering::SeqCst) && client.attempt(WRITE).is_ok() {
+                commits.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+    };
+    let go_on = || {
+        let before = commits.load(Ordering::SeqCst);
+        wait("more commits", || commits.load(Ordering::SeqCst) > before + 20);
+    };
+    std::thread::scope(|scope| {
+        let _writers = [scope.spawn(write), scope.spawn(write)];
+        go_on();
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| during(&go_on)));
+        is_over.store(true, Ordering::SeqCst);
+        outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    });
+}
+
+fn check_same(publisher: &mut Client, subscriber: &mut Client) {
+    publisher.run("INSERT INTO history VALUES (-9)");
+    wait_for(subscriber, "SELECT count(*) > 0 FROM history WHERE n = -9", "t");
+    assert_eq!(subscriber.run(CONTENTS), publisher.run(CONTENTS));
+}
+
+#[test]
+fn postgresql_follows_through_failover_and_switchover() {
+    let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
+    cluster.writer().after(SCHEMA).run(PUBLISH);
+    let mut subscriber = postgres.client().after(SCHEMA);
+    under_load(cluster.server.port, |go_on| {
+        subscriber.run(&subscription(cluster.server.port));
+        wait_for(&mut subscriber, COPIED, "t");
+        cluster.writer().run("BEGIN; INSERT INTO history VALUES (-2); PREPARE TRANSACTION 'kept'");
+        cluster.writer().run("BEGIN; INSERT INTO history VALUES (-3); PREPARE TRANSACTION 'undone'");
+        go_on();
+        cluster.kill("writer");
+        go_on();
+        cluster.wait_until_whole();
+        cluster.writer().after("COMMIT PREPARED 'kept'").run("ROLLBACK PREPARED 'undone'");
+        cluster.run("ctl failover");
+        go_on();
+    });
+    let mut publisher = cluster.writer();
+    check_same(&mut publisher, &mut subscriber);
+    let now = publisher.run("SELECT pg_current_wal_lsn()");
+    let progress = format!(
+        "SELECT application_name, state, confirmed_flush_lsn >= '{now}' FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid"
+    );
+    wait_for(&mut publisher, &progress, "s|streaming|t");
+    subscriber.run("DROP SUBSCRIPTION s");
+    publisher.check("SELECT count(*) FROM pg_replication_slots", "0");
+}
+
+#[test]
+fn a_subscription_follows_postgresql_through_failover() {
+    let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
+    let mut publisher = postgres.client().after(SCHEMA).after(PUBLISH);
+    under_load(postgres.target.port, |go_on| {
+        // The stream has commits that the initial copy has too.
+        let mut subscriber = cluster
+            .writer()
+            .after(SCHEMA)
+            .after(&(subscription(postgres.target.port) + " WITH (enabled = false)"));
+        go_on();
+        postgres.client().run("SELECT pg_copy_logical_replication_slot('s', 'stale')");
+        subscriber.run("ALTER SUBSCRIPTION s ENABLE");
+        wait_for(&mut subscriber, COPIED, "t");
+        go_on();
+        cluster.kill("writer");
+        go_on();
+        // As if the publisher had lost all reports.
+        cluster
+            .writer()
+            .run("ALTER SUBSCRIPTION s SET (slot_name = stale, binary, disable_on_error = false)");
+        go_on();
+    });
+    let mut subscriber = cluster.writer();
+    check_same(&mut publisher, &mut subscriber);
+
+    publisher.run("CREATE TABLE late (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, j json); INSERT INTO late (j) VALUES ('1'), ('2')
+        ; DELETE FROM late WHERE id = 2");
+    subscriber.run("CREATE TABLE late (own int DEFAULT 7, j json, id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY) PARTITION BY LIST (id);
+        CREATE TABLE rest PARTITION OF late DEFAULT");
+    subscriber.run("ALTER SUBSCRIPTION s REFRESH PUBLICATION");
+    wait_for(&mut subscriber, "TABLE late", "7|1|1");
+    publisher
+        .run("UPDATE late SET j = '[]'; UPDATE late SET id = DEFAULT; TRUNCATE history; DELETE FROM counter");
+    wait_for(&mut subscriber, "TABLE late; TABLE history; TABLE counter", "7|[]|3");
+
+    subscriber.run("ALTER SUBSCRIPTION s SET (disable_on_error); INSERT INTO counter VALUES (2, 0)");
+    publisher.run("INSERT INTO counter VALUES (3, 1), (2, 1)");
+    publisher.run("INSERT INTO counter VALUES (4, 1)");
+    wait_for(&mut subscriber, "SELECT subenabled FROM pg_subscription", "f");
+    let begin = "SELECT '0/0'::pg_lsn + ('x' || encode(substr(data, 2, 8), 'hex'))::bit(64)::int8
+        FROM pg_logical_slot_peek_binary_changes('s', NULL, NULL, 'proto_version', '1', 'publication_names', 'everything')
+        WHERE get_byte(data, 0) = ascii('B') ORDER BY 1 DESC LIMIT 1 OFFSET 1";
+    wait_for(&mut publisher, "SELECT bool_or(active) FROM pg_replication_slots", "f");
+    subscriber.run(&format!(
+        "ALTER SUBSCRIPTION s SKIP (lsn = '{}'); ALTER SUBSCRIPTION s ENABLE",
+        publisher.run(begin)
+    ));
+    wait_for(&mut subscriber, "SELECT id, n FROM counter ORDER BY 1", "2|0\n4|1");
+    subscriber.run("DROP SUBSCRIPTION s");
+    publisher.check("SELECT slot_name FROM pg_replication_slots", "s");
+    foreign_tables_log_in_by_password(&postgres, subscriber);
+}
+
+fn foreign_tables_log_in_by_password(postgres: &Postgres, mut here: Client) {
+    let mut there = postgres.client().after(
+        "CREATE USER scram SUPERUSER PASSWORD 'secret'; CREATE USER clear SUPERUSER PASSWORD 'secret';
+         SET password_encryption = md5; CREATE USER md5 SUPERUSER PASSWORD 'secret'",
+    );
+    let rules = "host all clear 127.0.0.1/32 password\nhost all all 127.0.0.1/32 md5\n";
+    std::fs::write(postgres.home.join("server/data/pg_hba.conf"), rules).expect("the rules are written");
+    there.run("SELECT pg_reload_conf()");
+    here.run(&format!(
+        "CREATE EXTENSION postgres_fdw; CREATE ROLE plain; CREATE SCHEMA far AUTHORIZATION plain;
+         GRANT USAGE ON FOREIGN DATA WRAPPER postgres_fdw TO plain; SET ROLE plain;
+         CREATE SERVER pg FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{}', dbname 'postgres', keep_connections 'off');
+         CREATE USER MAPPING FOR plain SERVER pg OPTIONS (user 'scram', password 'wrong')",
+        postgres.target.port
+    ));
+    let import = "IMPORT FOREIGN SCHEMA public FROM SERVER pg INTO far";
+    wait("the password is refused", || {
+        here.attempt(import) == Err("08001 could not connect to server \"pg\"".into())
+    });
+    here.run(&format!("ALTER USER MAPPING FOR plain SERVER pg OPTIONS (SET password 'secret'); {import}"));
+    for user in ["scram", "md5", "clear"] {
+        here.run(&format!("ALTER USER MAPPING FOR plain SERVER pg OPTIONS (SET user '{user}'); UPDATE far.counter SET n = n + 1 WHERE id = 4"));
+    }
+    there.check("SELECT n FROM counter ORDER BY id", "1\n1\n4");
+    here.check(
+        "ALTER SERVER pg OPTIONS (sslmode 'require'); TABLE far.counter",
+        "08001 could not connect to server \"pg\"",
+    );
+}

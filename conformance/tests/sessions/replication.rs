@@ -1,0 +1,131 @@
+//! Replication connections and slots.
+
+use crate::{ask, begin, gist, start, wait_until};
+use redoubt_conformance::raw_client::{RawClient, startup};
+use redoubt_conformance::{Server, Suite, unused_port};
+
+const LOGICAL: &[&str] =
+    &["-cwal_level=logical", "-cmax_slot_wal_keep_size=1MB", "-cmax_prepared_transactions=1"];
+
+fn connect(server: &Server, user: &str, mode: &str) -> (RawClient, String) {
+    let mut client = RawClient::connect(server.port);
+    client.send_bytes(&startup(
+        format!("user\0{user}\0database\0postgres\0replication\0{mode}\0\0").as_bytes(),
+    ));
+    let errors = gist(&client.until_ready());
+    (client, errors)
+}
+
+/// The values that `pg_recvlogical` is sent up to now, and confirms.
+fn received(server: &Server) -> String {
+    let mut command = Suite::fetch().expect("PostgreSQL").program("pg_recvlogical");
+    command.args([
+        "-h127.0.0.1",
+        "-Upostgres",
+        "-dpostgres",
+        "-Ss",
+        "--start",
+        "--no-loop",
+        "-f-",
+        "-p",
+        &server.port.to_string(),
+    ]);
+    let output =
+        command.args(["-E", server.psql("SELECT pg_current_wal_lsn()").trim()]).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8_lossy(&output.stdout);
+    text.lines()
+        .filter_map(|line| line.strip_prefix("table public.t: INSERT: a[integer]:"))
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[test]
+fn a_slot_goes_on_from_its_snapshot_in_commit_order_and_survives_a_kill() {
+    let server = start("slot", LOGICAL);
+    let [mut early, mut other, mut late] = [(); 3].map(|()| RawClient::session(server.port));
+    let (mut sender, _) = connect(&server, "postgres", "database");
+    ask(&mut other, "CREATE TABLE t (a int)");
+    ask(&mut early, "BEGIN; INSERT INTO t VALUES (1)");
+    begin(&mut sender, "CREATE_REPLICATION_SLOT \"s\" LOGICAL test_decoding");
+    wait_until("the slot waits", || {
+        ask(&mut other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"
+    });
+    ask(&mut late, "BEGIN; INSERT INTO t VALUES (4)");
+    ask(&mut other, "INSERT INTO t VALUES (2)");
+    ask(&mut early, "COMMIT");
+    let snapshot = sender.until_ready()[1].values()[2].expect("a name").escape_ascii().to_string();
+    ask(&mut other, "INSERT INTO t VALUES (3)");
+    ask(&mut late, "COMMIT");
+    let import = format!(
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{snapshot}'; TABLE t ORDER BY 1; COMMIT"
+    );
+    assert_eq!(ask(&mut early, &import), "1 2");
+    ask(&mut sender, "CREATE_REPLICATION_SLOT brief TEMPORARY LOGICAL pgoutput (SNAPSHOT 'nothing')");
+    assert_eq!(ask(&mut early, &import), "22023");
+    assert_eq!(ask(&mut other, "SELECT pg_drop_replication_slot('brief')"), "55006");
+    drop(sender);
+    wait_until("the temporary slot goes", || ask(&mut other, "TABLE pg_replication_slots") == "s");
+    ask(&mut other, "BEGIN; INSERT INTO t VALUES (6); PREPARE TRANSACTION 'p'");
+    assert_eq!(received(&server), "3 4");
+    wait_until("the slot is free", || ask(&mut other, "SELECT active FROM pg_replication_slots") == "f");
+    ask(&mut late, "BEGIN; INSERT INTO t SELECT generate_series(100, 3000)");
+    ask(&mut other, "INSERT INTO t VALUES (5)");
+    let server = Server::start_with(&server.kill(), unused_port(), LOGICAL);
+    server.psql("COMMIT PREPARED 'p'");
+    assert_eq!(received(&server), "5 6");
+}
+
+#[test]
+fn a_slot_that_falls_too_far_behind_is_lost_and_others_are_not() {
+    let server = start("retention", LOGICAL);
+    let mut client = RawClient::session(server.port);
+    ask(&mut client, "CREATE TABLE t (a text)");
+    ask(
+        &mut client,
+        "SELECT pg_create_logical_replication_slot(s, 'test_decoding') FROM unnest('{idle,read}'::name[]) s",
+    );
+    let changes = |slot| format!("SELECT count(*) FROM pg_logical_slot_get_changes('{slot}', NULL, NULL)");
+    for round in 1..=8 {
+        ask(&mut client, "INSERT INTO t SELECT repeat('x', 3000) FROM generate_series(1, 100)");
+        assert_eq!(ask(&mut client, &changes("read")), "102");
+        let expected = if round <= 3 { "reserved reserved" } else { "lost reserved" };
+        assert_eq!(
+            ask(&mut client, "SELECT wal_status FROM pg_replication_slots ORDER BY slot_name"),
+            expected
+        );
+    }
+    let server = Server::start_with(&server.kill(), unused_port(), LOGICAL);
+    let mut client = RawClient::session(server.port);
+    assert_eq!(["idle", "read"].map(|slot| ask(&mut client, &changes(slot))), ["55000", "0"]);
+}
+
+#[test]
+fn replication_connections_refuse_what_they_must() {
+    let server = start("senders", LOGICAL);
+    server.psql("CREATE USER plain; CREATE USER replicator REPLICATION");
+    for (user, mode, error) in
+        [("plain", "database", "42501"), ("postgres", "true", "0A000"), ("postgres", "what", "22023")]
+    {
+        assert_eq!(connect(&server, user, mode).1, error);
+    }
+    let (mut sender, _) = connect(&server, "replicator", "database");
+    for (command, answer) in [
+        ("SHOW wal_level", "logical"),
+        ("BASE_BACKUP", "0A000"),
+        ("CREATE_REPLICATION_SLOT s LOGICAL wal2json", "0A000"),
+        ("CREATE_REPLICATION_SLOT s LOGICAL pgoutput TWO_PHASE", "0A000"),
+        ("CREATE_REPLICATION_SLOT s LOGICAL pgoutput USE_SNAPSHOT", "25000"),
+        ("START_REPLICATION SLOT s LOGICAL 0/0", "42704"),
+        ("CREATE_REPLICATION_SLOT s LOGICAL test_decoding;", "s"),
+        ("START_REPLICATION SLOT s LOGICAL 0/", "42601"),
+        ("SET wal_sender_timeout = 100", ""),
+        ("START_REPLICATION SLOT s LOGICAL 0/1A", "08000"),
+    ] {
+        assert_eq!(ask(&mut sender, command), answer, "{command}");
+    }
+    let (mut sender, _) = connect(&server, "replicator", "database");
+    begin(&mut sender, "START_REPLICATION SLOT s LOGICAL 0/0");
+    sender.send(b'd', b"r short");
+    assert_eq!(gist(&sender.until_closed()), "08P01");
+}

@@ -1,0 +1,261 @@
+//! CREATE, ALTER and DROP SUBSCRIPTION. The workers are in `engine/session/src/subscriber.rs`.
+
+mod options;
+mod publisher;
+
+use super::named_object::{bare, is_free, row_named, skipping};
+use super::owner::check_object_owner;
+use super::text_search::lock_own;
+use crate::remote::{ConnectionInfo, quoted};
+use options::Options;
+pub use publisher::{connect, local_table, name_list};
+use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, ObjectTies, class};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::replication::format_lsn;
+use redoubt_sql::tree::{DefElem, Ident, ListAction, ObjectType, SubscriptionAction as Action};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::{LockMode, LockTag, LockWait};
+use std::sync::Arc;
+
+const SETTABLE: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error"];
+
+/// A worker has this lock, shared, in each of its transactions.
+pub fn lock(tx: Transaction<'_>, object: Oid, mode: LockMode) -> PgResult<()> {
+    tx.txn()
+        .lock(
+            LockTag::Object { database: 0, class: class::SUBSCRIPTION, object, sub: 0 },
+            mode,
+            LockWait::Block,
+        )
+        .map(drop)
+}
+
+/// The tables of a subscription.
+pub fn tables_of(scope: &StatementScope<'_>, subscription: Oid) -> PgResult<Vec<PgSubscriptionRel>> {
+    Ok(scope
+        .catalog()
+        .scan::<PgSubscriptionRel>()?
+        .into_iter()
+        .filter(|row| row.srsubid == subscription)
+        .collect())
+}
+
+/// Takes a table out of its subscription.
+pub fn remove_table(ddl: &Ddl<'_>, row: &PgSubscriptionRel) -> PgResult<()> {
+    ddl.remove_all::<PgSubscriptionRel>(
+        index::SUBSCRIPTION_REL_SRRELID,
+        &[row.srrelid, row.srsubid].map(Datum::Oid),
+    )
+}
+
+pub(super) fn statement(
+    tx: Transaction<'_>,
+    name: &Ident,
+    action: &Action,
+    options: &[DefElem],
+) -> PgResult<()> {
+    if let Action::Create { connection, publications } = action {
+        return create(tx, name, connection, publications, options);
+    }
+    let scope = StatementScope::current(tx)?;
+    let oid = match row_named::<PgSubscription>(&scope, name) {
+        Ok(row) => row.oid,
+        Err(error) => return skipping(tx, matches!(action, Action::Drop { if_exists: true }), Err(error)),
+    };
+    check_object_owner(&scope, ObjectAddress::new(class::SUBSCRIPTION, oid), false)?;
+    // These do not wait for an initial copy to end.
+    tx.host.subscription_changes(oid, matches!(action, Action::Drop { .. } | Action::Enable(false)));
+    lock(tx, oid, LockMode::AccessExclusive)?;
+    let (scope, address) = lock_own(tx, ObjectType::Subscription, &bare(name))?;
+    let mut row: PgSubscription = scope.catalog().row_by_oid(address.object)?;
+    match action {
+        Action::Create { .. } => unreachable!("it has been carried out"),
+        Action::Drop { .. } => return remove(&scope, &row),
+        Action::Connection(text) => {
+            row.subconninfo = ConnectionInfo::parse(text).map(|_| text.as_str().into())?
+        }
+        Action::Enable(true) if row.subslotname.is_none() => {
+            return Err(unfit("cannot enable subscription that does not have a slot name"));
+        }
+        Action::Enable(is_on) => row.subenabled = *is_on,
+        Action::Set => Options::read(options, SETTABLE)?.store(tx, &mut row)?,
+        Action::Skip => row.subskiplsn = skip_lsn(&scope, &row, options)?,
+        Action::Refresh => {
+            refresh(&scope, &row, "ALTER SUBSCRIPTION ... REFRESH", &Options::read(options, &["copy_data"])?)?
+        }
+        Action::Publications(action, names) => {
+            let options = Options::read(options, &["copy_data", "refresh"])?;
+            change_publications(&mut row, *action, names)?;
+            if options.flag("refresh")? != Some(false) {
+                refresh(&scope, &row, "ALTER SUBSCRIPTION with refresh", &options)?;
+            }
+        }
+    }
+    Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, row.oid, |old| *old = row)
+}
+
+fn create(
+    tx: Transaction<'_>,
+    name: &Ident,
+    connection: &str,
+    publications: &[Ident],
+    options: &[DefElem],
+) -> PgResult<()> {
+    let options = Options::read(
+        options,
+        &[SETTABLE, &["connect", "enabled", "create_slot", "copy_data", "two_phase"]].concat(),
+    )?;
+    let scope = StatementScope::current(tx)?;
+    let ddl = Ddl::new(scope.store(), &scope.path);
+    let mut row = PgSubscription {
+        oid: 0,
+        subdbid: tx.facts.database,
+        subskiplsn: 0,
+        subname: name.name.clone(),
+        subowner: tx.facts.user_oid(),
+        subenabled: false,
+        subbinary: false,
+        substream: false,
+        subtwophasestate: if options.flag("two_phase")? == Some(true) { 'p' } else { 'd' },
+        subdisableonerr: false,
+        subconninfo: connection.into(),
+        subslotname: Some(name.name.clone()),
+        subsynccommit: "off".into(),
+        subpublications: Vec::new(),
+    };
+    options.store(tx, &mut row)?;
+    row.subenabled = options.step("enabled", row.subslotname.is_none())?;
+    let (creates_slot, copies) =
+        (options.step("create_slot", row.subslotname.is_none())?, options.step("copy_data", false)?);
+    if creates_slot {
+        tx.check_outside("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
+    }
+    check_superuser(tx, "create subscriptions")?;
+    is_free(&scope, class::SUBSCRIPTION, None, name, false)?;
+    ConnectionInfo::parse(connection)?;
+    change_publications(&mut row, ListAction::Set, publications)?;
+    row.oid = ddl.allocate_oid()?;
+    ddl.create_object(&row, row.oid, &ObjectTies { owner: row.subowner, ..Default::default() })?;
+    tx.host.subscription_changes(row.oid, false);
+    if options.flag("connect")? == Some(false) {
+        let message = "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables";
+        tx.warn(code::WARNING, message.into());
+        return Ok(());
+    }
+    let mut remote = connect(tx, &row)?;
+    publisher::take_tables(&scope, &mut remote, &row, copies)?;
+    if let Some(slot) = row.subslotname.filter(|_| creates_slot) {
+        let created = remote
+            .query(&format!("CREATE_REPLICATION_SLOT {} LOGICAL pgoutput NOEXPORT_SNAPSHOT", quoted(&slot)));
+        created.map_err(|error| {
+            // It may be waiting for transactions, and must not be made later.
+            let _is_given_up = remote.clear_up("");
+            error.context(format!("creating replication slot \"{slot}\" on publisher"))
+        })?;
+        tx.note(code::SUCCESSFUL_COMPLETION, format!("created replication slot \"{slot}\" on publisher"));
+    }
+    Ok(())
+}
+
+fn remove(scope: &StatementScope<'_>, row: &PgSubscription) -> PgResult<()> {
+    let (tx, ddl) = (scope.tx, Ddl::new(scope.store(), &scope.path));
+    tables_of(scope, row.oid)?.iter().try_for_each(|table| remove_table(&ddl, table))?;
+    ddl.drop_objects(&[ObjectAddress::new(class::SUBSCRIPTION, row.oid)], Behavior::Restrict)?;
+    let Some(slot) = &row.subslotname else { return Ok(()) };
+    tx.check_outside("DROP SUBSCRIPTION")?;
+    tx.host.subscription_changes(row.oid, true);
+    let dropped = connect(tx, row)
+        .and_then(|mut remote| remote.query(&format!("DROP_REPLICATION_SLOT {} WAIT", quoted(slot))));
+    dropped.map_err(|error| {
+        error
+            .hint("To leave the slot alone, use ALTER SUBSCRIPTION ... DISABLE, then SET (slot_name = NONE).")
+    })?;
+    tx.note(code::SUCCESSFUL_COMPLETION, format!("dropped replication slot \"{slot}\" on publisher"));
+    Ok(())
+}
+
+fn refresh(
+    scope: &StatementScope<'_>,
+    row: &PgSubscription,
+    what: &str,
+    options: &Options<'_>,
+) -> PgResult<()> {
+    if !row.subenabled {
+        return Err(unfit(&format!("{what} is not allowed for disabled subscriptions")));
+    }
+    scope.tx.check_outside(what)?;
+    publisher::take_tables(
+        scope,
+        &mut connect(scope.tx, row)?,
+        row,
+        options.flag("copy_data")? != Some(false),
+    )
+}
+
+fn change_publications(row: &mut PgSubscription, action: ListAction, names: &[Ident]) -> PgResult<()> {
+    let mut seen = std::collections::HashSet::<&Arc<str>>::new();
+    if let Some(Ident { name, .. }) = names.iter().find(|name| !seen.insert(&name.name)) {
+        return Err(PgError::new(
+            code::DUPLICATE_OBJECT,
+            format!("publication name \"{name}\" used more than once"),
+        ));
+    }
+    if action == ListAction::Set {
+        row.subpublications.clear();
+    }
+    for Ident { name, .. } in names {
+        let wrong = |code, how| {
+            Err(PgError::new(
+                code,
+                format!("publication \"{name}\" is {how} in subscription \"{}\"", row.subname),
+            ))
+        };
+        match (action, row.subpublications.contains(name)) {
+            (ListAction::Drop, true) => row.subpublications.retain(|other| other != name),
+            (ListAction::Drop, false) => return wrong(code::INVALID_OBJECT_DEFINITION, "not"),
+            (_, true) => return wrong(code::DUPLICATE_OBJECT, "already"),
+            (_, false) => row.subpublications.push(name.clone()),
+        }
+    }
+    if row.subpublications.is_empty() {
+        return Err(PgError::new(
+            code::INVALID_OBJECT_DEFINITION,
+            "cannot drop all the publications from a subscription",
+        ));
+    }
+    Ok(())
+}
+
+fn skip_lsn(scope: &StatementScope<'_>, row: &PgSubscription, options: &[DefElem]) -> PgResult<u64> {
+    let invalid = |message| Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+    check_superuser(scope.tx, "skip transaction")?;
+    let Some(text) = Options::read(options, &["lsn"])?.text("lsn")?.filter(|text| text != "none") else {
+        return Ok(0);
+    };
+    let Some(lsn @ 1..) = redoubt_sql::replication::parse_lsn(&text) else {
+        return invalid(format!("invalid WAL location (LSN): {text}"));
+    };
+    match scope.engine().txns().origin_progress(row.oid)? {
+        applied if lsn < applied => invalid(format!(
+            "skip WAL location (LSN {text}) must be greater than origin LSN {}",
+            format_lsn(applied)
+        )),
+        _ => Ok(lsn),
+    }
+}
+
+fn check_superuser(tx: Transaction<'_>, what: &str) -> PgResult<()> {
+    if tx.facts.superuser() {
+        Ok(())
+    } else {
+        Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, format!("must be superuser to {what}")))
+    }
+}
+
+fn unfit(message: &str) -> PgError {
+    PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}

@@ -1,0 +1,81 @@
+//! The parameters of subscriptions.
+
+use crate::options::option_boolean;
+use redoubt_catalog::rows::PgSubscription;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::tree::DefElem;
+use redoubt_statement::transaction::Transaction;
+
+pub(super) struct Options<'a>(&'a [DefElem]);
+
+impl<'a> Options<'a> {
+    pub(super) fn read(options: &'a [DefElem], known: &[&str]) -> PgResult<Self> {
+        for (at, option) in options.iter().enumerate() {
+            if !known.contains(&option.name.as_str()) {
+                return Err(syntax(format!("unrecognized subscription parameter: \"{}\"", option.name.name)));
+            }
+            if Options(&options[..at]).find(option.name.as_str()).is_some() {
+                return Err(syntax("conflicting or redundant options".into()).at(Some(option.pos)));
+            }
+        }
+        Ok(Options(options))
+    }
+
+    pub(super) fn flag(&self, name: &str) -> PgResult<Option<bool>> {
+        self.find(name).map(option_boolean).transpose()
+    }
+
+    pub(super) fn text(&self, name: &str) -> PgResult<Option<String>> {
+        self.find(name)
+            .map(|option| option.string().ok_or_else(|| syntax(format!("{name} requires a parameter"))))
+            .transpose()
+    }
+
+    /// Whether CREATE SUBSCRIPTION does something that needs a connection, and perhaps a slot.
+    pub(super) fn step(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
+        let excluded = |by| Err(syntax(format!("{by} and {name} = true are mutually exclusive options")));
+        match (self.flag(name)?, self.flag("connect")? != Some(false)) {
+            (Some(true), false) => excluded("connect = false"),
+            (Some(true), true) if lacks_slot => excluded("slot_name = NONE"),
+            (None, true) if lacks_slot => {
+                Err(syntax(format!("subscription with slot_name = NONE must also set {name} = false")))
+            }
+            (given, connects) => Ok(given.unwrap_or(connects)),
+        }
+    }
+
+    /// Takes over those that ALTER SUBSCRIPTION can set.
+    pub(super) fn store(&self, tx: Transaction<'_>, row: &mut PgSubscription) -> PgResult<()> {
+        for (name, field) in [
+            ("binary", &mut row.subbinary),
+            ("streaming", &mut row.substream),
+            ("disable_on_error", &mut row.subdisableonerr),
+        ] {
+            *field = self.flag(name)?.unwrap_or(*field);
+        }
+        match self.text("slot_name")?.as_deref() {
+            None => {}
+            Some("none") if row.subenabled => {
+                return Err(super::unfit("cannot set slot_name = NONE for enabled subscription"));
+            }
+            Some("none") => row.subslotname = None,
+            Some(name) => {
+                row.subslotname =
+                    redoubt_sql::replication::check_slot_name(name).map(|()| Some(name.into()))?
+            }
+        }
+        if let Some(level) = self.text("synchronous_commit")? {
+            tx.settings.end_call(tx.settings.set_for_call("synchronous_commit", &level, true)?);
+            row.subsynccommit = level.into();
+        }
+        Ok(())
+    }
+
+    fn find(&self, name: &str) -> Option<&DefElem> {
+        self.0.iter().find(|option| option.name.as_str() == name)
+    }
+}
+
+fn syntax(message: String) -> PgError {
+    PgError::new(code::SYNTAX_ERROR, message)
+}

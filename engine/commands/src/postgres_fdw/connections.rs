@@ -1,0 +1,239 @@
+//! A session's connections, one for each user mapping. Their transactions and savepoints follow its own.
+
+use super::is_on;
+use crate::remote::{Answer, ConnectionInfo, Remote};
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{PgForeignServer, PgUserMapping};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, Oid};
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::Isolation;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+/// The connections of one session.
+#[derive(Default)]
+pub struct Connections {
+    all: RefCell<Vec<Connection>>,
+    cursors: Cell<u64>,
+}
+
+struct Connection {
+    mapping: Oid,
+    server: Oid,
+    server_name: Arc<str>,
+    info: ConnectionInfo,
+    /// Nothing once its transaction's state is unknown. The local transaction cannot commit then.
+    remote: Option<Remote>,
+    /// 0 outside a transaction, 1 inside, and one more for each savepoint.
+    depth: usize,
+}
+
+impl Connections {
+    /// Those of the session that a transaction belongs to.
+    pub fn of(tx: Transaction<'_>) -> &Connections {
+        tx.host.foreign_connections().downcast_ref().expect("the session keeps this type")
+    }
+
+    /// Commits on every server, just before the local commit.
+    pub fn commit(&self) -> PgResult<()> {
+        let mut all = self.all.borrow_mut();
+        all.iter_mut().try_for_each(|connection| connection.remote().map(drop))?;
+        for connection in all.iter_mut().filter(|connection| connection.depth > 0) {
+            if connection.query("COMMIT")?.tag != "COMMIT" {
+                return Err(connection.lost());
+            }
+            connection.depth = 0;
+        }
+        all.retain(Connection::is_kept);
+        Ok(())
+    }
+
+    /// Ends the subtransaction at `level`, or with 0 rolls the transaction back.
+    pub fn end_level(&self, level: usize, commits: bool) {
+        let mut all = self.all.borrow_mut();
+        for connection in all.iter_mut().filter(|connection| connection.depth > level) {
+            let sql = match (level, commits) {
+                (0, _) => "ROLLBACK".into(),
+                (_, true) => format!("RELEASE s{level}"),
+                (_, false) => format!("ROLLBACK TO s{level}; RELEASE s{level}"),
+            };
+            connection.remote.take_if(|remote| remote.clear_up(&sql).is_err());
+            connection.depth = level;
+        }
+        all.retain(Connection::is_kept);
+    }
+
+    /// Whether the transaction has used another server.
+    pub fn are_in_use(&self) -> bool {
+        self.all.borrow().iter().any(|connection| connection.depth > 0)
+    }
+
+    /// `postgres_fdw_get_connections`: each one's server if that still exists, and whether its options are still the same.
+    pub fn list(&self, scope: &StatementScope<'_>) -> PgResult<Vec<(Option<Arc<str>>, bool)>> {
+        let (servers, mappings) =
+            (scope.catalog().scan::<PgForeignServer>()?, scope.catalog().scan::<PgUserMapping>()?);
+        let row = |connection: &Connection| {
+            let server = servers.iter().find(|row| row.oid == connection.server);
+            let both = server.zip(mappings.iter().find(|row| row.oid == connection.mapping));
+            (
+                server.map(|row| row.srvname.clone()),
+                both.is_some_and(|(server, mapping)| info_of(server, mapping) == connection.info),
+            )
+        };
+        Ok(self.all.borrow().iter().map(row).collect())
+    }
+
+    /// `postgres_fdw_disconnect`, from one server or all. Says whether a connection was closed.
+    pub fn disconnect(&self, scope: &StatementScope<'_>, server: Option<&str>) -> PgResult<bool> {
+        let servers = scope.catalog().scan::<PgForeignServer>()?;
+        let oid = |name| {
+            let found = servers.iter().find(|row| &*row.srvname == name).map(|row| row.oid);
+            found.ok_or_else(|| {
+                PgError::new(code::UNDEFINED_OBJECT, format!("server \"{name}\" does not exist"))
+            })
+        };
+        let (server, mut all) = (server.map(oid).transpose()?, self.all.borrow_mut());
+        let is_meant = |connection: &Connection| server.is_none_or(|oid| oid == connection.server);
+        let closed = all.extract_if(.., |connection| is_meant(connection) && connection.depth == 0).count();
+        for Connection { server_name, .. } in all.iter().filter(|connection| is_meant(connection)) {
+            scope.tx.warn(
+                code::WARNING,
+                format!("cannot close connection for server \"{server_name}\" because it is still in use"),
+            );
+        }
+        Ok(closed > 0)
+    }
+
+    pub(super) fn next_cursor(&self) -> u64 {
+        self.cursors.replace(self.cursors.get() + 1)
+    }
+
+    /// Runs a statement under the user mapping of `user`, or with 0 of the current user.
+    pub(super) fn query(
+        &self,
+        scope: &StatementScope<'_>,
+        server: &PgForeignServer,
+        user: Oid,
+        sql: &str,
+    ) -> PgResult<Answer> {
+        let (tx, user) = (scope.tx, if user == 0 { scope.facts().user_oid() } else { user });
+        let mapping = mapping_of(scope, server.oid, user)?;
+        let info = info_of(server, &mapping);
+        // Without a password, the other server would take the user for the account that this one runs as.
+        let needs_password = is_on(&info, "password_required") && !scope.catalog().is_superuser(user)?;
+        let refusal = || PgError::new(code::S_R_E_PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required");
+        if needs_password && info.get("password").is_none() {
+            return Err(refusal().detail("Non-superusers must provide a password in the user mapping."));
+        }
+        let mut all = self.all.borrow_mut();
+        let known = all.iter().position(|known| known.mapping == mapping.oid).map(|at| all.remove(at));
+        let connection = match known {
+            Some(known) if known.depth > 0 => known,
+            idle => {
+                let remote = Some(begin(
+                    tx,
+                    idle.filter(|idle| idle.info == info).and_then(|idle| idle.remote),
+                    server,
+                    &info,
+                )?);
+                Connection {
+                    mapping: mapping.oid,
+                    server: server.oid,
+                    server_name: server.srvname.clone(),
+                    info,
+                    remote,
+                    depth: 1,
+                }
+            }
+        };
+        all.push(connection);
+        let connection = all.last_mut().expect("it has just been added");
+        if needs_password && !connection.remote()?.used_password {
+            return Err(refusal().detail("Non-superuser cannot connect if the server does not request a password.").hint(
+                "Target server's authentication method must be changed or password_required=false set in the user mapping attributes.",
+            ));
+        }
+        for level in connection.depth..=tx.subtransactions() {
+            connection.depth += 1;
+            connection.query(&format!("SAVEPOINT s{level}"))?;
+        }
+        connection.query(sql)
+    }
+}
+
+impl Connection {
+    fn query(&mut self, sql: &str) -> PgResult<Answer> {
+        // The rest may have values that a view or a policy hides from the user.
+        let verb = sql.split(' ').next().unwrap_or_default();
+        self.remote()?.query(sql).map_err(|error| {
+            error.context(format!("remote SQL command {verb} on server \"{}\"", self.server_name))
+        })
+    }
+
+    fn remote(&mut self) -> PgResult<&mut Remote> {
+        match self.remote {
+            Some(ref mut remote) => Ok(remote),
+            None => Err(self.lost()),
+        }
+    }
+
+    fn lost(&self) -> PgError {
+        PgError::new(
+            code::CONNECTION_EXCEPTION,
+            format!("connection to server \"{}\" was lost", self.server_name),
+        )
+    }
+
+    fn is_kept(&self) -> bool {
+        self.depth > 0 || self.remote.is_some() && is_on(&self.info, "keep_connections")
+    }
+}
+
+/// Begins a transaction whose scans all see the same: on the idle connection if that still works, else on a new one.
+fn begin(
+    tx: Transaction<'_>,
+    idle: Option<Remote>,
+    server: &PgForeignServer,
+    info: &ConnectionInfo,
+) -> PgResult<Remote> {
+    let level =
+        if tx.txn().isolation() == Isolation::Serializable { "SERIALIZABLE" } else { "REPEATABLE READ" };
+    let begin = |mut remote: Remote| {
+        remote.query(&format!("START TRANSACTION ISOLATION LEVEL {level}")).map(|_| remote)
+    };
+    if let Some(result) = idle.map(begin)
+        && result.as_ref().err().is_none_or(|error| error.code() == code::QUERY_CANCELED)
+    {
+        return result;
+    }
+    begin(Remote::connect(tx, info, &[("application_name", "postgres_fdw")]).map_err(|error| {
+        match error.code() {
+            code::CONNECTION_FAILURE => {
+                let message = format!("could not connect to server \"{}\"", server.srvname);
+                PgError::new(code::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION, message)
+                    .detail(error.message())
+            }
+            _ => error,
+        }
+    })?)
+}
+
+fn info_of(server: &PgForeignServer, mapping: &PgUserMapping) -> ConnectionInfo {
+    ConnectionInfo::of_options(server.srvoptions.iter().chain(&mapping.umoptions).flatten())
+}
+
+fn mapping_of(scope: &StatementScope<'_>, server: Oid, user: Oid) -> PgResult<PgUserMapping> {
+    for role in [user, 0] {
+        if let Some(mapping) =
+            scope.catalog().probe(index::USER_MAPPING_USER, &[role, server].map(Datum::Oid))?.pop()
+        {
+            return Ok(mapping);
+        }
+    }
+    Err(PgError::new(
+        code::UNDEFINED_OBJECT,
+        format!("user mapping not found for \"{}\"", scope.tx.role_name(scope, user)?),
+    ))
+}

@@ -1,0 +1,61 @@
+//! The validator of `postgres_fdw`.
+
+use crate::options::check_foreign_names;
+use crate::remote::KEYWORDS;
+use redoubt_catalog::ddl::class;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Oid, parse_bool};
+use redoubt_statement::transaction::Transaction;
+
+/// Checks the options of an object of `catalog`.
+pub fn validate_options(tx: Transaction<'_>, options: &[&str], catalog: Oid) -> PgResult<()> {
+    const SHARED: &str = "updatable, truncatable, fetch_size, batch_size, async_capable";
+    let known = match catalog {
+        class::FOREIGN_SERVER => &format!(
+            "{KEYWORDS}, use_remote_estimate, fdw_startup_cost, fdw_tuple_cost, extensions, {SHARED}, parallel_commit, keep_connections"
+        ),
+        class::FOREIGN_TABLE => &format!("schema_name, table_name, use_remote_estimate, {SHARED}"),
+        class::USER_MAPPING => "user, password, sslpassword, password_required, sslcert, sslkey",
+        class::ATTRIBUTE => "column_name",
+        _ => "",
+    };
+    check_foreign_names(options, known, code::FDW_INVALID_OPTION_NAME)?;
+    for (name, value) in options.iter().filter_map(|option| option.split_once('=')) {
+        let invalid =
+            |what| Err(PgError::new(code::INVALID_PARAMETER_VALUE, format!("\"{name}\" must be {what}")));
+        let reserved = |message| {
+            if tx.facts.superuser() {
+                Ok(())
+            } else {
+                Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
+            }
+        };
+        match name {
+            "use_remote_estimate"
+            | "updatable"
+            | "truncatable"
+            | "async_capable"
+            | "parallel_commit"
+            | "keep_connections" => boolean(name, value).map(drop),
+            "fetch_size" | "batch_size" if !value.trim().parse().is_ok_and(|size: i32| size > 0) => {
+                invalid("an integer value greater than zero")
+            }
+            "fdw_startup_cost" | "fdw_tuple_cost"
+                if !value.trim().parse().is_ok_and(|cost: f64| cost >= 0.0) =>
+            {
+                invalid("a floating point value greater than or equal to zero")
+            }
+            "password_required" if !boolean(name, value)? => {
+                reserved("password_required=false is superuser-only")
+            }
+            "sslcert" | "sslkey" => reserved("sslcert and sslkey are superuser-only"),
+            _ => Ok(()),
+        }?;
+    }
+    Ok(())
+}
+
+pub(super) fn boolean(name: &str, value: &str) -> PgResult<bool> {
+    parse_bool(value)
+        .ok_or_else(|| PgError::new(code::SYNTAX_ERROR, format!("{name} requires a Boolean value")))
+}

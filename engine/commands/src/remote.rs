@@ -1,0 +1,329 @@
+//! A client of another server, for `postgres_fdw` and subscriptions. It blocks, and heeds its session's interrupts.
+
+mod conninfo;
+mod login;
+mod transport;
+
+pub use conninfo::ConnectionInfo;
+pub(crate) use conninfo::KEYWORDS;
+use redoubt_error::{PgError, PgResult, SqlState, code};
+use redoubt_functions::interrupts;
+use redoubt_statement::transaction::Transaction;
+use std::io::{self, ErrorKind};
+use std::time::{Duration, Instant};
+use transport::{Address, Stream};
+
+/// How long clearing up after an error may take before the connection is given up.
+const CLEARING_UP: Duration = Duration::from_secs(10);
+const MAX_MESSAGE_BYTES: usize = 1 << 30;
+/// Values are written so that any settings read them alike.
+const SET_UP: &str = "SET search_path = pg_catalog; SET timezone = 'UTC'; SET datestyle = ISO; \
+                      SET intervalstyle = postgres; SET extra_float_digits = 3";
+
+/// A session on another server.
+pub struct Remote {
+    stream: Box<dyn Stream>,
+    address: Address,
+    input: Vec<u8>,
+    /// How much of `input` has been handed out.
+    taken: usize,
+    cancel_key: Vec<u8>,
+    deadline: Option<Instant>,
+    /// A query has been sent and its answer has not ended.
+    is_busy: bool,
+    /// The server has asked for the password.
+    pub used_password: bool,
+    /// Of the server.
+    pub major_version: u32,
+}
+
+/// What a query gave.
+#[derive(Default)]
+pub struct Answer {
+    /// Of all its statements, as text.
+    pub rows: Vec<Vec<Option<String>>>,
+    /// The last statement's.
+    pub tag: String,
+}
+
+/// The fields of a message, from first to last. All methods fail with `08P01` at its end.
+pub struct Fields<'a>(pub &'a [u8]);
+
+impl Remote {
+    /// Connects and logs in. `parameters` are for the startup packet, unless `info` has them.
+    pub fn connect(
+        tx: Transaction<'_>,
+        info: &ConnectionInfo,
+        parameters: &[(&str, &str)],
+    ) -> PgResult<Remote> {
+        info.check_supported()?;
+        let (address, deadline) =
+            (Address::of(tx, info)?, info.duration_s("connect_timeout")?.map(|time| Instant::now() + time));
+        let open = || {
+            let mut remote = Remote {
+                stream: transport::open(&address, info, deadline)?,
+                address: address.clone(),
+                input: Vec::new(),
+                taken: 0,
+                cancel_key: Vec::new(),
+                deadline,
+                is_busy: false,
+                used_password: false,
+                major_version: 0,
+            };
+            remote.log_in(info, &tx.facts.current_user(), parameters)?;
+            remote.query(SET_UP)?;
+            remote.deadline = None;
+            Ok(remote)
+        };
+        open().map_err(|error: PgError| match error.code() {
+            code::QUERY_CANCELED | code::ADMIN_SHUTDOWN => error,
+            _ => failure(format!("connection to server {address} failed: {}", error.message())),
+        })
+    }
+
+    /// Runs statements to their end, or until data of COPY follow.
+    pub fn query(&mut self, sql: &str) -> PgResult<Answer> {
+        self.is_busy = true;
+        self.send(b'Q', &[sql.as_bytes(), &[0]].concat())?;
+        self.answer()
+    }
+
+    /// The next piece of COPY's data; nothing at their end.
+    pub fn copy_data(&mut self) -> PgResult<Option<Vec<u8>>> {
+        loop {
+            match self.receive()? {
+                (b'd', data) => return Ok(Some(data)),
+                (b'E', report) => return Err(reported(&report)?),
+                (b'Z', _) => return Ok(None),
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether a message is there, after a short wait for one if `waits`.
+    pub fn has_message(&mut self, waits: bool) -> PgResult<bool> {
+        if waits && self.whole_message()?.is_none() {
+            self.read_some()?;
+        }
+        Ok(self.whole_message()?.is_some())
+    }
+
+    /// Sends one message.
+    pub fn send(&mut self, kind: u8, body: &[u8]) -> PgResult<()> {
+        if body.len() >= MAX_MESSAGE_BYTES {
+            return Err(PgError::new(
+                code::PROGRAM_LIMIT_EXCEEDED,
+                "statement is too long for the remote server",
+            ));
+        }
+        self.write(&[&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body].concat())
+    }
+
+    /// After an error here: cancels what still runs there, and runs `sql`. The connection is useless if this fails.
+    pub fn clear_up(&mut self, sql: &str) -> PgResult<()> {
+        self.deadline = Some(Instant::now() + CLEARING_UP);
+        while self.is_busy {
+            // A request that comes before the statement has begun is ignored, so it is repeated.
+            transport::cancel(&self.address, &self.cancel_key);
+            while self.is_busy && self.has_message(true)? {
+                self.receive()?;
+            }
+        }
+        self.query(sql).map(|_| self.deadline = None)
+    }
+
+    /// Ends the stream of START_REPLICATION, and waits a little for the server to do so too.
+    pub fn end_stream(mut self) {
+        self.deadline = Some(Instant::now() + CLEARING_UP);
+        if self.send(b'c', &[]).is_ok() {
+            while let Ok(Some(_)) = self.copy_data() {}
+        }
+    }
+
+    fn answer(&mut self) -> PgResult<Answer> {
+        let (mut answer, mut error) = (Answer::default(), None);
+        loop {
+            let (kind, body) = self.receive().map_err(|lost| {
+                error.take().filter(|_| lost.code() == code::CONNECTION_FAILURE).unwrap_or(lost)
+            })?;
+            let mut fields = Fields(&body);
+            match kind {
+                b'D' => {
+                    let values = (0..fields.u16()?)
+                        .map(|_| fields.value()?.map(|bytes| text(bytes).map(str::to_owned)).transpose());
+                    answer.rows.push(values.collect::<PgResult<_>>()?);
+                }
+                b'C' => answer.tag = fields.string()?.to_owned(),
+                b'E' => error = Some(reported(&body)?),
+                b'K' => self.cancel_key = body,
+                b'S' if fields.string()? == "server_version" => {
+                    let digits = fields.string()?.split(|c: char| !c.is_ascii_digit()).next();
+                    self.major_version =
+                        digits.and_then(|digits| digits.parse().ok()).ok_or_else(violation)?;
+                }
+                b'Z' | b'H' | b'W' => return error.map_or(Ok(answer), Err),
+                b'T' | b'I' | b'S' => {}
+                _ => return Err(violation()),
+            }
+        }
+    }
+
+    fn receive(&mut self) -> PgResult<(u8, Vec<u8>)> {
+        loop {
+            if let Some(bytes) = self.whole_message()? {
+                let message = &self.input[self.taken..][..bytes];
+                self.taken += bytes;
+                self.is_busy &= message[0] != b'Z';
+                return Ok((message[0], message[5..].to_vec()));
+            }
+            self.read_some()?;
+        }
+    }
+
+    /// The length of the next message, if all of it has arrived. Notices and notifications are passed over.
+    fn whole_message(&mut self) -> PgResult<Option<usize>> {
+        while let [kind, a, b, c, d, ..] = self.input[self.taken..] {
+            match u32::from_be_bytes([a, b, c, d]) as usize {
+                ..4 | MAX_MESSAGE_BYTES.. => return Err(violation()),
+                length if self.taken + length >= self.input.len() => break,
+                length if matches!(kind, b'N' | b'A') => self.taken += length + 1,
+                length => return Ok(Some(length + 1)),
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_some(&mut self) -> PgResult<()> {
+        check_patience(self.deadline)?;
+        let mut piece = [0; 32 << 10];
+        self.input.drain(..std::mem::take(&mut self.taken));
+        match attempt(self.deadline, || self.stream.read(&mut piece))? {
+            Some(0) => return Err(failure("server closed the connection unexpectedly")),
+            bytes => self.input.extend_from_slice(&piece[..bytes.unwrap_or(0)]),
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, mut bytes: &[u8]) -> PgResult<()> {
+        while !bytes.is_empty() {
+            bytes = &bytes[attempt(self.deadline, || self.stream.write(bytes))?.unwrap_or(0)..];
+        }
+        while attempt(self.deadline, || self.stream.flush())?.is_none() {}
+        Ok(())
+    }
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        let _may_be_gone = self.stream.write_all(b"X\0\0\0\x04");
+    }
+}
+
+impl Answer {
+    /// Its rows, which must have `N` values each. NULL is the empty string.
+    pub fn texts<const N: usize>(self) -> PgResult<Vec<[String; N]>> {
+        let row = |row| {
+            <[Option<String>; N]>::try_from(row)
+                .map(|row| row.map(Option::unwrap_or_default))
+                .map_err(|_| violation())
+        };
+        self.rows.into_iter().map(row).collect()
+    }
+}
+
+impl<'a> Fields<'a> {
+    /// So many bytes.
+    pub fn take<const N: usize>(&mut self) -> PgResult<[u8; N]> {
+        let (first, rest) = self.0.split_first_chunk().ok_or_else(violation)?;
+        self.0 = rest;
+        Ok(*first)
+    }
+
+    /// A kind or flags.
+    pub fn u8(&mut self) -> PgResult<u8> {
+        self.take().map(u8::from_be_bytes)
+    }
+
+    /// A count of columns.
+    pub fn u16(&mut self) -> PgResult<u16> {
+        self.take().map(u16::from_be_bytes)
+    }
+
+    /// An OID or a count.
+    pub fn u32(&mut self) -> PgResult<u32> {
+        self.take().map(u32::from_be_bytes)
+    }
+
+    /// A position or a time.
+    pub fn u64(&mut self) -> PgResult<u64> {
+        self.take().map(u64::from_be_bytes)
+    }
+
+    /// Text that a zero byte ends.
+    pub fn string(&mut self) -> PgResult<&'a str> {
+        let (string, rest) = self.0.split_at(memchr::memchr(0, self.0).ok_or_else(violation)?);
+        self.0 = &rest[1..];
+        text(string)
+    }
+
+    /// Bytes behind their length, or NULL.
+    pub fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
+        match self.u32()? {
+            u32::MAX => Ok(None),
+            length => self.0.split_off(..length as usize).map(Some).ok_or_else(violation),
+        }
+    }
+}
+
+/// Bytes of the other server that must be text.
+pub fn text(bytes: &[u8]) -> PgResult<&str> {
+    std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).ok_or_else(violation)
+}
+
+/// A name for any server's SQL, whatever its key words.
+pub fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// `08P01`.
+pub fn violation() -> PgError {
+    PgError::new(code::PROTOCOL_VIOLATION, "invalid message from the remote server")
+}
+
+fn failure(message: impl ToString) -> PgError {
+    PgError::new(code::CONNECTION_FAILURE, message.to_string())
+}
+
+/// One call on a socket, whose timeouts are short. Nothing if it has to be tried again.
+fn attempt<T>(deadline: Option<Instant>, call: impl FnOnce() -> io::Result<T>) -> PgResult<Option<T>> {
+    match redoubt_buffer::blocking(call) {
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+            check_patience(deadline).map(|()| None)
+        }
+        result => result.map(Some).map_err(failure),
+    }
+}
+
+fn check_patience(deadline: Option<Instant>) -> PgResult<()> {
+    interrupts::check()?;
+    if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+        Err(failure("timeout expired"))
+    } else {
+        Ok(())
+    }
+}
+
+/// The other server's error as one of this server's.
+fn reported(body: &[u8]) -> PgResult<PgError> {
+    let field = |kind| {
+        body.split(|byte| *byte == 0)
+            .find_map(|field| field.strip_prefix(&[kind]))
+            .map(String::from_utf8_lossy)
+    };
+    let state = field(b'C').filter(|state| state.len() == 5 && state.is_ascii()).ok_or_else(violation)?;
+    let error = PgError::new(SqlState::new(&state), field(b'M').unwrap_or_default());
+    let error = field(b'D').into_iter().fold(error, PgError::detail);
+    let error = field(b'H').into_iter().fold(error, PgError::hint);
+    Ok(field(b'W').into_iter().fold(error, PgError::context))
+}

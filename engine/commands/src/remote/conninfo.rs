@@ -1,0 +1,143 @@
+//! Connection strings, in libpq's two forms. Neither the environment nor files fill in what they leave out.
+
+use super::failure;
+use redoubt_error::{PgError, PgResult, code};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Those that say which server it is and how to reach it.
+pub(crate) const KEYWORDS: &str = "service, passfile, channel_binding, connect_timeout, dbname, host, hostaddr, port, options, \
+    application_name, keepalives, keepalives_idle, keepalives_interval, keepalives_count, tcp_user_timeout, sslmode, \
+    sslcompression, sslcert, sslkey, sslrootcert, sslcrl, sslcrldir, sslsni, requirepeer, ssl_min_protocol_version, \
+    ssl_max_protocol_version, gssencmode, krbsrvname, gsslib, target_session_attrs";
+const OTHER_KEYWORDS: &str =
+    "user, password, sslpassword, fallback_application_name, client_encoding, replication";
+
+/// Key words that can only have these values when a connection is made.
+const LIMITED: &[(&str, &[&str])] = &[
+    ("service", &[]),
+    ("passfile", &[]),
+    ("channel_binding", &["disable", "prefer"]),
+    ("sslcompression", &["0"]),
+    ("sslpassword", &[]),
+    ("sslcrl", &[]),
+    ("sslcrldir", &[]),
+    ("requirepeer", &[]),
+    ("ssl_min_protocol_version", &["TLSv1", "TLSv1.1", "TLSv1.2"]),
+    ("ssl_max_protocol_version", &["TLSv1.3"]),
+    ("gssencmode", &["disable", "prefer"]),
+    ("target_session_attrs", &["any"]),
+];
+
+/// Key words and their values.
+#[derive(Clone, Default, PartialEq)]
+pub struct ConnectionInfo(BTreeMap<String, String>);
+
+impl ConnectionInfo {
+    /// Reads `key=value ...` or a URI.
+    pub fn parse(text: &str) -> PgResult<ConnectionInfo> {
+        let uri = text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"));
+        let pairs = uri.map_or_else(|| pairs(text), uri_pairs)?;
+        let known = || KEYWORDS.split(", ").chain(OTHER_KEYWORDS.split(", "));
+        match pairs.iter().find(|(key, _)| known().all(|known| known != key)) {
+            Some((key, _)) => Err(syntax(&format!("invalid connection option \"{key}\""))),
+            None => Ok(ConnectionInfo(pairs.into_iter().collect())),
+        }
+    }
+
+    /// Of options as the catalogs keep them. Later ones win.
+    pub(crate) fn of_options<'a>(options: impl Iterator<Item = &'a std::sync::Arc<str>>) -> ConnectionInfo {
+        ConnectionInfo(
+            options
+                .filter_map(|option| option.split_once('='))
+                .map(|(key, value)| (key.into(), value.into()))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Nothing for 0 or less.
+    pub(super) fn number(&self, key: &str) -> PgResult<Option<u32>> {
+        let value = self.get(key).unwrap_or("0");
+        let number = value.trim().parse::<i32>().map_err(|_| {
+            failure(format!("invalid integer value \"{value}\" for connection option \"{key}\""))
+        })?;
+        Ok((number > 0).then_some(number.cast_unsigned()))
+    }
+
+    pub(super) fn duration_s(&self, key: &str) -> PgResult<Option<Duration>> {
+        Ok(self.number(key)?.map(|seconds| Duration::from_secs(seconds.into())))
+    }
+
+    pub(super) fn check_supported(&self) -> PgResult<()> {
+        if ["host", "hostaddr"].iter().any(|key| self.get(key).is_some_and(|hosts| hosts.contains(','))) {
+            return Err(PgError::unsupported("a list of hosts"));
+        }
+        match LIMITED.iter().find(|(key, values)| self.get(key).is_some_and(|value| !values.contains(&value)))
+        {
+            Some((key, _)) => Err(PgError::unsupported(format!("this value of connection option \"{key}\""))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// libpq ends its messages with a line break.
+fn syntax(why: &str) -> PgError {
+    PgError::new(code::SYNTAX_ERROR, format!("invalid connection string syntax: {why}\n"))
+}
+
+fn pairs(text: &str) -> PgResult<Vec<(String, String)>> {
+    let (mut pairs, mut rest) = (Vec::new(), text.trim_start());
+    while !rest.is_empty() {
+        let (key, after) =
+            rest.split_at(rest.find(|c: char| c == '=' || c.is_whitespace()).unwrap_or(rest.len()));
+        let after = after.trim_start().strip_prefix('=').map(str::trim_start);
+        let after = after
+            .ok_or_else(|| syntax(&format!("missing \"=\" after \"{key}\" in connection info string")))?;
+        let is_quoted = after.starts_with('\'');
+        let (mut chars, mut value) = (after[is_quoted.into()..].chars(), String::new());
+        loop {
+            match chars.next() {
+                None if is_quoted => {
+                    return Err(syntax("unterminated quoted string in connection info string"));
+                }
+                Some('\\') => value.extend(chars.next()),
+                Some(c) if if is_quoted { c != '\'' } else { !c.is_whitespace() } => value.push(c),
+                _ => break,
+            }
+        }
+        pairs.push((key.to_owned(), value));
+        rest = chars.as_str().trim_start();
+    }
+    Ok(pairs)
+}
+
+/// Any part may be missing, which a parser of URLs does not allow.
+fn uri_pairs(text: &str) -> PgResult<Vec<(String, String)>> {
+    let (text, query) = text.split_once('?').unwrap_or((text, ""));
+    let (text, dbname) = text.split_once('/').unwrap_or((text, ""));
+    let (login, text) = text.rsplit_once('@').unwrap_or(("", text));
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let (host, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).unwrap_or((text, ""));
+    let mut pairs = vec![
+        ("user", user),
+        ("password", password),
+        ("host", host.trim_matches(['[', ']'])),
+        ("port", port),
+        ("dbname", dbname),
+    ];
+    for pair in query.split_terminator('&') {
+        let missing =
+            || syntax(&format!("missing key/value separator \"=\" in URI query parameter: \"{pair}\""));
+        pairs.push(pair.split_once('=').ok_or_else(missing)?);
+    }
+    let decoded = |text| {
+        let decoded =
+            percent_encoding::percent_decode_str(text).decode_utf8().ok().filter(|text| !text.contains('\0'));
+        decoded.map(String::from).ok_or_else(|| syntax("invalid percent-encoded token"))
+    };
+    pairs.into_iter().map(|(key, value)| Ok((decoded(key)?, decoded(value)?))).collect()
+}

@@ -1,0 +1,245 @@
+//! Sockets to other servers, and TLS over them.
+
+use super::{CLEARING_UP, ConnectionInfo, attempt, failure, violation};
+use redoubt_error::PgResult;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::Transaction;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{
+    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme, StreamOwned,
+};
+use socket2::{Socket, TcpKeepalive};
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+/// How long an interrupt may go unnoticed.
+const LOOK: Duration = Duration::from_millis(100);
+const TLS_REQUEST: u32 = 80_877_103;
+const CANCEL_REQUEST: u32 = 80_877_102;
+
+pub(super) trait Stream: Read + Write + Send {}
+impl<T: Read + Write + Send> Stream for T {}
+
+#[derive(Clone)]
+pub(super) enum Address {
+    Tcp(String, u16),
+    Unix(String),
+}
+
+impl Address {
+    /// Without a host, it is this server's own socket directory, and by default its port.
+    pub(super) fn of(tx: Transaction<'_>, info: &ConnectionInfo) -> PgResult<Address> {
+        let host = info.get("hostaddr").or(info.get("host"));
+        let port = match (info.get("port"), host) {
+            (Some(port), _) => port
+                .trim()
+                .parse()
+                .ok()
+                .filter(|port| *port > 0)
+                .ok_or_else(|| failure(format!("invalid port number: \"{port}\"")))?,
+            (None, Some(_)) => 5432,
+            (None, None) => tx.settings.int(Parameter::Port) as u16,
+        };
+        let directories = tx.settings.text(Parameter::UnixSocketDirectories);
+        Ok(match host.or(directories.split(',').map(str::trim).find(|path| path.starts_with('/'))) {
+            Some(directory) if directory.starts_with('/') => {
+                Address::Unix(format!("{directory}/.s.PGSQL.{port}"))
+            }
+            host => Address::Tcp(host.unwrap_or("localhost").into(), port),
+        })
+    }
+
+    fn connect(&self) -> io::Result<Socket> {
+        Ok(match self {
+            Address::Tcp(host, port) => std::net::TcpStream::connect((host.as_str(), *port))?.into(),
+            Address::Unix(path) => std::os::unix::net::UnixStream::connect(path)?.into(),
+        })
+    }
+}
+
+impl std::fmt::Display for Address {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Address::Tcp(host, port) => write!(f, "at \"{host}\", port {port}"),
+            Address::Unix(path) => write!(f, "on socket \"{path}\""),
+        }
+    }
+}
+
+pub(super) fn open(
+    address: &Address,
+    info: &ConnectionInfo,
+    deadline: Option<Instant>,
+) -> PgResult<Box<dyn Stream>> {
+    let mode = info.get("sslmode").unwrap_or("prefer");
+    if !["disable", "allow", "prefer", "require", "verify-ca", "verify-full"].contains(&mode) {
+        return Err(failure(format!("invalid sslmode value: \"{mode}\"")));
+    }
+    let target = address.clone();
+    let connected = aside(move || target.connect()).map_err(failure)?;
+    let mut socket =
+        until_done(deadline, || connected.recv_timeout(LOOK).unwrap_or(Err(ErrorKind::WouldBlock.into())))?;
+    socket.set_read_timeout(Some(LOOK)).and(socket.set_write_timeout(Some(LOOK))).map_err(failure)?;
+    let Address::Tcp(host, _) = address else { return Ok(Box::new(socket)) };
+    tune(&socket, info)?;
+    if mode == "disable" {
+        return Ok(Box::new(socket));
+    }
+    let mut answer = [0];
+    socket.write_all([8, TLS_REQUEST].map(u32::to_be_bytes).as_flattened()).map_err(failure)?;
+    until_done(deadline, || socket.read_exact(&mut answer))?;
+    match (answer[0], mode) {
+        (b'N', "allow" | "prefer") => Ok(Box::new(socket)),
+        (b'N', _) => Err(failure("server does not support SSL, but SSL was required")),
+        (b'S', _) => {
+            let name = ServerName::try_from(info.get("host").unwrap_or(host).to_owned()).map_err(failure)?;
+            let tls = ClientConnection::new(Arc::new(tls_config(info, mode)?), name).map_err(failure)?;
+            Ok(Box::new(StreamOwned::new(tls, socket)))
+        }
+        _ => Err(violation()),
+    }
+}
+
+/// Asks the server to cancel a session's statement, and waits until it has taken the request.
+pub(super) fn cancel(address: &Address, key: &[u8]) {
+    let (address, request) =
+        (address.clone(), [[16, CANCEL_REQUEST].map(u32::to_be_bytes).as_flattened(), key].concat());
+    let sent = aside(move || {
+        let mut socket = address.connect()?;
+        socket.set_read_timeout(Some(CLEARING_UP))?;
+        socket.write_all(&request)?;
+        socket.read(&mut [0])
+    });
+    // If it has failed, the statement's answer will be late, which the caller sees.
+    let _outcome = sent.map(|sent| redoubt_buffer::blocking(|| sent.recv_timeout(CLEARING_UP)));
+}
+
+/// Resolving a name and connecting cannot be interrupted, so another thread does them.
+fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<mpsc::Receiver<T>> {
+    let (sender, receiver) = mpsc::channel();
+    std::thread::Builder::new().name("connect".into()).spawn(move || sender.send(work()).is_ok())?;
+    Ok(receiver)
+}
+
+fn until_done<T>(deadline: Option<Instant>, mut call: impl FnMut() -> io::Result<T>) -> PgResult<T> {
+    loop {
+        if let Some(done) = attempt(deadline, &mut call)? {
+            return Ok(done);
+        }
+    }
+}
+
+fn tune(socket: &Socket, info: &ConnectionInfo) -> PgResult<()> {
+    let probes =
+        info.duration_s("keepalives_idle")?.into_iter().fold(TcpKeepalive::new(), TcpKeepalive::with_time);
+    let probes =
+        info.duration_s("keepalives_interval")?.into_iter().fold(probes, TcpKeepalive::with_interval);
+    let probes = info.number("keepalives_count")?.into_iter().fold(probes, TcpKeepalive::with_retries);
+    if info.get("keepalives") != Some("0") {
+        socket.set_tcp_keepalive(&probes).map_err(failure)?;
+    }
+    let timeout = info.number("tcp_user_timeout")?.map(|ms| Duration::from_millis(ms.into()));
+    socket.set_tcp_nodelay(true).and(socket.set_tcp_user_timeout(timeout)).map_err(failure)
+}
+
+fn tls_config(info: &ConnectionInfo, mode: &str) -> PgResult<ClientConfig> {
+    let provider = Arc::new(crypto::ring::default_provider());
+    let trusted = info.get("sslrootcert").map(certificates).transpose()?;
+    if trusted.is_none() && mode.starts_with("verify") {
+        return Err(failure(format!("sslmode {mode} needs sslrootcert")));
+    }
+    let verifier = Verifier {
+        trusted,
+        checks_name: mode == "verify-full",
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(failure)?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match info.get("sslcert") {
+        None => builder.with_no_client_auth(),
+        Some(path) => {
+            let key =
+                pem(info.get("sslkey").unwrap_or(path), |bytes| PrivateKeyDer::from_pem_slice(bytes).ok())?;
+            builder.with_client_auth_cert(certificates(path)?, key).map_err(failure)?
+        }
+    };
+    config.enable_sni = info.get("sslsni") != Some("0");
+    Ok(config)
+}
+
+fn certificates(path: &str) -> PgResult<Vec<CertificateDer<'static>>> {
+    pem(path, |bytes| CertificateDer::pem_slice_iter(bytes).collect::<Result<_, _>>().ok())
+}
+
+/// Whoever owns a foreign server names the file, so the error says nothing of what is in it.
+fn pem<T>(path: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> PgResult<T> {
+    const MAX_BYTES: u64 = 4 << 20;
+    let file =
+        std::fs::metadata(path).ok().filter(|file| file.is_file() && (1..MAX_BYTES).contains(&file.len()));
+    file.and_then(|_| parse(&std::fs::read(path).ok()?))
+        .ok_or_else(|| failure(format!("could not read PEM file \"{path}\"")))
+}
+
+/// Checks as much of the server's certificate as `sslmode` asks for.
+#[derive(Debug)]
+struct Verifier {
+    trusted: Option<Vec<CertificateDer<'static>>>,
+    checks_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if let Some(trusted) = &self.trusted {
+            let (parsed, mut roots) =
+                (rustls::server::ParsedCertificate::try_from(own)?, RootCertStore::empty());
+            roots.add_parsable_certificates(trusted.iter().cloned());
+            rustls::client::verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &roots,
+                chain,
+                now,
+                self.algorithms.all,
+            )?;
+            if self.checks_name {
+                rustls::client::verify_server_name(&parsed, name)?;
+            }
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        crypto::verify_tls12_signature(message, own, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        crypto::verify_tls13_signature(message, own, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,94 @@
+//! Changing a foreign table's rows, one at a time. Its constraints are for the other side to check.
+
+use crate::exec::Exec;
+use crate::foreign::{ForeignChange, permission_for};
+use crate::referential::{Change, row_changed};
+use redoubt_access::Tid;
+use redoubt_access::value::Values;
+use redoubt_analyze::query::{CheckedRow, CommandType};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
+use redoubt_plan::facts::TriggerEvent;
+use redoubt_plan::modify::ModifyTable;
+use redoubt_txn::Xid;
+
+/// Handles the row at hand; says whether a row was changed.
+pub(super) fn change_row<'a>(
+    x: &mut Exec<'a>,
+    node: &'a ModifyTable,
+    operation: CommandType,
+) -> PgResult<bool> {
+    const TABLEOID: i16 = -6;
+    if node.operation == CommandType::Merge
+        || node.conflict.as_ref().is_some_and(|conflict| conflict.update.is_some())
+    {
+        return Err(PgError::unsupported("MERGE or ON CONFLICT DO UPDATE in a foreign table"));
+    }
+    // The partition's own scan may come later, and would meet the row again.
+    if x.is_moving {
+        return Err(PgError::unsupported("moving a row into a foreign partition"));
+    }
+    let (event, change, checked) = match operation {
+        CommandType::Insert => {
+            (TriggerEvent::Insert, Change::Inserted(Tid::INVALID), Some(CheckedRow::Inserted))
+        }
+        CommandType::Update => (
+            TriggerEvent::Update,
+            Change::Updated { tid: Tid::INVALID, old_xmin: Xid::INVALID },
+            Some(CheckedRow::Updated),
+        ),
+        _ => (TriggerEvent::Delete, Change::Deleted, None),
+    };
+    let place = if event == TriggerEvent::Insert { Datum::Null } else { unpack(x, node)? };
+    if !x.before_row(node, event)? {
+        return Ok(false);
+    }
+    let mut written = vec![
+        checked.is_some()
+            && (event == TriggerEvent::Insert || x.has_before_row(node, event));
+        node.rules.desc.len()
+    ];
+    if let Some(checked) = checked {
+        x.run(&node.generated)?;
+        x.check_policies(node, checked)?;
+        x.check_partition(node, &node.rules.relation.name)?;
+        node.assigned.iter().for_each(|(attno, _)| written[*attno as usize - 1] = true);
+    }
+    let slots = node.new_row.index()..node.new_row.index() + written.len();
+    let returns = node.shows_rows() || node.has_triggers();
+    let stored = x.ctx.storage.relations.change_foreign(&ForeignChange {
+        relid: node.relid,
+        user: permission_for(x.plan, node.range).map_or(0, |permission| permission.check_as_user),
+        operation,
+        place: if place.is_null() { "" } else { place.as_str()? },
+        row: &x.frame[slots.clone()],
+        written,
+        ignores_conflicts: node.conflict.is_some(),
+        returns,
+    })?;
+    let Some(stored) = stored else { return Ok(false) };
+    if returns {
+        x.frame[slots].clone_from_slice(&stored);
+    }
+    for &(attno, slot) in &node.returning_system {
+        x.set(slot, if attno == TABLEOID { Datum::Oid(node.relid) } else { Datum::Null });
+    }
+    row_changed(x, node, change).map(|()| true)
+}
+
+/// Fills the old and the new row from what the scan has packed, and gives the row's place.
+fn unpack(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<Datum> {
+    let (ctid, old) = node.ctid.zip(node.old_row).expect("UPDATE and DELETE keep the old row");
+    let packed = x.get(ctid).clone();
+    let mut values = Values::new(packed.as_bytes()?);
+    for at in 0..node.rules.desc.len() {
+        let value = values.read()?;
+        x.set(old.plus(at), value.clone());
+        x.set(node.new_row.plus(at), value);
+    }
+    for &(attno, slot) in &node.assigned {
+        let value = x.get(slot).clone();
+        x.set(node.new_row.plus(attno as usize - 1), value);
+    }
+    values.read()
+}

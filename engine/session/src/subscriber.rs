@@ -1,0 +1,251 @@
+//! The subscriber's side of logical replication: a thread that keeps one worker running for each enabled subscription
+//! (`docs/decisions/0033-one-worker-for-a-subscription.md`).
+
+mod apply;
+mod initial_copy;
+mod worker;
+
+use crate::functions::{Family, SetFamily, all_rows, record, session_functions, session_sets};
+use crate::instance::Instance;
+use crate::session::Session;
+use parking_lot::{Condvar, Mutex};
+use redoubt_catalog::rows::PgSubscription;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::types::{INT4, INT8, OID, PG_LSN, TEXT, TIMESTAMPTZ};
+use redoubt_functions::{CallContext, Datum, Oid, Rows, timestamp};
+use redoubt_statement::env::StatementEnv as Env;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::Interrupt;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// As deep as sessions' stacks are.
+const STACK_BYTES: usize = 16 << 20;
+
+pub(crate) const BUILTINS: Family = session_functions! {
+    "pg_stat_get_subscription_stats": errors;
+    "pg_stat_reset_subscription_stats": reset_errors;
+};
+
+pub(crate) const SETS: SetFamily = session_sets! {
+    "pg_stat_get_subscription": workers;
+    "pg_show_replication_origin_status": origins;
+};
+
+/// What the launcher, the workers and the views share.
+#[derive(Default)]
+pub(crate) struct Subscriptions {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// There is or was a subscription, so commits of DDL concern the launcher.
+    is_in_use: bool,
+    has_news: bool,
+    is_stopping: bool,
+    all: BTreeMap<Oid, Status>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Status {
+    is_running: bool,
+    pid: Option<i32>,
+    /// After a failure.
+    not_before: Option<Instant>,
+    /// The last message's position, and when it was sent and received.
+    received: Option<(u64, i64, i64)>,
+    /// The last keepalive's position and time.
+    latest_end: Option<(u64, i64)>,
+    apply_errors: i64,
+    copy_errors: i64,
+    reset_us: Option<i64>,
+}
+
+impl Subscriptions {
+    /// A transaction that has changed catalogs has committed, or a worker has ended.
+    pub(crate) fn look_again(&self) {
+        let mut state = self.state.lock();
+        if state.is_in_use {
+            state.has_news = true;
+            self.changed.notify_all();
+        }
+    }
+
+    pub(crate) fn stop(&self) {
+        self.state.lock().is_stopping = true;
+        self.changed.notify_all();
+    }
+
+    fn with_status<T>(&self, subscription: Oid, change: impl FnOnce(&mut Status) -> T) -> Option<T> {
+        self.state.lock().all.get_mut(&subscription).map(change)
+    }
+
+    /// False when the server stops.
+    fn wait(&self, retry: Duration) -> bool {
+        let mut state = self.state.lock();
+        let patience = if state.all.is_empty() { Duration::MAX } else { retry };
+        self.changed.wait_while_for(&mut state, |state| !state.has_news && !state.is_stopping, patience);
+        state.has_news = false;
+        !state.is_stopping
+    }
+}
+
+impl Instance {
+    /// Starts the thread that looks after subscriptions. Only a writer has one.
+    ///
+    /// # Errors
+    /// When there can be no thread.
+    pub fn start_subscriptions(self: &Arc<Self>) -> std::io::Result<()> {
+        let (shared, instance) = (self.subscriptions.clone(), Arc::downgrade(self));
+        // A prepared transaction may bring the first subscription.
+        shared.state.lock().is_in_use |= !self.shared.engine.txns().prepared_transactions().is_empty();
+        let round = |instance: Arc<Instance>| {
+            if let Err(error) = instance.launch_workers() {
+                tracing::warn!(error = error.message(), "workers of subscriptions could not be started");
+            }
+            instance.retry_interval()
+        };
+        let body = move || while instance.upgrade().map(round).is_some_and(|retry| shared.wait(retry)) {};
+        std::thread::Builder::new().name("subscriptions".into()).spawn(body).map(drop)
+    }
+
+    /// A statement is about to make, change or drop a subscription.
+    pub(crate) fn subscription_changes(&self, subscription: Oid, stops_worker: bool) {
+        self.subscriptions.state.lock().is_in_use = true;
+        let pid = self.subscriptions.with_status(subscription, |status| {
+            status.not_before = None;
+            status.pid
+        });
+        if let Some(pid) = pid.flatten().filter(|_| stops_worker) {
+            self.interrupt(pid, Interrupt::Terminate, None);
+        }
+    }
+
+    fn retry_interval(&self) -> Duration {
+        Duration::from_millis(self.settings().int(Parameter::WalRetrieveRetryInterval) as u64)
+    }
+
+    fn launch_workers(self: &Arc<Self>) -> PgResult<()> {
+        let (engine, settings) = (&self.shared.engine, self.settings());
+        engine.pool().wait_durable(engine.txns().last_commit())?;
+        let rows = crate::login::read_shared(self, |catalog| catalog.scan::<PgSubscription>())?;
+        let exists = |oid| rows.iter().any(|row| row.oid == oid);
+        engine.txns().retain_origins(exists)?;
+        let mut state = self.subscriptions.state.lock();
+        state.all.retain(|oid, status| exists(*oid) || status.is_running);
+        state.is_in_use |= !rows.is_empty();
+        for row in rows {
+            let running = state.all.values().filter(|status| status.is_running).count();
+            let status = state.all.entry(row.oid).or_default();
+            if !row.subenabled
+                || status.is_running
+                || status.not_before.is_some_and(|time| time > Instant::now())
+            {
+                continue;
+            }
+            if running as i64 >= settings.int(Parameter::MaxLogicalReplicationWorkers) {
+                tracing::warn!(
+                    subscription = &*row.subname,
+                    "no worker is free; see max_logical_replication_workers"
+                );
+                continue;
+            }
+            let (instance, thread) =
+                (self.clone(), std::thread::Builder::new().name("apply".into()).stack_size(STACK_BYTES));
+            thread
+                .spawn(move || instance.run_worker(&row))
+                .map_err(|error| PgError::internal(error.to_string()))?;
+            status.is_running = true;
+        }
+        Ok(())
+    }
+
+    fn run_worker(self: Arc<Self>, row: &PgSubscription) {
+        let has_failed = worker::run(&self, row).unwrap_or_else(|error| {
+            tracing::warn!(subscription = &*row.subname, error = error.message(), "its worker has failed");
+            true
+        });
+        let not_before = has_failed.then(|| Instant::now() + self.retry_interval());
+        self.subscriptions.with_status(row.oid, |status| {
+            *status = Status {
+                is_running: false,
+                pid: None,
+                not_before,
+                received: None,
+                latest_end: None,
+                ..*status
+            };
+        });
+        self.subscriptions.look_again();
+    }
+}
+
+fn time(at_us: Option<i64>) -> Datum {
+    at_us.map_or(Datum::Null, Datum::TimestampTz)
+}
+
+/// NULL stands for all subscriptions.
+fn is_meant(argument: &Datum, subscription: Oid) -> bool {
+    !matches!(argument, Datum::Oid(other) if *other != subscription)
+}
+
+fn workers(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let state = Session::of(env.tx).instance.subscriptions.state.lock();
+    let rows = state.all.iter().filter(|(oid, _)| is_meant(&args[0], **oid)).filter_map(|(oid, status)| {
+        Some(record([
+            ("subid", OID, Datum::Oid(*oid)),
+            ("relid", OID, Datum::Null),
+            ("pid", INT4, Datum::Int4(status.pid?)),
+            ("received_lsn", PG_LSN, status.received.map_or(Datum::Null, |(lsn, ..)| Datum::Lsn(lsn))),
+            ("last_msg_send_time", TIMESTAMPTZ, time(status.received.map(|(_, sent_us, _)| sent_us))),
+            (
+                "last_msg_receipt_time",
+                TIMESTAMPTZ,
+                time(status.received.map(|(.., received_us)| received_us)),
+            ),
+            ("latest_end_lsn", PG_LSN, status.latest_end.map_or(Datum::Null, |(lsn, _)| Datum::Lsn(lsn))),
+            ("latest_end_time", TIMESTAMPTZ, time(status.latest_end.map(|(_, sent_us)| sent_us))),
+        ]))
+    });
+    Ok(all_rows(rows.collect()))
+}
+
+fn origins(env: &Env<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
+    let session = Session::of(env.tx);
+    let rows =
+        env.catalog.scan::<PgSubscription>()?.into_iter().filter(|_| !session.in_recovery()).map(|row| {
+            Ok(record([
+                ("local_id", OID, Datum::Oid(row.oid)),
+                ("external_id", TEXT, Datum::text(format!("pg_{}", row.oid))),
+                ("remote_lsn", PG_LSN, Datum::Lsn(session.txns().origin_progress(row.oid)?)),
+                ("local_lsn", PG_LSN, Datum::Null),
+            ]))
+        });
+    Ok(all_rows(rows.collect::<PgResult<_>>()?))
+}
+
+fn errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let status = Session::of(env.tx)
+        .instance
+        .subscriptions
+        .with_status(args[0].as_oid()?, |status| *status)
+        .unwrap_or_default();
+    Ok(record([
+        ("subid", OID, args[0].clone()),
+        ("apply_error_count", INT8, Datum::Int8(status.apply_errors)),
+        ("sync_error_count", INT8, Datum::Int8(status.copy_errors)),
+        ("stats_reset", TIMESTAMPTZ, time(status.reset_us)),
+    ]))
+}
+
+fn reset_errors(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    for row in env.catalog.scan::<PgSubscription>()?.iter().filter(|row| is_meant(&args[0], row.oid)) {
+        let mut state = Session::of(env.tx).instance.subscriptions.state.lock();
+        let status = state.all.entry(row.oid).or_default();
+        (status.apply_errors, status.copy_errors, status.reset_us) = (0, 0, Some(timestamp::now_us()));
+    }
+    Ok(Datum::Void)
+}

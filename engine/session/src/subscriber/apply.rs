@@ -1,0 +1,314 @@
+//! Applying the publisher's changes, each as a statement with parameters whose plan is kept.
+
+use crate::session::Session;
+use redoubt_catalog::Relation;
+use redoubt_catalog::rows::{PgNamespace, PgSubscriptionRel};
+use redoubt_commands::ddl::subscription::local_table;
+use redoubt_commands::remote::{Fields, quoted, text, violation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::{Attribute, Datum, Oid, io};
+use redoubt_sql::StatementKind;
+use redoubt_statement::captured::Captured;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
+use redoubt_txn::LockMode;
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+
+/// The publisher's tables, and the local ones that take their rows.
+pub(super) struct Tables {
+    /// The subscription's tables, each with the position of its initial copy.
+    copied_at: FxHashMap<Oid, u64>,
+    described: FxHashMap<Oid, Published>,
+    /// Those that the local transaction has locked; nothing for one that is not subscribed.
+    targets: FxHashMap<Oid, Option<Target>>,
+}
+
+struct Published {
+    schema: String,
+    name: String,
+    /// Names, and whether they are part of the replica identity.
+    columns: Vec<(String, bool)>,
+}
+
+struct Target {
+    relation: Arc<Relation>,
+    name: String,
+    /// In the publisher's order.
+    columns: Vec<Attribute>,
+    /// The columns that find a row, each with its equality operator if they are a unique key.
+    key: Vec<(usize, Option<String>)>,
+}
+
+/// Nothing stands for a large value that has not changed.
+type Row = Vec<Option<Datum>>;
+
+#[derive(Default)]
+struct Parameters {
+    types: Vec<Oid>,
+    values: Vec<Datum>,
+}
+
+impl Tables {
+    pub(super) fn new(tables: &[PgSubscriptionRel]) -> Tables {
+        let copied_at = tables.iter().map(|table| (table.srrelid, table.srsublsn.unwrap_or(0))).collect();
+        Tables { copied_at, described: FxHashMap::default(), targets: FxHashMap::default() }
+    }
+
+    pub(super) fn forget_locks(&mut self) {
+        self.targets.clear();
+    }
+
+    /// The message Relation.
+    pub(super) fn describe(&mut self, mut message: Fields<'_>) -> PgResult<()> {
+        let (oid, schema, name, _identity) =
+            (message.u32()?, message.string()?.into(), message.string()?.into(), message.u8()?);
+        let columns = (0..message.u16()?).map(|_| {
+            let (flags, name, _type) = (message.u8()?, message.string()?, message.u64()?);
+            Ok((name.into(), flags & 1 != 0))
+        });
+        self.described.insert(oid, Published { schema, name, columns: columns.collect::<PgResult<_>>()? });
+        self.targets.remove(&oid);
+        Ok(())
+    }
+
+    /// The messages Insert, Update, Delete and Truncate. A row that is not there is passed over.
+    pub(super) fn apply(
+        &mut self,
+        tx: Transaction<'_>,
+        action: u8,
+        mut message: Fields<'_>,
+        final_lsn: u64,
+    ) -> PgResult<()> {
+        if action == b'T' {
+            return self.truncate(tx, message, final_lsn);
+        }
+        let Some(target) = self.target(tx, message.u32()?, final_lsn)? else { return Ok(()) };
+        let (scope, mut parameters) = (StatementScope::current(tx)?, Parameters::default());
+        let first = target.read_row(&scope, &mut message)?;
+        let sql = match action {
+            b'I' => target.insertion(
+                target
+                    .columns
+                    .iter()
+                    .zip(&first)
+                    .filter(|(_, value)| value.is_some())
+                    .map(|(column, value)| (column, parameters.add(column, value))),
+            ),
+            b'D' => {
+                format!("DELETE FROM {} WHERE {}", target.only(), target.finding(&first, &mut parameters)?)
+            }
+            b'U' if message.0.is_empty() => return target.update(&scope, &first, &first),
+            b'U' => return target.update(&scope, &first, &target.read_row(&scope, &mut message)?),
+            _ => return Err(violation()),
+        };
+        parameters.run(tx, &sql).map(drop)
+    }
+
+    /// What CASCADE has reached on the publisher is listed. Tables that only the subscriber has are never emptied.
+    fn truncate(&mut self, tx: Transaction<'_>, mut message: Fields<'_>, final_lsn: u64) -> PgResult<()> {
+        let (count, flags, mut names) = (message.u32()?, message.u8()?, Vec::new());
+        for _ in 0..count {
+            names.extend(self.target(tx, message.u32()?, final_lsn)?.map(Target::only));
+        }
+        let sql = format!(
+            "TRUNCATE {} {} IDENTITY",
+            names.join(", "),
+            if flags & 2 != 0 { "RESTART" } else { "CONTINUE" }
+        );
+        if names.is_empty() { Ok(()) } else { run_utility(Session::of(tx), &sql, &mut Captured::default()) }
+    }
+
+    /// Where a change goes, unless the table is not subscribed or its initial copy has the change.
+    fn target(&mut self, tx: Transaction<'_>, oid: Oid, final_lsn: u64) -> PgResult<Option<&Target>> {
+        if !self.targets.contains_key(&oid) {
+            let published = self.described.get(&oid).ok_or_else(violation)?;
+            let relation = local_table(tx, &published.schema, &published.name, LockMode::RowExclusive)?;
+            let is_subscribed = self.copied_at.contains_key(&relation.oid);
+            self.targets.insert(
+                oid,
+                is_subscribed
+                    .then(|| Target::new(&StatementScope::current(tx)?, published, relation))
+                    .transpose()?,
+            );
+        }
+        Ok(self.targets[&oid].as_ref().filter(|target| final_lsn >= self.copied_at[&target.relation.oid]))
+    }
+}
+
+impl Target {
+    fn new(scope: &StatementScope<'_>, published: &Published, relation: Arc<Relation>) -> PgResult<Target> {
+        let (catalog, Published { schema, name, .. }) = (scope.catalog(), published);
+        let column = |(wanted, _): &(String, bool)| {
+            let found = relation
+                .desc
+                .attrs
+                .iter()
+                .find(|column| *column.name == **wanted && !column.dropped && column.generated == 0);
+            let message = || {
+                format!(
+                    "logical replication target relation \"{schema}.{name}\" is missing replicated column: \"{wanted}\""
+                )
+            };
+            found.cloned().ok_or_else(|| PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message()))
+        };
+        let columns: Vec<Attribute> = published.columns.iter().map(column).collect::<PgResult<_>>()?;
+        let identity = || (0..columns.len()).filter(|at| published.columns[*at].1);
+        let mut key: Vec<_> = identity().map(|at| (at, None)).collect();
+        for index in catalog
+            .indexes_of(&relation)?
+            .iter()
+            .filter(|index| index.row.indisunique && index.predicate.is_none())
+        {
+            let parts = index.columns[..index.key_columns].iter().map(|part| {
+                let column = relation
+                    .desc
+                    .attrs
+                    .get((part.attnum as usize).wrapping_sub(1))
+                    .filter(|column| column.not_null)?;
+                Some((identity().find(|at| columns[*at].name == column.name)?, part.input_type))
+            });
+            let Some(parts) = parts.collect::<Option<Vec<_>>>() else { continue };
+            // The search path is empty, and an extension has its operators beside its type.
+            let operator = |(at, type_oid)| {
+                let schema =
+                    catalog.row_by_oid::<PgNamespace>(catalog.type_must(type_oid)?.row.typnamespace)?.nspname;
+                Ok((at, Some(format!("OPERATOR({}.=)", quoted(&schema)))))
+            };
+            key = parts.into_iter().map(operator).collect::<PgResult<_>>()?;
+            // A deferrable key may have duplicates in the middle of a transaction.
+            if !index.row.indimmediate {
+                key.extend(identity().map(|at| (at, None)));
+            }
+        }
+        Ok(Target { name: format!("{}.{}", quoted(schema), quoted(name)), relation, columns, key })
+    }
+
+    fn only(&self) -> String {
+        format!("{}{}", if self.relation.kind == 'r' { "ONLY " } else { "" }, self.name)
+    }
+
+    fn read_row(&self, scope: &StatementScope<'_>, message: &mut Fields<'_>) -> PgResult<Row> {
+        let (_old_or_new, env) = (message.u8()?, scope.env());
+        if usize::from(message.u16()?) != self.columns.len() {
+            return Err(violation());
+        }
+        let value = |column: &Attribute| match message.u8()? {
+            b'u' => Ok(None),
+            b'n' => Ok(Some(Datum::Null)),
+            b't' => io::input(
+                column.type_oid,
+                column.typmod,
+                text(message.value()?.ok_or_else(violation)?)?,
+                &env,
+            )
+            .map(Some),
+            b'b' => io::recv(column.type_oid, column.typmod, message.value()?.ok_or_else(violation)?, &env)
+                .map(Some),
+            _ => Err(violation()),
+        };
+        self.columns.iter().map(value).collect()
+    }
+
+    fn insertion<'c>(&self, values: impl Iterator<Item = (&'c Attribute, String)>) -> String {
+        let (names, values): (Vec<_>, Vec<_>) =
+            values.map(|(column, value)| (quoted(&column.name), value)).unzip();
+        if names.is_empty() {
+            return format!("INSERT INTO {} DEFAULT VALUES", self.name);
+        }
+        format!(
+            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {}",
+            self.name,
+            names.join(", "),
+            values.join(", ")
+        )
+    }
+
+    /// The condition that one row with the identity of `row` meets.
+    fn finding(&self, row: &Row, parameters: &mut Parameters) -> PgResult<String> {
+        if self.key.is_empty() || self.key.iter().any(|(at, _)| row[*at].is_none()) {
+            let message = format!("publisher did not send the replica identity of relation {}", self.name);
+            return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let test = |(at, operator): &(usize, Option<String>)| {
+            let (name, value) =
+                (quoted(&self.columns[*at].name), parameters.add(&self.columns[*at], &row[*at]));
+            match operator {
+                Some(operator) => format!("{name} {operator} {value}"),
+                // Not every type has an equality, and 1.0 is not to be taken for 1.00.
+                None => format!("{name}::text COLLATE \"C\" IS NOT DISTINCT FROM {value}::text"),
+            }
+        };
+        let tests = self.key.iter().map(test).collect::<Vec<_>>().join(" AND ");
+        if self.key.iter().all(|(_, operator)| operator.is_some()) {
+            return Ok(tests);
+        }
+        Ok(format!("{tests} AND ctid = (SELECT ctid FROM {} WHERE {tests} LIMIT 1 FOR UPDATE)", self.only()))
+    }
+
+    fn update(&self, scope: &StatementScope<'_>, old: &Row, new: &Row) -> PgResult<()> {
+        let mut parameters = Parameters::default();
+        let (table, found) = (self.only(), self.finding(old, &mut parameters)?);
+        let sent = self.columns.iter().zip(new).filter(|(_, value)| value.is_some());
+        let sent: Vec<_> = sent.map(|(column, value)| (column, parameters.add(column, value))).collect();
+        let pairs = |is_always| {
+            let columns = sent.iter().filter(|(column, _)| (column.identity == b'a') == is_always);
+            columns.map(|(column, value)| format!("{} = {value}", quoted(&column.name))).collect::<Vec<_>>()
+        };
+        let (set, kept) = (
+            pairs(false).join(", "),
+            pairs(true).iter().flat_map(|pair| [" AND ", pair]).collect::<String>(),
+        );
+        let is_done = !set.is_empty()
+            && parameters.run(scope.tx, &format!("UPDATE {table} SET {set} WHERE {found}{kept}"))? > 0;
+        if is_done || kept.is_empty() {
+            return Ok(());
+        }
+        // No UPDATE can give a value to a column that is GENERATED ALWAYS AS IDENTITY.
+        let all =
+            self.relation.desc.attrs.iter().filter(|column| !column.dropped && column.generated == 0).map(
+                |column| {
+                    (
+                        column,
+                        sent.iter()
+                            .find(|(sent, _)| sent.name == column.name)
+                            .map_or_else(|| quoted(&column.name), |(_, value)| value.clone()),
+                    )
+                },
+            );
+        let deletion = format!("DELETE FROM {table} WHERE {found} AND NOT (true{kept}) RETURNING *");
+        parameters
+            .run(scope.tx, &format!("WITH gone AS ({deletion}) {} FROM gone", self.insertion(all)))
+            .map(drop)
+    }
+}
+
+impl Parameters {
+    fn add(&mut self, column: &Attribute, value: &Option<Datum>) -> String {
+        self.types.push(column.type_oid);
+        self.values.push(value.clone().unwrap_or(Datum::Null));
+        format!("${}", self.values.len())
+    }
+
+    /// Says how many rows the statement has changed.
+    fn run(&self, tx: Transaction<'_>, sql: &str) -> PgResult<u64> {
+        let mut execution = Execution::new(tx.internal_plan(sql, &self.types)?, &self.values);
+        redoubt_statement::run::fetch(
+            tx,
+            &StatementScope::current(tx)?,
+            &mut execution,
+            None,
+            u64::MAX,
+            &mut Captured::default(),
+        )?;
+        tx.txn().advance_command().map(|()| execution.processed())
+    }
+}
+
+pub(super) fn run_utility(session: &Session, sql: &str, client: &mut Captured) -> PgResult<()> {
+    match redoubt_sql::parse(sql)?.first().map(|statement| &statement.kind) {
+        Some(StatementKind::Utility(utility)) => session.run_utility(utility, sql, client).map(drop),
+        _ => Err(PgError::internal("a worker's statement is no utility")),
+    }
+}

@@ -1,0 +1,107 @@
+//! The first copy of a subscription's tables. A temporary slot gives a snapshot and its position; each table is committed
+//! with that position, and the stream's earlier commits pass the table by.
+
+use super::worker::Definition;
+use crate::session::Session;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::index_oids as index;
+use redoubt_catalog::rows::{PgNamespace, PgSubscription, PgSubscriptionRel};
+use redoubt_commands::ddl::subscription;
+use redoubt_commands::remote::{Remote, quoted, violation};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{Datum, quote_literal, timestamp};
+use redoubt_statement::captured::Captured;
+use redoubt_txn::LockMode;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+pub(super) fn copy_tables(
+    session: &mut Session,
+    mut remote: Remote,
+    Definition { row, tables }: &Definition,
+) -> PgResult<()> {
+    let slot = format!("pg_{}_sync_{}", row.oid, timestamp::now_us());
+    remote.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")?;
+    let created = remote
+        .query(&format!("CREATE_REPLICATION_SLOT {slot} TEMPORARY LOGICAL pgoutput USE_SNAPSHOT"))?
+        .texts::<4>()?;
+    let lsn = created
+        .first()
+        .and_then(|[_, lsn, ..]| redoubt_sql::replication::parse_lsn(lsn))
+        .ok_or_else(violation)?;
+    let remote = Rc::new(RefCell::new(remote));
+    for table in tables.iter().filter(|table| table.srsubstate == 'i') {
+        session.begin_message();
+        session.tx().lock_relation(
+            &Definition::lock(session, row.oid)?,
+            table.srrelid,
+            LockMode::RowExclusive,
+        )?;
+        let scope = Definition::lock(session, row.oid)?;
+        let ddl = Ddl::new(scope.store(), &scope.path);
+        let found = ddl
+            .find::<PgSubscriptionRel>(
+                index::SUBSCRIPTION_REL_SRRELID,
+                &[table.srrelid, row.oid].map(Datum::Oid),
+            )?
+            .pop();
+        let Some((id, _)) = found.filter(|(_, now)| now == table) else { return Ok(()) };
+        if scope.catalog().row_by_oid::<PgSubscription>(row.oid)? != *row {
+            return Ok(());
+        }
+        ddl.update(id, table, &PgSubscriptionRel { srsubstate: 'r', srsublsn: Some(lsn), ..*table })?;
+        let relation = scope.relation(table.srrelid)?;
+        let schema = scope.catalog().row_by_oid::<PgNamespace>(relation.namespace)?.nspname;
+        drop(scope);
+        let sql = begin_copy(&mut remote.borrow_mut(), row, &schema, &relation.name)?;
+        session.report_running(&sql);
+        let remote = remote.clone();
+        let mut client = Captured {
+            copy_source: Some(Box::new(move || remote.borrow_mut().copy_data())),
+            ..Captured::default()
+        };
+        super::apply::run_utility(session, &sql, &mut client)?;
+        session.commit_unanswered()?;
+    }
+    remote.borrow_mut().query("COMMIT").map(drop)
+}
+
+/// Has the publisher send a table's published rows and columns, and gives the statement that takes them.
+fn begin_copy(remote: &mut Remote, row: &PgSubscription, schema: &str, table: &str) -> PgResult<String> {
+    let name = format!("{}.{}", quoted(schema), quoted(table));
+    let (filter, is_sent) = match remote.major_version {
+        15.. => ("rowfilter", "attgenerated = '' AND attname = ANY (attnames)"),
+        12.. => ("NULL", "attgenerated = ''"),
+        _ => ("NULL", "true"),
+    };
+    let [oid, schema, table] = [&name, schema, table].map(quote_literal);
+    let publications = remote.query(&format!(
+        "SELECT relkind, {filter}, attname FROM pg_publication_tables, pg_class c
+         LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
+         WHERE c.oid = {oid}::regclass AND schemaname = {schema} AND tablename = {table} AND pubname IN ({})
+           AND (attname IS NULL OR {is_sent})",
+        subscription::name_list(row)
+    ))?;
+    let rows = publications.texts::<3>()?;
+    let Some([kind, ..]) = rows.first() else {
+        return Err(PgError::new(code::UNDEFINED_OBJECT, format!("table {name} is not published any more"))
+            .hint("Use ALTER SUBSCRIPTION ... REFRESH PUBLICATION."));
+    };
+    let distinct = |at: usize| {
+        rows.iter().map(|row| row[at].as_str()).collect::<std::collections::BTreeSet<_>>().into_iter()
+    };
+    let filter = distinct(1)
+        .map(|filter| if filter.is_empty() { "true" } else { filter })
+        .collect::<Vec<_>>()
+        .join(" OR ");
+    let columns = distinct(2).filter(|column| !column.is_empty()).map(quoted).collect::<Vec<_>>().join(", ");
+    remote.query(&format!(
+        "COPY (SELECT {columns} FROM {} {name} WHERE {filter}) TO STDOUT",
+        if kind == "r" { "ONLY" } else { "" }
+    ))?;
+    Ok(if columns.is_empty() {
+        format!("COPY {name} FROM STDIN")
+    } else {
+        format!("COPY {name} ({columns}) FROM STDIN")
+    })
+}

@@ -1,0 +1,298 @@
+//! A subscription's worker: a session that copies new tables and then follows the publisher's stream.
+
+use super::apply::Tables;
+use super::initial_copy;
+use crate::instance::Instance;
+use crate::session::Session;
+use redoubt_catalog::ddl::Ddl;
+use redoubt_catalog::rows::{PgSubscription, PgSubscriptionRel};
+use redoubt_catalog::{CatalogState, index_oids as index};
+use redoubt_commands::ddl::subscription;
+use redoubt_commands::remote::{Fields, Remote, quoted, violation};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{Datum, Oid, timestamp};
+use redoubt_sql::replication::format_lsn;
+use redoubt_statement::scope::StatementScope;
+use redoubt_statement::settings::Parameter;
+use redoubt_txn::LockMode;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Transactions that have arrived together are committed as one, up to so many.
+const BATCH: u64 = 256;
+const SETTINGS: &[(&str, &str)] = &[
+    ("session_replication_role", "replica"),
+    ("search_path", ""),
+    ("client_encoding", "UTF8"),
+    ("extra_float_digits", "3"),
+    ("default_transaction_isolation", "read committed"),
+    ("default_transaction_read_only", "off"),
+];
+
+/// A subscription as its worker has found it. The worker starts over when it changes.
+#[derive(PartialEq)]
+pub(super) struct Definition {
+    pub row: PgSubscription,
+    pub tables: Vec<PgSubscriptionRel>,
+}
+
+/// Works until the subscription changes or something fails, and says whether something has.
+pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bool> {
+    let owner = crate::login::read_shared(instance, |catalog| catalog.role_by_oid(row.subowner))?;
+    let Some(mut session) =
+        owner.map_or(Ok(None), |owner| Session::start_worker(instance, &owner.rolname, row.subdbid))?
+    else {
+        return Ok(true);
+    };
+    session.registration.activity.lock().applies = true;
+    SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
+    session.commit_unanswered()?;
+    instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
+    let mut is_copying = None;
+    let Err(error) = session.lifeline().attend(|| work(&mut session, row, &mut is_copying)) else {
+        return Ok(false);
+    };
+    session.log(&error, "");
+    session.abort();
+    let Some(is_copying) = is_copying.filter(|_| error.fields().severity < Severity::Fatal) else {
+        return Ok(true);
+    };
+    instance.subscriptions.with_status(row.oid, |status| {
+        *if is_copying { &mut status.copy_errors } else { &mut status.apply_errors } += 1
+    });
+    if Definition::read(&session, row.oid)?.is_some_and(|definition| definition.row.subdisableonerr) {
+        change_row(&session, row.oid, |row| row.subenabled = false)?;
+        session.commit_unanswered()?;
+        tracing::warn!(subscription = &*row.subname, "it has been disabled because of an error");
+    }
+    Ok(true)
+}
+
+fn work(session: &mut Session, row: &PgSubscription, is_copying: &mut Option<bool>) -> PgResult<()> {
+    // The worker before may have committed what is not durable yet, and the publisher is about to be told of it.
+    session.facts.backend.depend_on(session.txns().last_commit());
+    let Some(definition) = Definition::read(session, row.oid)?.filter(|definition| definition.row == *row)
+    else {
+        return Ok(());
+    };
+    session.commit_unanswered()?;
+    let mut remote = subscription::connect(session.tx(), row)?;
+    if *is_copying.insert(definition.tables.iter().any(|table| table.srsubstate == 'i')) {
+        return initial_copy::copy_tables(session, remote, &definition);
+    }
+    let (applied_lsn, slot) =
+        (session.txns().origin_progress(row.oid)?, quoted(row.subslotname.as_deref().unwrap_or_default()));
+    let names =
+        row.subpublications.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(",").replace('\'', "''");
+    let (start, binary) = (
+        format_lsn(applied_lsn),
+        if row.subbinary && remote.major_version >= 14 { ", binary 'true'" } else { "" },
+    );
+    remote.query(&format!("START_REPLICATION SLOT {slot} LOGICAL {start} (proto_version '1', publication_names '{names}'{binary})"))?;
+    let tables = Tables::new(&definition.tables);
+    let reported = (0, Instant::now());
+    let mut stream = Stream {
+        session,
+        remote,
+        definition,
+        catalogs: None,
+        tables,
+        final_lsn: None,
+        uncommitted_lsn: None,
+        applied_lsn,
+        reported,
+        transactions: 0,
+    };
+    stream.follow().map_err(|error| match stream.final_lsn {
+        Some(lsn) => error.context(format!(
+            "processing remote data for subscription \"{}\" in the transaction finished at {}",
+            row.subname,
+            format_lsn(lsn)
+        )),
+        None => error,
+    })?;
+    // The next worker needs the slot, which is free once the stream has ended.
+    stream.session.abort();
+    stream.remote.end_stream();
+    Ok(())
+}
+
+impl Definition {
+    /// Begins a transaction, in which the subscription stays as it is.
+    pub(super) fn lock(session: &Session, oid: Oid) -> PgResult<StatementScope<'_>> {
+        session.tx().ensure_transaction()?;
+        subscription::lock(session.tx(), oid, LockMode::AccessShare)?;
+        StatementScope::current(session.tx())
+    }
+
+    /// Nothing if it is gone.
+    pub(super) fn read(session: &Session, oid: Oid) -> PgResult<Option<Definition>> {
+        let scope = Definition::lock(session, oid)?;
+        let tables = subscription::tables_of(&scope, oid)?;
+        Ok(scope
+            .catalog()
+            .probe(index::SUBSCRIPTION_OID, &[Datum::Oid(oid)])?
+            .pop()
+            .map(|row| Definition { row, tables }))
+    }
+}
+
+fn change_row(session: &Session, oid: Oid, change: impl FnOnce(&mut PgSubscription)) -> PgResult<()> {
+    let scope = StatementScope::current(session.tx())?;
+    Ddl::new(scope.store(), &scope.path).change(index::SUBSCRIPTION_OID, oid, change)
+}
+
+struct Stream<'a> {
+    session: &'a mut Session,
+    remote: Remote,
+    definition: Definition,
+    /// When the definition was last compared with the catalogs.
+    catalogs: Option<CatalogState>,
+    tables: Tables,
+    /// Inside a transaction of the publisher's: the position of its commit.
+    final_lsn: Option<u64>,
+    /// The end of the last one that has been applied and not committed.
+    uncommitted_lsn: Option<u64>,
+    /// Everything before is durable here.
+    applied_lsn: u64,
+    reported: (u64, Instant),
+    transactions: u64,
+}
+
+impl Stream<'_> {
+    fn follow(&mut self) -> PgResult<()> {
+        let (mut heard, mut has_asked) = (Instant::now(), false);
+        loop {
+            let has_message =
+                self.remote.has_message(self.uncommitted_lsn.is_none() || self.final_lsn.is_some())?;
+            if has_message {
+                let message = self.remote.copy_data()?.ok_or_else(|| {
+                    PgError::new(code::CONNECTION_FAILURE, "data stream from publisher has ended")
+                })?;
+                if !self.take(Fields(&message))? {
+                    return Ok(());
+                }
+                (heard, has_asked) = (Instant::now(), false);
+            }
+            if self.final_lsn.is_none() && !self.remote.has_message(false)? {
+                self.commit()?;
+                if !self.begin()? {
+                    return Ok(());
+                }
+                // It has only looked, which is not counted as a transaction.
+                self.session.txn.take();
+            }
+            let setting = |parameter| {
+                u64::try_from(self.session.settings.int(parameter)).ok().filter(|value| *value > 0)
+            };
+            let timeout = setting(Parameter::WalReceiverTimeout).map_or(Duration::MAX, Duration::from_millis);
+            let interval =
+                setting(Parameter::WalReceiverStatusInterval).map_or(Duration::MAX, Duration::from_secs);
+            if has_asked && heard.elapsed() > timeout {
+                return Err(PgError::new(
+                    code::CONNECTION_FAILURE,
+                    "terminating logical replication worker due to timeout",
+                ));
+            }
+            let asks = heard.elapsed() > timeout / 2 && !std::mem::replace(&mut has_asked, true);
+            if asks || self.reported.0 != self.applied_lsn || self.reported.1.elapsed() > interval {
+                self.report(asks)?;
+            }
+        }
+    }
+
+    /// False if the subscription has changed.
+    fn take(&mut self, mut message: Fields<'_>) -> PgResult<bool> {
+        let (kind, lsn) = (message.u8()?, message.u64()?);
+        let _end_of_log = (kind == b'w').then(|| message.u64()).transpose()?;
+        let sent_us = message.u64()?.cast_signed();
+        self.session.instance.subscriptions.with_status(self.definition.row.oid, |status| {
+            status.received = Some((
+                status.received.map_or(lsn, |(before, ..)| lsn.max(before)),
+                sent_us,
+                timestamp::now_us(),
+            ));
+            status.latest_end = (kind == b'k').then_some((lsn, sent_us)).or(status.latest_end);
+        });
+        match (kind, message.u8()?, self.final_lsn) {
+            (b'k', wants_reply, final_lsn) => {
+                if final_lsn.is_none() {
+                    let position = self.uncommitted_lsn.as_mut().unwrap_or(&mut self.applied_lsn);
+                    *position = lsn.max(*position);
+                }
+                if wants_reply != 0 {
+                    self.report(false)?;
+                }
+            }
+            (b'w', b'B', None) => {
+                self.final_lsn = Some(message.u64()?);
+                return if self.uncommitted_lsn.is_some() { Ok(true) } else { self.begin() };
+            }
+            (b'w', b'C', Some(final_lsn)) => {
+                let (_flags, _commit_lsn, end_lsn) = (message.u8()?, message.u64()?, message.u64()?);
+                self.end_transaction(final_lsn, end_lsn)?;
+            }
+            (b'w', b'R', _) => self.tables.describe(message)?,
+            // Values are read by the local columns' types, wherever they were first written.
+            (b'w', b'Y' | b'O', _) => {}
+            (b'w', _, Some(final_lsn)) if final_lsn == self.definition.row.subskiplsn => {}
+            (b'w', action, Some(final_lsn)) => {
+                self.tables.apply(self.session.tx(), action, message, final_lsn)?
+            }
+            _ => return Err(violation()),
+        }
+        Ok(true)
+    }
+
+    /// Begins a local transaction; false if the subscription has changed.
+    fn begin(&mut self) -> PgResult<bool> {
+        self.session.facts.statement_timestamp_us = timestamp::now_us();
+        self.session.adopt_reloaded_settings();
+        self.tables.forget_locks();
+        let (session, row) = (&*self.session, &self.definition.row);
+        let scope = Definition::lock(session, row.oid)?;
+        let catalogs = scope.catalog().state();
+        if std::mem::replace(&mut self.catalogs, catalogs) == catalogs && catalogs.is_some() {
+            return Ok(true);
+        }
+        Ok(scope.catalog().is_superuser(row.subowner)?
+            && Definition::read(session, row.oid)?.as_ref() == Some(&self.definition))
+    }
+
+    fn end_transaction(&mut self, final_lsn: u64, end_lsn: u64) -> PgResult<()> {
+        let row = &mut self.definition.row;
+        if (1..=final_lsn).contains(&row.subskiplsn) {
+            change_row(self.session, row.oid, |row| row.subskiplsn = 0)?;
+            row.subskiplsn = 0;
+        }
+        (self.uncommitted_lsn, self.transactions) = (Some(end_lsn), self.transactions + 1);
+        // A new worker begins singly, so that after a conflict all that came before it gets committed.
+        if row.subdisableonerr || self.transactions < BATCH || self.transactions.is_multiple_of(BATCH) {
+            self.commit()?;
+        }
+        self.final_lsn = None;
+        Ok(())
+    }
+
+    fn commit(&mut self) -> PgResult<()> {
+        let Some(end_lsn) = self.uncommitted_lsn.take() else { return Ok(()) };
+        self.session.tx().txn().advance_origin(self.definition.row.oid, end_lsn)?;
+        let lsn = self.session.commit_unanswered()?.unwrap_or_default();
+        self.session.facts.shared.engine.pool().wait_durable(lsn)?;
+        if &*self.definition.row.subsynccommit == "remote_apply" {
+            self.session.wait_for_readers(lsn);
+        }
+        self.applied_lsn = end_lsn;
+        Ok(())
+    }
+
+    fn report(&mut self, wants_reply: bool) -> PgResult<()> {
+        let lsn = self.applied_lsn.to_be_bytes();
+        self.reported = (self.applied_lsn, Instant::now());
+        self.remote.send(
+            b'd',
+            &[&b"r"[..], &lsn, &lsn, &lsn, &timestamp::now_us().to_be_bytes(), &[wants_reply.into()]]
+                .concat(),
+        )
+    }
+}
