@@ -56,7 +56,7 @@ ROLLBACK PREPARED 'never';
 BEGIN;
 SELECT 1 FROM pg_logical_emit_message(true, 'p', 'lost') a, pg_logical_emit_message(false, 'p', 'at once');
 ROLLBACK;
-SELECT 1 FROM pg_logical_emit_message(true, 'p', 'kept');
+BEGIN; INSERT INTO made VALUES (0); SELECT 1 FROM pg_logical_emit_message(true, 'p', 'kept'); COMMIT;
 TABLE changes;
 INSERT INTO made SELECT 7, string_agg(md5(g::text), '') FROM generate_series(1, 5000) g;
 SELECT md5(data) FROM changes;

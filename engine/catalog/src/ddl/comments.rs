@@ -7,12 +7,13 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
 impl Ddl<'_> {
-    /// Sets or removes the comment on an object; one of a shared catalog has it in `pg_shdescription`.
+    /// Sets or removes the comment on an object; one that belongs to no database has it in `pg_shdescription`.
     ///
     /// # Errors
     /// Those of writing pages.
     pub fn set_comment(&self, object: ObjectAddress, comment: Option<&str>) -> PgResult<()> {
-        let shared = crate::system::system_catalog(object.class).is_some_and(|catalog| catalog.shared);
+        let shared = crate::system::system_catalog(object.class).is_some_and(|catalog| catalog.shared)
+            && object.class != super::class::SUBSCRIPTION;
         let mut key = vec![Datum::Oid(object.object), Datum::Oid(object.class)];
         if shared {
             self.remove_all::<PgShdescription>(index::SHDESCRIPTION_OBJECT, &key)?;

@@ -7,6 +7,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
 use redoubt_txn::{Extent, Interrupt, LockInfo, LockTag, PredicateLock};
+use std::time::{Duration, Instant};
 
 pub(super) const BUILTINS: Family = session_functions! {
     "pg_cancel_backend": cancel;
@@ -44,10 +45,21 @@ fn terminate(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> 
     if timeout_ms < 0 {
         return Err(PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"));
     }
-    if timeout_ms > 0 {
-        return Err(PgError::unsupported("pg_terminate_backend with a timeout"));
+    const LOOK: Duration = Duration::from_millis(10);
+    let (pid, began, backend) = (args[0].as_int4()?, Instant::now(), &env.facts.backend);
+    let is_told = signal(env, pid, Interrupt::Terminate)?;
+    while timeout_ms > 0 && Session::of(env.tx).instance.activities().iter().any(|(other, _)| *other == pid) {
+        if began.elapsed() >= Duration::from_millis(timeout_ms as u64) {
+            env.tx.warn(
+                code::WARNING,
+                format!("backend with PID {pid} did not terminate within {timeout_ms} milliseconds"),
+            );
+            return Ok(Datum::Bool(false));
+        }
+        redoubt_buffer::blocking(|| backend.interrupts().wait(Some(Instant::now() + LOOK), || false));
+        backend.check_for_interrupts()?;
     }
-    signal(env, args[0].as_int4()?, Interrupt::Terminate)
+    Ok(is_told)
 }
 
 fn signal(env: &Env<'_>, pid: i32, interrupt: Interrupt) -> PgResult<Datum> {
