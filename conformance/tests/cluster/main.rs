@@ -113,7 +113,8 @@ impl Cluster {
     }
 
     fn wait_until_whole(&self) {
-        let streams = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
+        let streams =
+            "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND usename IS NULL";
         wait("all readers follow", || self.server.try_psql(streams) == Ok(self.readers.to_string()));
     }
 

@@ -46,7 +46,7 @@ fn subscription(port: u16) -> String {
 
 fn wait_for(client: &mut Client, sql: &str, expected: &str) {
     wait(&format!("{sql} gives {expected}"), || {
-        // A PostgreSQL's own work is not to be starved.
+        // Asking without a pause would starve the workers.
         client.run("SELECT pg_sleep(0.02)");
         client.run(sql) == expected
     });
@@ -69,7 +69,10 @@ fn under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
     };
     let go_on = || {
         let before = commits.load(Ordering::SeqCst);
-        wait("more commits", || commits.load(Ordering::SeqCst) > before + 20);
+        wait("more commits", || {
+            std::thread::yield_now();
+            commits.load(Ordering::SeqCst) > before + 20
+        });
     };
     std::thread::scope(|scope| {
         let _writers = [scope.spawn(write), scope.spawn(write)];

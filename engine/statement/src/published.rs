@@ -77,16 +77,21 @@ impl StatementScope<'_> {
             .hint(format!("To enable {doing} the table, set REPLICA IDENTITY using ALTER TABLE.")))
     }
 
-    /// The key of the index that is the replica identity, if one is.
-    pub(crate) fn identity(&self, table: &Relation) -> PgResult<Vec<Arc<str>>> {
-        let indexes = self.catalog().indexes_of(table)?;
-        let usable = indexes.iter().filter(|index| index.row.indisvalid && index.row.indimmediate);
-        let chosen = usable.filter(|index| match table.class.relreplident {
+    /// The index that is a table's replica identity, if one is.
+    pub fn identity_index(&self, table: &Relation) -> PgResult<Option<Arc<redoubt_catalog::Index>>> {
+        let indexes = self.catalog().indexes_of(table)?.into_iter();
+        let mut usable = indexes.filter(|index| index.row.indisvalid && index.row.indimmediate);
+        Ok(usable.find(|index| match table.class.relreplident {
             'd' => index.row.indisprimary,
             'i' => index.row.indisreplident,
             _ => false,
-        });
-        let key = chosen.flat_map(|index| &index.columns[..index.key_columns]);
+        }))
+    }
+
+    /// Its key.
+    pub(crate) fn identity(&self, table: &Relation) -> PgResult<Vec<Arc<str>>> {
+        let chosen = self.identity_index(table)?;
+        let key = chosen.iter().flat_map(|index| &index.columns[..index.key_columns]);
         Ok(key.map(|column| table.desc.attrs[column.attnum as usize - 1].name.clone()).collect())
     }
 }

@@ -23,6 +23,7 @@ pub(crate) const BUILTINS: Family = session_functions! {
     "pg_copy_logical_replication_slot_b": copy;
     "pg_copy_logical_replication_slot_c": copy;
     "pg_drop_replication_slot": |env, _, args| replicator(env)?.drop_slot(args[0].as_str()?, false).map(|()| Datum::Void);
+    "pg_get_replica_identity_index": identity_index;
     "pg_replication_slot_advance": advance;
     "pg_logical_emit_message_text": |env, _, args| emit(env, args, args[2].as_str()?.as_bytes());
     "pg_logical_emit_message_bytea": |env, _, args| emit(env, args, args[2].as_bytes()?);
@@ -92,6 +93,11 @@ fn advance(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum
     }
     env.facts.backend.note_permanent(slot.confirm(Lsn::new(target))?);
     Ok(slot_at(&args[0], "end_lsn", slot.confirmed_lsn()))
+}
+
+fn identity_index(env: &Env<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let Some(table) = env.catalog.relation_by_oid(args[0].as_oid()?)? else { return Ok(Datum::Null) };
+    Ok(env.scope.identity_index(&table)?.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
 }
 
 fn emit(env: &Env<'_>, args: &[Datum], content: &[u8]) -> PgResult<Datum> {
