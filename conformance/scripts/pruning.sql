@@ -76,3 +76,19 @@ SELECT format('SELECT array_agg((SELECT count(*) FROM %s WHERE %s) ORDER BY k) F
 CREATE SEQUENCE s;
 SELECT count(*) FROM l WHERE a = (SELECT nextval('s')) + (SELECT nextval('s'));
 SELECT currval('s');
+-- A value finds the partition that its row was put in, whatever the types of key and value.
+CREATE TYPE digit AS ENUM ('1', '2', '3', '4', '5', '6');
+CREATE DOMAIN padded AS char(3);
+CREATE FUNCTION found(key text, value text) RETURNS int8 LANGUAGE plpgsql AS $$
+DECLARE count int8;
+BEGIN
+    EXECUTE format('CREATE TABLE t (a %s) PARTITION BY HASH (a)', key);
+    CREATE TABLE t0 PARTITION OF t FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+    CREATE TABLE t1 PARTITION OF t FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+    EXECUTE format('INSERT INTO t SELECT i::text::%s FROM generate_series(1, 6) i', key);
+    EXECUTE format('SELECT count((SELECT a FROM t WHERE i::text::%s = a)) FROM generate_series(1, 6) i', value) INTO count;
+    DROP TABLE t;
+    RETURN count;
+END $$;
+SELECT found('int8', 'int2'), found('varchar(5)', 'text'), found('text', 'name'), found('char(3)', 'char(5)'), found('padded', 'char'),
+    found('varchar', 'char(2)'), found('numeric(5,2)', 'int'), found('float4', 'float8'), found('digit', 'digit'), found('jsonb', 'jsonb');
