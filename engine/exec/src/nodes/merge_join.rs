@@ -2,6 +2,9 @@
 //!
 //! Inner rows with equal keys are gathered into a group, which is gone through for each outer row
 //! with those keys; nothing is read twice. A row with a NULL key matches nothing.
+//!
+//! An input that is a join counts on finding its last row in the slots when it goes on. Rows of the group and NULLs are
+//! written over it, so it is put back first.
 
 use super::nested_loop::null_slots;
 use crate::exec::Exec;
@@ -163,8 +166,8 @@ impl MergeJoinState {
             return Ok(delivers);
         }
         self.phase = Phase::NextOuter;
+        self.restore_outer(x);
         if fills_outer(merge_join(x, self.id).join) {
-            self.restore_outer(x);
             null_slots(x, self.inner.id());
             return Ok(true);
         }
@@ -190,9 +193,9 @@ impl MergeJoinState {
                 return Ok(None);
             }
             let row = self.ahead.take().expect("read ahead");
+            x.write_live(self.inner.id(), row.values);
             if fills_inner(node.join) {
                 null_slots(x, self.outer.id());
-                load(x, self.inner.id(), &row.values);
                 return Ok(Some(true));
             }
         }
@@ -205,10 +208,11 @@ impl MergeJoinState {
         self.group = TupleStore::new(work, width);
         let mut first = true;
         while let Some(row) = self.ahead.take() {
-            self.group.push_row(work, row.values)?;
             if std::mem::take(&mut first) {
+                load(x, self.inner.id(), &row.values);
                 self.group_keys = row.keys;
             }
+            self.group.push_row(work, row.values)?;
             self.group_matched.push(false);
             self.fill_ahead(x)?;
             let same = self.ahead.as_ref().is_some_and(|ahead| {
