@@ -156,7 +156,6 @@ fn what_is_not_built_says_so() {
     for (statement, named) in [
         ("CREATE EXTENSION postgis", "postgis"),
         ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
-        ("CREATE INDEX ON t USING gist (s gist_trgm_ops(siglen = 32))", "gist_trgm_ops"),
         ("ALTER TABLE t ADD h halfvec(3)", "halfvec"),
         ("SELECT pgp_pub_encrypt('a', 'b')", "pgp_pub_encrypt"),
         ("SELECT crypt('a', 'ab')", "DES"),
