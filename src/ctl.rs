@@ -125,6 +125,7 @@ pub(crate) fn describe(volume: &Volume, zones: &[(NodeId, char)], port: i64) -> 
                 "segment": segment.view.segment.get(),
                 "scl": segment.view.scl.get(),
                 "ready": segment.view.ready,
+                "full": segment.is_full,
                 "failed": segment.failed,
             })
         });

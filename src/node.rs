@@ -142,6 +142,8 @@ fn describe(id: u16, zone: char, listen: SocketAddr, shards: &[ShardHandle]) -> 
         "segments": segments,
         "log_writes": counters.log_writes,
         "pages_served": counters.pages_served,
+        "reads_served": counters.reads_served,
+        "bytes_served": counters.bytes_served,
         "images_written": counters.images_written,
         "chunks_in_use": counters.chunks_in_use,
         "chunks_recycled": counters.chunks_recycled,
@@ -149,6 +151,7 @@ fn describe(id: u16, zone: char, listen: SocketAddr, shards: &[ShardHandle]) -> 
         "damage_found": counters.damage_found,
         "damage_repaired": counters.damage_repaired,
         "writer_record_bytes": counters.writer_record_bytes,
+        "writer_saved_bytes": counters.writer_saved_bytes,
         "peer_record_bytes": counters.peer_record_bytes,
         "peer_images": counters.peer_images,
     })

@@ -46,7 +46,7 @@ pub(crate) fn with_volume<T>(
     };
     let nodes = cluster.nodes.iter().map(|entry| node::start(&cluster, entry, None, settings));
     let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-    let storage = writer::Nodes::dial(&cluster)?.open(&found, segment_pages, base_lsn)?;
+    let storage = writer::Nodes::dial(&cluster)?.open(&found, segment_pages, base_lsn, settings)?;
     let done = work(&storage.volume)?;
     (storage.stop)()?;
     nodes.into_iter().try_for_each(|node| node.shards.stop())?;

@@ -12,6 +12,7 @@ use redoubt_embedded::random;
 use redoubt_page::Lsn;
 use redoubt_protocol::{LSN_ALLOCATION_LIMIT, VolumeGeometry, VolumeId};
 use redoubt_quic::{MemberName, QuicTransport};
+use redoubt_session::settings::{Parameter, Settings};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -40,8 +41,8 @@ pub(crate) fn run(arguments: &WriterArguments) -> Result<(), String> {
         false => MemberLock::shared(&home)?,
     };
     let start: &Start = &arguments.start;
-    server::serve(start, &found, Mode::Processes, arguments.owned, &home, |found, _| {
-        Nodes::dial(&cluster)?.open(found, start.segment_pages, Lsn::ZERO)
+    server::serve(start, &found, Mode::Processes, arguments.owned, &home, |found, settings| {
+        Nodes::dial(&cluster)?.open(found, start.segment_pages, Lsn::ZERO, settings)
     })
 }
 
@@ -75,6 +76,7 @@ impl Nodes {
         found: &Found,
         segment_pages: Option<u64>,
         base_lsn: Lsn,
+        settings: &Settings,
     ) -> Result<Storage, String> {
         let Self { cluster, receiver, .. } = self;
         let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
@@ -94,6 +96,7 @@ impl Nodes {
                     segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
                     allocation_limit: LSN_ALLOCATION_LIMIT,
                     base_lsn,
+                    has_tails: settings.bool(Parameter::TailSegments),
                     nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
                 };
                 Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, receiver)

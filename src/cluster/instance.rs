@@ -23,7 +23,7 @@ use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Cluster as _, Role};
-use redoubt_session::settings::Parameter;
+use redoubt_session::settings::{Parameter, Settings};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -151,8 +151,8 @@ impl Run {
 
     /// Fences the writer before. Nothing is written unless this instance is still the writer afterwards: one that was deposed
     /// before it got here does not know its readers.
-    fn open(&self, found: &Found, lead: &Lead) -> Result<(Storage, Log), String> {
-        let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO)?;
+    fn open(&self, found: &Found, lead: &Lead, settings: &Settings) -> Result<(Storage, Log), String> {
+        let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
         storage.volume.inherit(&cloning::opener(&self.start.directory)).map_err(|error| error.to_string())?;
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
@@ -164,7 +164,7 @@ impl Run {
     }
 
     fn start_as_writer(&self, front: Front, found: &Found, lead: Lead) -> Result<Server, String> {
-        let (storage, log) = self.open(found, &lead)?;
+        let (storage, log) = self.open(found, &lead, &front.settings)?;
         self.state.written.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
         feed::start(&self.state, log, engine.txns(), &lead.readers, lead.events, &front.settings);
@@ -191,7 +191,7 @@ impl Run {
             replay::hello(&stream, Some(self.state.vdl()));
         };
         let begun_ms = self.state.now_ms();
-        let (storage, log) = self.open(&Found::Cluster, &lead)?;
+        let (storage, log) = self.open(&Found::Cluster, &lead, &instance.settings())?;
         replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at).map_err(plain)?;
         feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
         self.state.written.get_or_init(|| storage.volume.clone());

@@ -2,7 +2,7 @@
 
 use super::state::State;
 use crate::group_commit::GroupCommit;
-use redoubt_buffer::{Appended, Budget, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_buffer::{Appended, Budget, Filtering, PageChange, PageVolume, blocking, report_volume_error};
 use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::{Lsn, Page, PageId};
@@ -41,6 +41,13 @@ impl PageVolume for ReaderVolume {
             None => self.read_only.read_pages(ids, at),
         };
         pages.into_iter().map(|page| page.map_err(report_volume_error)).collect()
+    }
+
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
+        match self.state.written.get() {
+            Some(volume) => PageVolume::read_filtered(volume, ids, at, filtering),
+            None => self.read_only.read_filtered(ids, at, filtering).into_iter().flatten().collect(),
+        }
     }
 
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {

@@ -14,6 +14,7 @@ mod modify;
 mod overflow;
 mod page;
 mod prune;
+mod pushdown;
 mod scan;
 mod update;
 mod vacuum;
@@ -26,6 +27,7 @@ pub use liveness::Liveness;
 pub use lock::LockedRow;
 pub use modify::TmResult;
 pub use overflow::LongValues;
+pub use pushdown::{Condition, Pushdown};
 pub use redoubt_txn::TableId;
 pub use scan::{Direction, HeapScan};
 pub use update::{UpdateOptions, Updated};
@@ -65,6 +67,8 @@ pub struct Heap {
     /// Whether this is such a fork itself.
     is_overflow: bool,
     targets: [AtomicU32; TARGETS],
+    /// How many blocks scans have had filtered in storage.
+    filtered_blocks: AtomicU32,
 }
 
 impl Heap {
@@ -78,7 +82,18 @@ impl Heap {
         let map = if is_overflow { VisibilityMap::default() } else { VisibilityMap::open(&space, key.node)? };
         let (free, overflow) = (FreeSpace::default(), Mutex::new(None));
         let targets = std::array::from_fn(|_| AtomicU32::new(NO_TARGET));
-        Ok(Self { space, txns, table, main, map, free, overflow, is_overflow, targets })
+        Ok(Self {
+            space,
+            txns,
+            table,
+            main,
+            map,
+            free,
+            overflow,
+            is_overflow,
+            targets,
+            filtered_blocks: 0.into(),
+        })
     }
 
     /// Its storage's number.

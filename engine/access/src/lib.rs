@@ -46,8 +46,9 @@ pub use gist::{
     gist_distance_rank, gist_key,
 };
 pub use heap::{
-    Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues, MAX_TUPLE_BYTES,
-    RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated, VacuumOptions, VacuumStats,
+    Condition, Direction, FetchBuf, Heap, HeapScan, InsertOptions, Liveness, LockedRow, LongValues,
+    MAX_TUPLE_BYTES, Pushdown, RowChain, RowVersions, TableId, TmResult, UpdateOptions, Updated,
+    VacuumOptions, VacuumStats,
 };
 pub use nearest::{Nearest, NearestSearch};
 pub use tuple::{

@@ -28,6 +28,7 @@ use redoubt_functions::{
     JsonbValue, RecordValue, TidValue, TimeTz, TsQuery, TsVector, TupleDesc,
 };
 
+pub(crate) mod filter;
 mod numeric;
 mod range;
 mod short;

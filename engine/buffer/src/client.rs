@@ -1,6 +1,6 @@
 //! The volume over storage nodes, as the pool wants it.
 
-use redoubt_client::{Volume, VolumeError};
+use redoubt_client::{Filtering, Volume, VolumeError};
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_page::{Lsn, Page, PageId};
 
@@ -14,6 +14,10 @@ impl PageVolume for Volume {
 
     fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {
         Volume::read_pages(self, ids, at).into_iter().map(|page| page.map_err(report)).collect()
+    }
+
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &Filtering) -> Vec<Page> {
+        Volume::read_filtered(self, ids, at, filtering).into_iter().flatten().collect()
     }
 
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget> {

@@ -22,6 +22,7 @@ use crate::volume::PageVolume;
 use crate::{Count, Wait};
 
 mod clock;
+mod filtered;
 mod replay;
 
 /// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.

@@ -1,5 +1,6 @@
 //! What the pool needs from a volume: pages as of a position, room in the log, and the log's end.
 
+use redoubt_client::Filtering;
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Page, PageId};
 
@@ -39,6 +40,11 @@ pub trait PageVolume: Send + Sync + 'static {
     /// Several pages, each as [`PageVolume::read_page`] gives it. May block.
     fn read_pages(&self, ids: &[PageId], at: Lsn) -> Vec<PgResult<Page>> {
         ids.iter().map(|id| self.read_page(*id, at)).collect()
+    }
+
+    /// The same, but a page may have only what the filter leaves of it. One that cannot be read is missing. May block.
+    fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &Filtering) -> Vec<Page> {
+        self.read_pages(ids, at).into_iter().flatten().collect()
     }
 
     /// Waits until the log may take so much more. Called without any latch held; may block.

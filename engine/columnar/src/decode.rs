@@ -5,7 +5,7 @@ use crate::repr::{Collector, Repr};
 use crate::run::BATCH_ROWS;
 use arrow::array::ArrayRef;
 use redoubt_access::value::{Values, encode};
-use redoubt_access::{Direction, Heap, HeapScan};
+use redoubt_access::{Direction, Heap, HeapScan, Pushdown};
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, TupleDesc};
@@ -32,6 +32,7 @@ impl ColumnId {
 
 pub(crate) struct Decoder {
     scan: HeapScan,
+    is_filtered: bool,
     blocks: std::vec::IntoIter<BlockNo>,
     rows_left_in_block: usize,
     met: Vec<(usize, bool)>,
@@ -41,11 +42,21 @@ impl Decoder {
     pub(crate) fn new(heap: &Arc<Heap>, snapshot: &Snapshot, within: &Range<BlockNo>) -> Decoder {
         let scan = HeapScan::over(heap.clone(), snapshot.clone(), within.start, within.end);
         let scan = if heap.is_large(heap.nblocks()) { scan.once() } else { scan };
-        Decoder { scan, blocks: Vec::new().into_iter(), rows_left_in_block: 0, met: Vec::new() }
+        Decoder {
+            scan,
+            is_filtered: false,
+            blocks: Vec::new().into_iter(),
+            rows_left_in_block: 0,
+            met: Vec::new(),
+        }
     }
 
-    /// Batches are of these blocks from now on.
-    pub(crate) fn start(&mut self, blocks: Vec<BlockNo>) {
+    /// Batches are of these blocks from now on, which storage may filter.
+    pub(crate) fn start(&mut self, blocks: Vec<BlockNo>, pushdown: Option<&Pushdown>) {
+        if std::mem::replace(&mut self.is_filtered, pushdown.is_some()) != pushdown.is_some() {
+            self.scan.rewind();
+            pushdown.into_iter().for_each(|pushdown| self.scan.push_down(pushdown));
+        }
         (self.blocks, self.rows_left_in_block) = (blocks.into_iter(), 0);
         self.met.clear();
     }

@@ -18,7 +18,7 @@ use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use parking_lot::{Condvar, Mutex};
-use redoubt_access::Heap;
+use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{Count, Usage};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::Slot;
@@ -33,6 +33,7 @@ pub(crate) struct Source {
     pub snapshot: Snapshot,
     /// The size of the column cache; zero to do without.
     pub cache_bytes: usize,
+    pub pushdown: Option<Pushdown>,
     /// Behind the snapshot, so that it is let go after it.
     pub hold: Hold,
 }
@@ -192,6 +193,7 @@ impl ExecutionPlan for HeapScanExec {
             source.cache_bytes,
         );
         stretches.in_order = self.in_order;
+        stretches.pushdown = source.pushdown.clone().zip(self.runner.backend.clone());
         source.heap.reads().note(Count::Scans, u64::from(partition == 0));
         let batches = Batches {
             stretches,

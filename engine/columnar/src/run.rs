@@ -22,12 +22,14 @@ use datafusion_execution::runtime_env::RuntimeEnvBuilder;
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::metrics::MetricValue;
 use futures_util::StreamExt;
+use redoubt_access::Pushdown;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Offload, OffloadedRows, Work};
+use redoubt_exec::{ExecContext, Offload, OffloadedRows, PushdownMode, Work, pushdown_detail, pushdown_of};
 use redoubt_functions::{Datum, PlainEnv};
 use redoubt_plan::explain::NodeStats;
 use redoubt_plan::{NodeId, Plan, Slot};
 use redoubt_txn::Backend;
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -112,13 +114,18 @@ impl Offload for DataFusion {
         let around = Arc::new(Surroundings::new(plan, frame, env));
         let backend = ctx.storage.txn.backend().clone();
         let holders = Arc::new(Holders::default());
-        let open = |relid| {
+        let pushdowns = RefCell::new(HashMap::new());
+        let open = |id, relid| {
             let table = ctx.storage.relations.open(relid)?;
             let snapshot = ctx.storage.snapshot.clone();
+            let pushdown = pushdown_of(ctx, plan, id, frame, &table.heap);
+            pushdowns.borrow_mut().extend(pushdown.clone().map(|pushdown| (id, pushdown)));
+            let is_forced = pushdown.is_some() && ctx.storage.relations.pushdown_mode() == PushdownMode::On;
             Ok(Source {
                 heap: table.heap,
                 snapshot,
-                cache_bytes: self.cache_bytes,
+                cache_bytes: if is_forced { 0 } else { self.cache_bytes },
+                pushdown,
                 hold: Hold::new(&holders),
             })
         };
@@ -146,6 +153,7 @@ impl Offload for DataFusion {
         let task = runtime()?.spawn(run(built.exec, Arc::new(self.task_context()?), sender));
         metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
         Ok(Box::new(Running {
+            pushdowns: pushdowns.take(),
             columns: built.columns,
             nodes: std::mem::take(&mut translator.built),
             of_subqueries,
@@ -192,6 +200,7 @@ struct Running {
     /// What each node of the plan has become, for measurements.
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     of_subqueries: Vec<(NodeId, NodeStats)>,
+    pushdowns: HashMap<NodeId, Pushdown>,
     backend: Arc<Backend>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
     task: JoinHandle<()>,
@@ -267,7 +276,11 @@ impl OffloadedRows for Running {
         for (id, exec) in &self.nodes {
             let rows = exec.metrics().and_then(|metrics| metrics.output_rows()).unwrap_or(0) as u64;
             let total_ms = compute_ms(exec);
-            tell(*id, NodeStats { startup_ms: 0.0, total_ms, rows, loops: 1, ..NodeStats::default() });
+            let detail = self.pushdowns.get(id).and_then(pushdown_detail);
+            tell(
+                *id,
+                NodeStats { startup_ms: 0.0, detail, total_ms, rows, loops: 1, ..NodeStats::default() },
+            );
         }
     }
 }

@@ -3,13 +3,14 @@
 use crate::cache::{Block, CACHE, ColumnId, STRETCH_BLOCKS, Stretch};
 use crate::decode::Decoder;
 use crate::flow::Rows;
+use crate::heap_scan::check_pending;
 use crate::packed::Packed;
 use arrow::buffer::BooleanBuffer;
-use redoubt_access::Heap;
+use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{BlockNo, Count, Lsn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TupleDesc;
-use redoubt_txn::Snapshot;
+use redoubt_txn::{Backend, Snapshot};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -37,6 +38,8 @@ pub(crate) struct Stretches {
     cache_bytes: usize,
     /// Whether rows have to come in the order of the table.
     pub in_order: bool,
+    /// For stretches that neither come from the cache nor go there; and who may cancel while they give no rows.
+    pub pushdown: Option<(Pushdown, Arc<Backend>)>,
     /// Of the current stretch: what the cache had, last first. The decoder has the rest.
     cached: Vec<Piece>,
     filling: Option<Filling>,
@@ -71,6 +74,7 @@ impl Stretches {
             blocks,
             cache_bytes,
             in_order: false,
+            pushdown: None,
             cached: Vec::new(),
             filling: None,
         }
@@ -122,7 +126,10 @@ impl Stretches {
             }
             CACHE.lock().count(&self.heap, blocks.len() - to_read.len(), to_read.len());
         }
-        self.decoder.start(to_read);
+        let pushdown =
+            self.pushdown.as_ref().filter(|_| self.filling.is_none() && to_read.len() == blocks.len());
+        pushdown.map_or(Ok(()), |(_, backend)| check_pending(backend))?;
+        self.decoder.start(to_read, pushdown.map(|(pushdown, _)| pushdown));
         Ok(())
     }
 

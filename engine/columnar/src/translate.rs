@@ -53,7 +53,7 @@ impl From<DataFusionError> for Refusal {
 }
 
 /// Opens the tables of a plan that is going to run.
-pub(crate) type OpenSource<'a> = &'a dyn Fn(Oid) -> PgResult<Source>;
+pub(crate) type OpenSource<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<Source>;
 
 /// A translated subtree: the node, and which slots its columns are for.
 pub(crate) struct Built {
@@ -178,7 +178,7 @@ impl<'a> Translator<'a> {
         }
         let source = match self.open {
             None => None,
-            Some(open) => match open(*relid) {
+            Some(open) => match open(id, *relid) {
                 Ok(source) => Some(source),
                 Err(error) => {
                     self.error = Some(error);

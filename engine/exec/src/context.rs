@@ -134,6 +134,9 @@ pub trait Relations {
     /// The events that wait for the end of the transaction.
     fn deferred(&self) -> &RefCell<DeferredEvents>;
 
+    /// `redoubt.storage_pushdown`.
+    fn pushdown_mode(&self) -> crate::PushdownMode;
+
     /// Whether a trigger fires under the session's `session_replication_role`.
     fn is_enabled(&self, trigger: &PgTrigger) -> bool;
 

@@ -108,6 +108,13 @@ pub enum NodeDetail {
         /// On disk, as opposed to in memory.
         disk: bool,
     },
+    /// Seq Scan: what storage has filtered.
+    Pushdown {
+        /// Pages.
+        pages: u64,
+        /// What was sent of them.
+        kib: u64,
+    },
     /// Hash: its table.
     Hash {
         /// Buckets.

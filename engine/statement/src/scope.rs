@@ -472,6 +472,10 @@ impl Relations for StatementScope<'_> {
         &self.tx.state.triggers.deferred
     }
 
+    fn pushdown_mode(&self) -> redoubt_exec::PushdownMode {
+        redoubt_exec::PushdownMode::named(self.tx.settings.borrow().text(Parameter::StoragePushdown))
+    }
+
     fn is_enabled(&self, trigger: &PgTrigger) -> bool {
         let is_replica = self.tx.settings.borrow().text(Parameter::SessionReplicationRole) == "replica";
         trigger.tgenabled == 'A' || trigger.tgenabled == if is_replica { 'R' } else { 'O' }

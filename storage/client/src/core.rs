@@ -454,6 +454,7 @@ impl Core {
     fn take_answer(&self, message: &Message) -> bool {
         let request = match message {
             Message::PageReply(reply) => reply.request,
+            Message::RangeReply(reply) => reply.request,
             Message::Refused(refused) => refused.request,
             Message::Status(status) => status.request,
             Message::Records(records) => records.request,

@@ -14,7 +14,7 @@ use redoubt_protocol::{
 use crate::core::{Core, FETCH_REQUEST, Writing};
 use crate::error::VolumeError;
 use crate::metadata::MetadataStore;
-use crate::reads::Source;
+use crate::ranges;
 use crate::tail::Wants;
 
 /// A stretch ends with the mini-transactions that bring it to about this size.
@@ -104,7 +104,7 @@ impl Follower {
     /// # Errors
     /// As [`crate::Volume::read_page`].
     pub fn read_pages(&self, pages: &[PageId]) -> Result<Vec<Page>, VolumeError> {
-        let read = self.core.read_pages(pages, self.hold_read_floor(self.core.waiters.vdl()));
+        let read = ranges::read(&*self.core, pages, self.hold_read_floor(self.core.waiters.vdl()), None);
         self.hold_read_floor(Lsn::MAX);
         read.into_iter().collect()
     }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, History, Member, Membership, Message, RequestId, SegmentId, SharedBytes,
-    WriteMembership,
+    Address, CreateSegment, History, Member, Membership, Message, PROTOCOL_VERSION, RequestId, SegmentId,
+    SharedBytes, WriteMembership,
 };
 
 use crate::core::{CREATE_REQUEST, Core};
@@ -35,9 +35,11 @@ pub(crate) struct Plan {
 }
 
 /// Takes identities for the segments of the next group. They are used up even if the group is never made.
+/// `has_tails` is for the first group; the others are as that one.
 pub(crate) fn plan_group(
     metadata: &dyn MetadataStore,
     epoch: Option<VolumeEpoch>,
+    has_tails: bool,
 ) -> Result<(Plan, VolumeRecord), VolumeError> {
     let nodes = Placement::read(metadata)?.for_new_group();
     let record = change_volume(metadata, |record| {
@@ -52,7 +54,10 @@ pub(crate) fn plan_group(
         zone: *zone,
         join_point: Lsn::ZERO,
     });
-    let membership = Membership::uniform(MembershipEpoch::new(1), members.collect())
+    let has_tails =
+        if record.groups == 0 { has_tails } else { read_group(metadata, 0)?.membership.has_tails() };
+    let make = if has_tails { Membership::full_and_tail } else { Membership::uniform };
+    let membership = make(MembershipEpoch::new(1), members.collect())
         .map_err(|error| MetadataError::Damaged(error.to_string()))?;
     let plan = Plan {
         pg: PgId::new(record.groups),
@@ -153,7 +158,11 @@ pub(crate) struct StoredGroup {
 pub(crate) fn read_group(metadata: &dyn MetadataStore, pg: u32) -> Result<StoredGroup, MetadataError> {
     let key = group_key(pg);
     let missing = || MetadataError::Damaged(format!("{key} is missing"));
-    let stored = metadata.read(&key)?.ok_or_else(missing)?;
+    let mut stored = metadata.read(&key)?.ok_or_else(missing)?;
+    // This message has been the same since version 2.
+    if let Some(version @ 2) = stored.value.first_mut() {
+        *version = PROTOCOL_VERSION;
+    }
     match Message::decode(&SharedBytes::from(stored.value))? {
         Message::WriteMembership(message) if message.to.pg == PgId::new(pg) => {
             Ok(StoredGroup { membership: message.membership, revision: stored.revision })
@@ -190,7 +199,7 @@ impl Core {
             let writing = self.writing.lock();
             (writing.writer.volume_epoch(), Arc::clone(writing.writer.history()))
         };
-        let (plan, record) = plan_group(&*self.metadata, Some(epoch))?;
+        let (plan, record) = plan_group(&*self.metadata, Some(epoch), false)?;
         let messages = create_messages(&plan, &record, &history);
         let requests: Vec<(SegmentId, RequestId)> =
             messages.iter().map(|create| (create.to.segment, create.request)).collect();
@@ -268,7 +277,7 @@ mod tests {
         let metadata = volume();
         let changed = change_volume(&metadata, |record| {
             record.next_segment += 10;
-            if record.next_segment == 11 { plan_group(&metadata, None).map(drop) } else { Ok(()) }
+            if record.next_segment == 11 { plan_group(&metadata, None, false).map(drop) } else { Ok(()) }
         });
         assert_eq!(changed.map(|record| record.next_segment), Ok(12));
     }
@@ -276,7 +285,7 @@ mod tests {
     #[test]
     fn a_late_plan_leaves_the_group_that_was_made_meanwhile() {
         let metadata = volume();
-        let [(late, _), (made, _)] = [(); 2].map(|()| plan_group(&metadata, None).expect("planned"));
+        let [(late, _), (made, _)] = [(); 2].map(|()| plan_group(&metadata, None, false).expect("planned"));
         name_group(&metadata, &made).expect("named");
         assert!(name_group(&metadata, &late).is_err());
         assert_eq!(read_groups(&metadata, 1), Ok(vec![made.membership]));

@@ -40,6 +40,8 @@ pub struct VolumeShape {
     pub base_lsn: Lsn,
     /// The nodes that every protection group has a segment on, and their zones.
     pub nodes: Vec<(NodeId, Zone)>,
+    /// Whether only one segment in each zone keeps page images. It needs nodes with shards of their own.
+    pub has_tails: bool,
 }
 
 /// How a volume is written.
@@ -208,7 +210,7 @@ impl Volume {
             }
             Err(error) => return Err(error.into()),
         }
-        create_first_group(shape.base_lsn, &*metadata, &*transport, receiver)?;
+        create_first_group(shape, &*metadata, &*transport, receiver)?;
         Self::open(options, metadata, transport, receiver)
     }
 
@@ -257,12 +259,12 @@ impl Volume {
 
 /// Makes the segments of group 0 and names it.
 fn create_first_group(
-    base_lsn: Lsn,
+    &VolumeShape { base_lsn, has_tails, .. }: &VolumeShape,
     metadata: &dyn MetadataStore,
     transport: &dyn Transport,
     receiver: &Receiver,
 ) -> Result<(), OpenError> {
-    let (plan, record) = plan_group(metadata, None).map_err(into_open_error)?;
+    let (plan, record) = plan_group(metadata, None, has_tails).map_err(into_open_error)?;
     let skipped = (base_lsn > Lsn::ZERO).then_some(VoidedRange {
         after: Lsn::ZERO,
         upto: base_lsn,

@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use redoubt_page::{Lsn, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Epochs, Membership, Message, NodeId, PageReply, Refused};
+use redoubt_protocol::{Address, Epochs, Membership, Message, NodeId, PageReply, RangeReply, Refused};
 
 use crate::error::VolumeError;
 use crate::growth::{read_groups, read_volume};
 use crate::metadata::MetadataStore;
 use crate::opening::Receiver;
+use crate::ranges::{self, Filtering};
 use crate::reads::{GIVE_UP_AFTER, Question, Reads, Source, take_turns};
 use crate::transport::Transport;
 
@@ -101,13 +102,25 @@ impl ReadOnlyVolume {
 
     /// Several pages, asked for together and only once. Blocks.
     pub fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
-        Source::read_pages(self, pages, at)
+        ranges::read(self, pages, at, None)
+    }
+
+    /// As `read_pages`, but the pages have only what a filter leaves of them.
+    pub fn read_filtered(
+        &self,
+        pages: &[PageId],
+        at: Lsn,
+        filtering: &Filtering,
+    ) -> Vec<Result<Page, VolumeError>> {
+        ranges::read(self, pages, at, Some(filtering))
     }
 
     /// Returns whether the message was an answer to this volume.
     pub(crate) fn take(&self, message: &Message) -> bool {
         match message {
-            Message::PageReply(PageReply { request, .. }) | Message::Refused(Refused { request, .. })
+            Message::PageReply(PageReply { request, .. })
+            | Message::RangeReply(RangeReply { request, .. })
+            | Message::Refused(Refused { request, .. })
                 if request.get() & READER_REQUEST != 0 =>
             {
                 self.reads.answer(*request, message);
@@ -130,11 +143,15 @@ impl Source for ReadOnlyVolume {
         &*self.transport
     }
 
+    fn segment_pages(&self) -> u64 {
+        self.layout.read().segment_pages
+    }
+
     fn ended(&self) -> Option<VolumeError> {
         None
     }
 
-    fn question(&self, page: PageId, _: Lsn) -> Result<Question, VolumeError> {
+    fn question(&self, page: PageId, _: Lsn, stripe: u64) -> Result<Question, VolumeError> {
         let layout = self.layout.read();
         let group = page.get() / layout.segment_pages;
         let Some(membership) = layout.groups.get(group as usize) else {
@@ -145,7 +162,7 @@ impl Source for ReadOnlyVolume {
         let members = membership.members().iter().filter(|member| !unreachable.contains(&member.node));
         let mut targets: Vec<_> =
             members.map(|member| (Address { pg, segment: member.segment }, member.node, epochs)).collect();
-        take_turns(&mut targets, page, layout.segment_pages);
+        take_turns(&mut targets, stripe, |(to, ..)| !membership.is_full(to.segment));
         Ok(Question { targets, pg_tail: self.tails.read().get(&pg).copied().unwrap_or_default() })
     }
 }

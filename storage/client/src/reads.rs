@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, Page, PageId};
-use redoubt_protocol::{Address, Epochs, Message, NodeId, ReadPage, Refusal, RequestId};
+use redoubt_protocol::{
+    Address, Epochs, Message, NodeId, ReadPage, ReadRange, Refusal, RequestId, SharedBytes,
+};
 
 use crate::core::{Core, READ_REQUEST};
 use crate::error::VolumeError;
@@ -18,8 +21,11 @@ use crate::transport::Transport;
 const HEDGE_FACTOR: u32 = 8;
 /// and at least this long: a timer that runs out before the kernel's next tick costs every read its programming.
 const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
-/// So many neighbouring pages are asked of the same segment first: a scan's requests and answers share datagrams.
-const STRIPE_PAGES: u64 = 64;
+const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
+/// So many neighbouring pages are asked of the same segment first: what its kernel reads ahead is then used.
+pub(crate) const STRIPE_PAGES: u64 = 4096;
+/// Stripes are shorter where a segment would have fewer than these.
+const LEAST_STRIPES: u64 = 64;
 /// When nobody has answered for so long, the volume is not available.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
@@ -28,8 +34,8 @@ pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 pub(crate) struct Reads {
     next: AtomicU64,
     waiting: Mutex<HashMap<RequestId, Arc<Pending>>>,
-    /// A moving average over all answered reads.
-    usual_ns: AtomicU64,
+    single: Usual,
+    pub(crate) together: Usual,
     /// Reads for which a second segment was asked.
     pub(crate) hedged: AtomicU64,
     /// Answers that were damaged, in transit or at the segment.
@@ -42,7 +48,8 @@ impl Default for Reads {
         Self {
             next: AtomicU64::new(1),
             waiting: Mutex::default(),
-            usual_ns: AtomicU64::new(500_000),
+            single: Usual(500_000.into()),
+            together: Usual(500_000.into()),
             hedged: AtomicU64::default(),
             damaged: AtomicU64::default(),
             inheritance: Inheritance::default(),
@@ -51,16 +58,18 @@ impl Default for Reads {
 }
 
 /// One read, which may have asked several segments.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Pending {
-    page: PageId,
     state: Mutex<Answers>,
     answered: Condvar,
 }
 
 #[derive(Debug, Default)]
 struct Answers {
-    page: Option<Page>,
+    /// Not checked yet: that is left to the thread that waits.
+    replies: Vec<(Address, SharedBytes)>,
+    /// Who has refused since it was last decided whom to ask again.
+    refusers: Vec<(Address, Refusal)>,
     refusals: Vec<Refusal>,
     ended: Option<VolumeError>,
 }
@@ -80,27 +89,12 @@ impl Reads {
     /// Takes an answer in.
     pub(crate) fn answer(&self, request: RequestId, message: &Message) {
         let Some(pending) = self.waiting.lock().remove(&request) else { return };
-        let answer = match message {
-            Message::PageReply(reply) => {
-                // Checked here, whatever the node said: a page that rotted on the way is caught as well.
-                let page = Page::from_slice(&reply.image).ok();
-                let page = page.and_then(|mut page| page.unseal(pending.page).ok().map(|()| page));
-                page.ok_or(Refusal::Damaged)
-            }
-            Message::Refused(refused) => Err(refused.reason),
-            _ => return,
-        };
         let mut state = pending.state.lock();
-        match answer {
-            Ok(page) => {
-                state.page.get_or_insert(page);
-            }
-            Err(reason) => {
-                if reason == Refusal::Damaged {
-                    self.damaged.fetch_add(1, Ordering::Relaxed);
-                }
-                state.refusals.push(reason);
-            }
+        match message {
+            Message::PageReply(reply) => state.replies.push((reply.from, reply.image.clone())),
+            Message::RangeReply(reply) => state.replies.push((reply.from, reply.parts.clone())),
+            Message::Refused(refused) => self.note_refusal(&mut state, refused.from, refused.reason),
+            _ => return,
         }
         drop(state);
         pending.answered.notify_all();
@@ -114,24 +108,71 @@ impl Reads {
         }
     }
 
-    fn usual(&self) -> Duration {
-        Duration::from_nanos(self.usual_ns.load(Ordering::Relaxed))
+    fn note_refusal(&self, state: &mut Answers, from: Address, reason: Refusal) {
+        self.damaged.fetch_add(u64::from(reason == Refusal::Damaged), Ordering::Relaxed);
+        state.refusers.push((from, reason));
+        state.refusals.push(reason);
     }
 
-    fn hedge_after(&self) -> Duration {
-        (self.usual() * HEDGE_FACTOR).max(HEDGE_AT_LEAST)
+    /// Waits until someone has answered well, or all who were asked have refused, or until then.
+    fn wait_for_one<T>(
+        &self,
+        asking: &Asking,
+        until: Instant,
+        check: Check<'_, T>,
+    ) -> Result<Option<T>, VolumeError> {
+        let mut state = asking.pending.state.lock();
+        loop {
+            while let Some((from, bytes)) = state.replies.pop() {
+                match MutexGuard::unlocked(&mut state, || check(&bytes)) {
+                    None => self.note_refusal(&mut state, from, Refusal::Damaged),
+                    good => return Ok(good),
+                }
+            }
+            if let Some(error) = &state.ended {
+                return Err(error.clone());
+            }
+            if state.refusals.len() >= asking.requests.len() || Instant::now() >= until {
+                return Ok(None);
+            }
+            asking.pending.answered.wait_until(&mut state, until);
+        }
+    }
+}
+
+/// A moving average of the nanoseconds that a page takes.
+#[derive(Debug)]
+pub(crate) struct Usual(AtomicU64);
+
+impl Usual {
+    /// How long so many pages are waited for before another segment is asked.
+    pub(crate) fn patience(&self, pages: usize) -> Duration {
+        let usual = Duration::from_nanos(self.0.load(Ordering::Relaxed));
+        (usual * HEDGE_FACTOR).saturating_mul(pages as u32).clamp(HEDGE_AT_LEAST, HEDGE_AT_MOST)
     }
 
-    fn note_time(&self, taken: Duration) {
-        let taken_ns = u64::try_from(taken.as_nanos()).unwrap_or(u64::MAX / 8).min(u64::MAX / 8);
-        let usual_ns = self.usual_ns.load(Ordering::Relaxed);
-        self.usual_ns.store((usual_ns * 7 + taken_ns) / 8, Ordering::Relaxed);
+    pub(crate) fn note(&self, taken: Duration, pages: usize) {
+        let taken_ns = taken.min(GIVE_UP_AFTER).as_nanos() as u64 / pages.max(1) as u64;
+        self.0.store((self.0.load(Ordering::Relaxed) * 7 + taken_ns) / 8, Ordering::Relaxed);
     }
+}
+
+/// Takes an answer apart; nothing when it is damaged.
+type Check<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
+
+/// Checked here, whatever the node said: a page that rotted on the way is caught as well.
+pub(crate) fn checked_page(id: PageId, image: &[u8]) -> Option<Page> {
+    let mut page = Page::from_slice(image).ok()?;
+    page.unseal(id).ok().map(|()| page)
 }
 
 /// A read that has begun: whom it has asked, and whom it may ask yet.
 pub(crate) struct Asking {
     page: PageId,
+    /// The pages from that one on, and their filter, unless it is asked for alone.
+    pub(crate) range: Option<(u64, Option<Arc<RowFilter>>)>,
+    /// How long each segment is waited for.
+    patience: Duration,
     at: Lsn,
     question: Question,
     pending: Arc<Pending>,
@@ -145,49 +186,40 @@ pub(crate) trait Source {
 
     fn reads(&self) -> &Reads;
     fn transport(&self) -> &dyn Transport;
+    fn segment_pages(&self) -> u64;
     fn ended(&self) -> Option<VolumeError>;
-    fn question(&self, page: PageId, at: Lsn) -> Result<Question, VolumeError>;
+    fn question(&self, page: PageId, at: Lsn, stripe: u64) -> Result<Question, VolumeError>;
 
     /// The page as of `at`. Blocks.
     fn read_page(&self, page: PageId, at: Lsn) -> Result<Page, VolumeError> {
         let begun = Instant::now();
-        let mut asking = self.begin_read(page, at)?;
+        let mut asking = self.begin_read(page, at, STRIPE_PAGES, self.reads().single.patience(1))?;
         self.ask_next(&mut asking);
-        let page = self.finish_read(asking, begun + self.reads().hedge_after())?;
-        self.reads().note_time(begun.elapsed());
+        let page = self.finish_read(asking, begun, &|image| checked_page(page, image))?;
+        self.reads().single.note(begun.elapsed(), 1);
         self.reads().inheritance.complete(page)
     }
 
-    /// Several pages as of `at`, in order. All are asked for before the first is waited for, so that nobody wakes
-    /// another for each of them. Blocks.
-    fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
-        let mut begun: Vec<_> = pages.iter().map(|page| self.begin_read(*page, at)).collect();
-        self.transport()
-            .send_reads(begun.iter_mut().flatten().filter_map(|asking| self.next_request(asking)).collect());
-        // The last answer may come when all others are made. Whoever is silent until then is waited for once, not for
-        // each page that he was asked for.
-        let hedge_at =
-            Instant::now() + self.reads().hedge_after() + self.reads().usual() * pages.len() as u32;
-        // The last one first: by the time it has come the others are there, and nobody is woken for them.
-        let mut read: Vec<_> = begun
-            .into_iter()
-            .rev()
-            .map(|asking| self.reads().inheritance.complete(self.finish_read(asking?, hedge_at)?))
-            .collect();
-        read.reverse();
-        read
+    fn begin_read(
+        &self,
+        page: PageId,
+        at: Lsn,
+        stripe_pages: u64,
+        patience: Duration,
+    ) -> Result<Asking, VolumeError> {
+        let stripe = page.get() / (self.segment_pages() / LEAST_STRIPES).clamp(1, stripe_pages);
+        let (question, requests) = (self.question(page, at, stripe)?, Vec::with_capacity(2));
+        Ok(Asking { page, range: None, at, patience, question, pending: Arc::default(), requests })
     }
 
-    fn begin_read(&self, page: PageId, at: Lsn) -> Result<Asking, VolumeError> {
-        let question = self.question(page, at)?;
-        let pending = Arc::new(Pending { page, state: Mutex::default(), answered: Condvar::new() });
-        let requests = Vec::with_capacity(2);
-        Ok(Asking { page, at, question, pending, requests })
-    }
-
-    /// Waits for a read. A second segment is asked when the first has not answered by `hedge_at`.
-    fn finish_read(&self, mut asking: Asking, hedge_at: Instant) -> Result<Page, VolumeError> {
-        let result = self.wait_in_turn(&mut asking, hedge_at);
+    /// Waits for a read whose first segment was asked at `begun`.
+    fn finish_read<T>(
+        &self,
+        mut asking: Asking,
+        begun: Instant,
+        check: Check<'_, T>,
+    ) -> Result<T, VolumeError> {
+        let result = self.wait_in_turn(&mut asking, begun, check);
         if asking.requests.len() > 1 || result.is_err() {
             let mut waiting = self.reads().waiting.lock();
             for request in &asking.requests {
@@ -215,36 +247,75 @@ pub(crate) trait Source {
             read_point: asking.at,
             pg_tail: asking.question.pg_tail,
         };
-        Some((*node, Message::ReadPage(read)))
+        Some(match asking.range.clone() {
+            Some((wanted, filter)) => (*node, Message::ReadRange(ReadRange { first: read, wanted, filter })),
+            None => (*node, Message::ReadPage(read)),
+        })
     }
 
     /// Waits for one segment after the other, and asks the next when the last one refuses or is slow.
-    fn wait_in_turn(&self, asking: &mut Asking, mut hedge_at: Instant) -> Result<Page, VolumeError> {
+    fn wait_in_turn<T>(
+        &self,
+        asking: &mut Asking,
+        mut asked_at: Instant,
+        check: Check<'_, T>,
+    ) -> Result<T, VolumeError> {
+        let mut give_up_at = None;
         while !asking.requests.is_empty() {
             // Who ends the reads may have done so before this one was entered.
             if let Some(error) = self.ended() {
                 return Err(error);
             }
-            let is_last = asking.requests.len() == asking.question.targets.len();
-            let until = if is_last { Instant::now() + Self::PATIENCE } else { hedge_at };
-            if let Some(page) = wait_for_one(&asking.pending, asking.requests.len(), until)? {
-                return Ok(page);
+            if let Some(answer) = self.reads().wait_for_one(asking, asked_at + asking.patience, check)? {
+                return Ok(answer);
             }
-            if asking.requests.len() == 1 && !is_last {
-                self.reads().hedged.fetch_add(1, Ordering::Relaxed);
-            }
-            if !self.ask_next(asking) {
+            asked_at = Instant::now();
+            if asking.requests.len() == asking.question.targets.len()
+                && (asked_at >= *give_up_at.get_or_insert(asked_at + Self::PATIENCE)
+                    || !self.has_hope(asking)?)
+            {
                 break;
             }
-            hedge_at = Instant::now() + self.reads().hedge_after();
+            if self.ask_next(asking) && asking.requests.len() == 2 {
+                self.reads().hedged.fetch_add(1, Ordering::Relaxed);
+            }
         }
-        let refusals = std::mem::take(&mut asking.pending.state.lock().refusals);
+        let mut refusals = std::mem::take(&mut asking.pending.state.lock().refusals);
+        refusals.dedup();
         Err(why_not(&refusals, asking.page, asking.at))
+    }
+
+    /// All have been asked. Those whose reason will pass get another turn after a moment, under the epochs of then: of three
+    /// full segments, the only one that could have answered may just have died.
+    fn has_hope(&self, asking: &mut Asking) -> Result<bool, VolumeError> {
+        let mut state = asking.pending.state.lock();
+        let again: Vec<_> = state.refusers.drain(..).filter(|(_, reason)| Self::will_pass(*reason)).collect();
+        let is_final =
+            |reason: &Refusal| matches!(reason, Refusal::Fenced { .. } | Refusal::BelowReadFloor { .. });
+        if again.is_empty() || state.refusals.iter().any(is_final) {
+            return Ok(state.refusals.len() < asking.requests.len());
+        }
+        asking.pending.answered.wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
+        drop(state);
+        let targets = self.question(asking.page, asking.at, 0)?.targets.into_iter();
+        asking.question.targets.extend(targets.filter(|(to, ..)| again.iter().any(|(from, _)| from == to)));
+        Ok(true)
+    }
+
+    /// Whether asking again is all that a refusal takes.
+    fn will_pass(reason: Refusal) -> bool {
+        matches!(reason, Refusal::Behind { .. })
     }
 }
 
 impl Source for Core {
     const PATIENCE: Duration = GIVE_UP_AFTER;
+
+    /// A writer brings the epochs of its segments and its own into step.
+    fn will_pass(reason: Refusal) -> bool {
+        use Refusal::{Behind, NeedHistory, NeedMembership, StaleMembership};
+        matches!(reason, Behind { .. } | NeedHistory { .. } | NeedMembership { .. } | StaleMembership { .. })
+    }
 
     fn reads(&self) -> &Reads {
         &self.reads
@@ -254,11 +325,15 @@ impl Source for Core {
         &*self.transport
     }
 
+    fn segment_pages(&self) -> u64 {
+        self.segment_pages
+    }
+
     fn ended(&self) -> Option<VolumeError> {
         self.waiters.ended()
     }
 
-    fn question(&self, page: PageId, at: Lsn) -> Result<Question, VolumeError> {
+    fn question(&self, page: PageId, at: Lsn, stripe: u64) -> Result<Question, VolumeError> {
         if let Some(error) = self.waiters.ended() {
             return Err(error);
         }
@@ -272,8 +347,8 @@ impl Source for Core {
         let needed = pg_tail.min(at);
         let mut views: Vec<_> = writer.segments(pg).collect();
         // Who is known to be complete goes first; the rest may still be asked. Among equals take turns.
-        take_turns(&mut views, page, self.segment_pages);
-        views.sort_by_key(|view| !(view.ready && view.scl >= needed));
+        let is_tail = |segment| writer.membership(pg).is_some_and(|members| !members.is_full(segment));
+        take_turns(&mut views, stripe, |view| (!view.ready, is_tail(view.segment), view.scl < needed));
         let targets = views.iter().filter_map(|view| {
             let address = Address { pg, segment: view.segment };
             let node = *writing.nodes.get(&view.segment)?;
@@ -283,28 +358,11 @@ impl Source for Core {
     }
 }
 
-/// Puts first the segment whose turn it is with this page.
-pub(crate) fn take_turns<T>(segments: &mut [T], page: PageId, segment_pages: u64) {
-    let stripe = page.get() / (segment_pages / STRIPE_PAGES).clamp(1, STRIPE_PAGES);
-    segments.rotate_left((stripe as usize).checked_rem(segments.len()).unwrap_or(0));
-}
-
-/// Waits until someone has answered well, or all who were asked have refused, or until then.
-fn wait_for_one(pending: &Pending, asked: usize, until: Instant) -> Result<Option<Page>, VolumeError> {
-    let mut state = pending.state.lock();
-    loop {
-        if let Some(page) = state.page.take() {
-            return Ok(Some(page));
-        }
-        if let Some(error) = &state.ended {
-            return Err(error.clone());
-        }
-        if state.refusals.len() >= asked {
-            return Ok(None);
-        }
-        if pending.answered.wait_until(&mut state, until).timed_out() {
-            return Ok(state.page.take());
-        }
+/// Orders segments by rank. Of the best, the one whose turn it is with this stripe comes first.
+pub(crate) fn take_turns<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) {
+    segments.sort_by_key(&rank);
+    if let Some(best) = segments.chunk_by_mut(|a, b| rank(a) == rank(b)).next() {
+        best.rotate_left(stripe as usize % best.len());
     }
 }
 

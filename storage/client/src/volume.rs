@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::error::VolumeError;
 use crate::following::Follower;
 use crate::membership::ChangeStatus;
+use crate::ranges::{self, Filtering};
 use crate::reads::Source;
 
 pub use redoubt_protocol::AppendedMtr;
@@ -94,7 +95,17 @@ impl Volume {
     /// # Panics
     /// As [`Volume::read_page`].
     pub fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
-        self.core.read_pages(pages, at)
+        ranges::read(&*self.core, pages, at, None)
+    }
+
+    /// As `read_pages`, but the pages have only what a filter leaves of them.
+    pub fn read_filtered(
+        &self,
+        pages: &[PageId],
+        at: Lsn,
+        filtering: &Filtering,
+    ) -> Vec<Result<Page, VolumeError>> {
+        ranges::read(&*self.core, pages, at, Some(filtering))
     }
 
     /// Leave to append one mini-transaction of up to so many records with so many encoded bytes of operations.
@@ -328,6 +339,7 @@ impl Volume {
                     .find(|(address, _)| *address == Address { pg, segment: view.segment })
                     .filter(|_| !view.ready)
                     .map(|(_, reason)| reason.to_string()),
+                is_full: writer.membership(pg).is_some_and(|members| members.is_full(view.segment)),
                 view,
             });
             GroupStatus {
@@ -403,6 +415,8 @@ pub struct SegmentStatus {
     pub node: NodeId,
     /// Its identity, SCL, and whether it takes records.
     pub view: SegmentView,
+    /// Whether it has to keep page images.
+    pub is_full: bool,
     /// Why it does not, if it said so.
     pub failed: Option<String>,
 }

@@ -94,6 +94,7 @@ impl EmbeddedCluster {
         S: Storage + Clone + Send + 'static,
     {
         let shape = VolumeShape {
+            has_tails: false,
             volume: VolumeId::new(random()?),
             segment_pages: options.segment_pages,
             allocation_limit: options.allocation_limit,

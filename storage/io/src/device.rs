@@ -140,6 +140,15 @@ pub trait Storage {
     /// `StorageFull` when there is no room to create it; whatever the device reports.
     async fn open_log(&self, name: &str, len_bytes: u64) -> io::Result<Self::Log>;
 
+    /// Spares [`Storage::open_log`] the filling, where that costs anything: creates the log, which reads as zeroes all the
+    /// same. The first flush of each part of it takes longer.
+    ///
+    /// # Errors
+    /// As there.
+    async fn allocate_log(&self, _name: &str, _len_bytes: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Opens a page file, creating an empty one when there is none of this name.
     ///
     /// # Errors

@@ -168,6 +168,10 @@ impl Storage for DiskStorage {
         Ok(DiskLog(file, self.shipping.clone()))
     }
 
+    async fn allocate_log(&self, name: &str, len_bytes: u64) -> io::Result<()> {
+        self.portable.allocate_log(name, len_bytes).await
+    }
+
     async fn open_pages(&self, name: &str) -> io::Result<DiskPages> {
         let file = match (self.device, Ring::current()) {
             (Device::Portable, _) => AnyFile::Portable(self.portable.open_pages(name).await?),

@@ -118,6 +118,11 @@ impl Storage for PortableStorage {
         Ok(LogFile::new(core, threads))
     }
 
+    async fn allocate_log(&self, name: &str, len_bytes: u64) -> io::Result<()> {
+        let path = self.path(name)?;
+        self.page_threads.run(move || FileCore::allocate_log(&path, len_bytes)).await
+    }
+
     async fn open_pages(&self, name: &str) -> io::Result<PageFile> {
         let (_, core, threads) = self.open_pages_core(name).await?;
         Ok(PageFile::new(core, threads))

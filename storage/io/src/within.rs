@@ -30,6 +30,10 @@ impl<S: Storage> Storage for Within<S> {
         self.storage.open_log(&self.name(name), len_bytes).await
     }
 
+    async fn allocate_log(&self, name: &str, len_bytes: u64) -> io::Result<()> {
+        self.storage.allocate_log(&self.name(name), len_bytes).await
+    }
+
     async fn open_pages(&self, name: &str) -> io::Result<S::Pages> {
         self.storage.open_pages(&self.name(name)).await
     }

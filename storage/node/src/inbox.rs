@@ -78,6 +78,10 @@ pub struct Counters {
     pub log_writes: u64,
     /// Pages served.
     pub pages_served: u64,
+    /// The answers that they went in.
+    pub reads_served: u64,
+    /// Their bytes, after row filters.
+    pub bytes_served: u64,
     /// Records applied to images to make pages that were asked for.
     pub records_applied: u64,
     /// Page images written, each store's counted.
@@ -96,6 +100,8 @@ pub struct Counters {
     pub damage_unrepairable: u64,
     /// Bytes of records that writers sent.
     pub writer_record_bytes: u64,
+    /// What compression by the writer saved of them.
+    pub writer_saved_bytes: u64,
     /// Bytes of records that peers filled in.
     pub peer_record_bytes: u64,
     /// Page images that peers gave in the place of records.
@@ -109,6 +115,9 @@ impl std::iter::Sum for Counters {
         shards.fold(Self::default(), |a, b| Self {
             log_writes: a.log_writes + b.log_writes,
             pages_served: a.pages_served + b.pages_served,
+            reads_served: a.reads_served + b.reads_served,
+            bytes_served: a.bytes_served + b.bytes_served,
+            writer_saved_bytes: a.writer_saved_bytes + b.writer_saved_bytes,
             records_applied: a.records_applied + b.records_applied,
             images_written: a.images_written + b.images_written,
             chunks_in_use: a.chunks_in_use + b.chunks_in_use,
@@ -205,7 +214,9 @@ impl ShardHandle {
 
     /// Sends a message to the shard. After `close` it goes nowhere.
     pub fn send(&self, from: Origin, message: Message) {
-        if matches!(message, Message::ReadPage(read) if read.read_point != Lsn::MAX) {
+        if matches!(message, Message::ReadPage(read) if read.read_point != Lsn::MAX)
+            || matches!(message, Message::ReadRange(_))
+        {
             return self.ask(from, std::iter::once(message));
         }
         let mut inbox = self.inbox();

@@ -80,6 +80,13 @@ impl<S: Storage> Inspector<S> {
         let device = self.storage.open_pages(&name).await?;
         let store = PageStore::open(device, store_id, 0, self.cipher).await?;
         let applied = store.applied(segment.control.address.segment);
+        if store.is_bare(segment.control.address.segment) {
+            let _ = writeln!(
+                text,
+                "this tail segment has shed its records up to {applied}; a full one has the page"
+            );
+            return Ok(text);
+        }
         let image = store.read(page).await?;
         let _ = writeln!(text, "images of the group contain every record up to {applied}");
         let image = image.unwrap_or_else(|| {

@@ -17,9 +17,11 @@ mod mending;
 mod open;
 mod outgoing;
 mod pending;
+mod ranges;
 mod read_loop;
 mod repair;
 mod scrub;
+mod shedding;
 mod taking;
 mod write_loop;
 
@@ -168,6 +170,8 @@ pub struct Shard<S: Storage> {
     guessed_at: RefCell<BTreeMap<SegmentId, Lsn>>,
     /// Questions to peers that no records have answered yet.
     asked: RefCell<BTreeMap<SegmentId, gossip::Asked>>,
+    /// The nudge after which images were last made only because there was time.
+    idle_work_at: Cell<u64>,
     closed: Cell<bool>,
     #[cfg(feature = "planted-bugs")]
     planted: Cell<redoubt_protocol::Planted>,

@@ -14,6 +14,7 @@ extern crate alloc;
 mod apply;
 mod checksum;
 mod describe;
+pub mod filter;
 pub mod fuzz;
 mod ids;
 mod op;

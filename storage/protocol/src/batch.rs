@@ -145,6 +145,7 @@ impl BatchSummary {
 pub struct RecordBatch {
     bytes: SharedBytes,
     summary: Arc<BatchSummary>,
+    packed: Option<SharedBytes>,
 }
 
 impl RecordBatch {
@@ -166,12 +167,22 @@ impl RecordBatch {
             }
         }
         let summary = Arc::new(summary.ok_or(BatchError::Empty)?);
-        Ok(RecordBatch { bytes, summary })
+        Ok(RecordBatch { bytes, summary, packed: None })
     }
 
     /// The encoded records, one after the other.
     pub fn bytes(&self) -> &SharedBytes {
         &self.bytes
+    }
+
+    /// Notes the blocks that the batch was unpacked from, which a log can store as they are.
+    pub fn with_packed(self, blocks: SharedBytes) -> RecordBatch {
+        RecordBatch { packed: Some(blocks), ..self }
+    }
+
+    /// See [`RecordBatch::with_packed`].
+    pub fn packed(&self) -> Option<&SharedBytes> {
+        self.packed.as_ref()
     }
 
     /// What the batch holds.
@@ -208,7 +219,7 @@ impl RecordBatch {
             }
         }
         let summary = Arc::new(summary?);
-        Some(RecordBatch { bytes: self.bytes.slice(start..end), summary })
+        Some(RecordBatch { bytes: self.bytes.slice(start..end), summary, packed: None })
     }
 }
 
@@ -253,6 +264,6 @@ impl BatchBuilder {
         let summary = Arc::new(self.summary.take()?);
         let capacity = self.bytes.len();
         let bytes = core::mem::replace(&mut self.bytes, Vec::with_capacity(capacity));
-        Some(RecordBatch { bytes: SharedBytes::from(bytes), summary })
+        Some(RecordBatch { bytes: SharedBytes::from(bytes), summary, packed: None })
     }
 }

@@ -124,31 +124,30 @@ impl Membership {
         Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
     }
 
-    /// Full and tail segments (SIGMOD 2018, section 4.2): a write needs 4/6 of any or 3/3 full, a read
-    /// needs 3/6 of any and 1/3 full; the majorities are taken likewise for other counts.
+    /// Full and tail segments (SIGMOD 2018, section 4.2): the first member of each zone is full. The quorums are the uniform
+    /// ones, and a read needs a full segment as well. That term is what says who is full, so a replacement inherits the role.
     ///
     /// # Errors
-    /// When the counts admit no overlapping quorums.
-    pub fn full_and_tail(
-        epoch: MembershipEpoch,
-        full: Vec<Member>,
-        tail: Vec<Member>,
-    ) -> Result<Membership, QuorumError> {
-        let full_segments: Vec<SegmentId> = full.iter().map(|m| m.segment).collect();
-        let mut members = full;
-        members.extend(tail);
-        let all: Vec<SegmentId> = members.iter().map(|m| m.segment).collect();
-        let count = u8::try_from(all.len()).map_err(|_| QuorumError::TooLarge)?;
-        let full_count = u8::try_from(full_segments.len()).map_err(|_| QuorumError::TooLarge)?;
-        let write = QuorumSet::Or(alloc::vec![
-            QuorumSet::at_least(count / 2 + 1, &all),
-            QuorumSet::at_least(full_count, &full_segments),
-        ]);
-        let read = QuorumSet::And(alloc::vec![
-            QuorumSet::at_least(count - count / 2, &all),
-            QuorumSet::at_least(1, &full_segments),
-        ]);
+    /// As [`Membership::uniform`].
+    pub fn full_and_tail(epoch: MembershipEpoch, members: Vec<Member>) -> Result<Membership, QuorumError> {
+        let Membership { members, write, read, .. } = Membership::uniform(epoch, members)?;
+        let is_first = |m: &&Member| members.iter().find(|first| first.zone == m.zone) == Some(m);
+        let of = members.iter().filter(is_first).map(|m| m.segment).collect();
+        let read = QuorumSet::And(alloc::vec![read, QuorumSet::AtLeast { k: 1, of }]);
         Membership::new(epoch, members, alloc::vec![QuorumPair { write, read }])
+    }
+
+    /// Whether a segment has to keep page images.
+    pub fn is_full(&self, segment: SegmentId) -> bool {
+        self.alternatives.iter().any(|pair| match &pair.read {
+            QuorumSet::And(terms) => terms.last().is_some_and(|full| full.names(segment)),
+            _ => true,
+        })
+    }
+
+    /// Whether some members keep only records.
+    pub fn has_tails(&self) -> bool {
+        self.members.iter().any(|m| !self.is_full(m.segment))
     }
 
     /// The membership's fencing number.

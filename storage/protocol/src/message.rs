@@ -4,6 +4,7 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use redoubt_page::filter::RowFilter;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId, VolumeEpoch};
 
 use crate::batch::{LsnRun, RecordBatch};
@@ -98,6 +99,46 @@ pub struct PageReply {
     pub request: RequestId,
     /// The page, checksum set.
     pub image: SharedBytes,
+}
+
+/// Instance to segment: up to 64 neighbouring pages as of one read point. Answered by `RangeReply`, or refused as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadRange {
+    /// The read of the first page.
+    pub first: ReadPage,
+    /// A bit for each page that is wanted, the lowest for the first.
+    pub wanted: u64,
+    /// Which of their rows are wanted, if not all.
+    pub filter: Option<Arc<RowFilter>>,
+}
+
+impl ReadRange {
+    /// The pages that bits stand for, in rising order.
+    pub fn pages(first: PageId, wanted: u64) -> impl Iterator<Item = PageId> {
+        (0..64)
+            .filter(move |bit| wanted >> bit & 1 != 0)
+            .filter_map(move |bit| PageId::try_new(first.get() + bit))
+    }
+}
+
+/// Segment to instance: the pages of a range.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeReply {
+    /// The segment.
+    pub from: Address,
+    /// The request answered.
+    pub request: RequestId,
+    /// For each page a `u16` and so many bytes: the sealed page, or, if they are fewer, what the filter left of it.
+    pub parts: SharedBytes,
+}
+
+/// An `Append` with compressed records. Transports make it and turn it back; the machines never see one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PackedAppend {
+    /// Without its records.
+    pub head: Append,
+    /// The records, in the blocks that a log stores.
+    pub blocks: SharedBytes,
 }
 
 /// Recovery to segment: promise to refuse every older epoch, then tell what you hold. Answered by
@@ -425,6 +466,12 @@ pub enum Message {
     AskImages(AskImages),
     /// See [`Images`].
     Images(Images),
+    /// See [`ReadRange`].
+    ReadRange(ReadRange),
+    /// See [`RangeReply`].
+    RangeReply(RangeReply),
+    /// See [`PackedAppend`].
+    PackedAppend(Box<PackedAppend>),
 }
 
 impl Message {
@@ -436,6 +483,7 @@ impl Message {
             Message::AppendAck(_)
                 | Message::Refused(_)
                 | Message::PageReply(_)
+                | Message::RangeReply(_)
                 | Message::SealReport(_)
                 | Message::HistoryWritten(_)
                 | Message::MembershipWritten(_)
@@ -467,6 +515,9 @@ impl Message {
             Message::Status(m) => m.from,
             Message::AskImages(m) => m.to,
             Message::Images(m) => m.to,
+            Message::ReadRange(m) => m.first.to,
+            Message::RangeReply(m) => m.from,
+            Message::PackedAppend(m) => m.head.to,
         }
     }
 }

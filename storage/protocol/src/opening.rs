@@ -497,8 +497,8 @@ impl Group {
     fn source(&self, tail: Lsn, base: VolumeEpoch, turn: usize) -> Option<SegmentId> {
         let holds =
             |c: &&Candidate| c.clean && c.history_epoch >= base && c.scl.is_some_and(|scl| scl >= tail);
-        let count = self.candidates.iter().filter(holds).count();
-        let mut holders = self.candidates.iter().filter(holds);
-        holders.nth(turn.checked_rem(count)?).map(|c| c.segment)
+        let mut holders: Vec<SegmentId> = self.candidates.iter().filter(holds).map(|c| c.segment).collect();
+        holders.sort_by_key(|segment| !self.reports.membership.is_full(*segment));
+        holders.get(turn.checked_rem(holders.len())?).copied()
     }
 }

@@ -42,6 +42,12 @@ pub enum Planted {
     ReadsBehind,
     /// The writer takes the newest VCL for the VDL, splitting mini-transactions.
     VdlIgnoresCpl,
+    /// A writer that paces sends nothing to the trailing segments while the leading ones are connected.
+    TrailersLeftOut,
+    /// A tail sheds what one full segment holds.
+    ShedForOne,
+    /// A tail goes on using its images after it has shed records.
+    ImagesUsedAfterShedding,
     /// A reader lets its pages be seen between the records of a mini-transaction.
     HalfMtrShown,
     /// A reader takes records that are not durable.

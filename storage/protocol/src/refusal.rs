@@ -73,6 +73,9 @@ pub enum Refusal {
         /// The highest LSN whose records are gone.
         floor: Lsn,
     },
+    /// A tail segment has shed what is asked for, and has no pages in its place.
+    #[error("a tail segment keeps no pages")]
+    NoPages,
     /// The history voids records of which this segment no longer knows the links; it must be rebuilt.
     #[error("the history voids records at or below {linked}, which can no longer be undone here")]
     HistoryTooDeep {

@@ -78,6 +78,7 @@ pub struct SegmentCore {
     receiving: Option<images::Receiving>,
     /// The point as of which a peer is being given images.
     image_pin: Option<Lsn>,
+    tail: tail::Tail,
     health: Health,
     clean: bool,
     out_of_space: bool,
@@ -87,23 +88,6 @@ pub struct SegmentCore {
     /// Kept between calls so that a batch costs no allocation.
     parts: Vec<RecordBatch>,
     bugs: Bugs,
-}
-
-/// The positions of a segment that was just created, or that was found on disk before its log is scanned.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RestorePoint {
-    /// Every record up to here is held, linked and durable, and at or below `persisted_vdl`.
-    pub linked: Lsn,
-    /// The highest VDL persisted.
-    pub persisted_vdl: Lsn,
-    /// The last record of the protection group at or below `persisted_vdl`.
-    pub pg_tail: Lsn,
-    /// The read floor persisted.
-    pub read_floor: Lsn,
-    /// Durable page images include records up to here.
-    pub coalesced: Lsn,
-    /// Versions below this may have been collected.
-    pub collected: Lsn,
 }
 
 impl SegmentCore {
@@ -132,6 +116,7 @@ impl SegmentCore {
             writer: None,
             receiving: None,
             image_pin: None,
+            tail: tail::Tail::default(),
             health: Health::Running,
             clean: true,
             out_of_space: false,
@@ -196,10 +181,11 @@ impl SegmentCore {
         self.outputs.pop_front()
     }
 
-    /// Handles a message addressed to this segment. Messages that only segments send are ignored.
+    /// Handles a message addressed to this segment. Answers are ignored, and ranges, which go to `admit_range`.
     pub fn on_message(&mut self, from: Origin, message: Message) {
         // A restart may have found what was missing; nothing else would say so in an idle group.
         self.join_if_reached();
+        self.note_recovery(from, &message);
         match message {
             Message::Append(m) => self.on_append(from, m),
             Message::ReadPage(m) => self.on_read(from, m),
@@ -216,6 +202,9 @@ impl SegmentCore {
             Message::AppendAck(_)
             | Message::Refused(_)
             | Message::PageReply(_)
+            | Message::ReadRange(_)
+            | Message::RangeReply(_)
+            | Message::PackedAppend(_)
             | Message::SealReport(_)
             | Message::HistoryWritten(_)
             | Message::MembershipWritten(_)
@@ -596,5 +585,6 @@ mod images;
 pub use images::ImageProgress;
 mod outputs;
 mod promises;
-pub use outputs::{Output, Positions, RecordsFor};
+pub use outputs::{Output, Positions, RecordsFor, RestorePoint};
 mod reads;
+mod tail;

@@ -1,7 +1,7 @@
 //! The encoded form of messages.
 //!
 //! ```text
-//! 0  version   u8    2
+//! 0  version   u8    3
 //! 1  kind      u8    which message
 //! 2  reserved  u16   0
 //! 4  length    u32   bytes that follow
@@ -21,8 +21,10 @@ use crate::ids::RequestId;
 use crate::message::*;
 use crate::refusal::Refusal;
 
+mod data;
+
 /// The version of the protocol that this build speaks. Any change to the encoded form raises it.
-pub const PROTOCOL_VERSION: u8 = 2;
+pub const PROTOCOL_VERSION: u8 = 3;
 
 /// Bytes before a message's body.
 pub const FRAME_HEADER_BYTES: usize = 8;
@@ -119,16 +121,16 @@ impl Message {
             Message::Status(_) => 18,
             Message::AskImages(_) => 19,
             Message::Images(_) => 20,
+            Message::ReadRange(_) => 21,
+            Message::RangeReply(_) => 22,
+            Message::PackedAppend(_) => 23,
         }
     }
 
     fn encode_body(&self, w: &mut Writer<'_>) -> Option<SharedBytes> {
         match self {
-            Message::Append(m) => {
-                epochs(w, m.epochs);
-                [m.vdl, m.pg_tail, m.read_floor].into_iter().for_each(|l| w.lsn(l));
-                return m.batch.as_ref().map(|b| b.bytes().clone());
-            }
+            Message::Append(m) => return data::append(w, m, m.batch.as_ref().map(RecordBatch::bytes)),
+            Message::PackedAppend(m) => return data::append(w, &m.head, Some(&m.blocks)),
             Message::AppendAck(m) => {
                 w.u64(m.volume_epoch.get());
                 w.lsn(m.scl);
@@ -137,12 +139,11 @@ impl Message {
                 w.u64(m.request.get());
                 refusal(w, m.reason);
             }
-            Message::ReadPage(m) => {
+            Message::ReadPage(m) => data::read(w, m),
+            Message::ReadRange(m) => return data::range(w, m),
+            Message::RangeReply(m) => {
                 w.u64(m.request.get());
-                epochs(w, m.epochs);
-                w.u64(m.page.get());
-                w.lsn(m.read_point);
-                w.lsn(m.pg_tail);
+                return Some(m.parts.clone());
             }
             Message::PageReply(m) => {
                 w.u64(m.request.get());
@@ -294,6 +295,7 @@ fn refusal(w: &mut Writer<'_>, reason: Refusal) {
         Refusal::OutOfSpace => (13, 0),
         Refusal::RecordsCollected { floor } => (14, floor.get()),
         Refusal::HistoryTooDeep { linked } => (15, linked.get()),
+        Refusal::NoPages => (16, 0),
     };
     w.u8(code);
     w.u64(value);
@@ -306,24 +308,10 @@ fn decode_body(
     body: &SharedBytes,
 ) -> Result<Message, DecodeError> {
     Ok(match kind {
-        1 => Message::Append(Append {
-            to: address,
-            epochs: read_epochs(r)?,
-            vdl: r.lsn()?,
-            pg_tail: r.lsn()?,
-            read_floor: r.lsn()?,
-            batch: read_batch(r, body)?,
-        }),
+        1 => data::read_append(address, r, body)?,
         2 => Message::AppendAck(AppendAck { from: address, volume_epoch: r.volume_epoch()?, scl: r.lsn()? }),
         3 => Message::Refused(Refused { from: address, request: r.request()?, reason: read_refusal(r)? }),
-        4 => Message::ReadPage(ReadPage {
-            to: address,
-            request: r.request()?,
-            epochs: read_epochs(r)?,
-            page: read_page_id(r)?,
-            read_point: r.lsn()?,
-            pg_tail: r.lsn()?,
-        }),
+        4 => Message::ReadPage(data::read_read(address, r)?),
         5 => read_page_reply(address, r, body)?,
         6 => Message::Seal(Seal { to: address, request: r.request()?, volume_epoch: r.volume_epoch()? }),
         7 => Message::SealReport(Box::new(read_seal_report(address, r)?)),
@@ -400,6 +388,13 @@ fn decode_body(
             first_page: read_page_id(r)?,
         }),
         20 => read_images(address, r, body)?,
+        21 => data::read_range(address, r, body)?,
+        22 => Message::RangeReply(RangeReply {
+            from: address,
+            request: r.request()?,
+            parts: read_rest(r, body)?,
+        }),
+        23 => data::read_packed(address, r, body)?,
         other => return Err(DecodeError::Kind(other)),
     })
 }
@@ -547,7 +542,7 @@ fn read_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
     let value = r.u64()?;
     let (epoch, lsn) = (redoubt_page::VolumeEpoch::new(value), Lsn::new(value));
     let membership = redoubt_page::MembershipEpoch::new(value);
-    if (7..=13).contains(&code) && value != 0 {
+    if matches!(code, 7..=13 | 16) && value != 0 {
         return Err(DecodeError::OutOfRange { field: "refusal value", value });
     }
     Ok(match code {
@@ -566,6 +561,7 @@ fn read_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
         13 => Refusal::OutOfSpace,
         14 => Refusal::RecordsCollected { floor: lsn },
         15 => Refusal::HistoryTooDeep { linked: lsn },
+        16 => Refusal::NoPages,
         other => {
             return Err(DecodeError::OutOfRange { field: "refusal code", value: u64::from(other) });
         }

@@ -360,7 +360,7 @@ impl WriterCore {
 
     /// Whether a driver that keeps this pace calls `poll_send` for a segment now.
     pub fn is_due(&self, to: Address, pace: Pace) -> bool {
-        self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace))
+        self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace, self.bugs))
     }
 
     /// Whether `poll_send` would return something.

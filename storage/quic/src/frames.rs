@@ -6,13 +6,14 @@ use bytes::Bytes;
 use redoubt_protocol::{FRAME_HEADER_BYTES, Message, SharedBytes, body_length};
 
 use crate::error::LinkError;
+use crate::packing::unpack;
 
 /// Records and images shorter than this are copied behind their frame's head: cheaper than a chunk of their own.
 const COPY_BELOW_BYTES: usize = 4096;
 /// Bytes that may wait for a stream's window. Messages beyond them are dropped: the machines ask again.
 const MAX_WAITING_BYTES: usize = 16 << 20;
 /// So much of what a frame's head promises is allocated before it has come.
-const TRUSTED_BYTES: usize = 64 << 10;
+const TRUSTED_BYTES: usize = 1 << 20;
 
 /// The bytes of messages, in order. Long records and images are shared, not copied.
 #[derive(Default)]
@@ -73,7 +74,7 @@ impl FrameReader {
             let body_bytes = self.frame.first_chunk().map(body_length).transpose()?;
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
             if missing == 0 {
-                messages.push(Message::decode(&SharedBytes::from(std::mem::take(&mut self.frame)))?);
+                messages.push(unpack(Message::decode(&SharedBytes::from(std::mem::take(&mut self.frame)))?)?);
             } else if bytes.is_empty() {
                 return Ok(());
             } else {

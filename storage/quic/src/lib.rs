@@ -14,6 +14,7 @@ mod error;
 mod frames;
 mod inbound;
 mod link;
+mod packing;
 mod server;
 mod socket;
 pub mod tls;

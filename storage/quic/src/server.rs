@@ -3,7 +3,7 @@
 //! All of it runs on the shard's thread, before and after each of the shard's turns.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use crate::tls::{Identity, MemberName};
 
 /// How often a node looks whether it lacks something that a peer has.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
-/// Page reads of one member that may be under way.
-const MAX_READS: usize = 1024;
+/// Pages that may be being read for one member.
+const MAX_READ_PAGES: u32 = 1024;
 /// How much is read of a stream before it is looked whether there is room for more.
 const READ_BYTES: usize = 16 << 10;
 
@@ -126,8 +126,9 @@ struct Member {
     /// This node dialled it, to ask for what it lacks.
     is_asked: bool,
     inbound: Arc<Inbound>,
-    /// Page reads that were not answered yet.
-    reading: BTreeSet<RequestId>,
+    /// Page reads that were not answered yet, and how many pages each is for.
+    reading: BTreeMap<RequestId, u32>,
+    reading_pages: u32,
 }
 
 impl Outbound for ShardServer {
@@ -203,7 +204,13 @@ impl Network {
             match news {
                 News::Opened(name) => {
                     let is_asked = peer.map(|peer| peer.on_opened(&self.endpoint)).is_some();
-                    let member = Member { name, is_asked, inbound: Arc::default(), reading: BTreeSet::new() };
+                    let member = Member {
+                        name,
+                        is_asked,
+                        inbound: Arc::default(),
+                        reading: BTreeMap::new(),
+                        reading_pages: 0,
+                    };
                     self.shard.set_cargo(origin, Arc::clone(&member.inbound) as _);
                     self.members.insert(origin, member);
                 }
@@ -250,7 +257,7 @@ impl Member {
         link.is_readable(lane)
             && match lane {
                 Lane::Changes => self.inbound.has_room(),
-                Lane::Reads => self.reading.len() < MAX_READS && !link.is_blocked(lane),
+                Lane::Reads => self.reading_pages < MAX_READ_PAGES && !link.is_blocked(lane),
             }
     }
 
@@ -258,8 +265,9 @@ impl Member {
         messages.retain(|message| match message {
             Message::Fill(fill) if self.is_asked => fill.source == FillSource::Peer,
             Message::Images(images) if self.is_asked => images.source == FillSource::Peer,
-            _ if self.is_asked => matches!(message, Message::PageReply(_)),
-            Message::ReadPage(read) if lane == Lane::Reads => self.reading.insert(read.request),
+            _ if self.is_asked => matches!(message, Message::PageReply(_) | Message::Status(_)),
+            Message::ReadPage(read) if lane == Lane::Reads => self.begin_read(read.request, 1),
+            Message::ReadRange(range) => self.begin_read(range.first.request, range.wanted.count_ones()),
             // What a fill is answered with says nothing to a peer.
             message => !matches!(message, Message::AppendAck(_) | Message::Refused(_)),
         });
@@ -273,14 +281,24 @@ impl Member {
         }
     }
 
+    /// Returns whether the request is new.
+    fn begin_read(&mut self, request: RequestId, pages: u32) -> bool {
+        let before = self.reading.insert(request, pages);
+        self.reading_pages = self.reading_pages + pages - before.unwrap_or(0);
+        before.is_none()
+    }
+
     /// An answer goes on the stream of its question.
     fn lane_of(&mut self, answer: &Message) -> Lane {
         let request = match answer {
             Message::PageReply(reply) => reply.request,
+            Message::RangeReply(reply) => reply.request,
             Message::Refused(refused) => refused.request,
             _ => return Lane::Changes,
         };
-        if self.reading.remove(&request) { Lane::Reads } else { Lane::Changes }
+        let Some(pages) = self.reading.remove(&request) else { return Lane::Changes };
+        self.reading_pages -= pages;
+        Lane::Reads
     }
 }
 
@@ -294,7 +312,7 @@ fn is_misconduct(ended: &LinkError) -> bool {
 /// writer is still *the* writer is decided by its epoch.
 fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
     match (member, lane) {
-        (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_)),
+        (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_) | Message::ReadRange(_)),
         (MemberName::Writer, Lane::Changes) => match message {
             Message::Fill(fill) => fill.source == FillSource::Recovery,
             // A recovery passes on what one node asks another, and what that one answers.
@@ -312,7 +330,7 @@ fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
         (MemberName::Node(_), Lane::Changes) => match message {
             Message::AskImages(ask) => ask.source == FillSource::Peer,
             Message::ReadPage(read) => read.read_point == redoubt_page::Lsn::MAX,
-            Message::AskGaps(_) | Message::AppendAck(_) | Message::Refused(_) => true,
+            Message::AskGaps(_) | Message::AskStatus(_) | Message::AppendAck(_) | Message::Refused(_) => true,
             _ => false,
         },
         (MemberName::Node(_), Lane::Reads) => false,

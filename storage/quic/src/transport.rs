@@ -23,6 +23,7 @@ use crate::dialler::Dialler;
 use crate::endpoint::Endpoint;
 use crate::error::QuicError;
 use crate::link::{Lane, News};
+use crate::packing::Packing;
 use crate::socket::{Incoming, Outgoing, Socket};
 use crate::tls::Identity;
 
@@ -66,6 +67,7 @@ struct Connections {
     /// When the thread wakes by itself; nothing while it is awake.
     wake_at: Option<Instant>,
     loaded: Vec<(NodeId, Message)>,
+    packing: Packing,
 }
 
 impl QuicTransport {
@@ -87,6 +89,7 @@ impl QuicTransport {
             trail_at: None,
             wake_at: None,
             loaded: Vec::new(),
+            packing: Packing::default(),
         });
         let shared = Arc::new(Shared {
             socket,
@@ -210,10 +213,10 @@ impl Connections {
         };
         let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(&link));
         match (link, &message) {
-            (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
-            (Some(link), _) => link.send(Lane::Changes, &message),
+            (Some(link), Message::ReadPage(_) | Message::ReadRange(_)) => link.send(Lane::Reads, &message),
+            (Some(link), _) => link.send(Lane::Changes, &self.packing.pack(message)),
             // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.
-            (None, Message::ReadPage(_) | Message::AskStatus(_)) => {}
+            (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::AskStatus(_)) => {}
             (None, _) if waiting.len() < MAX_WAITING => waiting.push(message),
             // Lost, as it would be on a network that is overloaded.
             (None, _) => {}

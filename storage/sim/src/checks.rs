@@ -58,7 +58,7 @@ impl World {
     }
 
     /// Faults stop. A recovery must open, its writer be acknowledged, every segment hold what survived, and every
-    /// page read from every one of them be right.
+    /// page read from every full one be right.
     pub(crate) fn heal(&mut self) {
         self.say(&"world", format_args!("heals"));
         self.is_healing = true;
@@ -171,7 +171,9 @@ impl World {
         let mut asked = 0;
         let pages: Vec<PageId> = self.truth.pages().collect();
         let geometry = self.geometry;
-        for to in self.sound_members() {
+        let mut full = self.sound_members();
+        full.retain(|a| self.metadata.memberships[a.pg.get() as usize].is_full(a.segment));
+        for to in full {
             for page in pages.iter().filter(|page| geometry.pg_of(**page) == to.pg) {
                 let Some(host) = self.host_of_segment(to) else { continue };
                 let read = self.computes[at].read_at(to, *page, vdl).expect("it is open");

@@ -239,6 +239,7 @@ impl Compute {
                     redoubt_protocol::Refusal::Behind { .. } => "read refused: behind",
                     redoubt_protocol::Refusal::BelowReadFloor { .. } => "read refused: below the floor",
                     redoubt_protocol::Refusal::Damaged => "read refused: damaged",
+                    redoubt_protocol::Refusal::NoPages => "read refused: a bare tail",
                     _ => "read refused: epoch or segment",
                 }))
             }

@@ -85,6 +85,8 @@ pub struct FaultPlan {
     pub is_together: bool,
     /// Whether what happens is told by a script: no faults by chance, a host for each node, several groups.
     pub is_scripted: bool,
+    /// Whether nodes 3 to 5 have tail segments. Each node has a host of its own then.
+    pub has_tails: bool,
 }
 
 /// The faults of seeds with small logs.
@@ -123,13 +125,19 @@ impl FaultPlan {
                 strength.insert(*fault, how);
             }
         }
-        FaultPlan { strength, is_tight, is_together, is_scripted: false }
+        FaultPlan { strength, is_tight, is_together, is_scripted: false, has_tails: false }
     }
 
     /// No faults by chance. Every other seed has small logs.
     pub fn scripted(seed: u64) -> FaultPlan {
         let is_tight = Rng::new(seed, 1).permille(500);
-        FaultPlan { strength: BTreeMap::new(), is_tight, is_together: false, is_scripted: true }
+        FaultPlan {
+            strength: BTreeMap::new(),
+            is_tight,
+            is_together: false,
+            is_scripted: true,
+            has_tails: false,
+        }
     }
 
     /// How strong a fault is; zero when the seed does not have it.

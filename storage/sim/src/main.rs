@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use redoubt_sim::{Coverage, Fault, MUST_HAPPEN, Options, Script, Trace, run, shrink};
 
-const USAGE: &str = "redoubt-sim --seed N [--without fault,fault] [--script name] | --seeds A..B [--without ...] [--script ...]";
+const USAGE: &str = "redoubt-sim (--seed N | --seeds A..B) [--without fault,fault] [--script name] [--tails]";
 
 enum Wanted {
     One(u64),
@@ -29,6 +29,10 @@ fn main() -> ExitCode {
 fn arguments(mut arguments: impl Iterator<Item = String>) -> Result<(Wanted, Options), String> {
     let (mut wanted, mut options) = (None, Options::default());
     while let Some(name) = arguments.next() {
+        if name == "--tails" {
+            options.has_tails = true;
+            continue;
+        }
         let value = arguments.next().ok_or_else(|| format!("{name} needs a value"))?;
         let number = |text: &str| text.parse().map_err(|_| format!("{text:?} is no number"));
         match name.as_str() {

@@ -32,6 +32,8 @@ pub struct Options {
     pub wrong: Wrong,
     /// What happens, when it is told by a script.
     pub script: Option<Script>,
+    /// Whether three of the six segments are tails.
+    pub has_tails: bool,
 }
 
 /// What came of a run.
@@ -75,10 +77,13 @@ fn keep_panics() {
 /// Runs a seed.
 pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     keep_panics();
-    let plan = match options.script {
+    let mut plan = match options.script {
         Some(_) => FaultPlan::scripted(seed),
         None => FaultPlan::draw(seed, &options.without),
     };
+    if options.has_tails || options.script == Some(Script::FullSegmentsAway) {
+        (plan.has_tails, plan.is_together) = (true, false);
+    }
     let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);
     #[cfg(feature = "planted-bugs")]
     world.plant(options.wrong.planted);

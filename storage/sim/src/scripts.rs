@@ -20,6 +20,10 @@ pub enum Script {
     /// Two nodes get no records of a group any more, a third one pauses, and a fourth loses its disk. The third goes on
     /// when the replacement has begun, and the next opener reaches the new segment and the two.
     ReplacedWhileOnePauses,
+    /// Two of the three full segments are away while logs go round and writers change. Then the third loses its disk.
+    FullSegmentsAway,
+    /// A writer paces its batches, peers cannot help each other, and one node after the other falls silent.
+    LeadersFallSilent,
 }
 
 impl Script {
@@ -29,6 +33,8 @@ impl Script {
         Script::ThreeAndThree,
         Script::SealedWhileSlow,
         Script::ReplacedWhileOnePauses,
+        Script::FullSegmentsAway,
+        Script::LeadersFallSilent,
     ];
 
     /// Its name on the command line.
@@ -38,6 +44,8 @@ impl Script {
             Script::ThreeAndThree => "three-and-three",
             Script::SealedWhileSlow => "sealed-while-slow",
             Script::ReplacedWhileOnePauses => "replaced-while-one-pauses",
+            Script::FullSegmentsAway => "full-segments-away",
+            Script::LeadersFallSilent => "leaders-fall-silent",
         }
     }
 }
@@ -54,6 +62,10 @@ const WIPED: usize = 5;
 impl World {
     /// Plays a script.
     pub(crate) fn play(&mut self, script: Script) {
+        if script == Script::LeadersFallSilent {
+            // Nobody but the writer can bring a straggler on.
+            self.shape.straggler_bytes = u64::MAX;
+        }
         self.run_until(100_000);
         assert!(self.writer_epoch().is_some(), "nothing is wrong, and the volume does not open");
         match script {
@@ -61,6 +73,8 @@ impl World {
             Script::ThreeAndThree => self.three_and_three(),
             Script::SealedWhileSlow => self.sealed_while_slow(),
             Script::ReplacedWhileOnePauses => self.replaced_while_one_pauses(),
+            Script::FullSegmentsAway => self.full_segments_away(),
+            Script::LeadersFallSilent => self.leaders_fall_silent(),
         }
     }
 
@@ -180,6 +194,49 @@ impl World {
         self.go_on_for(200_000);
         [thin, hidden].into_iter().for_each(|id| self.network.unblock(id));
         self.go_on_for(100_000);
+    }
+
+    /// Goes on until a record that is yet to be appended has been acknowledged.
+    fn expect_commit(&mut self, within_us: u64) {
+        let (end_us, mut next) = (self.now_us + within_us, None);
+        loop {
+            let writer = self.computes.last().and_then(|compute| compute.writer.as_ref());
+            if writer.is_some_and(|writer| writer.vdl() >= *next.get_or_insert(writer.next_lsn())) {
+                return;
+            }
+            assert!(self.now_us < end_us, "four nodes are there, and commits wait");
+            self.go_on_for(5_000);
+        }
+    }
+
+    fn full_segments_away(&mut self) {
+        let [away @ .., last] = AHEAD;
+        self.go_on_for(150_000);
+        away.into_iter().for_each(|host| self.kill_host(host));
+        for _ in 0..4 {
+            let delay_us = self.strikes.between(50_000, 250_000);
+            self.go_on_for(delay_us);
+            match self.strikes.below(6) {
+                0..3 => self.start_compute(),
+                tail => self.kill_for(tail, 5_000, "host killed"),
+            }
+            self.expect_commit(3_000_000);
+        }
+        self.wipe(last);
+    }
+
+    fn leaders_fall_silent(&mut self) {
+        self.computes.iter_mut().for_each(|compute| compute.is_paced = true);
+        let hosts: Vec<usize> = (0..self.places.len()).collect();
+        let apart = self.network.new_block();
+        self.cut(apart, &hosts, &Vec::from_iter(hosts.iter().copied().map(Party::Host)));
+        for host in hosts {
+            self.places[host].is_paused = true;
+            self.expect_commit(200_000);
+            self.places[host].is_paused = false;
+            self.run_host(host);
+            self.go_on_for(20_000);
+        }
     }
 
     fn three_and_three(&mut self) {

@@ -27,7 +27,8 @@ impl World {
                 zone: Zone::new((node % ZONES) as u8),
                 join_point: Lsn::ZERO,
             });
-            let membership = Membership::uniform(MembershipEpoch::new(1), members.collect());
+            let make = if self.plan.has_tails { Membership::full_and_tail } else { Membership::uniform };
+            let membership = make(MembershipEpoch::new(1), members.collect());
             let membership = Arc::new(membership.expect("six equal members"));
             for member in membership.members() {
                 let create = CreateSegment {

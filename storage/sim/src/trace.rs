@@ -90,6 +90,9 @@ impl fmt::Display for Brief<'_> {
             Message::Refused(m) => write!(f, "Refused {:?}", m.reason),
             Message::ReadPage(m) => write!(f, "ReadPage {} at {} tail {}", m.page, m.read_point, m.pg_tail),
             Message::PageReply(_) => f.write_str("PageReply"),
+            Message::ReadRange(m) => write!(f, "ReadRange {} at {}", m.first.page, m.first.read_point),
+            Message::RangeReply(_) => f.write_str("RangeReply"),
+            Message::PackedAppend(_) => f.write_str("PackedAppend"),
             Message::Seal(m) => write!(f, "Seal e{}", m.volume_epoch),
             Message::SealReport(m) => write!(
                 f,

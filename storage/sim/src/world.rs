@@ -62,7 +62,7 @@ impl Shape {
     fn draw(seed: u64, plan: &FaultPlan) -> Shape {
         let mut rng = Rng::new(seed, 3);
         let node = NodeId::new;
-        let is_apart = plan.is_scripted || plan.strength(Fault::Wipe) > 0;
+        let is_apart = plan.is_scripted || plan.has_tails || plan.strength(Fault::Wipe) > 0;
         let layout = if is_apart { 0 } else { rng.below(10) };
         let hosts = match layout {
             _ if plan.is_together => vec![(0..NODES).map(node).collect()],
@@ -81,7 +81,7 @@ impl Shape {
                 // Every start of a host begins one, and a recovery has to copy before anything is freed.
                 true if plan.is_together => [8, 10, 12][rng.below(3)],
                 // No product has fewer than eight. Where no host is killed, less has to do.
-                true if plan.is_scripted => [8, 10, 12][rng.below(3)],
+                true if plan.is_scripted || plan.has_tails => [8, 10, 12][rng.below(3)],
                 true => [5, 8, 12][rng.below(3)],
                 false => ROOMY_CHUNKS,
             },

@@ -1,6 +1,6 @@
 //! Seeds in which nothing is wrong on purpose: nothing may be found, and every fault must really have happened.
 
-use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Trace, run};
+use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Script, Trace, run};
 
 /// Seeds above the first forty that found something once, with the shapes that seeds had then: a page of an older
 /// version, logs that stood still, and an SCL that may fall because a history was taken back.
@@ -24,5 +24,19 @@ fn a_seed_is_the_same_run_again() {
         let [first, again] = [(); 2].map(|()| run(seed, &Options::default(), Trace::keep(100_000)));
         assert_eq!(first.events, again.events, "seed {seed}");
         assert!(first.trace == again.trace, "seed {seed} did not say the same");
+    }
+}
+
+#[test]
+fn tail_segments_lose_nothing() {
+    let mut total = Coverage::default();
+    let wiped = (0..4).map(|seed| (seed, Some(Script::WipedWhileTwoLag)));
+    for (seed, script) in (0..20).map(|seed| (seed, None)).chain(wiped) {
+        let outcome = run(seed, &Options { has_tails: true, script, ..Options::default() }, Trace::Off);
+        assert_eq!(outcome.failure, None, "redoubt-sim --tails --seed {seed}, script {script:?}");
+        total.merge(&outcome.coverage);
+    }
+    for event in ["read refused: a bare tail", "segment replaced"] {
+        assert!(total.count(event) > 0, "{event}");
     }
 }

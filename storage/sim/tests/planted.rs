@@ -36,6 +36,9 @@ fn wrong_machines_are_caught() {
         (Planted::ReportBeforeSeal, Script::SealedWhileSlow),
         (Planted::EpochCheckedOnlyAtReceipt, Script::SealedWhileSlow),
         (Planted::JoinPointPassed, Script::ReplacedWhileOnePauses),
+        (Planted::TrailersLeftOut, Script::LeadersFallSilent),
+        (Planted::ShedForOne, Script::FullSegmentsAway),
+        (Planted::ImagesUsedAfterShedding, Script::FullSegmentsAway),
     ];
     let by_scripts = by_scripts.map(|(planted, script)| (planted, Some(script)));
     let mut missed = Vec::new();

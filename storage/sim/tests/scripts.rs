@@ -45,6 +45,16 @@ fn replaced_while_one_pauses() {
     assert_eq!(first_failure(Script::ReplacedWhileOnePauses, 0..20), None);
 }
 
+#[test]
+fn full_segments_away() {
+    assert_eq!(first_failure(Script::FullSegmentsAway, 0..20), None);
+}
+
+#[test]
+fn leaders_fall_silent() {
+    assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
+}
+
 /// Nothing that a run does may depend on anything but its seed: a script keeps logs full, where it did once.
 #[test]
 fn a_script_is_the_same_run_again() {

@@ -42,6 +42,11 @@ impl ReadAhead {
         Self { fetched_to: 0, window: 0, most: heap.most_ahead() as BlockNo }
     }
 
+    /// Nothing is fetched until the pass starts over.
+    pub(super) fn stop(&mut self) {
+        self.fetched_to = BlockNo::MAX;
+    }
+
     /// The pass starts over.
     pub(super) fn restart(&mut self) {
         (self.fetched_to, self.window) = (0, 0);

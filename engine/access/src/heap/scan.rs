@@ -14,6 +14,7 @@ use redoubt_txn::{Read, Snapshot, View, ViewCache};
 use crate::heap::Heap;
 use crate::heap::ahead::ReadAhead;
 use crate::heap::page::{Item, item};
+use crate::heap::pushdown::{Pushdown, Window};
 use crate::tuple::{Tid, TupleRef, mask};
 
 /// Which way to go.
@@ -43,6 +44,7 @@ pub struct HeapScan {
     /// Where in `visible` the row handed out last is; beyond either end when the block is done.
     at: isize,
     ahead: ReadAhead,
+    filtered: Option<Window>,
     /// All rows have been handed out in this direction.
     done: Option<Direction>,
     cache: ViewCache,
@@ -98,6 +100,7 @@ impl HeapScan {
             visible: Vec::new(),
             at: 0,
             ahead,
+            filtered: None,
             done: None,
             cache: ViewCache::default(),
         }
@@ -109,9 +112,19 @@ impl HeapScan {
         self
     }
 
+    /// Lets storage filter the pages that are not cached, until the scan is rewound. The caller still checks every row. Under
+    /// SERIALIZABLE it does nothing: the scan has to meet every version.
+    pub fn push_down(&mut self, pushdown: &Pushdown) {
+        if self.snapshot.serial_reader(self.heap.table).is_none() {
+            self.ahead.stop();
+            self.filtered = Some(Window::new(pushdown.clone()));
+        }
+    }
+
     /// Starts over, from either end.
     pub fn rewind(&mut self) {
         self.ahead.restart();
+        self.filtered = None;
         self.block = None;
         self.done = None;
     }
@@ -198,9 +211,10 @@ impl HeapScan {
     fn load(&mut self, block: BlockNo) -> PgResult<()> {
         let reader = self.snapshot.serial_reader(self.heap.table);
         reader.iter().for_each(|reader| reader.lock(Read::Page(self.heap.node(), block)));
-        let pin = self.heap.pin_for(block, self.access)?;
-        self.page.copy_from(&pin.read());
-        drop(pin);
+        match self.filtered.as_mut().map_or(Ok(None), |window| window.take(&self.heap, block, self.end))? {
+            Some(page) => self.page = page,
+            None => self.page.copy_from(&self.heap.pin_for(block, self.access)?.read()),
+        }
         self.block = Some(block);
         self.visible.clear();
         let (page, snapshot, cache, visible) =

@@ -3,9 +3,10 @@
 use crate::exec::Exec;
 use crate::node::Node;
 use crate::nodes::sample::Sampling;
+use crate::pushdown::{pushdown_detail, pushdown_of};
 use crate::table::{TableReader, TableRow};
 use crate::tally::ScanTally;
-use redoubt_access::{Direction, HeapScan};
+use redoubt_access::{Direction, HeapScan, Pushdown};
 use redoubt_error::PgResult;
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
@@ -15,6 +16,7 @@ pub(crate) struct SeqScanState {
     open: Option<(TableReader, HeapScan)>,
     /// TABLESAMPLE, once its arguments are known.
     sampling: Option<Sampling>,
+    pushdown: Option<Pushdown>,
     foreign: super::foreign_scan::ForeignScan,
 }
 
@@ -26,7 +28,13 @@ impl SeqScanState {
             open: None,
             foreign: Default::default(),
             sampling: None,
+            pushdown: None,
         }
+    }
+
+    #[inline]
+    fn note_pushdown(&self, x: &mut Exec<'_>) {
+        x.note(self.id, |stats| stats.detail = self.pushdown.as_ref().and_then(pushdown_detail));
     }
 }
 
@@ -40,7 +48,9 @@ impl Node for SeqScanState {
                 return self.foreign.next(x, self.id, &node.scan, desc);
             }
             let reader = TableReader::open(x, node.scan.range)?;
-            let scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
+            let mut scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
+            self.pushdown = pushdown_of(&x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
+            self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
             self.tally.scans += 1;
             self.open = Some((reader, scan));
@@ -55,9 +65,11 @@ impl Node for SeqScanState {
             if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {
                 self.tally.returned += 1;
                 reader.deliver(&node.scan, tid, tuple, &mut x.frame)?;
+                self.note_pushdown(x);
                 return Ok(true);
             }
         }
+        self.note_pushdown(x);
         Ok(false)
     }
 

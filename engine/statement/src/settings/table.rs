@@ -331,6 +331,8 @@ parameters! {
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
     MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";
     PauseAfter "redoubt.pause_after_s" Kind::Int(0, 86_400, Unit::S), "0", Postmaster, [], "Redoubt", "Time without connections after which the instances end until the next one; 0 is never.";
+    StoragePushdown "redoubt.storage_pushdown" Kind::Enum(&["auto", "on", "off"]), "auto", User, [], "Query Tuning / Other Planner Options", "Whether storage nodes filter the pages of a sequential scan that are not cached.";
+    TailSegments "redoubt.tail_segments" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a new volume on node processes keeps its page images on three of the six.";
     Prewarm "redoubt.prewarm" Kind::Bool, "on", Postmaster, [], "Redoubt", "Whether a server that starts fetches the pages that it had cached before.";
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
     ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";

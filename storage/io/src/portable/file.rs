@@ -139,18 +139,17 @@ pub(crate) struct FileCore {
 
 impl FileCore {
     pub(super) fn open_log(path: &Path, len_bytes: u64, direct: bool) -> io::Result<Self> {
-        {
-            // Two that want the same new file at once must get the same one.
-            static CREATING: Mutex<()> = Mutex::new(());
-            let _one_at_a_time = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
-            if !path.try_exists()? {
-                create_atomically(path, |file, temporary| {
-                    fill_with_zeroes(file, temporary, len_bytes, direct)
-                })?;
-            }
-        }
+        create_log(path, |file, temporary| fill_with_zeroes(file, temporary, len_bytes, direct))?;
         let direct = if direct { open_direct(path)? } else { None };
         Self::over(path, File::options().read(true).write(true).open(path)?, direct)
+    }
+
+    pub(super) fn allocate_log(path: &Path, len_bytes: u64) -> io::Result<()> {
+        create_log(path, |file, _| match allocate(file, 0, len_bytes)? {
+            true => Ok(()),
+            // Without space of its own a write to the log could meet a full disk.
+            false => fill_with_zeroes(file, path, len_bytes, false),
+        })
     }
 
     pub(super) fn open_pages(path: &Path) -> io::Result<Self> {
@@ -309,8 +308,16 @@ impl FileCore {
     }
 }
 
-/// Allocates a range at the end of a file, which then reads as zeroes.
-fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
+/// Makes a log's file unless it exists.
+fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) -> io::Result<()> {
+    // Two that want the same new file at once must get the same one.
+    static CREATING: Mutex<()> = Mutex::new(());
+    let _one_at_a_time = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    if path.try_exists()? { Ok(()) } else { create_atomically(path, make) }
+}
+
+/// Allocates a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
+fn allocate(file: &File, offset: u64, len: u64) -> io::Result<bool> {
     // Some file systems have no size to tell.
     if let Some(space) = fstatvfs(file).ok().filter(|space| space.f_blocks > 0) {
         let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
@@ -319,9 +326,9 @@ fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
         }
     }
     match fallocate(file, FallocateFlags::empty(), offset, len) {
-        Ok(()) => Ok(()),
+        Ok(()) => Ok(true),
         // A file system that cannot reserve; there a write may meet the full disk.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(offset + len),
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(offset + len).map(|()| false),
         Err(errno) => Err(errno.into()),
     }
 }

@@ -78,6 +78,18 @@ fn a_log_occupies_its_blocks_from_the_start() {
 }
 
 #[test]
+fn a_log_that_is_only_allocated_has_its_blocks_and_is_blank() {
+    use std::os::unix::fs::MetadataExt;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (storage, path) = (open(directory.path()), directory.path().join("log"));
+    for len_bytes in [1 << 20, 4096] {
+        block_on(storage.allocate_log("log", len_bytes)).expect("creates, or leaves it");
+        assert!(fs::metadata(&path).expect("is there").blocks() * 512 >= 1 << 20);
+        assert!(fs::read(&path).expect("reads") == vec![0; 1 << 20]);
+    }
+}
+
+#[test]
 fn a_control_file_is_an_error_when_both_copies_are_damaged() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let storage = open(directory.path());

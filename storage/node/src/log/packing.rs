@@ -2,18 +2,19 @@
 //!
 //! What a bulk load writes is repetitive, and every node of a shard stores it: packed once, it is checked, copied and
 //! written six times. Short blocks are left alone, because somebody waits for their commit.
+//! Over a network the writer packs the blocks, once for all nodes.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
 
-use redoubt_protocol::SharedBytes;
+use redoubt_protocol::{MAX_BATCH_BYTES, RecordBatch, SharedBytes};
 use zstd::bulk::{Compressor, Decompressor};
 
 use super::positions::POSITIONS_BYTES;
-use super::ring::MIN_CHUNK_BYTES;
+use super::ring::{BLOCK_PAYLOAD_BYTES, MIN_CHUNK_BYTES};
 
 /// Fewer bytes of records are stored as they are.
-const WORTHWHILE_BYTES: usize = 8 * 1024;
+pub const WORTHWHILE_BYTES: usize = 8 * 1024;
 /// Of zstd's levels the fastest that halves rows of text.
 const LEVEL: i32 = -1;
 
@@ -46,6 +47,89 @@ impl Packer {
         let bytes = self.compressor.compress_to_buffer(records, &mut self.space[..]).ok()?;
         Some(SharedBytes::from(self.space[..bytes].to_vec()))
     }
+
+    /// The blocks of a batch: their records, how many, and their packed form. What came packed is not packed again.
+    pub fn blocks(
+        &mut self,
+        batch: &RecordBatch,
+    ) -> impl Iterator<Item = (SharedBytes, u32, Option<SharedBytes>)> {
+        let mut sent = batch.packed().cloned();
+        split(batch).into_iter().map(move |(body, count)| {
+            let packed = match sent.as_mut().and_then(take_block) {
+                Some((plain_bytes, stored)) if plain_bytes == body.len() => {
+                    (stored.len() < plain_bytes).then_some(stored)
+                }
+                _ => {
+                    // A writer that cuts elsewhere is out of step from here on.
+                    sent = None;
+                    self.pack(&body)
+                }
+            };
+            (body, count, packed)
+        })
+    }
+
+    /// The blocks of a batch as they travel: each with its length before and after packing.
+    pub fn pack_batch(&mut self, batch: &RecordBatch) -> SharedBytes {
+        let mut out = Vec::new();
+        for (body, _, packed) in self.blocks(batch) {
+            let stored = packed.as_ref().unwrap_or(&body);
+            out.extend([body.len(), stored.len()].iter().flat_map(|bytes| (*bytes as u32).to_le_bytes()));
+            out.extend_from_slice(stored);
+        }
+        out.into()
+    }
+}
+
+/// Undoes [`Packer::pack_batch`]; nothing when the bytes are anything else.
+pub fn unpack_batch(blocks: SharedBytes) -> Option<RecordBatch> {
+    let (mut rest, mut records) = (blocks.clone(), Vec::new());
+    while !rest.is_empty() {
+        let start = records.len();
+        let (plain_bytes, stored) =
+            take_block(&mut rest).filter(|(bytes, _)| *bytes <= MAX_BATCH_BYTES - start)?;
+        if stored.len() == plain_bytes {
+            records.extend_from_slice(&stored);
+        } else {
+            records.resize(start + plain_bytes, 0);
+            unpack_into(&stored, &mut records[start..])?;
+        }
+    }
+    Some(RecordBatch::parse(records.into()).ok()?.with_packed(blocks))
+}
+
+fn take_block(blocks: &mut SharedBytes) -> Option<(usize, SharedBytes)> {
+    let [plain, stored] = blocks.as_chunks().0.first_chunk()?.map(|bytes| u32::from_le_bytes(bytes) as usize);
+    let block = (stored <= plain.min(blocks.len() - 8)).then(|| blocks.slice(8..8 + stored))?;
+    *blocks = blocks.slice(8 + stored..blocks.len());
+    Some((plain, block))
+}
+
+fn unpack_into(packed: &[u8], out: &mut [u8]) -> Option<()> {
+    let bytes = UNPACKER.with_borrow_mut(|unpacker| unpacker.decompress_to_buffer(packed, out)).ok()?;
+    (bytes == out.len()).then_some(())
+}
+
+/// The records of a batch in parts that fit a block each, unless a single record does not, and how many there
+/// are in each.
+fn split(batch: &RecordBatch) -> Vec<(SharedBytes, u32)> {
+    let bytes = batch.bytes();
+    if bytes.len() <= BLOCK_PAYLOAD_BYTES {
+        return vec![(bytes.clone(), batch.summary().record_count())];
+    }
+    let mut parts = Vec::new();
+    let (mut start, mut end, mut count) = (0, 0, 0);
+    for record in redoubt_page::records(bytes) {
+        let record_bytes = record.expect("a batch was decoded when it came in").bytes().len();
+        if count > 0 && end - start + record_bytes > BLOCK_PAYLOAD_BYTES {
+            parts.push((bytes.slice(start..end), count));
+            (start, count) = (end, 0);
+        }
+        end += record_bytes;
+        count += 1;
+    }
+    parts.push((bytes.slice(start..end), count));
+    parts
 }
 
 /// A block's payload with its records as they were before they were packed: `plain_bytes` of them, or zero if they are
@@ -59,10 +143,8 @@ pub fn unpack(payload: &[u8], plain_bytes: u32) -> Option<Cow<'_, [u8]>> {
     let (positions, packed) = payload.split_at_checked(POSITIONS_BYTES)?;
     let mut out = vec![0; POSITIONS_BYTES + plain_bytes];
     out[..POSITIONS_BYTES].copy_from_slice(positions);
-    let unpacked = UNPACKER
-        .with_borrow_mut(|unpacker| unpacker.decompress_to_buffer(packed, &mut out[POSITIONS_BYTES..]))
-        .ok()?;
-    (unpacked == plain_bytes).then_some(Cow::Owned(out))
+    unpack_into(packed, &mut out[POSITIONS_BYTES..])?;
+    Some(Cow::Owned(out))
 }
 
 #[cfg(test)]
@@ -91,6 +173,14 @@ mod tests {
             }
             assert_eq!(unpack(&payload[..payload.len() - 1], records.len() as u32), None);
             assert_eq!(unpack(&payload, 0).as_deref(), Some(&payload[..]), "as it is stored");
+        }
+    }
+
+    #[test]
+    fn blocks_with_wrong_lengths_are_no_batch() {
+        for lengths in [[4, 4], [4, 5], [3, 4], [9, 4], [9, 9], [u32::MAX, 4], [4, u32::MAX]] {
+            let blocks = [lengths.map(u32::to_le_bytes).as_flattened(), b"junk"].concat();
+            (0..=blocks.len()).for_each(|end| assert_eq!(unpack_batch(blocks[..end].to_vec().into()), None));
         }
     }
 

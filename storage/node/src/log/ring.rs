@@ -34,6 +34,10 @@ pub const MIN_CHUNK_BYTES: usize = 1024 * 1024;
 /// Chunks that are read in together by who has to look into many: on a busy machine each read waits for its turn.
 pub const CHUNKS_AT_ONCE: usize = 8;
 
+/// While writes are this long on average, new files are not filled with zeroes first. The file system then has to note each
+/// write, which costs less than writing everything twice.
+const BULK_WRITE_BYTES: usize = 64 << 10;
+
 /// What a log is made with; the same ever after, except for the cap.
 #[derive(Clone, Debug)]
 pub struct LogShape {
@@ -123,6 +127,8 @@ pub enum ChunkIndex {
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub end: usize,
+    /// A moving average over the last writes, those of earlier laps included.
+    pub usual_write_bytes: usize,
     pub flushed: LogPosition,
     pub node_blocks: [u32; MAX_NODES],
     pub flushed_blocks: [u32; MAX_NODES],
@@ -263,6 +269,7 @@ impl<S: Storage> Log<S> {
             }
         }
         ring.cursor.end += buffer.len();
+        ring.cursor.usual_write_bytes = (ring.cursor.usual_write_bytes * 15 + buffer.len()) / 16;
         buffer
     }
 
@@ -326,7 +333,9 @@ impl<S: Storage> Log<S> {
                 sealing: Cell::new(false),
             }));
             ring.writable = true;
-            ring.cursor = Cursor { flushed: self.position(ring.next_lap, 0), ..Cursor::default() };
+            let usual_write_bytes = ring.cursor.usual_write_bytes;
+            ring.cursor =
+                Cursor { flushed: self.position(ring.next_lap, 0), usual_write_bytes, ..Cursor::default() };
             self.encode(ring, &groups)
         };
         self.write_and_flush(0, buffer).await
@@ -346,8 +355,7 @@ impl<S: Storage> Log<S> {
         if place >= self.shape.max_chunks {
             return Err(LogError::Full);
         }
-        let device = self.storage.open_log(&chunk_name(place), self.shape.chunk_bytes as u64).await;
-        let device = device.map_err(LogError::from_growing);
+        let device = self.make_file(place).await.map_err(LogError::from_growing);
         let is_full = matches!(device, Err(LogError::Full));
         if is_full && !self.ring.borrow().is_device_full {
             tracing::error!(
@@ -364,6 +372,14 @@ impl<S: Storage> Log<S> {
             ring.free.push(place);
         }
         Ok(())
+    }
+
+    async fn make_file(&self, place: u32) -> std::io::Result<S::Log> {
+        let (name, bytes) = (chunk_name(place), self.shape.chunk_bytes as u64);
+        if self.ring.borrow().cursor.usual_write_bytes >= BULK_WRITE_BYTES {
+            self.storage.allocate_log(&name, bytes).await?;
+        }
+        self.storage.open_log(&name, bytes).await
     }
 
     /// Writes the index of the oldest full chunk that has none on disk yet, and returns the chunk's busy pages with

@@ -225,6 +225,11 @@ impl<D: PageDevice> PageStore<D> {
         self.applied.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
+    /// Whether a tail segment's records count as applied because they were shed: its images lack them.
+    pub fn is_bare(&self, segment: SegmentId) -> bool {
+        self.applied.borrow().get(&shed_key(segment)).is_some_and(|shed| *shed >= self.applied(segment))
+    }
+
     /// Slots in use and slots there are, superblocks included.
     pub fn slot_usage(&self) -> (u32, u32) {
         let slots = self.slots.borrow();
@@ -342,4 +347,9 @@ pub(super) fn check_image(page: PageId, found: PageRef, bytes: Vec<u8>) -> Resul
         return Err(StoreError::Rot(page));
     }
     Ok(image)
+}
+
+/// Under this key the table of applied LSNs says how far a segment has shed.
+pub(crate) fn shed_key(segment: SegmentId) -> SegmentId {
+    SegmentId::new(segment.get() | 1 << 63)
 }

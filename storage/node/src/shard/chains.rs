@@ -109,7 +109,7 @@ impl<S: Storage> Shard<S> {
             .filter_map(with_limit)
             .collect();
         // Whatever keeps images from being made is none of the log's concern here: it keeps the records.
-        self.make_images(pages, BTreeMap::new()).await?;
+        self.make_images(pages, BTreeMap::new(), usize::MAX).await?;
         made.iter().for_each(|(page, _)| drop(self.chains.borrow_mut().made.remove(page)));
         Ok(())
     }
@@ -128,7 +128,7 @@ impl<S: Storage> Shard<S> {
             let known = self.nodes.iter().filter_map(|node| self.known_to_stay(node, pg)).min()?;
             Some((pg, held.min(known).min(self.pinned(pg).unwrap_or(Lsn::MAX))))
         };
-        groups.into_iter().filter_map(limit).collect()
+        groups.into_iter().filter(|pg| !self.is_bare(*pg)).filter_map(limit).collect()
     }
 }
 

@@ -22,6 +22,19 @@ use crate::state::put_store;
 /// How far records may be made into images, per group of a chunk.
 type Limits = BTreeMap<PgId, Lsn>;
 
+/// What a node in a process of its own makes between two nudges when nothing presses. It cannot see whether an engine on its
+/// machine is busy.
+const LEISURE_IMAGES: usize = 1024;
+
+/// Why images are made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urge {
+    /// The log is as full as it should get.
+    Room,
+    /// There is time for so many.
+    Leisure(usize),
+}
+
 /// Why the oldest chunk cannot be made into images yet.
 pub(super) enum Blocked {
     /// VDL and read floor are not known to have reached this.
@@ -44,8 +57,13 @@ impl<S: Storage> Shard<S> {
             self.take_images().await?;
             self.repair().await?;
             self.close_gaps();
+            self.shed().await?;
             self.recycle_empty();
-            while !self.closed.get() && self.should_coalesce() && self.coalesce_oldest().await? {
+            while !self.closed.get()
+                && let Some(urge) = self.take_urge()
+                && self.coalesce_oldest(urge).await?
+            {
+                self.shed().await?;
                 self.keep_house().await?;
                 self.take_images().await?;
             }
@@ -58,7 +76,8 @@ impl<S: Storage> Shard<S> {
     /// Indexes of full chunks, and a chunk in stock.
     pub(super) async fn keep_house(&self) -> Result<(), ShardError> {
         while let Some(busy) = self.log.seal_one().await? {
-            busy.into_iter().for_each(|(page, records)| self.chains.borrow_mut().add(page, records));
+            let imaged = busy.into_iter().filter(|(page, _)| !self.is_page_of_bare(*page));
+            imaged.for_each(|(page, records)| self.chains.borrow_mut().add(page, records));
             step_back().await;
         }
         // Not at once: after a start, filling a file with zeroes would hold up the recovery's flushes.
@@ -82,13 +101,20 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    fn should_coalesce(&self) -> bool {
+    fn take_urge(&self) -> Option<Urge> {
         let full = self.log.full_chunks().len();
         // Well before space is short: whether it can be freed may depend on what a writer has yet to say.
         let lazy = self.options.lazy_chunks.min((full + self.log.chunks_left()) / 2);
+        if full > lazy || full > 0 && self.starved.get() {
+            return Some(Urge::Room);
+        }
         // With nothing else to do, reads and the next start are spared the records.
-        let lazy = if self.handle.is_quiet() { lazy.min(1) } else { lazy };
-        full > 0 && (full > lazy || self.starved.get())
+        let nudges = self.handle.nudges();
+        match self.nodes.len() {
+            _ if full <= 1 || !self.handle.is_quiet() => None,
+            1 => (self.idle_work_at.replace(nudges) != nudges).then_some(Urge::Leisure(LEISURE_IMAGES)),
+            _ => Some(Urge::Leisure(usize::MAX)),
+        }
     }
 
     /// Gives back full chunks that hold nothing but what newer ones say as well: those of a short life. The
@@ -118,9 +144,9 @@ impl<S: Storage> Shard<S> {
 
     /// Makes images of everything in the oldest full chunk and gives it back. Returns whether that was possible
     /// yet.
-    pub(super) async fn coalesce_oldest(&self) -> Result<bool, ShardError> {
+    pub(super) async fn coalesce_oldest(&self, urge: Urge) -> Result<bool, ShardError> {
         let Some(chunk) = self.log.full_chunks().into_iter().next() else { return Ok(false) };
-        let limits = match self.limits(&chunk) {
+        let mut limits = match self.limits(&chunk) {
             Ok(limits) => limits,
             Err(Blocked::Positions(lsn)) => {
                 // A newer VDL or read floor is needed. When it has been persisted, this is tried again.
@@ -141,10 +167,14 @@ impl<S: Storage> Shard<S> {
                 return Ok(false);
             }
         };
+        if !self.leave_out_shed(&chunk, &mut limits, urge) {
+            return Ok(false);
+        }
+        let most_images = if let Urge::Leisure(most) = urge { most } else { usize::MAX };
         let (pages, applied) = self.pages_of(&chunk, &limits).await?;
         let lap = chunk.lap;
         drop(chunk);
-        if self.make_images(pages, applied).await? == Outcome::NotAll {
+        if self.make_images(pages, applied, most_images).await? == Outcome::NotAll {
             return Ok(false);
         }
         self.is_store_full.set(false);
@@ -154,6 +184,20 @@ impl<S: Storage> Shard<S> {
             self.note_recycled();
         }
         Ok(is_free)
+    }
+
+    /// Bare segments get no images. Returns whether they have shed all that counts in the chunk.
+    fn leave_out_shed(&self, chunk: &Chunk, limits: &mut Limits, urge: Urge) -> bool {
+        let mut is_shed = true;
+        for (pg, _, high) in chunk.ranges().into_iter().filter(|(pg, ..)| self.is_bare(*pg)) {
+            if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.contained(0, pg)) {
+                is_shed = false;
+                if urge == Urge::Room {
+                    self.with_lone(pg, SegmentCore::note_no_room);
+                }
+            }
+        }
+        is_shed
     }
 
     /// Newer positions may have been heard beside records that have no room: they are written before these.

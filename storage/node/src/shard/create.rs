@@ -195,6 +195,7 @@ impl<S: Storage> Shard<S> {
             was_filled: Default::default(),
             gossip_round: Default::default(),
             guessed_at: Default::default(),
+            idle_work_at: Default::default(),
             closed: Default::default(),
             #[cfg(feature = "planted-bugs")]
             planted: Default::default(),

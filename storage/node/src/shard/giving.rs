@@ -101,7 +101,7 @@ impl<S: Storage> Shard<S> {
             let is_it = (giving.segment, giving.asker) == (offer.from, offer.to.segment);
             giving.is_making &= !is_it;
         }
-        if let Some((images, next_page)) = made? {
+        if let Some((images, next_page)) = made?.filter(|_| !self.is_bare(offer.to.pg)) {
             let images = SharedBytes::from(images);
             self.outgoing.borrow_mut().push(to, Message::Images(Images { images, next_page, ..offer }));
         }

@@ -61,6 +61,9 @@ impl<S: Storage> Shard<S> {
                 if !only_behind && round.is_multiple_of(LOOKS_PER_IMAGES) {
                     self.ask_for_images(core);
                 }
+                if !only_behind {
+                    self.ask_full_segments(core);
+                }
                 if core.unflushed_count() > 0 {
                     continue;
                 }
@@ -135,7 +138,12 @@ impl<S: Storage> Shard<S> {
         match message {
             Message::Append(append) => {
                 let bytes = append.batch.as_ref().map_or(0, |batch| batch.bytes().len() as u64);
-                self.count(|counters| counters.writer_record_bytes += bytes);
+                let packed = append.batch.as_ref().and_then(|batch| batch.packed());
+                self.count(|counters| {
+                    counters.writer_record_bytes += bytes;
+                    counters.writer_saved_bytes +=
+                        packed.map_or(0, |packed| bytes.saturating_sub(packed.len() as u64));
+                });
             }
             Message::Fill(fill) if fill.source == FillSource::Peer => {
                 let bytes = fill.batch.bytes().len() as u64;

@@ -26,7 +26,7 @@ const FLUSH_PAGES: usize = 512;
 pub(super) enum Outcome {
     /// Every node whose store is whole has them.
     All,
-    /// There was no room, or a page has no undamaged copy: the records are still needed.
+    /// There was no room or time, or a page has no undamaged copy: the records are still needed.
     NotAll,
 }
 
@@ -50,11 +50,12 @@ struct Imaging {
 
 impl<S: Storage> Shard<S> {
     /// Brings the images of these pages up to their limits on every node, and says in the same switch what is
-    /// contained in them.
+    /// contained in them. After `most_images` it keeps those, and leaves the rest for another time.
     pub(super) async fn make_images(
         &self,
         pages: BTreeMap<PageId, Wanted>,
         applied: BTreeMap<PgId, Lsn>,
+        mut most_images: usize,
     ) -> Result<Outcome, ShardError> {
         let has_store = |(slot, node): (usize, &Node<S>)| {
             (node.keeper == slot && !node.needs_rebuild.get()).then(Staged::default)
@@ -70,6 +71,7 @@ impl<S: Storage> Shard<S> {
                 Image::Newer(image) => {
                     self.chains.borrow_mut().forget(page);
                     imaging.images.push(image);
+                    most_images -= 1;
                 }
                 Image::Same => {}
                 Image::Unmakable => outcome = Outcome::NotAll,
@@ -77,7 +79,7 @@ impl<S: Storage> Shard<S> {
             if outcome == Outcome::All && imaging.images.len() == STAGE_PAGES {
                 outcome = self.stage(&mut imaging).await?;
             }
-            if outcome == Outcome::NotAll {
+            if outcome == Outcome::NotAll || most_images == 0 {
                 break;
             }
             if count % STAGE_PAGES == 0 {
@@ -92,6 +94,9 @@ impl<S: Storage> Shard<S> {
                 staged.into_iter().for_each(|staged| node.store.borrow().abandon(staged));
             }
             return Ok(outcome);
+        }
+        if most_images == 0 {
+            return self.switch(imaging.staged, &BTreeMap::new()).await.map(|_| Outcome::NotAll);
         }
         self.switch(imaging.staged, &applied).await
     }

@@ -36,6 +36,8 @@ pub(super) enum MakeError {
     BrokenChain,
     /// The node's page store is lost, and is being made anew.
     LostStore,
+    /// The segment is a tail, and has shed records meanwhile.
+    Shed,
     /// Something that is no matter of one page.
     Shard(ShardError),
 }
@@ -64,6 +66,9 @@ impl<S: Storage> Shard<S> {
             // Others go on without a node whose store is lost, and give up records that its old images lack.
             if self.nodes[slot].needs_rebuild.get() {
                 return Err(MakeError::LostStore);
+            }
+            if self.is_bare(pg) {
+                return Err(MakeError::Shed);
             }
             // Once images contain more, the records that went into them may be recycled, under a search that has
             // begun as well: what it made could lack some. Then again, from the newer image.

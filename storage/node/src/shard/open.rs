@@ -9,6 +9,7 @@ use redoubt_protocol::{
     Address, ControlState, NodeId, RecordBatch, RestorePoint, SegmentCore, SegmentId, SharedBytes,
 };
 
+use super::coalesce::Urge;
 use super::create::pages_name;
 use super::{Node, Shard, ShardIdentity, ShardOptions};
 use crate::error::ShardError;
@@ -96,7 +97,7 @@ impl<S: Storage> Shard<S> {
         while self.log.chunks_left() == 0 {
             self.learn_free_slots().await?;
             let oldest = self.log.full_chunks().into_iter().next();
-            if !oldest.is_some_and(|chunk| may_go(&chunk)) || !self.coalesce_oldest().await? {
+            if !oldest.is_some_and(|chunk| may_go(&chunk)) || !self.coalesce_oldest(Urge::Room).await? {
                 return Err(ShardError::Unusable("its log is full and nothing can be freed".into()));
             }
         }
@@ -257,6 +258,7 @@ fn restore_segments<S: Storage>(scanned: &[Scanned], node: &Node<S>, remembered:
     for Restoring { mut core, applied, is_sound } in cores.into_values() {
         core.on_coalesced(applied.min(core.coalesce_limit()));
         core.set_clean(is_sound);
+        core.set_bare(node.store.borrow().is_bare(core.control().address.segment));
         while core.poll_output().is_some() {}
         node.adopt(core);
     }

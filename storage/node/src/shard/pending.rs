@@ -8,7 +8,7 @@ use redoubt_protocol::{ControlToken, PersistToken, Positions, RecordBatch, Segme
 use crate::log::block::{BlockKind, MAX_NODES};
 use crate::log::entry::CopySet;
 use crate::log::packing::Packer;
-use crate::log::ring::{BLOCK_PAYLOAD_BYTES, Group};
+use crate::log::ring::Group;
 
 /// How far back an intent looks for an equal one of another node.
 const LOOK_BACK: usize = 8;
@@ -258,8 +258,7 @@ impl Load {
                 self.groups.push(intent.group(BlockKind::Records, *pg, Some(*positions), body));
             }
             Content::Records { pg, batch: Some(batch), positions } => {
-                for (body, record_count) in split(batch) {
-                    let packed = packer.pack(&body);
+                for (body, record_count, packed) in packer.blocks(batch) {
                     let group = intent.group(BlockKind::Records, *pg, Some(*positions), body);
                     self.groups.push(Group { packed, record_count, ..group });
                 }
@@ -290,26 +289,4 @@ impl Load {
             }
         }
     }
-}
-
-/// The records of a batch in parts that fit a block each, unless a single record does not, and how many there
-/// are in each.
-fn split(batch: &RecordBatch) -> Vec<(SharedBytes, u32)> {
-    let bytes = batch.bytes();
-    if bytes.len() <= BLOCK_PAYLOAD_BYTES {
-        return vec![(bytes.clone(), batch.summary().record_count())];
-    }
-    let mut parts = Vec::new();
-    let (mut start, mut end, mut count) = (0, 0, 0);
-    for record in redoubt_page::records(bytes) {
-        let record_bytes = record.expect("a batch was decoded when it came in").bytes().len();
-        if count > 0 && end - start + record_bytes > BLOCK_PAYLOAD_BYTES {
-            parts.push((bytes.slice(start..end), count));
-            (start, count) = (end, 0);
-        }
-        end += record_bytes;
-        count += 1;
-    }
-    parts.push((bytes.slice(start..end), count));
-    parts
 }

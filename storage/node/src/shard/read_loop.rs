@@ -7,10 +7,10 @@ use std::rc::Rc;
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use redoubt_io::Storage;
-use redoubt_page::{Lsn, PgId};
+use redoubt_page::{Lsn, PAGE_BYTES, PgId};
 use redoubt_protocol::{
-    Address, Epochs, Fill, Images, Message, Origin, PageReply, ReadPage, RecordBatch, Records, RecordsFor,
-    Refusal, Refused, RequestId, SharedBytes,
+    Address, Epochs, Fill, Images, Message, Origin, PageReply, ReadPage, ReadRange, RecordBatch, Records,
+    RecordsFor, Refusal, Refused, RequestId, SharedBytes,
 };
 
 use super::Shard;
@@ -37,6 +37,8 @@ pub(super) enum Job {
         /// What.
         read: ReadPage,
     },
+    /// Neighbouring pages.
+    Range { slot: usize, to: Origin, range: ReadRange },
     /// Records of a range.
     Records {
         /// The node asked.
@@ -117,7 +119,11 @@ impl<S: Storage> Shard<S> {
     /// Lets the segment decide about a read.
     fn ask(&self, from: Origin, message: Message) {
         let to = message.address();
-        let Message::ReadPage(read) = message else { return };
+        let read = match message {
+            Message::ReadPage(read) => read,
+            Message::ReadRange(range) => return self.ask_range(from, range),
+            _ => return,
+        };
         match self.slot_of_segment(to.segment) {
             Some(slot) => {
                 let mut segments = self.nodes[slot].segments.borrow_mut();
@@ -131,7 +137,7 @@ impl<S: Storage> Shard<S> {
         self.deliver();
     }
 
-    fn refuse(&self, to: Origin, from: Address, request: RequestId, reason: Refusal) {
+    pub(super) fn refuse(&self, to: Origin, from: Address, request: RequestId, reason: Refusal) {
         self.outgoing.borrow_mut().push(to, Message::Refused(Refused { from, request, reason }));
     }
 
@@ -142,6 +148,7 @@ impl<S: Storage> Shard<S> {
                 let batch = self.collect_records(slot, address, answer, (after, upto), max_bytes).await?;
                 self.answer_records(slot, address, to, answer, epochs, (after, batch));
             }
+            Job::Range { slot, to, range } => self.serve_range(slot, to, range).await?,
             Job::Images { slot, to, offer } => self.serve_images(slot, to, offer).await?,
         }
         self.deliver();
@@ -156,18 +163,28 @@ impl<S: Storage> Shard<S> {
                 let image = SharedBytes::from((image.into_box() as Box<[u8]>).into_vec());
                 let reply = PageReply { from: read.to, request: read.request, image };
                 self.outgoing.borrow_mut().push(to, Message::PageReply(reply));
-                self.count(|counters| counters.pages_served += 1);
+                self.count_served(1, PAGE_BYTES);
             }
-            // The device may fail to read one place and not another: the asker goes elsewhere.
-            Err(MakeError::Shard(ShardError::Log(LogError::Unreadable(_)))) => {
-                self.refuse(to, read.to, read.request, Refusal::Damaged);
-            }
-            Err(MakeError::Shard(error)) => return Err(error),
-            Err(damage) => {
-                self.note_damage(slot, read.to.pg, read.page, damage);
-                self.refuse(to, read.to, read.request, Refusal::Damaged);
-            }
+            Err(error) => self.refuse_unmade(slot, to, read, error)?,
         }
+        Ok(())
+    }
+
+    pub(super) fn refuse_unmade(
+        &self,
+        slot: usize,
+        to: Origin,
+        read: ReadPage,
+        error: MakeError,
+    ) -> Result<(), ShardError> {
+        let reason = if matches!(error, MakeError::Shed) { Refusal::NoPages } else { Refusal::Damaged };
+        match error {
+            // The device may fail to read one place and not another: the asker goes elsewhere.
+            MakeError::Shard(ShardError::Log(LogError::Unreadable(_))) => {}
+            MakeError::Shard(error) => return Err(error),
+            damage => self.note_damage(slot, read.to.pg, read.page, damage),
+        }
+        self.refuse(to, read.to, read.request, reason);
         Ok(())
     }
 
@@ -281,6 +298,11 @@ impl<S: Storage> Shard<S> {
     ) {
         let (after, batch) = found;
         match (answer, batch) {
+            (RecordsFor::Recovery(request), Err(Refusal::RecordsCollected { .. }))
+                if self.is_bare(address.pg) =>
+            {
+                self.refuse(to, address, request, Refusal::NoPages);
+            }
             (RecordsFor::Recovery(request), Ok(batch)) => {
                 let records = Records { from: address, request, batch };
                 self.outgoing.borrow_mut().push(to, Message::Records(records));

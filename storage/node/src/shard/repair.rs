@@ -57,7 +57,7 @@ impl<S: Storage> Shard<S> {
                 }
                 !known
             }
-            MakeError::NewerImage => false,
+            MakeError::NewerImage | MakeError::Shed => false,
             // It was counted when it was lost.
             MakeError::LostStore | MakeError::Shard(_) => false,
         };

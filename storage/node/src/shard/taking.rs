@@ -141,7 +141,7 @@ impl<S: Storage> Shard<S> {
             // A node that shares the store has brought it further, and the log may have given up the difference.
             store.abandon(std::mem::take(&mut staged));
         }
-        match store.switch(staged, &[(segment, linked)]).await {
+        match store.switch(staged, &[(segment, linked.max(store.applied(segment)))]).await {
             Ok(()) => {}
             Err(StoreError::Full) => return self.abandon_images(slot, segment, None),
             Err(StoreError::Lost(_)) => {
@@ -154,6 +154,7 @@ impl<S: Storage> Shard<S> {
         self.note_switches().await;
         let mut segments = self.nodes[slot].segments.borrow_mut();
         if let Some(core) = segments.get_mut(&segment) {
+            core.set_bare(store.is_bare(segment));
             core.on_images_committed(token);
             self.take_outputs(slot, core);
         }

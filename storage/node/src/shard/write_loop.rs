@@ -97,6 +97,7 @@ impl<S: Storage> Shard<S> {
             return match message {
                 Message::CreateSegment(create) => self.create_segment(from, *create),
                 Message::PageReply(reply) => self.take_page(&reply),
+                Message::Status(status) => self.take_peer_status(&status),
                 message if message.is_to_segment() => self.refuse_unknown(from, to),
                 _ => {}
             };

@@ -1,5 +1,6 @@
 //! Tests of the page format and of `apply`, in one binary.
 
+mod filters;
 mod fuzz_smoke;
 mod golden;
 mod model;

@@ -56,6 +56,7 @@ impl SegmentCore {
         let (at, pg_tail) = (self.persisted.vdl, self.persisted.pg_tail);
         // A point that the peer has passed already would be of no use to it.
         if !self.clean
+            || self.is_bare()
             || self.links.scl() < pg_tail
             || pg_tail <= above
             || self.admit_fill(epochs, source).is_err()
@@ -94,7 +95,7 @@ impl SegmentCore {
         // The read floor is no matter: what a page was as of this point is known for as long as no image passes it.
         let is_served = ask.at >= self.coalesced.max(self.collected);
         let is_here = ask.at > Lsn::ZERO && self.durable.pages().contains(&ask.first_page.get());
-        if !self.clean || !is_known || !is_served || !is_here {
+        if !self.clean || self.is_bare() || !is_known || !is_served || !is_here {
             return self.offer(from, ask.from, ask.epochs, ask.source, ask.above);
         }
         self.serve_images(from, ask);
@@ -131,6 +132,7 @@ impl SegmentCore {
             None if is_first && self.wants(&message) => Receiving::beginning(&message, from),
             // Whoever sends what is here already may not have heard that it is.
             None if message.pg_tail <= self.links.scl() => return self.send_ack(from),
+            None if self.is_tail() => return self.note_left_behind(from),
             None => return,
         };
         let pages = message.first_page.get()..message.next_page.map_or(self.durable.pages().end, PageId::get);
@@ -182,6 +184,13 @@ impl SegmentCore {
         let is_better = self
             .receiving
             .is_none_or(|r| r.committing.is_none() && (message.at > r.at || r.unanswered >= PATIENCE));
+        if self.is_tail() {
+            // It cannot build on images that it may shed at any time.
+            return self.must_stand_in()
+                && message.above == Lsn::ZERO
+                && message.pg_tail > self.coalesced
+                && is_better;
+        }
         message.above <= scl && message.pg_tail > scl && is_better
     }
 
@@ -195,7 +204,13 @@ impl SegmentCore {
     /// Whether a batch leaves a gap that is being closed by images, and so would only wait for them. Peers have it
     /// when they are in.
     pub(super) fn is_beyond_images(&self, batch: &RecordBatch) -> bool {
-        self.receiving.is_some() && batch.summary().prev_pg_lsn() > self.links.scl()
+        let held = if self.is_tail() { self.links.highest() } else { self.links.scl() };
+        self.waits_for_images() && batch.summary().prev_pg_lsn() > held
+    }
+
+    /// Whether images are on their way to close a gap. A tail that stands in may have none.
+    pub(super) fn waits_for_images(&self) -> bool {
+        self.receiving.is_some_and(|r| !self.is_tail() || r.pg_tail > self.links.scl())
     }
 
     fn commit_images(&mut self, receiving: Receiving) -> Receiving {

@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 use core::ops::Range;
 use redoubt_page::{Lsn, VolumeEpoch};
 
-use super::RestorePoint;
 use crate::batch::RecordBatch;
 use crate::bytes::SharedBytes;
 use crate::control::ControlState;
@@ -23,6 +22,23 @@ pub struct Positions {
     pub pg_tail: Lsn,
     /// The lowest read point still to be served.
     pub read_floor: Lsn,
+}
+
+/// The positions of a segment that was just created, or that was found on disk before its log is scanned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestorePoint {
+    /// Every record up to here is held, linked and durable, and at or below `persisted_vdl`.
+    pub linked: Lsn,
+    /// The highest VDL persisted.
+    pub persisted_vdl: Lsn,
+    /// The last record of the protection group at or below `persisted_vdl`.
+    pub pg_tail: Lsn,
+    /// The read floor persisted.
+    pub read_floor: Lsn,
+    /// Durable page images include records up to here.
+    pub coalesced: Lsn,
+    /// Versions below this may have been collected.
+    pub collected: Lsn,
 }
 
 /// What a request for records is answered with.

@@ -23,6 +23,9 @@ impl SegmentCore {
     /// The reason why another segment must be asked, or why the asker must first renew what it knows.
     pub fn admit_read(&self, read: &ReadPage) -> Result<(), Refusal> {
         self.admit(read.epochs)?;
+        if self.is_bare() {
+            return Err(Refusal::NoPages);
+        }
         if !self.clean {
             return Err(Refusal::Damaged);
         }
@@ -39,6 +42,15 @@ impl SegmentCore {
             return Err(Refusal::Behind { scl });
         }
         Ok(())
+    }
+
+    /// Whether every page of a range may be served.
+    ///
+    /// # Errors
+    /// As [`SegmentCore::admit_read`].
+    pub fn admit_range(&self, range: &ReadRange) -> Result<(), Refusal> {
+        let page = ReadRange::pages(range.first.page, range.wanted).last().ok_or(Refusal::WrongPage)?;
+        self.admit_read(&range.first).and(self.admit_read(&ReadPage { page, ..range.first }))
     }
 
     pub(super) fn on_fetch(&mut self, from: Origin, fetch: FetchRecords) {
@@ -84,7 +96,7 @@ impl SegmentCore {
     pub fn gap_question(&self, peer: Address) -> Option<AskGaps> {
         let epochs = self.durable.epochs();
         self.admit(epochs).ok()?;
-        if self.receiving.is_some() {
+        if self.waits_for_images() {
             return None;
         }
         Some(AskGaps {

@@ -4,7 +4,8 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
-use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PgId, VolumeEpoch};
+use redoubt_page::filter::{Comparison, DROP, KEEP, RowFilter, RowLayout, Test};
+use redoubt_page::{Lsn, MembershipEpoch, PAGE_BYTES, PageId, PageKind, PgId, VolumeEpoch};
 
 use super::rng::Rng;
 use super::{lsn, member, run_of, six};
@@ -53,6 +54,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::OutOfSpace,
         Refusal::RecordsCollected { floor: lsn(8) },
         Refusal::HistoryTooDeep { linked: lsn(9) },
+        Refusal::NoPages,
     ]
 }
 
@@ -189,7 +191,35 @@ fn messages() -> Vec<Message> {
     }
     let refused = |reason| Message::Refused(Refused { from, request, reason });
     all.extend(refusals().into_iter().map(refused));
+    all.extend(all.iter().flat_map(longer_forms).collect::<Vec<_>>());
     all
+}
+
+fn longer_forms(message: &Message) -> Vec<Message> {
+    let layout = RowLayout { kind: PageKind::new(7), header_bytes: 30, lengths: [1; 256] };
+    let test = Test {
+        field: 2,
+        tags: 3..=4,
+        comparison: Comparison::Decimal,
+        operand: vec![6],
+        passing: 1,
+        on_pass: KEEP,
+        on_fail: DROP,
+    };
+    let filter = Arc::new(RowFilter::new(layout, vec![test], vec![5]).expect("sound"));
+    let bytes = SharedBytes::from(vec![1, 0, 9]);
+    match message.clone() {
+        Message::ReadPage(first) => [None, Some(filter)]
+            .map(|filter| Message::ReadRange(ReadRange { first, wanted: 5, filter }))
+            .into(),
+        Message::PageReply(PageReply { from, request, .. }) => {
+            vec![Message::RangeReply(RangeReply { from, request, parts: bytes })]
+        }
+        Message::Append(head @ Append { batch: None, .. }) => {
+            vec![Message::PackedAppend(Box::new(PackedAppend { head, blocks: bytes }))]
+        }
+        _ => Vec::new(),
+    }
 }
 
 #[test]
@@ -204,7 +234,7 @@ fn messages_survive_their_bytes() {
     }
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!(kinds, (1..=20).collect::<Vec<u8>>(), "every kind is in the table");
+    assert_eq!(kinds, (1..=23).collect::<Vec<u8>>(), "every kind is in the table");
 }
 
 /// The encoded form is a promise to other builds: these bytes may change only with the version.
@@ -212,7 +242,7 @@ fn messages_survive_their_bytes() {
 fn bytes_are_what_they_were() {
     let ack = AppendAck { from: address(), volume_epoch: epoch(12), scl: lsn(0x0a0b) };
     let expected = [
-        2, 2, 0, 0, 28, 0, 0, 0, // version, kind, reserved, length
+        3, 2, 0, 0, 28, 0, 0, 0, // version, kind, reserved, length
         3, 0, 0, 0, 8, 7, 6, 5, 4, 3, 2, 1, // group, segment
         12, 0, 0, 0, 0, 0, 0, 0, // volume epoch
         0x0b, 0x0a, 0, 0, 0, 0, 0, 0, // SCL
@@ -221,7 +251,7 @@ fn bytes_are_what_they_were() {
     let refused =
         Refused { from: address(), request: request(), reason: Refusal::Fenced { current: epoch(4) } };
     let expected = [
-        2, 3, 0, 0, 29, 0, 0, 0, 3, 0, 0, 0, 8, 7, 6, 5, 4, 3, 2, 1, //
+        3, 3, 0, 0, 29, 0, 0, 0, 3, 0, 0, 0, 8, 7, 6, 5, 4, 3, 2, 1, //
         77, 0, 0, 0, 0, 0, 0, 0, 1, 4, 0, 0, 0, 0, 0, 0, 0,
     ];
     assert_eq!(Message::Refused(refused).to_bytes(), expected);
@@ -264,7 +294,7 @@ fn frames_are_checked() {
     let table = [
         (changed(0, 1), DecodeError::Version(1)),
         (changed(1, 0), DecodeError::Kind(0)),
-        (changed(1, 21), DecodeError::Kind(21)),
+        (changed(1, 24), DecodeError::Kind(24)),
         (changed(3, 1), DecodeError::OutOfRange { field: "reserved bytes", value: 256 }),
         (changed(4, 19), DecodeError::Trailing(1)),
         (changed(4, 21), DecodeError::Truncated),
@@ -351,44 +381,49 @@ fn control_states_survive_their_bytes() {
 }
 
 /// What `no_kind_has_changed_its_bytes` expects, in the order of `messages`.
-const GOLDEN: [(u8, usize, u32); 39] = [
-    (1, 170, 0xf93c7e0d),
-    (1, 60, 0x2006372b),
-    (2, 36, 0xf3e4bded),
-    (4, 68, 0x4b7459df),
-    (5, 8220, 0x8ac8f1d2),
-    (6, 36, 0xfac34e9f),
-    (7, 385, 0x49bae3a1),
-    (7, 376, 0x8d7ddd22),
-    (8, 96, 0xc8fd26d9),
-    (9, 52, 0xb56e1d53),
-    (10, 636, 0x08b78e4f),
-    (11, 36, 0x6eae5acb),
-    (12, 720, 0x52c02991),
-    (13, 56, 0x70f4ff4f),
-    (14, 50, 0xc22dda79),
-    (14, 28, 0x5ed14163),
-    (16, 60, 0xb460b309),
-    (17, 28, 0x36e91d7e),
-    (18, 94, 0x384d06e5),
-    (19, 77, 0x8c7b5994),
-    (20, 16469, 0x37dec94e),
-    (20, 85, 0x6f6df664),
-    (15, 86, 0x787ac7ef),
-    (15, 86, 0xb31a966a),
-    (3, 37, 0x458916cc),
-    (3, 37, 0x913f3c42),
-    (3, 37, 0x57d25dec),
-    (3, 37, 0x190dffe6),
-    (3, 37, 0x3d0280b1),
-    (3, 37, 0xfe3e22ab),
-    (3, 37, 0x97b81ffa),
-    (3, 37, 0xe70653a3),
-    (3, 37, 0xc5bd92b0),
-    (3, 37, 0x2997d589),
-    (3, 37, 0x084f1496),
-    (3, 37, 0x6c29576f),
-    (3, 37, 0x4ae0967c),
-    (3, 37, 0x99c5d25d),
-    (3, 37, 0xd5de708b),
+const GOLDEN: [(u8, usize, u32); 44] = [
+    (1, 170, 0x82135cbc),
+    (1, 60, 0xde3321fe),
+    (2, 36, 0x81ca0958),
+    (4, 68, 0x2e1abd3e),
+    (5, 8220, 0x8d334277),
+    (6, 36, 0x4f83305a),
+    (7, 385, 0xb663a0f6),
+    (7, 376, 0x5f894b2f),
+    (8, 96, 0xc0255750),
+    (9, 52, 0xc13ec7d6),
+    (10, 636, 0x3004d01a),
+    (11, 36, 0x8c1ca3ea),
+    (12, 720, 0xc5e89c68),
+    (13, 56, 0xec54f07a),
+    (14, 50, 0x0e7fcbc4),
+    (14, 28, 0x7252f4f6),
+    (16, 60, 0xd4035040),
+    (17, 28, 0xc7d1026b),
+    (18, 94, 0x8e1b3ddc),
+    (19, 77, 0x1e943743),
+    (20, 16469, 0x4126786d),
+    (20, 85, 0xc018ea03),
+    (15, 86, 0x2fa4ab12),
+    (15, 86, 0xf9e15cd7),
+    (3, 37, 0x7d2b282f),
+    (3, 37, 0xcb8d0d7d),
+    (3, 37, 0x04f9ebd3),
+    (3, 37, 0xc8e14da5),
+    (3, 37, 0xb9e1d3d2),
+    (3, 37, 0x68d42eac),
+    (3, 37, 0xcf5a315d),
+    (3, 37, 0xdc16e320),
+    (3, 37, 0xfd5fa413),
+    (3, 37, 0x1ea86506),
+    (3, 37, 0x3ff125f9),
+    (3, 37, 0x6139e6ec),
+    (3, 37, 0x8282a7df),
+    (3, 37, 0x8ed661da),
+    (3, 37, 0x52bdc3ac),
+    (3, 37, 0xfae8f9e8),
+    (23, 63, 0xccf56951),
+    (21, 76, 0x798d9f20),
+    (21, 347, 0x4007062d),
+    (22, 31, 0x8860960f),
 ];

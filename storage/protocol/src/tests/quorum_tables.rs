@@ -130,14 +130,15 @@ fn uniform_memberships_are_majorities() {
 
 #[test]
 fn full_and_tail_segments() {
-    let full = (1..=3).map(|s| member(s, 0)).collect();
-    let tail = (4..=6).map(|s| member(s, 0)).collect();
-    let membership = Membership::full_and_tail(MembershipEpoch::new(1), full, tail).expect("overlaps");
-    assert!(met(membership.write(), 0b000_111), "three full segments are a write quorum");
-    assert!(!met(membership.write(), 0b111_000), "three tails are none");
-    assert!(!met(membership.read(), 0b111_000), "nor can they be read from");
-    let next = membership.replacing(SegmentId::new(2), member(7, 50)).expect("a full one is replaced");
-    assert!(!met(next.write(), 0b000_0111) && met(next.write(), 0b100_0111));
+    let members = (1..=6).map(|s| crate::Member { zone: crate::Zone::new(s as u8 % 3), ..member(s, 0) });
+    let membership = Membership::full_and_tail(MembershipEpoch::new(1), members.collect()).expect("overlaps");
+    assert_eq!(membership.write(), six(1).write(), "a commit has four copies");
+    assert!(!met(membership.read(), 0b111_000), "three tails cannot be read from");
+    for (failed, is_full) in [(2, true), (5, false)] {
+        let next = membership.replacing(SegmentId::new(failed), member(7, 50)).expect("it is replaced");
+        assert_eq!([failed, 7].map(|s| next.is_full(SegmentId::new(s))), [is_full; 2]);
+    }
+    assert!(membership.has_tails() && !six(1).has_tails());
 }
 
 /// A record written by ABCF before F is replaced by G must be seen by every read quorum afterwards: the

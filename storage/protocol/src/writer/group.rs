@@ -115,10 +115,17 @@ impl Group {
         link.has_question() || (link.is_ready() && records)
     }
 
-    pub(super) fn is_due(&self, segment: SegmentId, pace: Pace) -> bool {
+    pub(super) fn is_due(&self, segment: SegmentId, pace: Pace, bugs: Bugs) -> bool {
         let Some(link) = self.links.iter().find(|l| l.segment == segment) else { return false };
         let is_behind = link.next_seq.max(self.first_seq) < self.end_seq();
         match pace {
+            _ if bugs.has(Planted::TrailersLeftOut)
+                && link.is_ready()
+                && !link.leads
+                && self.leaders_suffice() =>
+            {
+                false
+            }
             _ if !link.is_ready() || link.announce => true,
             Pace::All => true,
             Pace::Trailing => is_behind,

@@ -9,4 +9,6 @@ mod nodes;
 mod rot;
 mod shards;
 mod strangers;
+mod tails;
+mod traffic;
 mod wiped;

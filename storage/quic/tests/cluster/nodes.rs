@@ -40,6 +40,8 @@ pub struct Nodes {
     options: ShardOptions,
     /// How many shards the next node to start has.
     pub shards: usize,
+    /// Whether the next volume has tail segments: on nodes 2, 4 and 6.
+    pub has_tails: bool,
 }
 
 pub fn all() -> Vec<NodeId> {
@@ -73,6 +75,7 @@ impl Nodes {
             metadata: Arc::new(MemoryMetadata::default()),
             options,
             shards: 1,
+            has_tails: false,
         };
         all().into_iter().for_each(|node| nodes.make(node));
         nodes
@@ -130,6 +133,7 @@ impl Nodes {
         let (receiver, transport) = self.connect();
         let zone = |node: NodeId| Zone::new(((node.get() - 1) / 2) as u8);
         let shape = VolumeShape {
+            has_tails: self.has_tails,
             volume: VolumeId::new([7; 16]),
             segment_pages: SEGMENT_PAGES,
             allocation_limit: 1_000_000,

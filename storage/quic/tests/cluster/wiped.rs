@@ -10,7 +10,7 @@ use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, eventually};
 
 /// Chunks that go round within a test.
-fn small_logs() -> ShardOptions {
+pub fn small_logs() -> ShardOptions {
     ShardOptions {
         log_bytes: 12 << 20,
         chunk_bytes: 1 << 20,
@@ -21,7 +21,7 @@ fn small_logs() -> ShardOptions {
 }
 
 /// Changes pages of several groups.
-fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -> Lsn {
+pub fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -> Lsn {
     let put = |round: u64| {
         let page = |group: u64| PageId::new(group * SEGMENT_PAGES + round % 11);
         model.put(volume, &[page(0), page(1), page(2)], format!("round {round}").as_bytes())
@@ -30,7 +30,7 @@ fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -> Ls
 }
 
 /// Writes long items until a node has given up as many chunks of its log again as a log has.
-fn let_logs_go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
+pub fn let_logs_go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
     let recycled = || nodes.shard(watched).counters().chunks_recycled;
     let before = recycled();
     let text = vec![b'x'; 2500];
@@ -56,7 +56,7 @@ fn names_on(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
 }
 
 /// Whether no membership is being changed, and this node's segments hold everything.
-fn is_whole(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
+pub fn is_whole(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
     let has_all = |group: &GroupStatus| {
         let view = on(group, node).view;
         group.change.is_none() && view.ready && view.scl >= upto.min(group.tail)

@@ -278,6 +278,10 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
             list.push(("Sort Space Used", Property::Part(kib)));
             list.push(("Sort Space Type", Property::Word(place)));
         }
+        NodeDetail::Pushdown { pages, kib } => {
+            list.push(("", Property::Line(format!("Storage Pushdown: pages={pages} sent={kib}kB"))));
+            list.extend([("Pushdown Pages", Property::Part(pages)), ("Pushdown Sent", Property::Part(kib))]);
+        }
         NodeDetail::Hash { buckets, batches, kib } => {
             let line = format!("Buckets: {buckets}  Batches: {batches}  Memory Usage: {kib}kB");
             list.push(("", Property::Line(line)));

@@ -1,5 +1,8 @@
 //! The cluster as real processes: a zone lost, a third node lost, a node back again, seen from clients.
 
+mod pushdown;
+mod tails;
+
 use redoubt_conformance::members::{Member, kill_9, status};
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
@@ -8,6 +11,16 @@ use std::time::{Duration, Instant};
 
 /// How long anything may take that must happen.
 const LIMIT: Duration = Duration::from_secs(60);
+
+/// A counter of each node that runs.
+fn counters(server: &Server, name: &str) -> Vec<u64> {
+    status(&server.dir)["nodes"]
+        .as_array()
+        .expect("nodes")
+        .iter()
+        .filter_map(|node| node[name].as_u64())
+        .collect()
+}
 
 #[test]
 fn a_zone_and_a_third_node_lost() {

@@ -1,0 +1,150 @@
+//! Scans that storage filters give the answers of those that it does not, and move less.
+
+use crate::counters;
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+use std::path::Path;
+
+const ROWS: &str = "
+    CREATE TABLE t AS SELECT g AS k, 'gone' AS dropped, nullif(g % 600 - 300, 7)::int2 AS i, (g - 900) * 5000000000 AS b,
+        CASE g % 50 WHEN 0 THEN 'NaN' WHEN 1 THEN '-Infinity' WHEN 2 THEN 1e-40 WHEN 3 THEN 1e600 WHEN 4 THEN NULL
+            ELSE (g % 41 - 20) * 2.56 * 10::numeric ^ (g % 9 - 4) END AS n,
+        CASE g % 30 WHEN 0 THEN 'NaN' WHEN 1 THEN '-0' ELSE (g % 21 - 10)::float8 END AS f,
+        CASE g % 70 WHEN 0 THEN 'infinity' ELSE date '2000-01-01' + (g % 40 - 20) END AS d,
+        timestamp '2000-01-01' + (g - 900) * interval '1 hour' AS ts, md5(g::text)::uuid AS u, nullif(g % 3, 2) = 1 AS yes,
+        repeat(chr(60 + g % 60), CASE g % 97 WHEN 0 THEN 9000 WHEN 1 THEN 200 ELSE g % 3 END)::varchar AS s,
+        chr(97 + g % 5)::char(4) AS c, ARRAY[g] AS a FROM generate_series(1, 2000) g;
+    ALTER TABLE t DROP dropped, ADD late int DEFAULT 5;
+    CREATE TABLE parent (i int2, k int); CREATE TABLE child AS TABLE t; ALTER TABLE child INHERIT parent;
+    CREATE SEQUENCE calls;
+    UPDATE t SET late = k, i = -i WHERE k % 11 = 0; DELETE FROM t WHERE k % 13 = 0";
+const OPERANDS: &[(&str, &[&str])] = &[
+    ("i", &["0", "-129", "128::int8"]),
+    ("b", &["-5000000000", "1"]),
+    ("n", &["0", "256", "-0.0256", "25600.000", "'NaN'"]),
+    ("f", &["0", "'NaN'"]),
+    (
+        "d",
+        &["'2000-01-01'", "timestamp '1999-12-30'", "timestamp '1999-12-30 12:00'", "timestamp 'infinity'"],
+    ),
+    ("ts", &["'1999-12-31'", "date '2000-01-02'"]),
+    ("u", &["md5('5')::uuid"]),
+    ("s", &["''", "'a'", "'a' COLLATE \"en-x-icu\""]),
+    ("c", &["'c '"]),
+    ("yes", &["true"]),
+    ("late", &["5"]),
+];
+const CONDITIONS: &[&str] = &[
+    "yes",
+    "i IS NULL",
+    "s IS NOT NULL",
+    "i IN (1, 2, -3)",
+    "i NOT IN (1, NULL)",
+    "i < ALL ('{}')",
+    "i > ANY ('{}')",
+    "i < k AND c IN ('a', 'b')",
+    "i > 9 AND (n < 0 OR yes AND f > 2) OR d = '2000-01-02'",
+    "i > 200 OR b > k",
+    "i > 200 OR s LIKE 'a%'",
+];
+
+/// A server with these rows in storage, and none in its caches.
+fn cold(dir: &Path, rows: &[&str], memory: &str) -> Server {
+    let settings = [
+        "--processes",
+        "-cautovacuum=off",
+        "-credoubt.prewarm=off",
+        "-credoubt.file_cache_size=0",
+        "-credoubt.executor=row",
+        memory,
+    ];
+    let server = Server::start_with(dir, unused_port(), &settings);
+    rows.iter().for_each(|sql| drop(server.psql(sql)));
+    assert_eq!(server.stop(), Some(0));
+    Server::start_with(dir, unused_port(), &settings)
+}
+
+fn queries() -> Vec<String> {
+    let mut conditions =
+        Vec::from_iter(CONDITIONS.iter().flat_map(|c| [c.to_string(), format!("NOT ({c})")]));
+    for (column, values) in OPERANDS {
+        for value in *values {
+            conditions.extend(["=", "<>", "<", "<=", ">", ">="].map(|op| format!("{column} {op} {value}")));
+            conditions.push(format!("{value} < {column}"));
+        }
+    }
+    let others = [
+        "SELECT md5(string_agg(t::text || ctid || xmin, '')) FROM t WHERE i > 0",
+        "SELECT sum(length(s)), sum(a[1]), sum(late) FROM t",
+        "SELECT sum(k) FROM parent WHERE i < 10 AND k > 500",
+        "SET plan_cache_mode = force_generic_plan; PREPARE p AS SELECT sum(k) FROM t WHERE i > $2 AND c = $1; EXECUTE p('a', 5)",
+        "EXECUTE p('b', -5)",
+        "ALTER SEQUENCE calls RESTART; SELECT count(*), currval('calls') FROM t WHERE nextval('calls') > 0 AND (i = 1 OR i = 2 OR i = 3)",
+        "BEGIN; UPDATE t SET i = 999 WHERE k < 50; SELECT md5(string_agg(t::text, '' ORDER BY k)) FROM t WHERE i = 999; ROLLBACK",
+        "SELECT sum((SELECT count(*) FROM t WHERE c = 'a' AND i > g)) FROM generate_series(1, 200, 90) g",
+    ];
+    let sums = conditions.iter().map(|condition| format!("SELECT count(*), sum(k) FROM t WHERE {condition}"));
+    sums.chain(others.map(String::from)).collect()
+}
+
+#[test]
+fn the_answers_are_the_same() {
+    let rows = [
+        ROWS,
+        "VACUUM t",
+        "DELETE FROM t WHERE k % 500 = 1",
+        "BEGIN; UPDATE t SET i = 1 WHERE k > 1900; ROLLBACK",
+    ];
+    let (server, queries) =
+        (cold(&scratch_dir("pushdown").join("data"), &rows, "-cshared_buffers=64MB"), queries());
+    let is_pushed = |begin: &str| {
+        let explain = "EXPLAIN ANALYZE SELECT k FROM child WHERE i = 1";
+        server
+            .psql(&format!("{begin}; SET redoubt.storage_pushdown = on; {explain}"))
+            .contains("Storage Pushdown: pages=")
+    };
+    assert!(is_pushed("BEGIN"));
+    let answers =
+        |mode| server.psql(&format!("SET redoubt.storage_pushdown = {mode}; {}", queries.join(";")));
+    let pushed = answers("on");
+    assert!(
+        counters(&server, "pages_served").iter().sum::<u64>() > 16 * queries.len() as u64,
+        "the table stayed cold"
+    );
+    assert!(!is_pushed("BEGIN ISOLATION LEVEL SERIALIZABLE"));
+    let plain = answers("off");
+    for ((pushed, plain), query) in
+        pushed.lines().zip(plain.lines()).filter(|(line, _)| *line != "SET").zip(&queries)
+    {
+        assert_eq!(pushed, plain, "{query}");
+    }
+    assert_eq!(pushed, plain);
+}
+
+/// The columns, distributions and conditions of TPC-H's sixth query.
+#[test]
+fn a_selective_scan_moves_a_twentieth() {
+    let rows = "CREATE TABLE lineitem AS SELECT (1 + g % 50)::numeric(15, 2) AS quantity, (g * 1.01)::numeric(15, 2) AS price,
+        (g % 11 * 0.01)::numeric(15, 2) AS discount, date '1992-01-02' + g % 2521 AS shipped, repeat('x', 100) AS rest
+        FROM generate_series(1, 60000) g";
+    let query = "SELECT sum(price * discount) FROM lineitem WHERE shipped >= date '1994-01-01'
+        AND shipped < date '1994-01-01' + interval '1' year AND discount BETWEEN 0.06 - 0.01 AND 0.06 + 0.01 AND quantity < 24";
+    let server = cold(
+        &scratch_dir("pushdown-bytes").join("data"),
+        &[rows, "CREATE TABLE other AS TABLE lineitem LIMIT 15000"],
+        "-cshared_buffers=64MB",
+    );
+    server.psql(&format!("EXPLAIN {query}"));
+    let forced = "SET redoubt.executor = datafusion; SET redoubt.storage_pushdown = on";
+    let copy = query.replace("lineitem", "other");
+    assert!(server.psql(&format!("{forced}; EXPLAIN ANALYZE {copy}")).contains("Storage Pushdown"));
+    let by_columns = server.psql(&format!("{forced}; {copy}"));
+    assert_eq!(by_columns.lines().last(), Some(server.psql(&copy).as_str()));
+    let served = || counters(&server, "bytes_served").iter().sum::<u64>();
+    // The table fits into memory: the second scan reads it, and the third finds it there.
+    let [pushed, read, cached] = [(); 3].map(|()| {
+        let before = served();
+        (server.psql(query), served() - before)
+    });
+    assert_eq!([&pushed.0, &cached.0], [&read.0; 2]);
+    assert!(pushed.1 * 20 <= read.1 && cached.1 * 20 <= read.1, "{pushed:?} {read:?} {cached:?}");
+}

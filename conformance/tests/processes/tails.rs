@@ -1,0 +1,62 @@
+//! Three nodes keep page images, unless the directory was made otherwise.
+
+use crate::{LIMIT, counters};
+use redoubt_conformance::members::{groups, kill_9, status};
+use redoubt_conformance::{Server, scratch_dir, unused_port};
+use std::path::Path;
+use std::time::Instant;
+
+/// About 5 MB that compression does not take away.
+const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, '') FROM generate_series(1, 100) g, generate_series(1, 1500) h GROUP BY h";
+
+fn start(dir: &Path, more: &[&str]) -> Server {
+    let small = ["--processes", "-credoubt.log_size=128MB", "-credoubt.log_lazy_size=16MB"];
+    Server::start_with(dir, unused_port(), &[&small, more].concat())
+}
+
+/// The nodes with full segments, by group.
+fn full_nodes(dir: &Path) -> Vec<Vec<u64>> {
+    let of_group = |group: &serde_json::Value| {
+        let full =
+            group["segments"].as_array().into_iter().flatten().filter(|segment| segment["full"] == true);
+        full.filter_map(|segment| segment["node"].as_u64()).collect()
+    };
+    groups(&status(dir)).iter().map(of_group).collect()
+}
+
+fn load_until(server: &Server, counter: &str, is_so: impl Fn(&[u64]) -> bool) {
+    let deadline = Instant::now() + 3 * LIMIT;
+    while !is_so(&counters(server, counter)) {
+        assert!(Instant::now() < deadline, "{counter}: {:#}", status(&server.dir));
+        server.psql(LOAD);
+    }
+}
+
+#[test]
+fn tails_stand_in_for_full_segments_that_are_away() {
+    let dir = scratch_dir("tails").join("data");
+    let server = start(&dir, &[]);
+    assert_eq!(full_nodes(&dir), [[1, 3, 5]]);
+    server.psql("CREATE TABLE t (v text)");
+    load_until(&server, "chunks_recycled", |nodes| nodes.iter().all(|chunks| *chunks > 0));
+    ["node-1", "node-3"].iter().for_each(|node| kill_9(&dir, node));
+    load_until(&server, "peer_images", |nodes| nodes.iter().filter(|pages| **pages > 0).count() >= 3);
+    let digest = "SELECT count(*), sum(hashtext(v)) FROM t";
+    let expected = server.psql(digest);
+    // What was written since is now on the tails alone.
+    ["writer", "node-2", "node-4", "node-5", "node-6"].iter().for_each(|member| kill_9(&dir, member));
+    server.kill();
+    std::fs::remove_dir_all(dir.join("node-5")).expect("it is there");
+    assert_eq!(start(&dir, &[]).psql(digest), expected);
+}
+
+#[test]
+fn a_volume_without_tails_grows_without_them() {
+    let dir = scratch_dir("no-tails").join("data");
+    assert_eq!(start(&dir, &["-credoubt.tail_segments=off", "--segment-pages=1024"]).stop(), Some(0));
+    let server = start(&dir, &[]);
+    let before = full_nodes(&dir).len();
+    server.psql(&format!("CREATE TABLE t (v text); {LOAD}; {LOAD}"));
+    let full = full_nodes(&dir);
+    assert!(full.len() > before && full.iter().all(|nodes| nodes.len() == 6), "{full:?}");
+}

@@ -1,0 +1,223 @@
+//! What storage can do of a sequential scan's filter. The executor still applies all of it to the rows that come.
+
+use redoubt_access::{Condition, Heap, Pushdown};
+use redoubt_analyze::query::{Call, Expr};
+use redoubt_functions::{Datum, Env, collation};
+use redoubt_page::filter::{EQUAL, GREATER, LESS, MAX_TESTS, NULL};
+use redoubt_plan::explain::NodeDetail;
+use redoubt_plan::program::{Comparison, FastOp};
+use redoubt_plan::{NodeId, NodeKind, Plan};
+
+use crate::ExecContext;
+
+/// Scans of fewer blocks do not even look at the setting.
+const LEAST_BLOCKS: u32 = 16;
+/// Conditions that are nested more deeply stay here.
+const MAX_DEPTH: u32 = 16;
+const NOT_NULL: u8 = LESS | EQUAL | GREATER;
+const DAY_US: i64 = 86_400_000_000;
+
+/// The values of `redoubt.storage_pushdown`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PushdownMode {
+    /// For large tables, if rows can be left out.
+    Auto,
+    /// Wherever it is possible.
+    On,
+    /// Never.
+    Off,
+}
+
+impl PushdownMode {
+    /// By the setting's text.
+    pub fn named(name: &str) -> Self {
+        match name {
+            "on" => Self::On,
+            "off" => Self::Off,
+            _ => Self::Auto,
+        }
+    }
+}
+
+/// What a Seq Scan of this heap should push down, if anything. `frame` has the statement's parameters.
+pub fn pushdown_of(
+    ctx: &ExecContext<'_>,
+    plan: &Plan,
+    id: NodeId,
+    frame: &[Datum],
+    heap: &Heap,
+) -> Option<Pushdown> {
+    let node = &plan.nodes[id.index()];
+    let NodeKind::SeqScan(redoubt_plan::scan::SeqScan { scan, sample: None }) = &node.kind else {
+        return None;
+    };
+    let is_forced = match (heap.nblocks() >= LEAST_BLOCKS).then(|| ctx.storage.relations.pushdown_mode())? {
+        PushdownMode::On => true,
+        PushdownMode::Auto if heap.is_worth_pushdown() => false,
+        _ => return None,
+    };
+    let translator = Translator { env: ctx.env, plan, frame, range: scan.range };
+    // A conjunct that may fail, or have effects, must still see the rows that later ones reject.
+    let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
+    let conditions: Vec<Condition> =
+        conjuncts.map_while(|expr| translator.condition(expr, false, 0)).collect();
+    let pushdown = match scan.whole_row {
+        Some(_) => Pushdown::new(&conditions, 0..redoubt_access::MAX_COLUMNS),
+        None => Pushdown::new(&conditions, scan.columns.iter().map(|(attno, _)| *attno as usize - 1)),
+    };
+    pushdown.filter(|pushdown| is_forced || pushdown.drops_rows())
+}
+
+/// For EXPLAIN ANALYZE; nothing while storage has filtered no page.
+pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
+    let (pages, bytes) = (pushdown.filtering().pages(), pushdown.filtering().bytes());
+    (pages > 0).then(|| NodeDetail::Pushdown { pages, kib: bytes.div_ceil(1024) })
+}
+
+struct Translator<'a> {
+    env: &'a dyn Env,
+    plan: &'a Plan,
+    frame: &'a [Datum],
+    range: usize,
+}
+
+/// What an operator compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operands {
+    Alike,
+    Text,
+    Padded,
+    DateAndTimestamp,
+}
+
+/// Stands for what is harmless, but cannot be tested in storage.
+const UNTESTED: Condition = Condition::All(Vec::new());
+
+impl Translator<'_> {
+    /// Something that holds wherever the expression is true, or with `is_negated` false. Nothing unless the expression is known
+    /// to have no effect and no error.
+    fn condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
+        let join = |is_all: bool, terms| {
+            if is_all != is_negated { Condition::All(terms) } else { Condition::Any(terms) }
+        };
+        let test = |expr, passing, value| {
+            Some(Condition::Compare { column: self.column(expr)?, passing, value, is_padded: false })
+        };
+        match expr {
+            _ if depth == MAX_DEPTH => None,
+            Expr::And(terms) | Expr::Or(terms) => {
+                let terms = terms.iter().map(|term| self.condition(term, is_negated, depth + 1));
+                Some(join(matches!(expr, Expr::And(_)), terms.collect::<Option<_>>()?))
+            }
+            Expr::Not(term) => self.condition(term, !is_negated, depth + 1),
+            Expr::Var(_) => test(expr, EQUAL, Datum::Bool(!is_negated)),
+            Expr::IsNull { arg, negated, row: false } => {
+                test(arg, if *negated == is_negated { NULL } else { NOT_NULL }, Datum::Null)
+            }
+            Expr::Call(call) => {
+                let (operands, passing) = self.operator(call, is_negated)?;
+                let [left, right] = call.args.as_slice() else { return None };
+                let mirrored = passing & EQUAL | (passing & LESS) << 2 | (passing & GREATER) >> 2;
+                Some(match (self.column(left), self.column(right)) {
+                    (Some(column), None) => comparison(column, operands, passing, self.value(right)?),
+                    (None, Some(column)) => comparison(column, operands, mirrored, self.value(left)?),
+                    (Some(_), Some(_)) => UNTESTED,
+                    (None, None) => return None,
+                })
+            }
+            Expr::ScalarArrayOp { call, any } => {
+                let ((operands, passing), column) =
+                    (self.operator(call, is_negated)?, self.column(call.args.first()?)?);
+                let term = |value| comparison(column, operands, passing, value);
+                Some(match self.value(call.args.get(1)?)? {
+                    Datum::Array(array) if array.elems.len() <= MAX_TESTS => {
+                        join(!any, array.elems.iter().map(term).collect())
+                    }
+                    _ => UNTESTED,
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn column(&self, expr: &Expr) -> Option<u16> {
+        match without_labels(expr) {
+            Expr::Var(var) if var.rt == self.range && var.levels_up == 0 => u16::try_from(var.attno - 1).ok(),
+            _ => None,
+        }
+    }
+
+    fn value<'e>(&'e self, expr: &'e Expr) -> Option<&'e Datum> {
+        match without_labels(expr) {
+            Expr::Const { value, .. } => Some(value),
+            Expr::Param { number, .. } => {
+                self.frame.get((*self.plan.params.get(number.checked_sub(1)?)?)?.index())
+            }
+            _ => None,
+        }
+    }
+
+    /// A built-in comparison, and the outcomes for which it is true, or false.
+    fn operator(&self, call: &Call, is_negated: bool) -> Option<(Operands, u8)> {
+        use Comparison::{Eq, Ge, Gt, Le, Lt, Ne};
+        let (operands, comparison) = match call.proc_oid as usize {
+            bpchar @ 1048..=1053 => (Operands::Padded, [Eq, Lt, Le, Gt, Ge, Ne][bpchar - 1048]),
+            numeric @ 1718..=1723 => (Operands::Alike, [Eq, Ne, Gt, Ge, Lt, Le][numeric - 1718]),
+            date @ 2338..=2343 => (Operands::DateAndTimestamp, [Lt, Le, Eq, Gt, Ge, Ne][date - 2338]),
+            uuid @ 2954..=2959 => (Operands::Alike, [Lt, Le, Eq, Ge, Gt, Ne][uuid - 2954]),
+            _ => match FastOp::of_function(call.proc_oid)? {
+                FastOp::Text(how) => (Operands::Text, how),
+                FastOp::Int(how)
+                | FastOp::Float(how)
+                | FastOp::Date(how)
+                | FastOp::Timestamp(how)
+                | FastOp::Bool(how) => (Operands::Alike, how),
+                _ => return None,
+            },
+        };
+        let collator =
+            if matches!(comparison, Eq | Ne) { collation::for_equality } else { collation::for_order };
+        if matches!(operands, Operands::Text | Operands::Padded)
+            && collator(self.env, call.input_collation).ok()?.is_some()
+        {
+            return None;
+        }
+        let passing = match comparison {
+            Eq => EQUAL,
+            Ne => LESS | GREATER,
+            Lt => LESS,
+            Le => LESS | EQUAL,
+            Gt => GREATER,
+            Ge => GREATER | EQUAL,
+        };
+        Some((operands, if is_negated { passing ^ NOT_NULL } else { passing }))
+    }
+}
+
+fn comparison(column: u16, operands: Operands, passing: u8, value: &Datum) -> Condition {
+    let (passing, value) = match (operands, value) {
+        (_, Datum::Null)
+        | (Operands::DateAndTimestamp, Datum::Date(_) | Datum::Timestamp(i64::MIN | i64::MAX)) => {
+            return UNTESTED;
+        }
+        (Operands::DateAndTimestamp, Datum::Timestamp(us)) => {
+            // After midnight the day itself is earlier.
+            let passing = if us % DAY_US == 0 { passing } else { passing & !EQUAL | (passing & LESS) << 1 };
+            (passing, Datum::Date(us.div_euclid(DAY_US) as i32))
+        }
+        _ => (passing, value.clone()),
+    };
+    Condition::Compare { column, passing, value, is_padded: operands == Operands::Padded }
+}
+
+/// Only labels among the string types are known to check and change nothing.
+fn without_labels(mut expr: &Expr) -> &Expr {
+    use redoubt_functions::types::{BPCHAR, TEXT, VARCHAR};
+    loop {
+        expr = match expr {
+            Expr::Collate { arg, .. } => arg,
+            Expr::Relabel { arg, ty, .. } if matches!(ty.type_oid, BPCHAR | TEXT | VARCHAR) => arg,
+            _ => return expr,
+        };
+    }
+}

@@ -1,0 +1,72 @@
+//! Serving neighbouring pages in one answer, whole or through a row filter.
+
+use futures_util::stream::{self, StreamExt};
+use redoubt_io::Storage;
+use redoubt_page::PAGE_BYTES;
+use redoubt_protocol::{Message, Origin, RangeReply, ReadPage, ReadRange, Refusal};
+
+use super::Shard;
+use super::read_loop::Job;
+use crate::error::ShardError;
+use crate::signal::step_back;
+
+/// Pages of one range that may wait for the device together.
+const PAGES_AT_ONCE: usize = 16;
+/// After so many pages the network and the write loop have their turn, so that no commit waits for a scan.
+const PAGES_PER_TURN: u64 = 8;
+
+impl<S: Storage> Shard<S> {
+    pub(super) fn ask_range(&self, from: Origin, range: ReadRange) {
+        let ReadPage { to, request, .. } = range.first;
+        let admit =
+            |slot: usize| self.nodes[slot].segments.borrow()[&to.segment].admit_range(&range).map(|()| slot);
+        match self.slot_of_segment(to.segment).ok_or(Refusal::UnknownSegment).and_then(admit) {
+            Ok(slot) => self.queue_read(Job::Range { slot, to: from, range }),
+            Err(reason) => self.refuse(from, to, request, reason),
+        }
+        self.deliver();
+    }
+
+    pub(super) async fn serve_range(
+        &self,
+        slot: usize,
+        to: Origin,
+        range: ReadRange,
+    ) -> Result<(), ShardError> {
+        let ReadRange { first, wanted, filter } = range;
+        let make = async |page| (page, self.make_page(slot, first.to.pg, page, first.read_point).await);
+        let mut pages = stream::iter(ReadRange::pages(first.page, wanted)).map(make).buffered(PAGES_AT_ONCE);
+        let whole_pages = if filter.is_some() { 1 } else { wanted.count_ones() as usize };
+        let (mut parts, mut count) = (Vec::with_capacity(whole_pages * (2 + PAGE_BYTES)), 0);
+        while let Some((page, made)) = pages.next().await {
+            let mut image = match made {
+                Ok(image) => image,
+                Err(error) => return self.refuse_unmade(slot, to, ReadPage { page, ..first }, error),
+            };
+            parts.extend([0; 2]);
+            let start = parts.len();
+            if !filter.as_ref().is_some_and(|filter| filter.run(&image, &mut parts)) {
+                image.seal(page);
+                parts.extend_from_slice(image.bytes());
+            }
+            let length = (parts.len() - start) as u16;
+            parts[start - 2..start].copy_from_slice(&length.to_le_bytes());
+            count += 1;
+            if count % PAGES_PER_TURN == 0 {
+                step_back().await;
+            }
+        }
+        self.count_served(count, parts.len());
+        let reply = RangeReply { from: first.to, request: first.request, parts: parts.into() };
+        self.outgoing.borrow_mut().push(to, Message::RangeReply(reply));
+        Ok(())
+    }
+
+    pub(super) fn count_served(&self, pages: u64, bytes: usize) {
+        self.count(|counters| {
+            counters.reads_served += 1;
+            counters.pages_served += pages;
+            counters.bytes_served += bytes as u64;
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! Tail segments give records up without making images. The machine says which (`storage/protocol`, `segment/tail.rs`).
+//!
+//! Only a node with a shard of its own does so: nodes that share one make their images together.
+
+use std::rc::Rc;
+
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, PageId, PgId};
+use redoubt_protocol::{SegmentCore, SegmentId, Status};
+
+use super::Shard;
+use crate::error::ShardError;
+use crate::pages::error::StoreError;
+use crate::pages::store::shed_key;
+use crate::pages::switch::Staged;
+
+impl<S: Storage> Shard<S> {
+    /// Lets the segment of a group do something, if the node is alone in its shard.
+    pub(super) fn with_lone<T>(&self, pg: PgId, act: impl FnOnce(&mut SegmentCore) -> T) -> Option<T> {
+        let [node] = self.nodes.as_slice() else { return None };
+        node.segments.borrow_mut().get_mut(node.by_group.borrow().get(&pg)?).map(act)
+    }
+
+    pub(super) fn is_bare(&self, pg: PgId) -> bool {
+        self.with_lone(pg, |core| core.is_bare()) == Some(true)
+    }
+
+    pub(super) fn is_page_of_bare(&self, page: PageId) -> bool {
+        let geometry = self.nodes[0].segments.borrow().values().next().map(|core| core.control().geometry);
+        geometry.is_some_and(|geometry| self.is_bare(geometry.pg_of(page)))
+    }
+
+    pub(super) fn ask_full_segments(&self, core: &mut SegmentCore) {
+        for (by_way_of, question) in core.tail_questions() {
+            let to = question.address();
+            let peer = || self.outbound.peer(core.control().membership.member(to.segment)?.node, to.pg);
+            if let Some(origin) = by_way_of.or_else(peer) {
+                self.outgoing.borrow_mut().push(origin, question);
+            }
+        }
+    }
+
+    pub(super) fn take_peer_status(&self, status: &Status) {
+        self.with_lone(status.from.pg, |core| {
+            core.on_peer_status(status);
+            if self.worth_shedding(core).is_some() {
+                self.background_wanted.set();
+            }
+        });
+    }
+
+    /// Notes durably what counts as applied from now on. The chunks go as any whose records are in images.
+    pub(super) async fn shed(&self) -> Result<(), ShardError> {
+        let [node] = self.nodes.as_slice() else { return Ok(()) };
+        let shed: Vec<(SegmentId, Lsn)> = node
+            .segments
+            .borrow()
+            .iter()
+            .filter_map(|(id, core)| Some((*id, self.worth_shedding(core)?)))
+            .collect();
+        if shed.is_empty() || node.needs_rebuild.get() {
+            return Ok(());
+        }
+        let set_bare = |is_bare: &dyn Fn(SegmentId) -> bool| {
+            for (id, _) in &shed {
+                node.segments.borrow_mut().entry(*id).and_modify(|core| core.set_bare(is_bare(*id)));
+            }
+        };
+        set_bare(&|_| true);
+        let entries: Vec<_> =
+            shed.iter().flat_map(|&(id, upto)| [(id, upto), (shed_key(id), upto)]).collect();
+        let store = Rc::clone(&node.store.borrow());
+        match store.switch(Staged::default(), &entries).await {
+            Ok(()) => {
+                self.is_store_full.set(false);
+                self.note_switches().await;
+                self.note_applied(shed);
+                self.deliver();
+            }
+            Err(StoreError::Full) => {
+                self.is_store_full.set(true);
+                set_bare(&|id| store.is_bare(id));
+            }
+            Err(StoreError::Lost(_)) => self.lose_store(0),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    /// Shedding costs flushes, so it waits until a chunk is full, or the segment cannot go on without it.
+    fn worth_shedding(&self, core: &SegmentCore) -> Option<Lsn> {
+        let (upto, pg) = (core.sheddable()?, core.control().address.pg);
+        let contained = self.contained(0, pg);
+        let highest = self.log.full_chunks().iter().filter_map(|chunk| Some(chunk.range_of(pg)?.1)).max();
+        (upto > contained && (core.is_stuck() || highest > Some(contained))).then_some(upto)
+    }
+}

@@ -1,0 +1,64 @@
+//! A program's bytes.
+
+use alloc::vec::Vec;
+
+use super::{Comparison, RowFilter, RowLayout, Test};
+use crate::PageKind;
+
+impl RowFilter {
+    /// Appends the program.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend([self.layout.kind.get(), self.layout.header_bytes]);
+        out.extend(self.layout.lengths);
+        put_counted(out, &self.wanted);
+        out.push(self.tests.len() as u8);
+        for test in &self.tests {
+            out.extend(test.field.to_le_bytes());
+            out.extend([*test.tags.start(), *test.tags.end(), test.comparison as u8]);
+            out.extend([test.passing, test.on_pass, test.on_fail]);
+            put_counted(out, &test.operand);
+        }
+    }
+
+    /// Nothing when the bytes are anything but a sound program.
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let bytes = &mut bytes;
+        let [kind, header_bytes] = take(bytes)?;
+        let layout = RowLayout { kind: PageKind::new(kind), header_bytes, lengths: take(bytes)? };
+        let (wanted, [count]) = (take_counted(bytes)?, take(bytes)?);
+        let tests = (0..count).map(|_| take_test(bytes)).collect::<Option<_>>()?;
+        Self::new(layout, tests, wanted).filter(|_| bytes.is_empty())
+    }
+}
+
+fn take_test(bytes: &mut &[u8]) -> Option<Test> {
+    let (field, [low, high, comparison, passing, on_pass, on_fail]) = (take_u16(bytes)?, take(bytes)?);
+    let comparison = *Comparison::ALL.get(usize::from(comparison))?;
+    Some(Test {
+        field,
+        tags: low..=high,
+        comparison,
+        operand: take_counted(bytes)?,
+        passing,
+        on_pass,
+        on_fail,
+    })
+}
+
+fn put_counted(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.push(bytes.len() as u8);
+    out.extend_from_slice(bytes);
+}
+
+fn take_counted(bytes: &mut &[u8]) -> Option<Vec<u8>> {
+    let [length] = take(bytes)?;
+    Some(bytes.split_off(..usize::from(length))?.to_vec())
+}
+
+pub(super) fn take_u16(bytes: &mut &[u8]) -> Option<u16> {
+    take(bytes).map(u16::from_le_bytes)
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    bytes.split_off(..N)?.try_into().ok()
+}

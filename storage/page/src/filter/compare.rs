@@ -1,0 +1,77 @@
+//! The orders that a test can compare by.
+
+use core::cmp::Ordering;
+
+use super::{EQUAL, GREATER, LESS, NULL, Test};
+
+/// How a field and an operand are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Comparison {
+    /// The field's tag with the operand's one byte.
+    Tag,
+    /// Up to eight bytes of two's complement, little endian.
+    Signed,
+    /// Byte by byte.
+    Bytes,
+    /// The same without trailing spaces.
+    Padded,
+    /// IEEE 754 in eight bytes, little endian. NaN is not decided.
+    Float,
+    /// A byte with the sign, one with the weight, then digits to base 10000, big endian.
+    Decimal,
+}
+
+impl Comparison {
+    /// In the order of their codes.
+    pub(super) const ALL: [Self; 6] =
+        [Self::Tag, Self::Signed, Self::Bytes, Self::Padded, Self::Float, Self::Decimal];
+}
+
+impl Test {
+    /// Nothing when it cannot be decided.
+    pub(super) fn outcome(&self, tag: u8, value: &[u8]) -> Option<u8> {
+        let operand = self.operand.as_slice();
+        let order = match self.comparison {
+            _ if tag == 0 => return Some(NULL),
+            _ if !self.tags.contains(&tag) => return None,
+            Comparison::Tag => tag.cmp(operand.first()?),
+            Comparison::Signed => signed(value)?.cmp(&signed(operand)?),
+            Comparison::Bytes => value.cmp(operand),
+            Comparison::Padded => trimmed(value, b' ').cmp(trimmed(operand, b' ')),
+            Comparison::Float => float(value)?.partial_cmp(&float(operand)?)?,
+            Comparison::Decimal => match (decimal(value)?, decimal(operand)?) {
+                (a @ (-1, ..), b @ (-1, ..)) => b.cmp(&a),
+                (a, b) => a.cmp(&b),
+            },
+        };
+        Some(match order {
+            Ordering::Less => LESS,
+            Ordering::Equal => EQUAL,
+            Ordering::Greater => GREATER,
+        })
+    }
+}
+
+fn signed(bytes: &[u8]) -> Option<i64> {
+    let sign = bytes.last().map_or(0, |last| i64::from(last.cast_signed() >> 7));
+    (bytes.len() <= 8).then(|| bytes.iter().rev().fold(sign, |value, byte| value << 8 | i64::from(*byte)))
+}
+
+fn float(bytes: &[u8]) -> Option<f64> {
+    bytes.try_into().ok().map(f64::from_le_bytes)
+}
+
+fn trimmed(bytes: &[u8], padding: u8) -> &[u8] {
+    &bytes[..bytes.iter().rposition(|byte| *byte != padding).map_or(0, |last| last + 1)]
+}
+
+/// Sign, weight and digits of a finite number in the short form.
+fn decimal(bytes: &[u8]) -> Option<(i8, i8, &[u8])> {
+    let [head @ ..0xf8, weight, digits @ ..] = bytes else { return None };
+    let sign = *[1, -1].get(usize::from(head & 7))?;
+    match (weight.cast_signed(), trimmed(digits, 0)) {
+        (i8::MIN, _) | (_, [0, 0, ..]) => None,
+        (_, []) => Some((0, 0, &[])),
+        (weight, digits) => Some((sign, weight, digits)),
+    }
+}

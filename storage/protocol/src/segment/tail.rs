@@ -1,0 +1,162 @@
+//! Tail segments (SIGMOD 2018, section 4.2; rules 18 and 19).
+//!
+//! A tail *sheds* the records that every full segment holds, without making images of them, and is *bare* from then on. When
+//! it cannot go on because a full segment is away, it *stands in*: it takes all pages from a peer, and keeps images until it
+//! can shed again.
+
+use alloc::collections::BTreeMap;
+use redoubt_page::PageId;
+
+use super::*;
+use crate::ids::SegmentId;
+
+/// For so many looks a tail that cannot go on waits for the full segments before it stands in.
+const PATIENCE_LOOKS: usize = 10;
+/// From then on it asks another peer for pages at every so many looks.
+const LOOKS_PER_PEER: usize = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Tail {
+    is_bare: bool,
+    /// How far each full segment said that it holds what no recovery can void.
+    held: BTreeMap<SegmentId, Lsn>,
+    /// A durable record that the full segments are expected to reach. The newest one would always be ahead of their answers.
+    awaited: Lsn,
+    /// A record up to which they all hold everything.
+    sheddable: Lsn,
+    stuck: Option<Stuck>,
+    /// The newest recovery. While it runs, peers give pages only by way of it.
+    recovery: Option<Origin>,
+}
+
+/// Where a tail stood when it could not go on.
+#[derive(Clone, Copy, Debug)]
+struct Stuck {
+    coalesced: Lsn,
+    /// Nothing when it lacks room, not records.
+    scl: Option<Lsn>,
+    looks: usize,
+}
+
+impl SegmentCore {
+    /// Whether this segment need not keep page images.
+    pub fn is_tail(&self) -> bool {
+        !self.durable.membership.is_full(self.durable.address.segment)
+    }
+
+    /// Whether it has shed records, so that it can make no page.
+    pub fn is_bare(&self) -> bool {
+        self.tail.is_bare
+    }
+
+    /// To be set before records are shed, and after a restart; to be cleared once a peer's pages are current.
+    pub fn set_bare(&mut self, is_bare: bool) {
+        self.tail.is_bare = is_bare && !self.bugs.has(Planted::ImagesUsedAfterShedding);
+    }
+
+    /// The record up to which it may shed, held here or not, if that is news. Once that is durable: `on_coalesced`.
+    pub fn sheddable(&self) -> Option<Lsn> {
+        Some(self.tail.sheddable).filter(|upto| *upto > self.coalesced)
+    }
+
+    /// Whether it needs to shed, or else pages, to go on.
+    pub fn is_stuck(&self) -> bool {
+        let stands = |s: Stuck| s.coalesced == self.coalesced && s.scl.is_none_or(|scl| scl == self.scl());
+        self.tail.stuck.is_some_and(stands)
+    }
+
+    /// The log has to give up records that may not be shed.
+    pub fn note_no_room(&mut self) {
+        let looks = self.tail.stuck.filter(|_| self.is_stuck()).map_or(0, |stuck| stuck.looks);
+        self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: None, looks });
+    }
+
+    /// Takes a full segment's answer to `tail_questions`.
+    pub fn on_peer_status(&mut self, status: &Status) {
+        if !self.is_tail() || !self.full_segments().any(|full| full == status.from.segment) {
+            return;
+        }
+        let held = if status.clean { status.scl.min(status.persisted_vdl) } else { Lsn::ZERO };
+        self.tail.held.insert(status.from.segment, held);
+        let all = self.full_segments().map(|full| self.tail.held.get(&full).copied().unwrap_or_default());
+        let held = if self.bugs.has(Planted::ShedForOne) { all.max() } else { all.min() }.unwrap_or_default();
+        // A record of a later writer must not be acknowledged to an earlier one.
+        let imaged = (status.history_epoch <= self.durable.history.epoch()).then_some(status.coalesced);
+        let records = [self.tail.awaited, self.heard.pg_tail].into_iter().chain(imaged);
+        self.tail.sheddable = records.filter(|lsn| *lsn <= held).fold(self.tail.sheddable, Lsn::max);
+        if self.tail.awaited <= held {
+            self.tail.awaited = self.heard.pg_tail;
+        }
+    }
+
+    /// What a tail asks at the interval of gossip. Each question goes to the origin given with it, or else to its segment.
+    pub fn tail_questions(&mut self) -> Vec<(Option<Origin>, Message)> {
+        self.tail.stuck =
+            self.tail.stuck.filter(|_| self.is_stuck()).map(|s| Stuck { looks: s.looks + 1, ..s });
+        if !self.is_tail() || self.tail.stuck.is_none() && self.tail.sheddable >= self.heard.pg_tail {
+            return Vec::new();
+        }
+        let ask = |segment| AskStatus {
+            to: Address { segment, ..self.durable.address },
+            request: RequestId::new(0),
+        };
+        self.full_segments()
+            .map(|full| (None, Message::AskStatus(ask(full))))
+            .chain(self.ask_for_all_pages())
+            .collect()
+    }
+
+    /// It was offered pages because the records that it lacks are gone.
+    pub(super) fn note_left_behind(&mut self, from: Origin) {
+        if !self.is_stuck() {
+            self.tail.stuck = Some(Stuck { coalesced: self.coalesced, scl: Some(self.scl()), looks: 0 });
+        }
+        // A recovery may not know how far it has shed.
+        self.send_ack(from);
+    }
+
+    pub(super) fn must_stand_in(&self) -> bool {
+        self.is_stuck() && self.tail.stuck.is_some_and(|stuck| stuck.looks >= PATIENCE_LOOKS)
+    }
+
+    pub(super) fn note_recovery(&mut self, from: Origin, message: &Message) {
+        let epoch = match message {
+            Message::Seal(seal) => seal.volume_epoch,
+            Message::Fill(Fill { source: FillSource::Recovery, epochs, .. })
+            | Message::Images(Images { source: FillSource::Recovery, epochs, .. }) => epochs.volume,
+            _ => return,
+        };
+        if epoch >= self.promised.volume_epoch {
+            self.tail.recovery = Some(from);
+        }
+    }
+
+    fn full_segments(&self) -> impl Iterator<Item = SegmentId> {
+        let membership = &self.durable.membership;
+        membership.members().iter().map(|m| m.segment).filter(|segment| membership.is_full(*segment))
+    }
+
+    fn ask_for_all_pages(&self) -> Option<(Option<Origin>, Message)> {
+        let looks = self.tail.stuck?.looks.checked_sub(PATIENCE_LOOKS)?;
+        if self.receiving.is_some() || !looks.is_multiple_of(LOOKS_PER_PEER) {
+            return None;
+        }
+        let (own, epochs) = (self.durable.address, self.durable.epochs());
+        let members = self.durable.membership.members().iter();
+        let mut peers: Vec<SegmentId> =
+            members.map(|m| m.segment).filter(|peer| *peer != own.segment).collect();
+        peers.sort_by_key(|peer| core::cmp::Reverse(self.tail.held.get(peer)));
+        let by_way_of = self.tail.recovery.filter(|_| self.durable.history.epoch() < epochs.volume);
+        let ask = AskImages {
+            to: Address { segment: peers[(looks / LOOKS_PER_PEER).checked_rem(peers.len())?], ..own },
+            from: own.segment,
+            epochs,
+            source: by_way_of.map_or(FillSource::Peer, |_| FillSource::Recovery),
+            at: Lsn::ZERO,
+            pg_tail: Lsn::ZERO,
+            above: Lsn::ZERO,
+            first_page: PageId::new(0),
+        };
+        Some((by_way_of, Message::AskImages(ask)))
+    }
+}

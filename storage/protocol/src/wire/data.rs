@@ -1,0 +1,74 @@
+//! Appends and reads, each of which has two forms with one head.
+
+use redoubt_page::filter::RowFilter;
+
+use super::*;
+
+pub(super) fn append(w: &mut Writer<'_>, m: &Append, records: Option<&SharedBytes>) -> Option<SharedBytes> {
+    epochs(w, m.epochs);
+    [m.vdl, m.pg_tail, m.read_floor].into_iter().for_each(|l| w.lsn(l));
+    records.cloned()
+}
+
+pub(super) fn read(w: &mut Writer<'_>, m: &ReadPage) {
+    w.u64(m.request.get());
+    epochs(w, m.epochs);
+    w.u64(m.page.get());
+    w.lsn(m.read_point);
+    w.lsn(m.pg_tail);
+}
+
+pub(super) fn range(w: &mut Writer<'_>, m: &ReadRange) -> Option<SharedBytes> {
+    read(w, &m.first);
+    w.u64(m.wanted);
+    let mut program = Vec::new();
+    m.filter.as_ref()?.encode(&mut program);
+    Some(program.into())
+}
+
+fn read_head(to: Address, r: &mut Reader<'_>) -> Result<Append, DecodeError> {
+    Ok(Append {
+        to,
+        epochs: read_epochs(r)?,
+        vdl: r.lsn()?,
+        pg_tail: r.lsn()?,
+        read_floor: r.lsn()?,
+        batch: None,
+    })
+}
+
+pub(super) fn read_append(
+    to: Address,
+    r: &mut Reader<'_>,
+    body: &SharedBytes,
+) -> Result<Message, DecodeError> {
+    let head = read_head(to, r)?;
+    Ok(Message::Append(Append { batch: read_batch(r, body)?, ..head }))
+}
+
+pub(super) fn read_packed(
+    to: Address,
+    r: &mut Reader<'_>,
+    body: &SharedBytes,
+) -> Result<Message, DecodeError> {
+    Ok(Message::PackedAppend(Box::new(PackedAppend { head: read_head(to, r)?, blocks: read_rest(r, body)? })))
+}
+
+pub(super) fn read_read(to: Address, r: &mut Reader<'_>) -> Result<ReadPage, DecodeError> {
+    let (request, epochs, page) = (r.request()?, read_epochs(r)?, read_page_id(r)?);
+    Ok(ReadPage { to, request, epochs, page, read_point: r.lsn()?, pg_tail: r.lsn()? })
+}
+
+pub(super) fn read_range(
+    to: Address,
+    r: &mut Reader<'_>,
+    body: &SharedBytes,
+) -> Result<Message, DecodeError> {
+    let (first, wanted, program) = (read_read(to, r)?, r.u64()?, read_rest(r, body)?);
+    if wanted & 1 == 0 {
+        return Err(DecodeError::OutOfRange { field: "wanted pages", value: wanted });
+    }
+    let unsound = DecodeError::OutOfRange { field: "row filter", value: program.len() as u64 };
+    let filter = (!program.is_empty()).then(|| RowFilter::decode(&program).map(Arc::new).ok_or(unsound));
+    Ok(Message::ReadRange(ReadRange { first, wanted, filter: filter.transpose()? }))
+}

@@ -1,0 +1,27 @@
+//! What travels: long batches compressed, neighbouring pages in one answer.
+
+use redoubt_node::Counters;
+use redoubt_page::PageId;
+
+use crate::model::Model;
+use crate::nodes::{Nodes, SEGMENT_PAGES, all};
+
+#[test]
+fn batches_are_packed_and_pages_come_in_ranges() {
+    let mut nodes = Nodes::start();
+    let (volume, mut model) = (nodes.create(), Model::default());
+    let pages: Vec<PageId> = (0..2 * SEGMENT_PAGES).map(PageId::new).collect();
+    let last = pages.chunks(8).map(|some| model.put(&volume, some, &[7; 2500])).max().expect("some");
+    volume.wait_durable_blocking(last).expect("durable");
+    assert!(volume.read_pages(&pages, last).iter().all(Result::is_ok));
+    let counters: Counters = all().into_iter().map(|node| nodes.shard(node).counters()).sum();
+    assert!(counters.writer_saved_bytes * 2 > counters.writer_record_bytes, "{counters:?}");
+    assert_eq!(counters.pages_served, counters.reads_served * SEGMENT_PAGES);
+    // The logs hold the writer's blocks.
+    drop(volume);
+    for node in all() {
+        nodes.kill(node);
+        nodes.restart(node);
+    }
+    model.check_all(&nodes.open(), last);
+}
