@@ -59,6 +59,7 @@ ROLLBACK;
 BEGIN; INSERT INTO made VALUES (0); SELECT 1 FROM pg_logical_emit_message(true, 'p', 'kept'); COMMIT;
 TABLE changes;
 INSERT INTO made SELECT 7, string_agg(md5(g::text), '') FROM generate_series(1, 5000) g;
+\copy made (b) FROM PROGRAM 'seq -s, 20000'
 SELECT md5(data) FROM changes;
 -- Limits, copies, advancing
 INSERT INTO made VALUES (8);

@@ -102,10 +102,11 @@ impl Heap {
         tids: &mut Vec<Tid>,
     ) -> PgResult<()> {
         let (xid, command) = (txn.xid()?, txn.command_for_write());
-        for tuple in tuples.iter_mut() {
+        let mut whole = Vec::new();
+        for (at, tuple) in tuples.iter_mut().enumerate() {
             stamp_new(tuple, xid, command, 0);
             if let Some(short) = self.shorten(txn, tuple, None, options.long_values)?.row {
-                *tuple = short;
+                whole.push((at, std::mem::replace(tuple, short)));
             }
             check_size(tuple)?;
         }
@@ -127,6 +128,8 @@ impl Heap {
             roomy.commit();
             self.note_write(txn, Write::NewRow)?;
         }
+        // The caller may read the rows again, which it could not with references in them.
+        whole.into_iter().for_each(|(at, tuple)| tuples[at] = tuple);
         Ok(())
     }
 
