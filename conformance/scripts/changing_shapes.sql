@@ -57,3 +57,22 @@ create function tell() returns trigger language plpgsql as $$
   begin raise notice '%', (select string_agg(added::text, ' ') from added); return null; end $$;
 create trigger tell after insert on swapped referencing new table as added execute function tell();
 insert into swapped values (7, 'b');
+
+-- Rows are compared field by field, also where a star stands for the fields.
+select row(v.*) = row(v.*), row(v.*) < row(2, 0) from (values (1, null::int)) v;
+-- A generated column is updated along with its source. The partition has its columns in another order.
+create table sums (k int, n int, other int, twice int generated always as (n * 2) stored) partition by list (k);
+create table sum (twice int generated always as (n * 2) stored, other int, n int, k int);
+alter table sums attach partition sum default;
+create unique index on sums (k) where k > 0;
+create function fired() returns trigger language plpgsql as $$ begin raise notice '%', new.twice; return null; end $$;
+create trigger fired after update of twice on sum for each row execute function fired();
+insert into sums values (5, 1, 0);
+update sum set other = 1;
+update sum set n = 2;
+insert into sums values (5, 1, 0) on conflict (k) where k >= 3 do update set other = 9 where sums::text = '(5,2,1,4)' returning *;
+insert into sums values (5, 1, 0) on conflict (k) where k >= 0 do nothing;
+
+create table tagged (tags varchar(9)[] default array[]::varchar[], cut varchar[] default array['long'::varchar]::varchar(2)[]);
+insert into tagged default values returning *;
+select pg_get_expr(adbin, adrelid) from pg_attrdef where adrelid = 'tagged'::regclass and adnum = 1;

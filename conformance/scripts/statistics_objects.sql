@@ -43,3 +43,9 @@ insert into more_trips select '9', 't9', n from generate_series(1, 1000) n;
 analyze trips (day);
 analyze trips, more_trips;
 select guessed('select 1 from trips group by fare % 5, fare % 10');
+
+create role visitor;
+set role visitor;
+select count(*) from pg_stats_ext;
+reset role;
+drop role visitor;

@@ -3,10 +3,12 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::equal;
+use crate::query::CallForm;
 use crate::query::{Expr, OnConflict, RteKind};
 use crate::scope::NsItem;
 use redoubt_catalog::{BTREE, Index, Relation, is_system_relation};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
 use redoubt_functions::Oid;
 use redoubt_sql::tree as ast;
 
@@ -302,7 +304,9 @@ fn check_immediate(index: &Index) -> PgResult<()> {
 /// conjunct of the weaker one is a conjunct of the stronger.
 fn implies(strong: &Expr, weak: &Expr) -> bool {
     let strong = conjuncts(strong);
-    conjuncts(weak).iter().all(|wanted| strong.iter().any(|given| equal::same(given, wanted)))
+    conjuncts(weak)
+        .iter()
+        .all(|wanted| strong.iter().any(|given| equal::same(given, wanted) || is_tighter(given, wanted)))
 }
 
 fn conjuncts(expr: &Expr) -> Vec<&Expr> {
@@ -310,4 +314,30 @@ fn conjuncts(expr: &Expr) -> Vec<&Expr> {
         Expr::And(args) => args.iter().flat_map(conjuncts).collect(),
         other => vec![other],
     }
+}
+
+/// Whether both compare one expression with an integer, and the first leaves it no more room than the second.
+fn is_tighter(given: &Expr, wanted: &Expr) -> bool {
+    fn room(condition: &Expr) -> Option<(&Expr, i64, i64)> {
+        let Expr::Call(call) = condition else { return None };
+        let (
+            [value, Expr::Const { value: Datum::Int4(bound), .. }],
+            CallForm::Operator { symbol, .. },
+            Some(_),
+        ) = (&call.args[..], &call.form, call.function)
+        else {
+            return None;
+        };
+        let bound = i64::from(*bound);
+        let (least, most) = match &**symbol {
+            "<" => (i64::MIN, bound - 1),
+            "<=" => (i64::MIN, bound),
+            "=" => (bound, bound),
+            ">=" => (bound, i64::MAX),
+            ">" => (bound + 1, i64::MAX),
+            _ => return None,
+        };
+        Some((value, least, most))
+    }
+    room(given).zip(room(wanted)).is_some_and(|(a, b)| equal::same(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
 }

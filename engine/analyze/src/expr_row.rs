@@ -33,8 +33,7 @@ impl Analyzer<'_> {
 
     /// Fields for a comparison: literals keep their unknown type, so that the other side decides.
     fn row_fields(&mut self, fields: &[ast::Expr]) -> PgResult<Vec<(Expr, usize)>> {
-        let place = self.place();
-        fields.iter().map(|field| Ok((self.expr(field, place)?, field.location()))).collect()
+        self.expression_row(fields, self.place(), false)
     }
 
     /// `(a, b) op (c, d)`.

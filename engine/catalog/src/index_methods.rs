@@ -98,7 +98,12 @@ const NOTHING: IndexMethod = IndexMethod {
 impl IndexMethod {
     /// The method with this `pg_am.oid`, if it is an index's.
     pub fn by_oid(oid: Oid) -> Option<&'static IndexMethod> {
-        INDEX_METHODS.iter().find(|method| method.oid == oid)
+        INDEX_METHODS.iter().find(|method| method.oid == Self::behind(oid))
+    }
+
+    /// The method that does an index method's work. Those that users define are GiST under another name.
+    pub fn behind(oid: Oid) -> Oid {
+        if oid >= crate::memory::FIRST_NORMAL_OID { crate::GIST } else { oid }
     }
 
     /// How its entries lie on pages; none if no index can be made with it yet.

@@ -156,7 +156,11 @@ impl CatalogView<'_> {
         }
         let found = self.type_must(oid)?;
         let mut name = self.qualified_type_name(found.typnamespace, &found.typname, oid, path)?;
-        name.push_str(&typmod_suffix(oid, typmod.unwrap_or(-1)).unwrap_or_default());
+        // A user's type may have the modifiers of a built-in one.
+        let like = [t::NUMERIC, t::VARCHAR, t::BPCHAR, t::INTERVAL].into_iter().find(|like| {
+            redoubt_functions::builtin_type(*like).is_some_and(|info| info.modout == found.typmodout)
+        });
+        name.push_str(&typmod_suffix(like.unwrap_or(oid), typmod.unwrap_or(-1)).unwrap_or_default());
         Ok(name)
     }
 

@@ -336,7 +336,7 @@ impl Index {
             oid,
             name: class.relname.clone(),
             table: row.indrelid,
-            method: class.relam,
+            method: IndexMethod::behind(class.relam),
             database: if class.relisshared { 0 } else { database },
             node: node_of(&class, database),
             columns,

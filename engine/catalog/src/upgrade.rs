@@ -21,7 +21,7 @@ use rustc_hash::FxHashSet;
 /// The catalogs that are compared, objects before their parts, each with the columns that follow the facts in rows that
 /// are there already.
 const COMPARED: &[(&str, &[&str])] = &[
-    ("pg_class", &["relnatts"]),
+    ("pg_class", &["relnatts", "reltoastrelid"]),
     ("pg_type", &[]),
     ("pg_proc", &["prolang", "prosrc"]),
     ("pg_operator", &[]),

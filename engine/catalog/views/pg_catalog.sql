@@ -108,9 +108,7 @@ FROM pg_statistic_ext s JOIN pg_statistic_ext_data d ON d.stxoid = s.oid
      LEFT JOIN LATERAL (SELECT array_agg(i.values), array_agg(i.nulls), array_agg(i.frequency), array_agg(i.base_frequency)
                         FROM pg_mcv_list_items(d.stxdmcv) i) m(most_common, nulls, frequencies, base_frequencies)
      ON d.stxdmcv IS NOT NULL
-WHERE NOT EXISTS (SELECT 1 FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = ANY (s.stxkeys)
-                                                     AND NOT has_column_privilege(c.oid, a.attnum, 'select'))
-      AND (NOT c.relrowsecurity OR NOT row_security_active(c.oid));
+WHERE pg_has_role(c.relowner, 'USAGE') AND (NOT c.relrowsecurity OR NOT row_security_active(c.oid));
 
 CREATE VIEW pg_stats_ext_exprs AS
 SELECT n.nspname, c.relname, sn.nspname, s.stxname, pg_get_userbyid(s.stxowner), e.expr, d.stxdinherit,

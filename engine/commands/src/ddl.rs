@@ -105,6 +105,7 @@ mod type_definition;
 mod typed_table;
 mod view;
 
+pub use access_method::check_default_table_method;
 pub use aggregate::create_aggregate;
 pub use alter_function::{alter_function, alter_function_owner, move_function, rename_function};
 pub use alter_table::alter_table;

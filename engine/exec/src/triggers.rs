@@ -82,7 +82,14 @@ fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
         let attno = move |attno| node.rules.desc.position(name(attno)).map(|at| at as i16 + 1);
         update.assigned.iter().filter_map(move |(column, _)| attno(*column))
     });
-    own.chain(of_conflict).collect()
+    let mut all: Vec<i16> = own.chain(of_conflict).collect();
+    // A generated column is updated with those that it is computed from.
+    for (attno, expr) in &node.rules.generated {
+        if redoubt_analyze::references_of(expr).columns.iter().any(|column| all.contains(column)) {
+            all.push(*attno);
+        }
+    }
+    all.into()
 }
 
 /// Whether a trigger is for an event at this time, and for the columns that are assigned (UPDATE OF).

@@ -17,6 +17,7 @@ mod pg_stat_statements;
 mod pg_trgm;
 mod pgcrypto;
 mod postgres_fdw;
+mod regress;
 mod tablefunc;
 mod triggers;
 mod unaccent;
@@ -79,7 +80,9 @@ pub fn register() {
         code
     });
     // Most symbols that come here are those of the session's functions, and need no table.
-    extension::register(|symbol| symbol.contains(':').then(|| CODE.get(symbol).copied())?);
+    extension::register(
+        |symbol| if symbol.contains(':') { CODE.get(symbol).copied() } else { regress::code(symbol) },
+    );
 }
 
 impl Extension {

@@ -4,6 +4,7 @@ use crate::session::Session;
 use redoubt_commands::options;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::random::Prng;
+use redoubt_sql::tree::TransactionModes;
 use redoubt_sql::tree::{SetAction, SetStatement};
 use redoubt_statement::settings::{Context, Flag, Parameter, Settings, Source};
 
@@ -19,6 +20,20 @@ pub enum SystemChange<'a> {
 }
 
 impl Session {
+    pub(crate) fn set_characteristics(&self, modes: &TransactionModes) -> PgResult<()> {
+        let on_off = |on: bool| if on { "on" } else { "off" };
+        if let Some(level) = modes.isolation {
+            self.change_setting("default_transaction_isolation", Some(level.as_str()), false)?;
+        }
+        if let Some(read_only) = modes.read_only {
+            self.change_setting("default_transaction_read_only", Some(on_off(read_only)), false)?;
+        }
+        if let Some(deferrable) = modes.deferrable {
+            self.change_setting("default_transaction_deferrable", Some(on_off(deferrable)), false)?;
+        }
+        Ok(())
+    }
+
     /// SET seed.
     pub(crate) fn seed_random(&self) {
         self.state.random.replace(Prng::from_double(self.settings.real(Parameter::Seed)));

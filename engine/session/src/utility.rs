@@ -513,7 +513,7 @@ impl Session {
         }
     }
 
-    fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
+    pub(crate) fn change_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
         if local && self.block.state() == State::Idle && self.state.call_depth.get() == 0 {
             let message = "SET LOCAL can only be used in transaction blocks";
             let warning = PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
@@ -529,6 +529,9 @@ impl Session {
             return self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() });
         }
         match Parameter::by_name(name) {
+            Some(Parameter::DefaultTableAccessMethod) => {
+                ddl::check_default_table_method(self.tx(), text.unwrap_or_default())?
+            }
             Some(Parameter::Role) => return self.tx().set_role(text, local),
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
             _ => {}
@@ -540,20 +543,6 @@ impl Session {
             self.seed_random();
         }
         self.apply_timeouts();
-        Ok(())
-    }
-
-    fn set_characteristics(&self, modes: &TransactionModes) -> PgResult<()> {
-        let on_off = |on: bool| if on { "on" } else { "off" };
-        if let Some(level) = modes.isolation {
-            self.change_setting("default_transaction_isolation", Some(level.as_str()), false)?;
-        }
-        if let Some(read_only) = modes.read_only {
-            self.change_setting("default_transaction_read_only", Some(on_off(read_only)), false)?;
-        }
-        if let Some(deferrable) = modes.deferrable {
-            self.change_setting("default_transaction_deferrable", Some(on_off(deferrable)), false)?;
-        }
         Ok(())
     }
 }

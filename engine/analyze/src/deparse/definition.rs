@@ -197,7 +197,9 @@ impl<'a> DeparseContext<'a> {
     /// An index from its access method on; `operators` are those of an exclusion constraint.
     fn index_body(&self, index: &Index, operators: &[Oid]) -> PgResult<String> {
         let table = self.relation(index.table)?;
-        let method = self.catalog.access_method_by_oid(index.method)?;
+        let method = self.catalog.access_method_by_oid(
+            self.catalog.relation_by_oid(index.oid)?.map_or(index.method, |own| own.class.relam),
+        )?;
         let method = method.map_or_else(|| "???".into(), |method| quote_identifier(&method.amname));
         let mut out = format!("USING {method} (");
         for (at, column) in index.columns.iter().enumerate() {

@@ -28,7 +28,11 @@ impl Printer<'_> {
             Expr::CoerceViaIo { arg, ty, explicit } => {
                 self.coercion(arg, *ty, *explicit, expr, show_implicit)
             }
-            Expr::ArrayCoerce { arg, ty, .. } => self.coercion(arg, *ty, true, expr, show_implicit),
+            Expr::ArrayCoerce { arg, element, ty } => {
+                let is_implicit =
+                    matches!(&**element, Expr::Call(call) if call.form == CallForm::ImplicitCast);
+                self.coercion(arg, *ty, !is_implicit, expr, show_implicit)
+            }
             Expr::And(args) => self.connective(args, " AND ", expr),
             Expr::Or(args) => self.connective(args, " OR ", expr),
             Expr::Not(arg) => {

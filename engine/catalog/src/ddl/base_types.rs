@@ -36,6 +36,38 @@ impl Ddl<'_> {
     pub fn define_base_type(&self, row: &PgType) -> PgResult<()> {
         let array = self.allocate_oid()?;
         let row = PgType { typtype: 'b', typisdefined: true, typarray: array, ..row.clone() };
+        self.store_base_type(&row)?;
+        self.create_array_type(array, &row)
+    }
+
+    /// Changes a base type's functions and storage, and what its array and the domains over it have of them.
+    ///
+    /// # Errors
+    /// Those of changing the catalogs.
+    pub fn redefine_base_type(&self, row: &PgType) -> PgResult<()> {
+        for class in [class::PROC, class::TYPE, class::COLLATION] {
+            self.forget_dependencies(
+                ObjectAddress::type_(row.oid),
+                Some(DependencyKind::Normal),
+                Some(class),
+            )?;
+        }
+        self.store_base_type(row)?;
+        self.change_type(row.typarray, |array| {
+            (array.typmodin, array.typmodout) = (row.typmodin, row.typmodout)
+        })?;
+        for domain in self.view().scan::<PgType>()? {
+            if domain.typtype == 'd' && self.view().base_type(domain.oid, -1)?.0 == row.oid {
+                self.change_type(domain.oid, |own| {
+                    (own.typsend, own.typanalyze, own.typstorage) =
+                        (row.typsend, row.typanalyze, row.typstorage)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn store_base_type(&self, row: &PgType) -> PgResult<()> {
         self.change_type(row.oid, |old| *old = row.clone())?;
         let functions = [
             row.typinput,
@@ -51,7 +83,6 @@ impl Ddl<'_> {
             functions.into_iter().map(|oid| ObjectAddress::new(class::PROC, oid)).collect();
         needs.push(ObjectAddress::type_(row.typelem));
         needs.push(ObjectAddress::new(class::COLLATION, row.typcollation));
-        self.record_dependencies(ObjectAddress::type_(row.oid), &needs, DependencyKind::Normal)?;
-        self.create_array_type(array, &row)
+        self.record_dependencies(ObjectAddress::type_(row.oid), &needs, DependencyKind::Normal)
     }
 }

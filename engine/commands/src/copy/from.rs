@@ -41,7 +41,13 @@ pub(super) fn copy_from(
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let target = Target::find(tx, &scope, name, columns, LockMode::RowExclusive)?;
-    target.refuse_kinds_to_fill()?;
+    if let Err(refusal) = target.refuse_kinds_to_fill() {
+        // A script's data must still be taken for data, not for statements.
+        if super::files::open_to_read(tx, copy)?.is_none() {
+            client.copy_in(Format::Text, target.read_columns(&options)?.len())?;
+        }
+        return Err(refusal);
+    }
     if tx.settings.bool(Parameter::TransactionReadOnly) {
         let message = "cannot execute COPY FROM in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));

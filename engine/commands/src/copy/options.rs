@@ -69,6 +69,10 @@ impl CopyOptions {
     /// PostgreSQL's, in its order; `0A000` for encodings without a conversion.
     pub(super) fn read(list: &[DefElem], is_from: bool) -> PgResult<CopyOptions> {
         let mut said = Said::default();
+        let mut seen = std::collections::HashSet::new();
+        if let Some(again) = list.iter().find(|option| !seen.insert(option.name.as_str())) {
+            return Err(redundant(again));
+        }
         for option in list {
             said.take(option, is_from)?;
         }

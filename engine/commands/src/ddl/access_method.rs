@@ -1,4 +1,4 @@
-//! Access methods of users' making: other names for the built-in ones.
+//! Access methods of users' making: other names for the heap and for GiST.
 
 use super::handler::{self, find_function};
 use super::named_object::{check_superuser, is_free, row_named};
@@ -28,7 +28,7 @@ pub(super) fn create(
             format!("function {} must return type {result}", function.proname),
         ));
     }
-    if &*function.prosrc != "heap_tableam_handler" {
+    if &*function.prosrc != if for_tables { "heap_tableam_handler" } else { "gisthandler" } {
         return Err(PgError::unsupported(format!("an access method with the handler {}", function.proname)));
     }
     handler::create(&scope, (0, 0), &[function.oid], |oid| PgAm {
@@ -64,4 +64,37 @@ pub(super) fn set(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()>
     ddl.forget_dependencies(address, None, Some(class::ACCESS_METHOD))?;
     ddl.record_dependency(address, ObjectAddress::new(class::ACCESS_METHOD, method), DependencyKind::Normal)?;
     ddl.change_relation(table, |row| row.relam = method)
+}
+
+/// Checks a new value of `default_table_access_method`.
+///
+/// # Errors
+/// It names no method of tables.
+pub fn check_default_table_method(tx: Transaction<'_>, name: &str) -> PgResult<()> {
+    if ["", "heap"].contains(&name) {
+        return Ok(());
+    }
+    tx.ensure_transaction()?;
+    for_table(&StatementScope::latest(tx)?, Some(&Ident { name: name.into(), pos: 0 })).map(drop).map_err(
+        |error| {
+            if error.code() != code::UNDEFINED_OBJECT {
+                return error;
+            }
+            let message = format!("invalid value for parameter \"default_table_access_method\": \"{name}\"");
+            PgError::new(code::INVALID_PARAMETER_VALUE, message)
+                .detail(format!("Table access method \"{name}\" does not exist."))
+        },
+    )
+}
+
+/// The method of any kind of table. The first release lets a partitioned one say `heap`.
+pub(super) fn for_kind(scope: &StatementScope<'_>, kind: char, said: Option<&Ident>) -> PgResult<Oid> {
+    match said.map(Ident::as_str) {
+        _ if kind == 'r' => for_table(scope, said),
+        None | Some("heap") => Ok(0),
+        Some(_) => Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "specifying a table access method is not supported on a partitioned table",
+        )),
+    }
 }

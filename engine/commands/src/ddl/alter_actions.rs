@@ -92,6 +92,12 @@ pub(crate) fn check_kind(command: &C, relation: &Relation) -> PgResult<()> {
                 format!("table \"{}\" is not partitioned", relation.name),
             ));
         }
+        (C::SetAccessMethod(_), 'p') => {
+            return Err(PgError::new(
+                code::WRONG_OBJECT_TYPE,
+                "cannot change access method of a partitioned table",
+            ));
+        }
         (C::Inherit(_), 'p') => {
             return Err(PgError::new(
                 code::WRONG_OBJECT_TYPE,

@@ -45,6 +45,18 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     check_no_pending_detach(tx, &relation)?;
     alter.commands.iter().try_for_each(|command| check_kind(command, &relation))?;
 
+    if alter
+        .commands
+        .iter()
+        .filter(|command| matches!(command, AlterTableCommand::SetAccessMethod(_)))
+        .count()
+        > 1
+    {
+        return Err(PgError::new(
+            code::FEATURE_NOT_SUPPORTED,
+            "cannot have multiple SET ACCESS METHOD subcommands",
+        ));
+    }
     let mut commands: Vec<&AlterTableCommand> = alter.commands.iter().collect();
     commands.sort_by_key(|command| pass_of(command));
     let typed =

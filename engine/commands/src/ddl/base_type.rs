@@ -8,9 +8,11 @@ use super::place_for;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::{PgProc, PgType};
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::extension;
 use redoubt_functions::{Oid, type_read_or_written_by, types};
 use redoubt_sql::tree::{DefElem, DefValue, ObjectName, Persistence};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 /// `pg_collation.oid` of `default`.
@@ -93,6 +95,48 @@ const ATTRIBUTES: &[(&str, &str)] = &[
 struct Said<'a>(Definition<'a>);
 
 impl Said<'_> {
+    fn storage(&self, row: &mut PgType) -> PgResult<()> {
+        if let Some(storage) = self.0.text("storage")? {
+            row.typstorage = match storage.to_ascii_lowercase().as_str() {
+                "plain" => 'p',
+                "external" => 'e',
+                "extended" => 'x',
+                "main" => 'm',
+                _ => return Err(not_recognized("storage", &storage)),
+            };
+        }
+        Ok(())
+    }
+
+    fn optional_functions(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
+        use types::{BOOL, BYTEA, CSTRING, CSTRING_ARRAY, INT4, INTERNAL, OID};
+        let own = row.oid;
+        for (name, words, forms, result, function) in [
+            (
+                "receive",
+                "type receive",
+                vec![vec![INTERNAL], vec![INTERNAL, OID, INT4]],
+                own,
+                &mut row.typreceive,
+            ),
+            ("send", "type send", vec![vec![own]], BYTEA, &mut row.typsend),
+            ("typmod_in", "typmod_in", vec![vec![CSTRING_ARRAY]], INT4, &mut row.typmodin),
+            ("typmod_out", "typmod_out", vec![vec![INT4]], CSTRING, &mut row.typmodout),
+            ("analyze", "type analyze", vec![vec![INTERNAL]], BOOL, &mut row.typanalyze),
+            ("subscript", "type subscripting", vec![vec![INTERNAL]], INTERNAL, &mut row.typsubscript),
+        ] {
+            let Some(option) = self.0.get(name) else { continue };
+            *function = if option.string().as_deref() == Some("none") {
+                0
+            } else {
+                type_function(scope, option, &Role { words, forms, result })?.oid
+            };
+        }
+        let [input, output, receive, send] = [row.typinput, row.typoutput, row.typreceive, row.typsend]
+            .map(|oid| scope.catalog().proc_by_oid(oid));
+        check_same_values(&[input?.as_ref(), output?.as_ref(), receive?.as_ref(), send?.as_ref()])
+    }
+
     /// Everything but the functions.
     fn layout(&self, scope: &StatementScope<'_>, row: &mut PgType) -> PgResult<()> {
         (row.typlen, row.typbyval, row.typalign, row.typstorage) = (-1, false, 'i', 'p');
@@ -135,15 +179,7 @@ impl Said<'_> {
                 _ => return Err(not_recognized("alignment", &alignment)),
             };
         }
-        if let Some(storage) = self.0.text("storage")? {
-            row.typstorage = match storage.to_ascii_lowercase().as_str() {
-                "plain" => 'p',
-                "external" => 'e',
-                "extended" => 'x',
-                "main" => 'm',
-                _ => return Err(not_recognized("storage", &storage)),
-            };
-        }
+        self.storage(row)?;
         row.typcollation = if self.0.boolean("collatable")? { DEFAULT_COLLATION } else { 0 };
         Ok(())
     }
@@ -162,23 +198,8 @@ impl Said<'_> {
         let reading = |first| vec![vec![first], vec![first, types::OID, types::INT4]];
         let input = type_function(scope, input, &role("type input", reading(types::CSTRING), own))?;
         let output = type_function(scope, output, &role("type output", vec![vec![own]], types::CSTRING))?;
-        let optional = |option: Option<&DefElem>, role: Role| -> PgResult<Option<Arc<PgProc>>> {
-            option.map(|option| type_function(scope, option, &role)).transpose()
-        };
-        let receive = optional(self.0.get("receive"), role("type receive", reading(types::INTERNAL), own))?;
-        let send = optional(self.0.get("send"), role("type send", vec![vec![own]], types::BYTEA))?;
-        let modin = optional(modin, role("typmod_in", vec![vec![types::CSTRING_ARRAY]], types::INT4))?;
-        let modout = optional(modout, role("typmod_out", vec![vec![types::INT4]], types::CSTRING))?;
-        let internal = || vec![vec![types::INTERNAL]];
-        let analyze = optional(self.0.get("analyze"), role("type analyze", internal(), types::BOOL))?;
-        let subscript =
-            optional(self.0.get("subscript"), role("type subscripting", internal(), types::INTERNAL))?;
-        check_same_values(&[Some(&input), Some(&output), receive.as_ref(), send.as_ref()])?;
-        let oid = |found: &Option<Arc<PgProc>>| found.as_ref().map_or(0, |proc| proc.oid);
         (row.typinput, row.typoutput) = (input.oid, output.oid);
-        (row.typreceive, row.typsend) = (oid(&receive), oid(&send));
-        (row.typmodin, row.typmodout) = (oid(&modin), oid(&modout));
-        (row.typanalyze, row.typsubscript) = (oid(&analyze), oid(&subscript));
+        self.optional_functions(scope, row)?;
         if row.typelem != 0 && row.typsubscript == 0 {
             let element = scope.catalog().type_must(row.typelem)?;
             if row.typlen <= 0 || row.typbyval || element.typlen <= 0 {
@@ -239,6 +260,12 @@ fn type_function(scope: &StatementScope<'_>, option: &DefElem, role: &Role) -> P
 
 /// All functions of a type must be about the same values.
 fn check_same_values(functions: &[Option<&Arc<PgProc>>]) -> PgResult<()> {
+    // A library's type brings its own code, which its input function stands for.
+    if functions[0]
+        .is_some_and(|input| matches!(extension::code(&input.prosrc), Some(extension::Code::Input(..))))
+    {
+        return Ok(());
+    }
     let mut known = None;
     for function in functions.iter().flatten() {
         let Some(read) = type_read_or_written_by(&function.prosrc) else {
@@ -302,4 +329,41 @@ fn internal_length(option: &DefElem) -> PgResult<i16> {
             text => refuse(&text),
         },
     }
+}
+
+/// ALTER TYPE ... SET (...)
+pub(super) fn alter(tx: Transaction<'_>, name: &ObjectName, options: &[DefElem]) -> PgResult<()> {
+    use redoubt_sql::tree::{ObjectRef, ObjectType};
+    const CHANGEABLE: [&str; 7] =
+        ["storage", "receive", "send", "typmod_in", "typmod_out", "analyze", "subscript"];
+    let (scope, address) =
+        super::text_search::lock_own(tx, ObjectType::Type, &ObjectRef::named(name.clone()))?;
+    super::operator_class::check_superuser(&scope, "alter a type")?;
+    let old = scope.catalog().type_must(address.object)?;
+    if !old.typisdefined {
+        return Err(PgError::new(
+            code::UNDEFINED_OBJECT,
+            format!("type \"{}\" is only a shell", name.dotted()),
+        ));
+    }
+    if old.typtype != 'b' || old.typarray == 0 {
+        return Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("{} is not a base type", name.dotted())));
+    }
+    if address.is_pinned() {
+        return Err(PgError::unsupported("ALTER TYPE SET of a built-in type"));
+    }
+    if let Some(fixed) = options.iter().find(|option| !CHANGEABLE.contains(&option.name.as_str())) {
+        return Err(PgError::new(
+            code::SYNTAX_ERROR,
+            format!("type attribute \"{}\" cannot be changed", fixed.name.name),
+        ));
+    }
+    let (said, mut row) = (Said(Definition::read(tx, options, "type", ATTRIBUTES)?), old.row.clone());
+    said.storage(&mut row)?;
+    if row.typstorage == 'p' && old.typstorage != 'p' {
+        return Err(invalid("cannot change type's storage to PLAIN"));
+    }
+    said.optional_functions(&scope, &mut row)?;
+    check_layout(&row)?;
+    Ddl::new(scope.store(), &scope.path).redefine_base_type(&row)
 }

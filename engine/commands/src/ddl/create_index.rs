@@ -39,7 +39,7 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
     check_indexable(&table)?;
     check_owner(&scope, &table)?;
     check_column_count(create.columns.len() + create.include.len())?;
-    let method = method_of(&scope, create)?;
+    let method = &method_of(&scope, create)?;
     let columns = IndexColumns::resolve(&scope, &table, method, create)?;
     let name = match &create.name {
         Some(name) => name.name.to_string(),
@@ -74,7 +74,7 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
 }
 
 /// The access method of an index to be made, which can do what is asked of it.
-pub(super) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgResult<&'static IndexMethod> {
+pub(super) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgResult<IndexMethod> {
     // `rtree` was another name of GiST once.
     let name = match create.method.as_ref().map_or("btree", |method| method.as_str()) {
         "rtree" => {
@@ -85,7 +85,10 @@ pub(super) fn method_of(scope: &StatementScope<'_>, create: &CreateIndex) -> PgR
         name => name,
     };
     let row = scope.catalog().access_method_by_name(name)?;
-    let method = row.as_ref().filter(|row| row.amtype == 'i').and_then(|row| IndexMethod::by_oid(row.oid));
+    let method = row
+        .as_ref()
+        .filter(|row| row.amtype == 'i')
+        .and_then(|row| Some(IndexMethod { oid: row.oid, ..*IndexMethod::by_oid(row.oid)? }));
     let Some(method) = method else {
         let (code, message) = match row {
             Some(row) if row.amtype != 'i' => {

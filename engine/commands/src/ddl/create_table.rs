@@ -81,8 +81,7 @@ pub(super) fn make_table(
         relation.of_type = of.class.reltype;
     }
     relation.columns = columns;
-    let method = super::access_method::for_table(&scope, create.access_method.as_ref())?;
-    relation.method = if kind == 'r' { method } else { 0 };
+    relation.method = super::access_method::for_kind(&scope, kind, create.access_method.as_ref())?;
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
     if create.on_commit != OnCommit::None && place.persistence != 't' {

@@ -43,7 +43,7 @@ pub(crate) fn add_exclusion(
     if row.and_then(|row| IndexMethod::by_oid(row.oid)).is_some_and(|method| !method.gives_rows) {
         return Err(method_lacks(name, "exclusion constraints"));
     }
-    let method = method_of(&scope, &create)?;
+    let method = &method_of(&scope, &create)?;
     let columns = IndexColumns::resolve(&scope, &relation, method, &create)?;
     let mut operators = Vec::with_capacity(elements.len());
     for ((_, operator), column) in elements.iter().zip(&columns.columns) {

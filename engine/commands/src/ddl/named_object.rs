@@ -54,6 +54,7 @@ pub fn object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgR
         S::CreateLanguage { name, or_replace, trusted, functions } => {
             super::handler::create_language(tx, name, *or_replace, *trusted, functions)
         }
+        S::AlterBaseType { name, options } => super::base_type::alter(tx, name, options),
         S::CreateStatistics(create) => statistics::create(tx, create).map(drop),
         S::AlterStatistics { name, if_exists, target } => {
             statistics::set_target(tx, name, *if_exists, *target)

@@ -66,8 +66,10 @@ struct Method<'a> {
 
 fn method_of<'a>(scope: &StatementScope<'_>, target: &'a ObjectRef) -> PgResult<Method<'a>> {
     let name = target.of.as_ref().map_or("", |method| method.last().as_str());
-    let row =
-        scope.catalog().access_method_by_name(name)?.filter(|row| IndexMethod::by_oid(row.oid).is_some());
+    let row = scope
+        .catalog()
+        .access_method_by_name(name)?
+        .filter(|row| row.amtype == 'i' && IndexMethod::by_oid(row.oid).is_some());
     row.map(|row| Method { oid: row.oid, name }).ok_or_else(|| {
         PgError::new(code::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))
     })

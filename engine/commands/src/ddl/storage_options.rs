@@ -91,7 +91,7 @@ pub(crate) fn index_options(
     before: Option<&[Arc<str>]>,
     options: &[DefElem],
 ) -> PgResult<Option<Vec<Arc<str>>>> {
-    let known = match method {
+    let known = match redoubt_catalog::IndexMethod::behind(method) {
         HASH | SPGIST => FILL_OPTION,
         BRIN => BRIN_OPTIONS,
         HNSW => &[("m", Kind::Int(2, 100)), ("ef_construction", Kind::Int(4, 1000))],

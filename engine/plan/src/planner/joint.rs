@@ -116,23 +116,34 @@ impl LevelPlanner<'_, '_> {
 
     /// The listed combinations are tested one by one. For the other rows the keys are taken to be independent.
     fn share_by_list(&self, object: &JointStats, conditions: &[&Expr], all: bool) -> PgResult<f64> {
-        let each = conditions.iter().map(|expr| (*expr, self.selectivity(expr)));
-        let mut others = if all {
-            self.independent_selectivity(each)?
+        let (listed, base) = self.listed_shares(object, conditions, all)?;
+        let others = if all {
+            self.independent_selectivity(conditions.iter().map(|expr| (*expr, self.selectivity(expr))))?
+                - base
         } else {
-            share_of_any(each.map(|(_, share)| share))?
+            share_of_any(conditions.iter().map(|expr| {
+                let (listed, base) = self.listed_shares(object, &[expr], true)?;
+                // The estimate for one key assumes no independence.
+                let counted =
+                    if tested_keys(object, expr).is_some_and(Keys::is_power_of_two) { listed } else { base };
+                Ok((self.selectivity(expr)? - counted).max(0.0))
+            }))?
         };
-        let (mut listed, mut unlisted) = (0.0, 1.0_f64);
+        let unlisted = 1.0 - object.common.iter().map(|item| item.frequency).sum::<f64>();
+        Ok((listed + others.min(unlisted).max(0.0)).min(1.0))
+    }
+
+    /// The frequency and the base frequency of the listed combinations that meet `all` conditions, or else any.
+    fn listed_shares(&self, object: &JointStats, conditions: &[&Expr], all: bool) -> PgResult<(f64, f64)> {
+        let (mut listed, mut base) = (0.0, 0.0);
         for item in &object.common {
             self.builder.ctx.env.check_interrupts()?;
-            let mut results = conditions.iter().map(|expr| self.holds_for(object, &item.values, expr));
-            if results.all(|holds| holds == all) == all {
+            if conditions.iter().all(|expr| self.holds_for(object, &item.values, expr) == all) == all {
                 listed += item.frequency;
-                others -= item.base_frequency;
+                base += item.base_frequency;
             }
-            unlisted -= item.frequency;
         }
-        Ok((listed + others.min(unlisted).max(0.0)).min(1.0))
+        Ok((listed, base))
     }
 
     /// Only built-in code runs, and its errors are not shown: the user may have no right to see the values.

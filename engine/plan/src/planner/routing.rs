@@ -231,22 +231,31 @@ fn renumber_clause(clause: &mut OnConflict, target: &Target, own: &TupleDesc) ->
         return Ok(());
     }
     let excluded = clause.excluded_rt;
-    let mut whole_row = false;
+
     let exprs = clause.set.iter_mut().map(|entry| &mut entry.expr).chain(&mut clause.where_clause);
     for expr in exprs {
         super::inspect::replace_vars(expr, &mut |var| {
             if var.rt != target.range && Some(var.rt) != excluded {
                 return None;
             }
-            whole_row |= var.attno == 0;
+            if var.attno == 0 {
+                let fields = target.desc.attrs.iter().zip(1..).map(|(column, attno)| {
+                    let ty = redoubt_analyze::query::ColumnType {
+                        type_oid: column.type_oid,
+                        typmod: column.typmod,
+                        collation: column.collation,
+                    };
+                    place(attno).map_or(Expr::Const { value: redoubt_functions::Datum::Null, ty }, |own| {
+                        crate::builder::column_var(var.rt, own, ty)
+                    })
+                });
+                return Some(Expr::Row { fields: fields.collect(), ty: Expr::Var(*var).ty() });
+            }
             let attno = place(var.attno)?;
             Some(Expr::Var(Var { attno, ..*var }))
         });
     }
-    if whole_row {
-        let what = "a whole row in ON CONFLICT DO UPDATE with partitions whose columns lie otherwise";
-        return Err(PgError::unsupported(what));
-    }
+
     for entry in &mut clause.set {
         let own = place(entry.target_attno);
         entry.target_attno = own.ok_or_else(|| PgError::internal("a partition lacks a column"))?;

@@ -288,18 +288,20 @@ impl LevelPlanner<'_, '_> {
             Some(calls) => {
                 let step = calls.len().div_ceil(SAMPLED_ELEMENTS).max(1);
                 for call in calls.step_by(step) {
-                    shares.push(self.operator_selectivity(&call, estimator)?);
+                    let is_null = matches!(call.args[1], Expr::Const { value: Datum::Null, .. });
+                    shares.push(if is_null { 0.0 } else { self.operator_selectivity(&call, estimator)? });
                 }
             }
             None => shares.push(self.operator_selectivity(call, estimator)?),
         }
         let one = shares.iter().sum::<f64>() / shares.len().max(1) as f64;
+        let weight = elements / shares.len().max(1) as f64;
         Ok(match (any, estimator) {
             // Equalities with different values exclude each other.
             (true, "eqsel") if one * elements <= 1.001 => one * elements,
             (false, "neqsel") if (1.0 - one) * elements <= 1.001 => 1.0 - (1.0 - one) * elements,
-            (true, _) => 1.0 - (1.0 - one).powf(elements),
-            (false, _) => one.powf(elements),
+            (true, _) => 1.0 - shares.iter().map(|share| (1.0 - share).powf(weight)).product::<f64>(),
+            (false, _) => shares.iter().map(|share| share.powf(weight)).product(),
         })
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Family, session_functions};
 use redoubt_catalog::acl::{AclObject, Privileges};
-use redoubt_catalog::ddl::{Ddl, ObjectAddress};
+
 use redoubt_catalog::rows::PgClass;
 use redoubt_catalog::{Relation, database_pages, has_storage};
 use redoubt_error::{PgError, PgResult, code};
@@ -39,11 +39,8 @@ const GLOBAL_TABLESPACE: Oid = 1664;
 /// Pages of a relation's main fork; a view has none.
 fn main_pages(env: &Env<'_>, relation: &Relation) -> PgResult<i64> {
     if relation.kind == 't' {
-        let ties =
-            Ddl::new(env.scope.store(), env.path).dependencies_of(ObjectAddress::relation(relation.oid))?;
-        return ties
-            .first()
-            .map_or(Ok(0), |table| Ok(env.scope.open(table.refobjid)?.heap.overflow_blocks()?.into()));
+        let table = relation.name.strip_prefix("pg_toast_").and_then(|oid| oid.parse().ok());
+        return table.map_or(Ok(0), |table| Ok(env.scope.open(table)?.heap.overflow_blocks()?.into()));
     }
     if !has_storage(relation.kind) {
         return Ok(0);

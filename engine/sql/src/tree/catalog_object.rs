@@ -56,6 +56,11 @@ pub enum ObjectStatement {
         options: Vec<DefElem>,
     },
     CreateStatistics(CreateStatistics),
+    /// ALTER TYPE ... SET (...)
+    AlterBaseType {
+        name: ObjectName,
+        options: Vec<DefElem>,
+    },
     /// CREATE ACCESS METHOD
     CreateAccessMethod {
         name: Ident,
@@ -237,6 +242,7 @@ impl ObjectStatement {
             Self::CreateAccessMethod { .. } => ("CREATE", O::AccessMethod),
             Self::CreateConversion { .. } => ("CREATE", O::Conversion),
             Self::CreateLanguage { .. } => ("CREATE", O::Language),
+            Self::AlterBaseType { .. } => ("ALTER", O::Type),
             Self::CreateStatistics(_) => ("CREATE", O::Statistics),
             Self::AlterStatistics { .. } => ("ALTER", O::Statistics),
             Self::CreateTablespace { .. } => ("CREATE", O::Tablespace),

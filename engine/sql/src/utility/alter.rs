@@ -293,7 +293,10 @@ impl Cursor<'_> {
             return Ok(UtilityStatement::AlterEnum(add));
         }
         if self.at("set") && *self.peek_nth(1) == Token::LParen {
-            return self.not_yet("ALTER TYPE SET");
+            self.advance();
+            return Ok(UtilityStatement::Object(
+                ObjectStatement::AlterBaseType { name, options: self.definition()? }.into(),
+            ));
         }
         let mut cascade = true;
         let commands = self.comma_list(|c| {

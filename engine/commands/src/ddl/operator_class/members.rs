@@ -71,7 +71,7 @@ impl Family<'_, '_> {
     }
 
     fn number(&self, member: &FamilyMember) -> PgResult<i16> {
-        let most = match (self.method.oid, member.is_operator) {
+        let most = match (IndexMethod::behind(self.method.oid), member.is_operator) {
             (BTREE, _) => 5,
             (HASH, true) => 1,
             (_, true) => i16::MAX,
