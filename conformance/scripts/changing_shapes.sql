@@ -70,9 +70,16 @@ create trigger fired after update of twice on sum for each row execute function 
 insert into sums values (5, 1, 0);
 update sum set other = 1;
 update sum set n = 2;
+drop trigger fired on sum;
 insert into sums values (5, 1, 0) on conflict (k) where k >= 3 do update set other = 9 where sums::text = '(5,2,1,4)' returning *;
 insert into sums values (5, 1, 0) on conflict (k) where k >= 0 do nothing;
 
 create table tagged (tags varchar(9)[] default array[]::varchar[], cut varchar[] default array['long'::varchar]::varchar(2)[]);
 insert into tagged default values returning *;
 select pg_get_expr(adbin, adrelid) from pg_attrdef where adrelid = 'tagged'::regclass and adnum = 1;
+
+create view hen as select 1.5 as n;
+create view egg as select n from hen union select 0;
+create or replace view hen as table egg;
+select pg_get_viewdef('egg');
+table egg;

@@ -116,4 +116,6 @@ pub struct Analyzer<'a> {
     pub(crate) levels: Vec<Level>,
     /// The views whose text is being analyzed, outermost first: one that reads itself must not be read for ever.
     pub(crate) views: Vec<Oid>,
+    /// Whether the query will not be run, so that a view inside itself can do without its query.
+    pub(crate) allows_circles: bool,
 }

@@ -226,6 +226,7 @@ impl Analyzer<'_> {
             params: crate::params::Params::default(),
             levels: Vec::new(),
             views: self.views.clone(),
+            allows_circles: self.allows_circles,
         }
     }
 }

@@ -88,8 +88,8 @@ pub use routine::{analyze_call, call_parameter_types, coerce_results, fits_param
 pub use row_security::{RowSecurity, is_under_policies};
 pub use rule::{NO_CONDITION, Rule};
 pub use statement::{
-    AnalyzeContext, CalledFunction, analyze_copied_row, analyze_statement, resolve_collation,
-    resolve_function, resolve_operator, resolve_type_name,
+    AnalyzeContext, CalledFunction, analyze_copied_row, analyze_for_names, analyze_statement,
+    resolve_collation, resolve_function, resolve_operator, resolve_type_name,
 };
 pub use target::index_column_name;
 pub use updatable_view::{not_updatable, possible_changes};

@@ -81,7 +81,7 @@ fn is_own_name(alias: &str, name: &str) -> bool {
 }
 
 /// The columns that joins merge by name.
-fn names_joined(item: &FromItem, found: &mut Vec<Arc<str>>) {
+pub(crate) fn names_joined(item: &FromItem, found: &mut Vec<Arc<str>>) {
     if let FromItem::Join { left, right, using, .. } = item {
         found.extend(using.iter().cloned());
         names_joined(left, found);

@@ -32,6 +32,7 @@ impl<'a> AnalyzeContext<'a> {
             params: self.params,
             levels: Vec::new(),
             views: Vec::new(),
+            allows_circles: false,
         }
     }
 }
@@ -136,4 +137,12 @@ pub fn resolve_function(
     context: AnalyzeContext<'_>,
 ) -> PgResult<Option<CalledFunction>> {
     context.analyzer().function_for(name, arguments)
+}
+
+/// Analyzes a query only for what it names, to print it or to lock its tables. Its views may refer to each other.
+///
+/// # Errors
+/// Those of analysis.
+pub fn analyze_for_names(stmt: &DmlStatement, context: AnalyzeContext<'_>) -> PgResult<Query> {
+    Analyzer { allows_circles: true, ..context.analyzer() }.as_written(stmt)
 }

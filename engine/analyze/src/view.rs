@@ -1,6 +1,8 @@
 //! Views in FROM: the view's query, read from its text, in place of the view.
 
 use crate::analyzer::Analyzer;
+use crate::query::Expr;
+use crate::query::TargetEntry;
 use crate::query::{Perms, Query};
 use crate::scope::NsItem;
 use crate::updatable_view::is_invoker;
@@ -46,6 +48,19 @@ impl Analyzer<'_> {
             return Err(damaged());
         };
         if self.views.contains(&view.oid) {
+            if self.allows_circles {
+                let nulls = view.desc.attrs.iter().map(|column| TargetEntry {
+                    expr: Expr::Const {
+                        value: redoubt_functions::Datum::Null,
+                        ty: crate::assign::column_type(column),
+                    },
+                    name: column.name.clone(),
+                    junk: false,
+                    target_attno: 0,
+                    origin: (0, 0),
+                });
+                return Ok(Query { target_list: nulls.collect(), ..crate::setop::placeholder() });
+            }
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
         }

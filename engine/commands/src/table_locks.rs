@@ -1,6 +1,6 @@
 //! LOCK TABLE (PostgreSQL's src/backend/commands/lockcmds.c).
 
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, visit};
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::Privileges;
 use redoubt_catalog::names::quote_identifier;
@@ -88,8 +88,8 @@ fn lock_below_view(scope: &StatementScope<'_>, view: &Relation, wanted: Wanted) 
         path: &scope.path,
         params: Params::fixed(Vec::new()),
     };
-    let (mut query, _) =
-        analyze_statement(&select.ok_or_else(lost)?, context).map_err(redoubt_analyze::without_position)?;
+    let mut query =
+        analyze_for_names(&select.ok_or_else(lost)?, context).map_err(redoubt_analyze::without_position)?;
     let mut read: Vec<(Oid, Oid, bool)> = Vec::new();
     visit::each_query(&mut query, 0, &mut |query, _| {
         let entries = query.rtable.iter().filter(|entry| entry.perms_relid != 0);

@@ -5,8 +5,8 @@ use crate::env::StatementEnv;
 use crate::scope::StatementScope;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
-    AnalyzeContext, DeparseContext, Params, Place, TableShape, analyze_expression, analyze_generated,
-    analyze_statement, deparse_expr, deparse_query,
+    AnalyzeContext, DeparseContext, Params, Place, TableShape, analyze_expression, analyze_for_names,
+    analyze_generated, deparse_expr, deparse_query,
 };
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_catalog::rows::PgConstraint;
@@ -110,7 +110,7 @@ pub fn read_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<Query
     let [statement] = statements.as_slice() else { return Err(damaged()) };
     let dml = statement.kind.as_dml().ok_or_else(damaged)?;
     let path = [PG_CATALOG, view.namespace];
-    Ok(analysis_under(scope, &path, |context| analyze_statement(&dml, context))?.0)
+    analysis_under(scope, &path, |context| analyze_for_names(&dml, context))
 }
 
 /// A constraint as ALTER TABLE ... ADD would say it; every name is qualified.

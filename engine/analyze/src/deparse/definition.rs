@@ -7,7 +7,7 @@ use crate::default_expr::{TableShape, analyze_expression};
 use crate::domain::{domain_shape, with_capitals};
 use crate::params::Params;
 use crate::query::{CallForm, Expr, Query};
-use crate::statement::{AnalyzeContext, analyze_statement};
+use crate::statement::{AnalyzeContext, analyze_for_names};
 use crate::view::PG_CATALOG;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgConstraint;
@@ -41,7 +41,7 @@ impl<'a> DeparseContext<'a> {
         let statements = redoubt_sql::parse(text)?;
         let [ast::Statement { kind, .. }] = statements.as_slice() else { return Err(damaged()) };
         let path = [PG_CATALOG, view.namespace];
-        let query: Query = analyze_statement(&kind.as_dml().ok_or_else(damaged)?, self.reading(&path))?.0;
+        let query: Query = analyze_for_names(&kind.as_dml().ok_or_else(damaged)?, self.reading(&path))?;
         let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
         let names: Vec<Arc<str>> = live.map(|attribute| attribute.name.clone()).collect();
         Ok(deparse_query(&query, Some(&names), self.again())? + ";")

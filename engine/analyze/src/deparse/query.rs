@@ -303,7 +303,7 @@ impl Printer<'_> {
         if parens {
             self.text("(");
         }
-        self.query(inner, columns, names_matter)?;
+        self.query(&as_written(inner), columns, names_matter)?;
         if parens {
             self.text(")");
         }
@@ -384,4 +384,19 @@ fn values_alone<'q>(query: &'q Query, columns: Option<&[Arc<str>]>) -> Option<&'
             && *name == entry.column_names[index]
     });
     (plain && same).then_some(rows)
+}
+
+/// An arm of a set operation without the casts to the common types, which reading it back adds again.
+fn as_written(arm: &Query) -> Query {
+    let (mut arm, mut merged) = (arm.clone(), Vec::new());
+    // The cast of a column that USING has merged must stay.
+    arm.jointree.items.iter().for_each(|item| crate::renamed::names_joined(item, &mut merged));
+    for target in arm.target_list.iter_mut().filter(|_| merged.is_empty()) {
+        match &target.expr {
+            Expr::Call(call) if call.form == CallForm::ImplicitCast => target.expr = call.args[0].clone(),
+            Expr::Relabel { arg, explicit: false, .. } => target.expr = Expr::clone(arg),
+            _ => {}
+        }
+    }
+    arm
 }

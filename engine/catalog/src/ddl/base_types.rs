@@ -62,6 +62,9 @@ impl Ddl<'_> {
                     (own.typsend, own.typanalyze, own.typstorage) =
                         (row.typsend, row.typanalyze, row.typstorage)
                 })?;
+                let address = ObjectAddress::type_(domain.oid);
+                let needs = [row.typsend, row.typanalyze].map(|oid| ObjectAddress::new(class::PROC, oid));
+                self.record_dependencies(address, &needs, DependencyKind::Normal)?;
             }
         }
         Ok(())

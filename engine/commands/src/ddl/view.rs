@@ -4,7 +4,7 @@
 use super::owner::check_object_owner;
 use super::place_for;
 use redoubt_analyze::query::{Query, TargetEntry};
-use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, references_of_query};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_for_names, references_of_query};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
@@ -163,7 +163,7 @@ fn analyzed(scope: &StatementScope<'_>, raw: Box<redoubt_sql::tree::Query>) -> P
     let env = scope.env();
     let params = Params::fixed(Vec::new());
     let context = AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
-    Ok(analyze_statement(&DmlStatement::Select(raw), context)?.0)
+    analyze_for_names(&DmlStatement::Select(raw), context)
 }
 
 /// `CREATE RECURSIVE VIEW v (a, b) AS q` is short for a view of
