@@ -84,10 +84,7 @@ pub(super) fn make_table(
     relation.method = super::access_method::for_kind(&scope, kind, create.access_method.as_ref())?;
     relation.options = table_options(None, &create.options)?;
     relation.persistence = place.persistence;
-    if create.on_commit != OnCommit::None && place.persistence != 't' {
-        let message = "ON COMMIT can only be used on temporary tables";
-        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
-    }
+    check_on_commit(create.on_commit, place.persistence)?;
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     // Lists of objects go by OID, and have the sequences before their table.
@@ -108,6 +105,14 @@ pub(super) fn make_table(
     add_serials(tx, table, &constraints.serials, &sequences)?;
     add_parts(tx, table, &place.name, constraints, &after)?;
     finish_like(tx, table, after)
+}
+
+fn check_on_commit(action: OnCommit, persistence: char) -> PgResult<()> {
+    if action != OnCommit::None && persistence != 't' {
+        let message = "ON COMMIT can only be used on temporary tables";
+        return Err(PgError::new(code::INVALID_TABLE_DEFINITION, message));
+    }
+    Ok(())
 }
 
 /// Gives a new, empty table what its definition says beyond its columns.

@@ -1,6 +1,6 @@
 //! Running statements (PostgreSQL's src/pl/plpgsql/src/pl_exec.c).
 
-use super::expression::{Columns, Value};
+use super::expression::{Columns, Expression, Value};
 use super::machine::Machine;
 use super::program::*;
 use redoubt_analyze::query::ColumnType;
@@ -128,13 +128,7 @@ impl Machine<'_> {
             }
             Kind::Return(value) => {
                 if let Some(value) = value {
-                    let value = self.value(value)?;
-                    if !matches!(value.datum, Datum::Null | Datum::Record(_))
-                        && matches!(self.function.shape, crate::routine::Shape::Row { .. })
-                    {
-                        return Err(super::returns::not_composite());
-                    }
-                    self.returned = Some(value);
+                    self.set_returned(value)?;
                 }
                 return Ok(Flow::Return);
             }
@@ -159,6 +153,17 @@ impl Machine<'_> {
             Kind::Null => {}
         }
         Ok(Flow::Next)
+    }
+
+    fn set_returned(&mut self, value: &Expression) -> PgResult<()> {
+        let value = self.value(value)?;
+        if !matches!(value.datum, Datum::Null | Datum::Record(_))
+            && matches!(self.function.shape, crate::routine::Shape::Row { .. })
+        {
+            return Err(super::returns::not_composite());
+        }
+        self.returned = Some(value);
+        Ok(())
     }
 
     pub fn set_found(&mut self, found: bool) {
@@ -226,8 +231,8 @@ impl Machine<'_> {
 
     fn case(
         &mut self,
-        subject: Option<&(Slot, super::expression::Expression)>,
-        branches: &[(super::expression::Expression, Vec<Statement>)],
+        subject: Option<&(Slot, Expression)>,
+        branches: &[(Expression, Vec<Statement>)],
         otherwise: Option<&[Statement]>,
     ) -> PgResult<Flow> {
         if let Some((slot, subject)) = subject {
@@ -256,7 +261,7 @@ impl Machine<'_> {
         })
     }
 
-    fn endless(&mut self, condition: Option<&super::expression::Expression>, body: &Loop) -> PgResult<Flow> {
+    fn endless(&mut self, condition: Option<&Expression>, body: &Loop) -> PgResult<Flow> {
         loop {
             if let Some(condition) = condition
                 && !self.condition(condition)?
@@ -273,11 +278,7 @@ impl Machine<'_> {
         &mut self,
         target: Slot,
         reverse: bool,
-        (from, to, by): (
-            &super::expression::Expression,
-            &super::expression::Expression,
-            Option<&super::expression::Expression>,
-        ),
+        (from, to, by): (&Expression, &Expression, Option<&Expression>),
         body: &Loop,
     ) -> PgResult<Flow> {
         let null = |what: &str| {
@@ -310,13 +311,7 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    fn foreach(
-        &mut self,
-        target: &[Target],
-        slice: i32,
-        array: &super::expression::Expression,
-        body: &Loop,
-    ) -> PgResult<Flow> {
+    fn foreach(&mut self, target: &[Target], slice: i32, array: &Expression, body: &Loop) -> PgResult<Flow> {
         let value = self.value(array)?;
         let mismatch = |message: String| PgError::new(code::DATATYPE_MISMATCH, message);
         let scope = self.kept_access()?;
