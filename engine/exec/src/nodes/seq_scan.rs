@@ -49,7 +49,7 @@ impl Node for SeqScanState {
             }
             let reader = TableReader::open(x, node.scan.range)?;
             let mut scan = HeapScan::new(reader.table.heap.clone(), x.ctx.storage.snapshot.clone());
-            self.pushdown = pushdown_of(&x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
+            self.pushdown = pushdown_of(x.ctx, x.plan, self.id, &x.frame, &reader.table.heap);
             self.pushdown.iter().for_each(|pushdown| scan.push_down(pushdown));
             self.tally = ScanTally::of(x, reader.table.heap.node().0)?;
             self.tally.scans += 1;
