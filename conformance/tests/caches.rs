@@ -12,6 +12,7 @@ fn start(dir: &Path, setting: &str) -> (Server, u16) {
     let settings = [
         "shared_buffers=4MB",
         "autovacuum=off",
+        "redoubt.executor=row",
         setting,
         &format!("redoubt.metrics_address=127.0.0.1:{port}"),
     ];
