@@ -108,7 +108,7 @@ impl IndexMethod {
 
     /// How its entries lie on pages; none if no index can be made with it yet.
     pub fn kind(&self) -> Option<IndexKind> {
-        match self.oid {
+        match Self::behind(self.oid) {
             BTREE | HASH | GIN | BRIN | HNSW | IVFFLAT => Some(IndexKind::BTree),
             // See docs/decisions/0013-sp-gist-indexes.md.
             GIST | SPGIST => Some(IndexKind::Gist),
