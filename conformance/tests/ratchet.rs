@@ -8,7 +8,7 @@ use redoubt_conformance::{
 use std::path::Path;
 
 /// They make tables and types that listed files use, and are run whether they pass or not.
-const PREREQUISITES: [&str; 4] = ["test_setup", "rangetypes", "box", "polygon"];
+const PREREQUISITES: [&str; 2] = ["create_index", "vacuum"];
 
 fn listed(name: &str) -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("passing").join(name);
