@@ -43,6 +43,7 @@ pub struct Run {
     suite: Suite,
     target: Target,
     proxy: Proxy,
+    is_direct: bool,
     database: String,
     /// What the run's first database was to be called, and how many came after it.
     first_database: String,
@@ -84,6 +85,7 @@ impl Run {
             suite: suite.clone(),
             target,
             proxy,
+            is_direct: false,
             database,
             first_database,
             databases: 0,
@@ -97,6 +99,12 @@ impl Run {
         let mut command = self.suite.program("pg_regress");
         command.arg(format!("--inputdir={}", shown(&self.suite.regress())));
         self.one(command, name)
+    }
+
+    /// Without the proxy, in which one connection's answer can overtake another's notice. Only the output is judged.
+    pub fn direct(mut self) -> Run {
+        self.is_direct = true;
+        self
     }
 
     /// Runs one spec of the isolation suite.
@@ -128,7 +136,8 @@ impl Run {
             self.revive()?;
         }
         command.args(["--use-existing", "--host=127.0.0.1", "--user=postgres"]);
-        command.arg(format!("--port={}", self.proxy.port)).arg(format!("--dbname={}", self.database));
+        let port = if self.is_direct { self.target.port } else { self.proxy.port };
+        command.arg(format!("--port={port}")).arg(format!("--dbname={}", self.database));
         command.arg(format!("--bindir={}", shown(&self.suite.bin())));
         command.arg(format!("--dlpath={}", shown(&self.suite.libraries())));
         command.arg(format!("--outputdir={}", shown(&self.output))).arg(name);

@@ -54,7 +54,7 @@ fn what_passed_passes() {
     drop(regression);
     let specs = listed("specs");
     if !specs.is_empty() {
-        let mut isolation = start(&suite, "isolation_regression");
+        let mut isolation = start(&suite, "isolation_regression").direct();
         for name in &specs {
             faults.extend(fault(&isolation.spec(name).unwrap_or_else(|error| panic!("{name}: {error}"))));
         }
