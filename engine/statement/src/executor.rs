@@ -61,6 +61,10 @@ impl Transaction<'_> {
         if by_rows || in_part || !plan.read_only || min_cost < 0.0 || total_cost(&plan) < min_cost {
             return Ok(plan);
         }
+        // It reads tables from end to end only.
+        if !self.planner_settings().enable_seqscan {
+            return Ok(plan);
+        }
         let executor = self.datafusion();
         let (plan, saved) = offload_parts(plan, min_cost, &executor);
         if !runs_subqueries_once(&plan) {
