@@ -29,3 +29,10 @@ insert into parent (id, word) values (2, 'x') on conflict (id) do update set wor
 reset role;
 drop owned by writer;
 drop role writer;
+-- A new index of a partitioned table adopts a partition's unfinished one.
+CREATE TABLE adopting (a int) PARTITION BY LIST (a);
+CREATE TABLE adopting_1 PARTITION OF adopting DEFAULT PARTITION BY LIST (a);
+CREATE TABLE adopting_11 PARTITION OF adopting_1 DEFAULT;
+CREATE INDEX ON ONLY adopting_1 (a);
+CREATE INDEX ON adopting (a);
+SELECT relid FROM pg_partition_tree('adopting_a_idx');

@@ -26,7 +26,7 @@ pub(super) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Rela
     let scope = StatementScope::current(tx)?;
     let indexes = scope.catalog().indexes_of(&*scope.relation(parent.oid)?)?;
     drop(scope);
-    indexes.iter().try_for_each(|index| inherit_index(tx, partition, index))
+    indexes.iter().try_for_each(|index| inherit_index(tx, partition, index, false))
 }
 
 /// Fills an index that was just made; one of a partitioned table gets a counterpart for each partition, unless it is
@@ -53,13 +53,18 @@ pub(super) fn fill_new_index(
     let found = found.ok_or_else(|| PgError::internal("the new index has gone"))?;
     drop(scope);
     for partition in locked_children(tx, table.oid)? {
-        inherit_index(tx, partition.oid, &found)?;
+        inherit_index(tx, partition.oid, &found, true)?;
     }
     Ok(())
 }
 
-/// Gives a partition the counterpart of one index.
-pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<Index>) -> PgResult<()> {
+/// Gives a partition the counterpart of one index. A new index of the parent adopts an invalid one too.
+pub(super) fn inherit_index(
+    tx: Transaction<'_>,
+    partition: Oid,
+    parent: &Arc<Index>,
+    is_new: bool,
+) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
     let table = scope.relation(partition)?;
     if table.kind == 'f' {
@@ -78,7 +83,7 @@ pub(super) fn inherit_index(tx: Transaction<'_>, partition: Oid, parent: &Arc<In
     let ddl = Ddl::new(scope.store(), &scope.path);
     let constraint = ddl.constraint_of_index(parent.oid)?;
     for own in scope.catalog().indexes_of(&table)? {
-        let free = own.row.indisvalid && ddl.parents_of(own.oid)?.is_empty();
+        let free = (is_new || own.row.indisvalid) && ddl.parents_of(own.oid)?.is_empty();
         let as_key = ddl.constraint_of_index(own.oid)?;
         if free && (constraint.is_none() || as_key.is_some()) && is_alike(&scope, parent, &own)? {
             return attach_index(tx, own.oid, parent.oid);
