@@ -85,7 +85,9 @@ pub(crate) fn any(proc_oid: Oid, is_any: bool, operands: &[Column], rows: usize)
     else {
         return Ok(None);
     };
-    if list.elems.len() > MAX_ELEMENTS || list.elems.iter().any(Datum::is_null) {
+    // The order of texts depends on the database's locale.
+    let is_collated = matches!(op, FastOp::Text(how) if !matches!(how, Comparison::Eq | Comparison::Ne));
+    if is_collated || list.elems.len() > MAX_ELEMENTS || list.elems.iter().any(Datum::is_null) {
         return Ok(None);
     }
     let mut all: Option<BooleanBuffer> = None;

@@ -41,8 +41,8 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
             let (pattern, is_like) = (Pattern::of(pattern)?, matches!(proc_oid, 850 | 1631));
             BooleanArray::from_unary(texts, |text| pattern.matches(text.as_bytes()) == is_like)
         }
-        // comparisons of char(n)
-        (1048..=1053, [Column::Same(Datum::Text(other))]) => {
+        // equality of char(n); their order depends on the database's locale
+        (1048 | 1053, [Column::Same(Datum::Text(other))]) => {
             let (comparison, other) = (comparison_of(proc_oid)?, other.trim_end_matches(' '));
             BooleanArray::from_unary(texts, |text| holds(comparison, text.trim_end_matches(' ').cmp(other)))
         }
