@@ -15,8 +15,9 @@ use redoubt_page::{
     apply_op, finish,
 };
 use redoubt_protocol::{
-    Address, Append, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History, Member, Membership,
-    Message, NodeId, Origin, ReadPage, RecordBatch, RequestId, Seal, SegmentId, VolumeId, WriteHistory, Zone,
+    Address, Append, AskStatus, BatchBuilder, CreateSegment, Epochs, Fill, FillSource, History, Member,
+    Membership, Message, NodeId, Origin, ReadPage, RecordBatch, RequestId, Seal, SegmentId, VolumeId,
+    WriteHistory, Zone,
 };
 
 use crate::poll::step;
@@ -299,4 +300,27 @@ impl Nodes {
             expected.lsn()
         );
     }
+}
+
+#[test]
+fn a_segment_that_is_being_made_is_not_called_unknown() {
+    let mut nodes = Nodes::new(6);
+    let next = |member: &Member| Member { segment: SegmentId::new(member.segment.get() + 100), ..*member };
+    let members: Vec<_> = nodes.membership.members().iter().map(next).collect();
+    let (to, request) = (Address { pg: PgId::new(1), segment: members[0].segment }, RequestId::new(0));
+    let create = CreateSegment {
+        to,
+        request,
+        volume: VolumeId::new([3; 16]),
+        segment_pages: 8,
+        volume_epoch: nodes.epoch,
+        history: Arc::new(History::new(VolumeEpoch::ZERO)),
+        membership: Arc::new(
+            Membership::uniform(MembershipEpoch::new(1), members).expect("six equal members"),
+        ),
+    };
+    nodes.heard.clear();
+    nodes.handle.send(WRITER, Message::CreateSegment(Box::new(create)));
+    nodes.tell(Message::AskStatus(AskStatus { to, request }));
+    assert!(matches!(nodes.heard[..], [Message::Status(_)]), "{:?}", nodes.heard);
 }
