@@ -4,9 +4,7 @@ use crate::keywords::{self, Category};
 use crate::lexer::{Lexed, bare_word, byte_range, lex};
 use crate::tree::{Ident, ObjectName};
 use redoubt_error::{PgError, PgResult, code};
-use sqlparser::dialect::PostgreSqlDialect;
-use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Token, Word};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use std::cell::Cell;
 use std::ops::Range;
 
@@ -32,7 +30,9 @@ pub fn too_deep() -> PgError {
 /// The token stream and the text behind it.
 pub(crate) struct Cursor<'t> {
     pub(crate) text: &'t str,
-    stream: Parser<'static>,
+    tokens: Vec<TokenWithSpan>,
+    /// How many have been taken.
+    index: usize,
     depth: usize,
     /// The greatest height of the expressions read since the one being read began.
     pub(crate) height: usize,
@@ -49,9 +49,8 @@ impl<'t> Cursor<'t> {
     }
 
     pub(crate) fn from_lexed(text: &'t str, lexed: Lexed) -> Self {
-        const DIALECT: &PostgreSqlDialect = &PostgreSqlDialect {};
-        let stream = Parser::new(DIALECT).with_tokens_with_locations(lexed.tokens);
-        Cursor { text, stream, depth: 0, height: 0, paren_run: Cell::new((0, 0)), lexical_error: lexed.error }
+        let (tokens, lexical_error) = (lexed.tokens, lexed.error);
+        Cursor { text, tokens, index: 0, depth: 0, height: 0, paren_run: Cell::new((0, 0)), lexical_error }
     }
 
     /// The end of the text must be next, and the scanner must have reached it.
@@ -80,13 +79,13 @@ impl<'t> Cursor<'t> {
 
     /// The stream holds no white space, so that the n-th token is found without a walk.
     pub(crate) fn peek_nth(&self, n: usize) -> &Token {
-        &self.stream.token_at(self.stream.index() + n).token
+        self.tokens.get(self.index + n).map_or(&Token::EOF, |token| &token.token)
     }
 
     /// How many opening parentheses come next. A run is measured once, however often it is asked
     /// about from inside.
     pub(crate) fn leading_parens(&self) -> usize {
-        let at = self.stream.index();
+        let at = self.index;
         let (start, end) = self.paren_run.get();
         if (start..end).contains(&at) {
             return end - at;
@@ -106,10 +105,9 @@ impl<'t> Cursor<'t> {
     }
 
     pub(crate) fn range_nth(&self, n: usize) -> Range<usize> {
-        let token = self.stream.token_at(self.stream.index() + n);
-        match token.token {
-            Token::EOF => self.text.len()..self.text.len(),
-            _ => byte_range(token.span),
+        match self.tokens.get(self.index + n) {
+            None | Some(TokenWithSpan { token: Token::EOF, .. }) => self.text.len()..self.text.len(),
+            Some(token) => byte_range(token.span),
         }
     }
 
@@ -120,10 +118,7 @@ impl<'t> Cursor<'t> {
 
     /// Where the last consumed token ends.
     pub(crate) fn end_of_last(&self) -> usize {
-        match self.stream.index() {
-            0 => 0,
-            _ => byte_range(self.stream.get_current_token().span).end,
-        }
+        self.tokens.get(self.index.wrapping_sub(1)).map_or(0, |token| byte_range(token.span).end)
     }
 
     /// The next token's word, if it is unquoted.
@@ -156,7 +151,7 @@ impl<'t> Cursor<'t> {
     // Taking.
 
     pub(crate) fn advance(&mut self) {
-        self.stream.advance_token();
+        self.index += 1;
     }
 
     /// Takes the keyword if it is next.
@@ -227,7 +222,7 @@ impl<'t> Cursor<'t> {
 
     /// Steps back over the last token.
     pub(crate) fn back(&mut self) {
-        self.stream.prev_token();
+        self.index -= 1;
     }
 
     // Errors.

@@ -1,6 +1,6 @@
 //! Text to tokens, by the rules of PostgreSQL's scanner (src/backend/parser/scan.l).
 //!
-//! The tokens are sqlparser's, in sqlparser's stream; their segmentation is PostgreSQL's, which
+//! The tokens are sqlparser's; their segmentation is PostgreSQL's, which
 //! differs from sqlparser's own tokenizer in operators (`@-`, `|&`), numbers, dollar quotes,
 //! continued strings and escapes. Every span's columns are byte offsets plus one, all on line 1,
 //! so that a span is a range of the text without any table of lines.
@@ -12,6 +12,7 @@ pub use backslashes::Backslashes;
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use sqlparser::ast::DollarQuotedString;
+use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
 
 /// The longest identifier, in bytes (NAMEDATALEN - 1).
@@ -205,7 +206,7 @@ impl Lexer<'_> {
         self.skip_ident_part();
         let folded = self.text[start..self.at].to_ascii_lowercase();
         let value = self.truncate(folded);
-        self.push(Token::make_word(&value, None), start);
+        self.push(word(value, None), start);
     }
 
     /// Cuts an identifier to the longest that the catalogs hold, with a notice.
@@ -227,7 +228,7 @@ impl Lexer<'_> {
             return Err(self.error_from(start, "zero-length delimited identifier"));
         }
         let name = self.truncate(name);
-        self.push(Token::make_word(&name, Some('"')), start);
+        self.push(word(name, Some('"')), start);
         Ok(())
     }
 
@@ -360,6 +361,11 @@ impl Lexer<'_> {
         self.push(token, start);
         Ok(())
     }
+}
+
+/// Keywords are told by our own list.
+pub(crate) fn word(value: String, quote_style: Option<char>) -> Token {
+    Token::Word(Word { value, quote_style, keyword: Keyword::NoKeyword })
 }
 
 /// The word of a token, if it is one that was not quoted.

@@ -187,7 +187,7 @@ impl Lexer<'_> {
             self.push(Token::UnicodeStringLiteral(value), start);
         } else {
             let name = self.truncate(value);
-            self.push(Token::make_word(&name, Some('"')), start);
+            self.push(super::word(name, Some('"')), start);
         }
         Ok(())
     }

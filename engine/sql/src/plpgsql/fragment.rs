@@ -14,7 +14,7 @@ use sqlparser::tokenizer::{Token, Word};
 pub fn parse_value(text: &str, from: usize) -> PgResult<Statement> {
     let mut lexed = lex(text);
     lexed.tokens.retain(|token| byte_range(token.span).start >= from);
-    lexed.tokens.insert(0, nothing_at(from, Token::make_word("select", None)));
+    lexed.tokens.insert(0, nothing_at(from, crate::lexer::word("select".into(), None)));
     let mut cursor = Cursor::from_lexed(text, lexed);
     let statement = cursor.statement()?;
     cursor.expect_end().map(|()| statement)
