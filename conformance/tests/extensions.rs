@@ -157,8 +157,7 @@ fn what_is_not_built_says_so() {
         ("CREATE EXTENSION postgis", "postgis"),
         ("CREATE EXTENSION citext VERSION '1.4'", "1.4"),
         ("ALTER TABLE t ADD h halfvec(3)", "halfvec"),
-        ("SELECT pgp_pub_encrypt('a', 'b')", "pgp_pub_encrypt"),
-        ("SELECT crypt('a', 'ab')", "DES"),
+        ("SELECT digest('a', 'sha3-256')", "sha3-256"),
     ] {
         let output = server.psql_command().args(["-v", "VERBOSITY=verbose", "-c", statement]).output();
         let error = String::from_utf8(output.expect("psql runs").stderr).expect("psql prints UTF-8");

@@ -1,7 +1,8 @@
-//! `pgcrypto`: digests, password hashes, ciphers, and OpenPGP messages under a password.
+//! `pgcrypto`: digests, password hashes, ciphers, and OpenPGP messages.
 
 mod armor;
 mod cipher;
+mod des_crypt;
 mod password;
 mod pgp;
 

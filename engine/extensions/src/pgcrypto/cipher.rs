@@ -69,6 +69,14 @@ pub(super) fn blowfish(key: &[u8]) -> Box<dyn Cipher> {
     keyed::<blowfish::Blowfish>(&key.repeat(if key.len() < 4 { 4 } else { 1 }))
 }
 
+pub(super) fn triple_des(key: &[u8]) -> Box<dyn Cipher> {
+    keyed::<des::TdesEde3>(&resized(key, 24))
+}
+
+pub(super) fn cast5(key: &[u8]) -> Box<dyn Cipher> {
+    keyed::<cast5::Cast5>(&resized(key, key.len().clamp(5, 16)))
+}
+
 pub(super) fn xor(block: &mut [u8], with: &[u8]) {
     block.iter_mut().zip(with).for_each(|(a, b)| *a ^= b);
 }
@@ -98,9 +106,10 @@ impl Mode {
         let cipher = match (algorithm, mode, padding) {
             ("aes" | "rijndael", "cbc" | "ecb", "pkcs" | "none") => aes(key),
             ("bf" | "blowfish", "cbc" | "ecb", "pkcs" | "none") => blowfish(key),
-            ("des" | "3des" | "des3" | "cast5", ..) | ("bf" | "blowfish", "cfb", _) => {
-                return Err(PgError::unsupported(format!("cipher {name}")));
-            }
+            ("des", "cbc" | "ecb", "pkcs" | "none") => keyed::<des::Des>(&resized(key, 8)),
+            ("3des" | "des3", "cbc" | "ecb", "pkcs" | "none") => triple_des(key),
+            ("cast5", "cbc" | "ecb", "pkcs" | "none") => cast5(key),
+            ("bf" | "blowfish", "cfb", _) => return Err(PgError::unsupported(format!("cipher {name}"))),
             _ => return Err(unknown()),
         };
         Ok(Mode { cipher, chained: mode == "cbc", padded: padding == "pkcs" })

@@ -1,5 +1,7 @@
-//! `crypt` and `gen_salt`: bcrypt and the MD5-based scheme.
+//! `crypt` and `gen_salt`: bcrypt, and the schemes over MD5 and DES.
 
+use super::des_crypt::{self, DIGITS};
+use super::failure;
 use crate::calls::{invalid_parameter, random_bytes, scalar};
 use crate::definition::Definition;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
@@ -15,6 +17,7 @@ const BCRYPT_BASE64: GeneralPurpose =
 const CRYPT_BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::CRYPT, NO_PAD);
 const BCRYPT_COSTS: RangeInclusive<i32> = 4..=31;
 const DEFAULT_BCRYPT_COST: i32 = 6;
+const DEFAULT_XDES_ROUNDS: i32 = 725;
 const MD5_ROUNDS: i32 = 1000;
 
 pub(super) fn define(x: &mut Definition) {
@@ -33,9 +36,16 @@ fn gen_salt(scheme: &str, cost: i32) -> PgResult<String> {
         "bf" if BCRYPT_COSTS.contains(&cost) => {
             Ok(format!("$2a${cost:02}${}", BCRYPT_BASE64.encode(random_bytes::<16>()?)))
         }
-        "bf" => Err(invalid_parameter("gen_salt: Incorrect number of rounds")),
+        "des" => Ok(CRYPT_BASE64.encode(random_bytes::<3>()?)[..2].into()),
+        "xdes" if cost == 0 => gen_salt(scheme, DEFAULT_XDES_ROUNDS),
+        // Even counts would show weak keys.
+        "xdes" if (1..1 << 24).contains(&cost) && cost % 2 == 1 => {
+            let rounds: String =
+                (0..4).map(|at| char::from(DIGITS[(cost >> (6 * at)) as usize & 63])).collect();
+            Ok(format!("_{rounds}{}", CRYPT_BASE64.encode(random_bytes::<3>()?)))
+        }
+        "bf" | "xdes" => Err(invalid_parameter("gen_salt: Incorrect number of rounds")),
         "md5" => Ok(format!("$1${}", CRYPT_BASE64.encode(random_bytes::<6>()?))),
-        "des" | "xdes" => Err(PgError::unsupported("crypt with DES")),
         _ => Err(invalid_parameter("gen_salt: Unknown salt algorithm")),
     }
 }
@@ -45,8 +55,18 @@ fn crypt(password: &[u8], salt: &str) -> PgResult<String> {
         [b'$', b'2', b'a', b'$', ..] => bcrypt(password, &salt[4..]),
         [b'$', b'2', ..] => Err(PgError::unsupported("crypt with a variant of bcrypt other than 2a")),
         [b'$', b'1', b'$', ..] => md5_crypt(password, &salt[3..]),
-        [] | [_] => Err(invalid_salt()),
-        _ => Err(PgError::unsupported("crypt with DES")),
+        [b'_', ..] => {
+            let setting = salt.get(..9).ok_or_else(invalid_salt)?;
+            let (rounds, salt) = setting.as_bytes()[1..].split_at(4);
+            match des_crypt::number(rounds) {
+                0 => Err(failure("crypt(3) returned NULL")),
+                rounds => Ok(format!("{setting}{}", des_crypt::extended(password, salt, rounds)?)),
+            }
+        }
+        _ => {
+            let salt = salt.get(..2).ok_or_else(invalid_salt)?;
+            Ok(format!("{salt}{}", des_crypt::traditional(password, salt.as_bytes())?))
+        }
     }
 }
 

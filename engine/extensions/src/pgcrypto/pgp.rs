@@ -1,6 +1,7 @@
-//! OpenPGP messages under a password (RFC 4880): a packet that tells the key, then one of protected data.
+//! OpenPGP messages (RFC 4880) under a password or a public key: a packet that tells the key, then one of data.
 
 mod options;
+mod public_key;
 
 use super::cipher::{Cipher, xor};
 use super::{bytes_of, failure, hash_named};
@@ -8,13 +9,15 @@ use crate::calls::{call, random_bytes, scalar};
 use crate::definition::Definition;
 use miniz_oxide::{deflate, inflate};
 use options::{Algorithm, DIGESTS, Options};
-use redoubt_error::{PgError, PgResult};
+use public_key::Key;
+use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::extension::{IntoDatum, arg};
 use redoubt_functions::{CallContext, Datum};
 use sha1::{Digest, Sha1};
 
 const PUBLIC_SESSION_KEY: u8 = 1;
 const SESSION_KEY: u8 = 3;
+const MARKER: u8 = 10;
 const COMPRESSED: u8 = 8;
 const UNPROTECTED: u8 = 9;
 const LITERAL: u8 = 11;
@@ -27,18 +30,16 @@ const EPOCH_S: i64 = 946_684_800;
 
 pub(super) fn define(x: &mut Definition) {
     for more in ["", ", text"] {
-        x.function(&format!("pgp_sym_encrypt(text, text{more}) bytea"), encrypt).volatile();
-        x.function(&format!("pgp_sym_encrypt_bytea(bytea, text{more}) bytea"), encrypt).volatile();
+        for (suffix, data) in [("", "text"), ("_bytea", "bytea")] {
+            x.function(&format!("pgp_sym_encrypt{suffix}({data}, text{more}) bytea"), encrypt).volatile();
+            x.function(&format!("pgp_pub_encrypt{suffix}({data}, bytea{more}) bytea"), encrypt).volatile();
+        }
         x.function(&format!("pgp_sym_decrypt(bytea, text{more}) text"), decrypt_text);
-        x.function(&format!("pgp_sym_decrypt_bytea(bytea, text{more}) bytea"), |_, args| {
-            options_of(args).and_then(|_| decrypt(args))?.1.into_datum()
-        });
-        x.not_built(&format!("pgp_pub_encrypt(text, bytea{more}) bytea")).volatile();
-        x.not_built(&format!("pgp_pub_encrypt_bytea(bytea, bytea{more}) bytea")).volatile();
+        x.function(&format!("pgp_sym_decrypt_bytea(bytea, text{more}) bytea"), decrypt_bytes);
     }
     for more in ["", ", text", ", text, text"] {
-        x.not_built(&format!("pgp_pub_decrypt(bytea, bytea{more}) text"));
-        x.not_built(&format!("pgp_pub_decrypt_bytea(bytea, bytea{more}) bytea"));
+        x.function(&format!("pgp_pub_decrypt(bytea, bytea{more}) text"), decrypt_text);
+        x.function(&format!("pgp_pub_decrypt_bytea(bytea, bytea{more}) bytea"), decrypt_bytes);
     }
     x.function("pgp_key_id(bytea) text", scalar!(|message: &[u8]| key_id(message)));
 }
@@ -47,12 +48,8 @@ fn corrupt() -> PgError {
     failure("Wrong key or corrupt data")
 }
 
-fn unprotected() -> PgError {
-    PgError::unsupported("OpenPGP without a modification detection code")
-}
-
-fn options_of(args: &[Datum]) -> PgResult<Options> {
-    Options::parse(args.get(2).map_or(Ok(""), Datum::as_str)?)
+fn options_of(text: Option<&Datum>) -> PgResult<Options> {
+    Options::parse(text.map_or(Ok(""), Datum::as_str)?)
 }
 
 fn packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
@@ -99,10 +96,11 @@ fn take_packet(input: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
     }
 }
 
-/// Cipher feedback from a block of zeros.
-fn feedback(cipher: &dyn Cipher, input: &[u8], encrypts: bool) -> Vec<u8> {
+/// Cipher feedback. An empty `iv` stands for zeros.
+fn feedback(cipher: &dyn Cipher, iv: &[u8], input: &[u8], encrypts: bool) -> Vec<u8> {
     let size = cipher.block_bytes();
     let (mut out, mut register) = (input.to_vec(), vec![0; size]);
+    xor(&mut register, iv);
     for (block, before) in out.chunks_mut(size).zip(input.chunks(size)) {
         cipher.encrypt(&mut register);
         xor(block, &register);
@@ -148,27 +146,35 @@ fn new_session(password: &str, options: &Options) -> PgResult<(Vec<u8>, Box<dyn 
     let mut cipher = (outer.keyed)(&take_key(&mut &body[2..], password, outer.key_bytes)?);
     if options.session_key {
         let key = &random_bytes::<32>()?[..options.cipher.key_bytes];
-        body.extend(feedback(&*cipher, &[&[options.cipher.number], key].concat(), true));
+        body.extend(feedback(&*cipher, &[], &[&[options.cipher.number], key].concat(), true));
         cipher = (options.cipher.keyed)(key);
     }
     Ok((packet(SESSION_KEY, &[&body]), cipher))
 }
 
+/// The same for the owner of a public key.
+fn new_public_session(key: &[u8], options: &Options) -> PgResult<(Vec<u8>, Box<dyn Cipher>)> {
+    let session_key = &random_bytes::<32>()?[..options.cipher.key_bytes];
+    let body = Key::of(key)?.seal(options.cipher, session_key)?;
+    Ok((packet(PUBLIC_SESSION_KEY, &[&body]), (options.cipher.keyed)(session_key)))
+}
+
 /// The cipher for the data, from the body of a message's first packet.
-fn open_session(mut body: &[u8], password: &str) -> PgResult<Box<dyn Cipher>> {
+fn open_session(mut body: &[u8], password: &str, found: &mut Options) -> PgResult<Box<dyn Cipher>> {
     let &[4, number] = take(&mut body, 2)? else { return Err(corrupt()) };
-    let outer = Algorithm::numbered(number)
-        .ok_or_else(|| PgError::unsupported(format!("OpenPGP cipher {number}")))?;
+    let (outer, specifier) = (Algorithm::numbered(number)?, body);
     let cipher = (outer.keyed)(&take_key(&mut body, password, outer.key_bytes)?);
-    let session = feedback(&*cipher, body, false);
+    (found.cipher, found.s2k_mode, found.s2k_digest) = (outer, specifier[0], specifier[1]);
+    found.s2k_count = if found.s2k_mode == 3 { hashed_bytes(specifier[10]) } else { 0 };
+    let session = feedback(&*cipher, &[], body, false);
     let Some((number, key)) = session.split_first() else { return Ok(cipher) };
-    let inner =
-        Algorithm::numbered(*number).filter(|inner| inner.key_bytes == key.len()).ok_or_else(corrupt)?;
-    Ok((inner.keyed)(key))
+    let inner = Algorithm::numbered(*number).ok().filter(|inner| inner.key_bytes == key.len());
+    (found.cipher, found.session_key) = (inner.ok_or_else(corrupt)?, true);
+    Ok((found.cipher.keyed)(key))
 }
 
 fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let options = options_of(args)?;
+    let options = options_of(args.get(2))?;
     let text_format = if options.unicode { b'u' } else { b't' };
     let (format, data) = match arg::<&Datum>(args, 0)? {
         Datum::Text(text) if options.convert_crlf => (text_format, &Datum::text(text.replace('\n', "\r\n"))),
@@ -182,37 +188,93 @@ fn encrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         (1, level) => packet(COMPRESSED, &[&[1], &deflate::compress_to_vec(&literal, level)]),
         (_, level) => packet(COMPRESSED, &[&[2], &deflate::compress_to_vec_zlib(&literal, level)]),
     };
-    let (session, cipher) = new_session(arg(args, 1)?, &options)?;
-    let prefix = &random_bytes::<16>()?[..cipher.block_bytes()];
-    let mut plain = [prefix, &prefix[prefix.len() - 2..], &content, &CHECK_HEADER].concat();
-    plain.extend(Sha1::digest(&plain));
-    [session, packet(PROTECTED, &[&[1], &feedback(&*cipher, &plain, true)])].concat().into_datum()
+    let (session, cipher) = match arg::<&Datum>(args, 1)? {
+        Datum::Text(password) => new_session(password, &options)?,
+        key => new_public_session(key.as_bytes()?, &options)?,
+    };
+    let random = &random_bytes::<16>()?[..cipher.block_bytes()];
+    let prefix = [random, &random[random.len() - 2..]].concat();
+    let data = if options.is_unprotected {
+        let prefix = feedback(&*cipher, &[], &prefix, true);
+        packet(UNPROTECTED, &[&prefix, &feedback(&*cipher, &prefix[2..], &content, true)])
+    } else {
+        let mut plain = [&prefix[..], &content, &CHECK_HEADER].concat();
+        plain.extend(Sha1::digest(&plain));
+        packet(PROTECTED, &[&[1], &feedback(&*cipher, &[], &plain, true)])
+    };
+    [session, data].concat().into_datum()
 }
 
-/// The format and the bytes of a message's data. Nothing inside is read before the check has passed.
-fn decrypt(args: &[Datum]) -> PgResult<(u8, Vec<u8>)> {
-    let mut message: &[u8] = arg(args, 0)?;
-    let (SESSION_KEY, session) = take_packet(&mut message)? else { return Err(corrupt()) };
-    let cipher = open_session(&session, arg(args, 1)?)?;
-    let plain = match take_packet(&mut message)? {
-        (PROTECTED, body) if body.first() == Some(&1) && message.is_empty() => {
-            feedback(&*cipher, &body[1..], false)
+/// The next packet that is no marker.
+fn take_unmarked(message: &mut &[u8]) -> PgResult<(u8, Vec<u8>)> {
+    loop {
+        let packet = take_packet(message)?;
+        if packet.0 != MARKER {
+            return Ok(packet);
         }
-        (UNPROTECTED, _) => return Err(unprotected()),
+    }
+}
+
+/// The packets inside the encrypted one. Nothing of protected data is returned before their check has passed.
+fn content(cipher: &dyn Cipher, (tag, body): (u8, Vec<u8>)) -> PgResult<Vec<u8>> {
+    let prefix_bytes = cipher.block_bytes() + 2;
+    match (tag, &body[..]) {
+        (PROTECTED, [1, body @ ..]) => {
+            let plain = feedback(cipher, &[], body, false);
+            let (checked, check) = plain.split_last_chunk::<20>().ok_or_else(corrupt)?;
+            if Sha1::digest(checked).iter().zip(check).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
+                return Err(corrupt());
+            }
+            let content = checked.strip_suffix(&CHECK_HEADER).and_then(|content| content.get(prefix_bytes..));
+            content.map(Vec::from).ok_or_else(corrupt)
+        }
+        (UNPROTECTED, mut body) => {
+            let prefix = take(&mut body, prefix_bytes)?;
+            let (random, content) =
+                (feedback(cipher, &[], prefix, false), feedback(cipher, &prefix[2..], body, false));
+            if random.ends_with(&random[prefix_bytes - 4..prefix_bytes - 2]) {
+                Ok(content)
+            } else {
+                Err(corrupt())
+            }
+        }
+        _ => Err(corrupt()),
+    }
+}
+
+/// The options of the call, and the format and the bytes of its message's data.
+fn decrypt(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<(Options, u8, Vec<u8>)> {
+    let (mut message, secret): (&[u8], &Datum) = (arg(args, 0)?, arg(args, 1)?);
+    let options = options_of(args.get(if matches!(secret, Datum::Text(_)) { 2 } else { 3 }))?;
+    let mut found = Options::parse("")?;
+    let cipher = match (take_unmarked(&mut message)?, secret) {
+        ((SESSION_KEY, session), Datum::Text(password)) => open_session(&session, password, &mut found)?,
+        ((PUBLIC_SESSION_KEY, session), Datum::Bytea(key)) => {
+            let password = args.get(2).map(Datum::as_str).transpose()?;
+            let (algorithm, key) = Key::of(key)?.open(&session, password)?;
+            found.cipher = algorithm;
+            (algorithm.keyed)(&key)
+        }
         _ => return Err(corrupt()),
     };
-    let (checked, check) = plain.split_last_chunk::<20>().ok_or_else(corrupt)?;
-    if Sha1::digest(checked).iter().zip(check).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
-        return Err(corrupt());
-    }
-    let mut content = checked.strip_suffix(&CHECK_HEADER).ok_or_else(corrupt)?;
-    take(&mut content, cipher.block_bytes() + 2)?;
-    let mut inner = take_packet(&mut content)?;
+    let data =
+        take_packet(&mut message).and_then(|data| message.is_empty().then_some(data).ok_or_else(corrupt))?;
+    found.is_unprotected = data.0 == UNPROTECTED;
+    let mut inner = take_packet(&mut &content(&*cipher, data)?[..])?;
     if inner.0 == COMPRESSED {
+        found.compression = inner.1.first().copied().unwrap_or(0);
         inner = take_packet(&mut &inflated(&inner.1)?[..])?;
     }
     let (LITERAL, [format, name_bytes, rest @ ..]) = (inner.0, &inner.1[..]) else { return Err(corrupt()) };
-    Ok((*format, rest.get(usize::from(*name_bytes) + 4..).ok_or_else(corrupt)?.to_vec()))
+    found.unicode = *format == b'u';
+    options.surprises(&found).for_each(|text| {
+        ctx.env.notice(PgError::report(Severity::Notice, code::SUCCESSFUL_COMPLETION, text))
+    });
+    Ok((options, *format, rest.get(usize::from(*name_bytes) + 4..).ok_or_else(corrupt)?.to_vec()))
+}
+
+fn decrypt_bytes(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    decrypt(ctx, args)?.2.into_datum()
 }
 
 fn inflated(body: &[u8]) -> PgResult<Vec<u8>> {
@@ -226,19 +288,18 @@ fn inflated(body: &[u8]) -> PgResult<Vec<u8>> {
 }
 
 fn decrypt_text(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
-    let options = options_of(args)?;
-    let (b't' | b'u', bytes) = decrypt(args)? else { return Err(failure("Not text data")) };
+    let (options, b't' | b'u', bytes) = decrypt(ctx, args)? else { return Err(failure("Not text data")) };
     let text = call(ctx, "pg_convert_from", &[bytes.into_datum()?, Datum::text("UTF8")])?;
     if options.convert_crlf { text.as_str()?.replace("\r\n", "\n").into_datum() } else { Ok(text) }
 }
 
-fn key_id(mut message: &[u8]) -> PgResult<String> {
-    match take_packet(&mut message)? {
+fn key_id(message: &[u8]) -> PgResult<String> {
+    match take_unmarked(&mut &*message)? {
         (SESSION_KEY, _) => Ok("SYMKEY".into()),
         (PUBLIC_SESSION_KEY, body) => match take_number(&mut body.get(1..).unwrap_or_default(), 8)? {
             0 => Ok("ANYKEY".into()),
             id => Ok(format!("{id:016X}")),
         },
-        _ => Err(PgError::unsupported("pgp_key_id of a key")),
+        _ => Key::of(message).map(|key| format!("{:016X}", u64::from_be_bytes(key.id))),
     }
 }

@@ -1,6 +1,6 @@
 //! The options of `pgp_sym_encrypt`, and the numbers that OpenPGP has for algorithms.
 
-use crate::pgcrypto::cipher::{Cipher, aes, blowfish};
+use crate::pgcrypto::cipher::{Cipher, aes, blowfish, cast5, triple_des};
 use crate::pgcrypto::failure;
 use redoubt_error::{PgError, PgResult};
 
@@ -11,28 +11,43 @@ pub(super) struct Algorithm {
     pub keyed: fn(&[u8]) -> Box<dyn Cipher>,
 }
 
-static CIPHERS: [Algorithm; 4] = [
+static CIPHERS: [Algorithm; 6] = [
     Algorithm { number: 7, names: &["aes", "aes128"], key_bytes: 16, keyed: aes },
     Algorithm { number: 8, names: &["aes192"], key_bytes: 24, keyed: aes },
     Algorithm { number: 9, names: &["aes256"], key_bytes: 32, keyed: aes },
     Algorithm { number: 4, names: &["bf", "blowfish"], key_bytes: 16, keyed: blowfish },
+    Algorithm { number: 2, names: &["3des"], key_bytes: 24, keyed: triple_des },
+    Algorithm { number: 3, names: &["cast5"], key_bytes: 16, keyed: cast5 },
 ];
 
 pub(super) const DIGESTS: [(u8, &str); 5] =
     [(2, "sha1"), (1, "md5"), (8, "sha256"), (9, "sha384"), (10, "sha512")];
 
 impl Algorithm {
-    pub(super) fn numbered(number: u8) -> Option<&'static Algorithm> {
-        CIPHERS.iter().find(|cipher| cipher.number == number)
+    pub(super) fn numbered(number: u8) -> PgResult<&'static Algorithm> {
+        CIPHERS.iter().find(|cipher| cipher.number == number).ok_or_else(unknown_cipher)
     }
 
     fn named(name: &str) -> PgResult<&'static Algorithm> {
-        CIPHERS.iter().find(|cipher| cipher.names.contains(&name)).ok_or_else(|| match name {
-            "3des" | "cast5" => PgError::unsupported(format!("cipher {name}")),
-            _ => failure("Unsupported cipher algorithm"),
-        })
+        CIPHERS.iter().find(|cipher| cipher.names.contains(&name)).ok_or_else(unknown_cipher)
     }
 }
+
+fn unknown_cipher() -> PgError {
+    failure("Unsupported cipher algorithm")
+}
+
+/// The options that can be expected of a message, as `expect-NAME`, and what a notice calls them.
+const EXPECTABLE: [(&str, &str); 8] = [
+    ("cipher-algo", "cipher_algo"),
+    ("s2k-mode", "s2k_mode"),
+    ("s2k-count", "s2k_count"),
+    ("s2k-digest-algo", "s2k_digest_algo"),
+    ("sess-key", "use_sess_key"),
+    ("disable-mdc", "disable_mdc"),
+    ("compress-algo", "compress_algo"),
+    ("unicode-mode", "unicode_mode"),
+];
 
 pub(super) struct Options {
     pub cipher: &'static Algorithm,
@@ -47,6 +62,10 @@ pub(super) struct Options {
     pub s2k_digest: u8,
     /// How many bytes are hashed for a key.
     pub s2k_count: usize,
+    /// Whether the data go without their SHA-1.
+    pub is_unprotected: bool,
+    /// By [`EXPECTABLE`].
+    expected: [Option<usize>; EXPECTABLE.len()],
 }
 
 impl Options {
@@ -62,6 +81,8 @@ impl Options {
             s2k_mode: 3,
             s2k_digest: DIGESTS[0].0,
             s2k_count: 1 << 17,
+            is_unprotected: false,
+            expected: [None; EXPECTABLE.len()],
         };
         for option in text.to_ascii_lowercase().split_terminator(',') {
             let (name, value) = option.split_once('=').ok_or_else(illegal)?;
@@ -70,7 +91,35 @@ impl Options {
         Ok(options)
     }
 
+    /// Where a message that was made with `found` is not as these options expect.
+    pub(super) fn surprises(&self, found: &Options) -> impl Iterator<Item = String> {
+        EXPECTABLE.iter().zip(self.expected).zip(found.expectable()).filter_map(
+            |(((_, name), expected), got)| {
+                let expected = expected.filter(|expected| *expected != got)?;
+                Some(format!("pgp_decrypt: unexpected {name}: expected {expected} got {got}"))
+            },
+        )
+    }
+
+    fn expectable(&self) -> [usize; EXPECTABLE.len()] {
+        [
+            self.cipher.number.into(),
+            self.s2k_mode.into(),
+            self.s2k_count,
+            self.s2k_digest.into(),
+            self.session_key.into(),
+            self.is_unprotected.into(),
+            self.compression.into(),
+            self.unicode.into(),
+        ]
+    }
+
     fn set(&mut self, name: &str, value: &str) -> PgResult<()> {
+        if let Some(at) = EXPECTABLE.iter().position(|known| name.strip_prefix("expect-") == Some(known.0)) {
+            let other = Options::parse(&format!("{}={value}", EXPECTABLE[at].0))?;
+            self.expected[at] = Some(other.expectable()[at]);
+            return Ok(());
+        }
         match (name, value.parse::<usize>()) {
             ("cipher-algo", _) => self.cipher = Algorithm::named(value)?,
             ("s2k-cipher-algo", _) => self.s2k_cipher = Some(Algorithm::named(value)?),
@@ -85,8 +134,8 @@ impl Options {
             ("convert-crlf", Ok(flag)) => self.convert_crlf = flag != 0,
             ("unicode-mode", Ok(flag)) => self.unicode = flag != 0,
             ("sess-key", Ok(flag)) => self.session_key = flag != 0,
-            ("disable-mdc", Ok(0)) => {}
-            ("disable-mdc", Ok(_)) => return Err(super::unprotected()),
+            ("disable-mdc", Ok(flag)) => self.is_unprotected = flag != 0,
+            ("debug", _) => return Err(PgError::unsupported("the option debug of OpenPGP functions")),
             _ => return Err(illegal()),
         }
         Ok(())

@@ -1,0 +1,183 @@
+//! OpenPGP keys of version 4, RSA and Elgamal, and the session keys that they encrypt.
+
+use super::options::Algorithm;
+use super::{corrupt, feedback, take, take_key, take_number, take_packet};
+use crate::calls::random_bytes;
+use crate::pgcrypto::failure;
+use num_bigint::BigUint;
+use redoubt_error::{PgError, PgResult};
+use sha1::{Digest, Sha1};
+
+const SECRET_KEY: u8 = 5;
+const PUBLIC_KEY: u8 = 6;
+const SECRET_SUBKEY: u8 = 7;
+const PUBLIC_SUBKEY: u8 = 14;
+/// Signature, marker, trust, user id, user attribute, comment.
+const IGNORED: [u8; 6] = [2, 10, 12, 13, 17, 61];
+const ELGAMAL: u8 = 16;
+const MIN_ELGAMAL_BITS: u64 = 1024;
+/// An exponentiation cannot be cancelled, and its time grows with the cube of this.
+const MAX_NUMBER_BITS: usize = 8192;
+
+/// The subkey for encryption.
+pub(super) struct Key {
+    pub id: [u8; 8],
+    algorithm: u8,
+    /// n and e of RSA; p, g and y of Elgamal.
+    public: Vec<BigUint>,
+    /// The rest of a secret key's packet.
+    secret: Option<Vec<u8>>,
+}
+
+impl Key {
+    /// From a transferable key, which must have exactly one.
+    pub(super) fn of(mut data: &[u8]) -> PgResult<Key> {
+        let (mut found, mut primary_keys) = (None, 0);
+        while !data.is_empty() {
+            match take_packet(&mut data)? {
+                (PUBLIC_KEY | SECRET_KEY, _) if primary_keys > 0 => {
+                    return Err(failure("Several keys given - pgcrypto does not handle keyring"));
+                }
+                (PUBLIC_KEY | SECRET_KEY, _) => primary_keys += 1,
+                (tag @ (PUBLIC_SUBKEY | SECRET_SUBKEY), body) => {
+                    if let Some(key) = Key::of_packet(&body, tag == SECRET_SUBKEY)?
+                        && found.replace(key).is_some()
+                    {
+                        return Err(failure("Several subkeys not supported"));
+                    }
+                }
+                (tag, _) if IGNORED.contains(&tag) => {}
+                _ => return Err(failure("Unexpected packet in key data")),
+            }
+        }
+        found.ok_or_else(|| failure("No encryption key found"))
+    }
+
+    /// Nothing for a key that only signs.
+    fn of_packet(body: &[u8], is_secret: bool) -> PgResult<Option<Key>> {
+        let mut rest = body;
+        let &[4, _, _, _, _, algorithm] = take(&mut rest, 6)? else {
+            return Err(failure("Only V4 key packets are supported"));
+        };
+        let count = match algorithm {
+            1 | 2 => 2,
+            ELGAMAL => 3,
+            3 | 17 => return Ok(None),
+            _ => return Err(failure("Unknown public-key encryption algorithm")),
+        };
+        let public: Vec<BigUint> = (0..count).map(|_| take_big(&mut rest)).collect::<PgResult<_>>()?;
+        if !public[0].bit(0) || public[0].bits() < 2 {
+            return Err(math_failed());
+        }
+        let hashed = &body[..body.len() - rest.len()];
+        let fingerprint = Sha1::digest([&[0x99][..], &(hashed.len() as u16).to_be_bytes(), hashed].concat());
+        let id = *fingerprint.last_chunk().expect("a fingerprint is longer than an id");
+        Ok(Some(Key { id, algorithm, public, secret: is_secret.then(|| rest.to_vec()) }))
+    }
+
+    /// The body of the packet that tells a session key to this key's owner.
+    pub(super) fn seal(&self, cipher: &Algorithm, key: &[u8]) -> PgResult<Vec<u8>> {
+        if self.secret.is_some() {
+            return Err(failure("Refusing to encrypt with secret key"));
+        }
+        let (modulus, secret) = (&self.public[0], [&[0, cipher.number], key, &checksum(key)].concat());
+        if self.algorithm == ELGAMAL && modulus.bits() < MIN_ELGAMAL_BITS {
+            return Err(failure("Elgamal keys must be at least 1024 bits long"));
+        }
+        let modulus_bytes = modulus.bits().div_ceil(8) as usize;
+        let padding_bytes = modulus_bytes.checked_sub(secret.len() + 2).filter(|bytes| *bytes >= 8);
+        let padding = nonzero_bytes(padding_bytes.ok_or_else(math_failed)?)?;
+        let message = BigUint::from_bytes_be(&[&[2], &padding[..], &secret].concat());
+        let numbers = match &self.public[..] {
+            [p, g, y] => {
+                let k = BigUint::from_bytes_be(&nonzero_bytes(modulus_bytes - 1)?);
+                vec![g.modpow(&k, p), message * y.modpow(&k, p) % p]
+            }
+            rsa => vec![message.modpow(&rsa[1], modulus)],
+        };
+        let mut body = [&[3][..], &self.id, &[self.algorithm]].concat();
+        for number in numbers {
+            body.extend((number.bits() as u16).to_be_bytes().into_iter().chain(number.to_bytes_be()));
+        }
+        Ok(body)
+    }
+
+    /// The cipher and the session key from such a body.
+    pub(super) fn open(
+        &self,
+        mut body: &[u8],
+        password: Option<&str>,
+    ) -> PgResult<(&'static Algorithm, Vec<u8>)> {
+        let (exponent, modulus) = (self.secret_exponent(password)?, &self.public[0]);
+        let [3, id @ .., algorithm] = take(&mut body, 10)? else { return Err(corrupt()) };
+        if id != self.id && id != [0; 8] || (*algorithm == ELGAMAL) != (self.algorithm == ELGAMAL) {
+            return Err(wrong_key());
+        }
+        let mut message = take_big(&mut body)?.modpow(&exponent, modulus);
+        if self.algorithm == ELGAMAL {
+            message = take_big(&mut body)? * message.modinv(modulus).ok_or_else(math_failed)? % modulus;
+        }
+        let bytes = message.to_bytes_be();
+        let padded = bytes.iter().position(|byte| *byte == 0).filter(|end| bytes[0] == 2 && *end > 8);
+        let [_, number, key @ .., high, low] = &bytes[padded.ok_or_else(wrong_key)?..] else {
+            return Err(wrong_key());
+        };
+        if checksum(key) != [*high, *low] {
+            return Err(wrong_key());
+        }
+        if key.len() > 32 {
+            return Err(failure("Session key too big"));
+        }
+        Ok((Algorithm::numbered(*number)?, key.to_vec()))
+    }
+
+    /// d of RSA, x of Elgamal.
+    fn secret_exponent(&self, password: Option<&str>) -> PgResult<BigUint> {
+        let mut rest = self.secret.as_deref().ok_or_else(|| failure("Cannot decrypt with public key"))?;
+        let usage = take(&mut rest, 1)?[0];
+        let plain = match usage {
+            0 => rest.to_vec(),
+            254 | 255 => {
+                let password = password.ok_or_else(|| failure("Need password for secret key"))?;
+                let algorithm = Algorithm::numbered(take(&mut rest, 1)?[0])?;
+                let cipher = (algorithm.keyed)(&take_key(&mut rest, password, algorithm.key_bytes)?);
+                let iv = take(&mut rest, cipher.block_bytes())?;
+                feedback(&*cipher, iv, rest, false)
+            }
+            _ => return Err(failure("Corrupt key packet")),
+        };
+        let check_bytes = if usage == 254 { 20 } else { 2 };
+        let (mut numbers, check) = plain.split_at(plain.len().checked_sub(check_bytes).ok_or_else(corrupt)?);
+        let is_sound =
+            if usage == 254 { Sha1::digest(numbers)[..] == *check } else { checksum(numbers) == check };
+        if is_sound { take_big(&mut numbers) } else { Err(corrupt()) }
+    }
+}
+
+fn take_big(input: &mut &[u8]) -> PgResult<BigUint> {
+    match take_number(input, 2)? {
+        bits @ ..=MAX_NUMBER_BITS => take(input, bits.div_ceil(8)).map(BigUint::from_bytes_be),
+        _ => Err(PgError::unsupported(format!("an OpenPGP key of more than {MAX_NUMBER_BITS} bits"))),
+    }
+}
+
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    bytes.iter().fold(0_u16, |sum, byte| sum.wrapping_add((*byte).into())).to_be_bytes()
+}
+
+fn nonzero_bytes(count: usize) -> PgResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while bytes.len() < count {
+        bytes.extend(random_bytes::<256>()?.into_iter().filter(|byte| *byte != 0));
+    }
+    bytes.truncate(count);
+    Ok(bytes)
+}
+
+fn wrong_key() -> PgError {
+    failure("Wrong key")
+}
+
+fn math_failed() -> PgError {
+    failure("Math operation failed")
+}
