@@ -451,7 +451,7 @@ impl Analyzer<'_> {
         if fields.next().is_some() {
             return Err(cannot("Input has too many columns.".into(), self.type_name(target)?));
         }
-        Ok(Expr::Row { fields: coerced, ty: self.plain_type(target)? })
+        Ok(Expr::Row { fields: coerced, ty: self.plain_type(target)?, names: Vec::new() })
     }
 
     /// Applies a type modifier through the type's length coercion function (`coerce_type_typmod`).

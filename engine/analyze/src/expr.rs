@@ -25,12 +25,12 @@ impl Analyzer<'_> {
 
     /// A value whose type use did not decide is text, and so are literals in a row.
     pub(crate) fn resolve_unknown(&mut self, expr: Expr, position: Option<usize>) -> PgResult<Expr> {
-        if let Expr::Row { fields, ty } = expr {
+        if let Expr::Row { fields, ty, names } = expr {
             let fields = fields.into_iter().map(|field| match field {
                 Expr::Const { .. } | Expr::Row { .. } => self.resolve_unknown(field, position),
                 other => Ok(other),
             });
-            return Ok(Expr::Row { fields: fields.collect::<PgResult<_>>()?, ty });
+            return Ok(Expr::Row { fields: fields.collect::<PgResult<_>>()?, ty, names });
         }
         if expr.ty().type_oid != types::UNKNOWN {
             return Ok(expr);
@@ -157,7 +157,7 @@ impl Analyzer<'_> {
         if let (Some(row @ ast::Expr::Row { .. }), ast::Expr::SubLink(link)) = (&op.left, &op.right)
             && matches!(link.kind, ast::SubLinkKind::Scalar)
         {
-            return self.row_compare_sublink(&op.name, row, link, op.pos);
+            return self.row_compare_sublink(&op.name, row, link);
         }
         let left = op.left.as_ref().map(|left| self.transform(left)).transpose()?;
         let right = self.transform(&op.right)?;

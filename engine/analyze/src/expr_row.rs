@@ -28,7 +28,7 @@ impl Analyzer<'_> {
             // Literals stay of unknown type: a cast to a composite type may follow.
             analyzed.push(self.expr(field, self.place())?);
         }
-        Ok(Expr::Row { fields: analyzed, ty: self.plain_type(types::RECORD)? })
+        Ok(Expr::Row { fields: analyzed, ty: self.plain_type(types::RECORD)?, names: Vec::new() })
     }
 
     /// Fields for a comparison: literals keep their unknown type, so that the other side decides.
@@ -79,14 +79,7 @@ impl Analyzer<'_> {
             "<=" => RowCompareOp::LessEqual,
             ">" => RowCompareOp::Greater,
             ">=" => RowCompareOp::GreaterEqual,
-            other => {
-                return Err(PgError::new(
-                    code::FEATURE_NOT_SUPPORTED,
-                    format!("could not determine interpretation of row comparison operator {other}"),
-                )
-                .hint("Row comparison operators must be associated with btree operator families.")
-                .at(Some(position)));
-            }
+            other => return Err(not_a_row_comparison(other).at(Some(position))),
         };
         let mut equalities = Vec::with_capacity(pairs.len());
         for (left, right, positions) in pairs {
@@ -305,4 +298,11 @@ fn has_var(expr: &Expr) -> bool {
     crate::visit::any(expr, &mut |node, _| {
         matches!(node, Expr::Var(var) if var.levels_up == 0) || matches!(node, Expr::SubLink(_))
     })
+}
+
+/// The error for an operator by which rows have no order.
+pub fn not_a_row_comparison(symbol: &str) -> PgError {
+    let message = format!("could not determine interpretation of row comparison operator {symbol}");
+    PgError::new(code::FEATURE_NOT_SUPPORTED, message)
+        .hint("Row comparison operators must be associated with btree operator families.")
 }

@@ -52,13 +52,8 @@ impl Analyzer<'_> {
         op: &ast::OpName,
         test: &ast::Expr,
         link: &ast::SubLink,
-        position: usize,
     ) -> PgResult<Expr> {
         self.check_sublink_place(link.pos)?;
-        if !matches!(&*op.symbol, "=" | "<>") || !op.schema.is_empty() {
-            return Err(PgError::unsupported(format!("row comparison {} with a subquery", op.symbol))
-                .at(Some(position)));
-        }
         self.quantified(SubLinkKind::RowCompare, test, op, link)
     }
 
@@ -87,9 +82,8 @@ impl Analyzer<'_> {
         if left.len() > columns.len() {
             return refuse("subquery has too few columns");
         }
-        if left.len() > 1 && !matches!(&*op.symbol, "=" | "<>") {
-            return Err(PgError::unsupported(format!("row comparison {} with a subquery", op.symbol))
-                .at(Some(link.pos)));
+        if left.len() > 1 && !matches!(&*op.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=") {
+            return Err(crate::not_a_row_comparison(&op.symbol).at(Some(link.pos)));
         }
         let types: Vec<ColumnType> = columns.iter().map(|column| column.expr.ty()).collect();
         let mut tests = Vec::with_capacity(left.len());

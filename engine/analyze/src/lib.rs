@@ -79,6 +79,7 @@ pub use default_expr::{
 };
 pub use deparse::{DeparseContext, deparse_expr, deparse_key, deparse_over_rows, deparse_query};
 pub use domain::domain_shape;
+pub use expr_row::not_a_row_comparison;
 
 pub use body::RoutineBody;
 pub use params::Params;

@@ -41,7 +41,7 @@ impl Analyzer<'_> {
                 },
                 None => crate::coerce::constant(Datum::Null, types::INT4),
             });
-        let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty });
+        let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty, names: Vec::new() });
         let absent =
             (Expr::IsNull { arg, negated: false, row: false }, Expr::Const { value: Datum::Null, ty });
         Ok(Expr::Case { arg: None, whens: vec![absent], otherwise, ty })

@@ -144,6 +144,8 @@ pub enum Expr {
         fields: Vec<Expr>,
         /// RECORD or a named composite.
         ty: ColumnType,
+        /// What a RECORD's fields are called, if not `f1`, `f2` and so on.
+        names: Vec<Arc<str>>,
     },
     /// Row-wise comparison `(a, b) < (c, d)`.
     RowCompare {

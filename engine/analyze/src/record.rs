@@ -28,9 +28,10 @@ impl Analyzer<'_> {
 
     fn fields_at(&self, place: &Place<'_>, expr: &Expr) -> PgResult<Option<Fields>> {
         match expr {
-            Expr::Row { fields, ty } if ty.type_oid == types::RECORD => {
-                let named = fields.iter().enumerate();
-                Ok(Some(named.map(|(index, field)| (format!("f{}", index + 1).into(), field.ty())).collect()))
+            Expr::Row { fields, ty, names } if ty.type_oid == types::RECORD => {
+                let name =
+                    |at: usize| names.get(at).cloned().unwrap_or_else(|| format!("f{}", at + 1).into());
+                Ok(Some(fields.iter().enumerate().map(|(at, field)| (name(at), field.ty())).collect()))
             }
             Expr::Var(var) if var.type_oid == types::RECORD => self.fields_of_var(place, var),
             Expr::Param { number, ty } if ty.type_oid == types::RECORD => {

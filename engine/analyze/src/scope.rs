@@ -411,9 +411,9 @@ impl Analyzer<'_> {
     pub(crate) fn whole_row(&mut self, up: usize, item: usize, position: usize) -> PgResult<Expr> {
         let found = self.level_up(up).scope.items[item].clone();
         if let NsColumns::Values(values) = &found.columns {
-            let values: Vec<Expr> = values.iter().map(|(_, value)| value.clone()).collect();
+            let (names, values): (Vec<_>, Vec<Expr>) = values.iter().cloned().unzip();
             let fields = values.into_iter().map(|value| self.outer_value(value, up, position)).collect();
-            return Ok(Expr::Row { fields, ty: self.plain_type(types::RECORD)? });
+            return Ok(Expr::Row { fields, ty: self.plain_type(types::RECORD)?, names });
         }
         let entry = &self.level_up(up).rtable[found.rt];
         // A function that returns one plain value stands for that value.

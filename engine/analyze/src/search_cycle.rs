@@ -256,7 +256,11 @@ fn boolean(value: bool) -> Expr {
 }
 
 fn row(fields: Vec<Expr>) -> Expr {
-    Expr::Row { fields, ty: ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 } }
+    Expr::Row {
+        fields,
+        ty: ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 },
+        names: Vec::new(),
+    }
 }
 
 fn column(at: usize, ty: ColumnType) -> Expr {

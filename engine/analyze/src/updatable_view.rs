@@ -147,7 +147,7 @@ impl Analyzer<'_> {
         let columns = query.rtable[rt].columns.iter().zip(1..);
         let fields =
             columns.map(|(ty, attno)| Expr::Var(var(rt, attno, *ty, 0, Position::default()))).collect();
-        let expr = Expr::Row { fields, ty: row_type(view) };
+        let expr = Expr::Row { fields, ty: row_type(view), names: Vec::new() };
         query.target_list.push(TargetEntry {
             expr,
             name: "wholerow".into(),
@@ -273,7 +273,7 @@ pub(crate) fn put(node: &mut Expr, depth: usize, rt: usize, columns: &[Expr], ro
     // Views have no system columns.
     let mut value = match usize::try_from(var.attno - 1) {
         Ok(at) => columns[at].clone(),
-        Err(_) => Expr::Row { fields: columns.to_vec(), ty: row_type },
+        Err(_) => Expr::Row { fields: columns.to_vec(), ty: row_type, names: Vec::new() },
     };
     visit::rewrite(&mut value, 0, &mut |inner, inner_depth| {
         match inner {

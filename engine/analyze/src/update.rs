@@ -150,7 +150,7 @@ impl Analyzer<'_> {
         }
         let ty = self.plain_type(types::RECORD)?;
         query.target_list.truncate(1);
-        query.target_list[0].expr = Expr::Row { fields: columns.clone(), ty };
+        query.target_list[0].expr = Expr::Row { fields: columns.clone(), ty, names: Vec::new() };
         query.target_list[0].name = "row".into();
         let link = SubLink { kind: SubLinkKind::Expr, query, tests: Vec::new(), ty };
         let row = Expr::SubLink(Box::new(link));

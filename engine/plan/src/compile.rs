@@ -169,7 +169,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 self.unary(target, |out| Step::MakeArray { args: first, count, element_type, multidim, out })
             }
             Expr::ArrayCoerce { arg, element, ty } => self.array_cast(arg, element, *ty, target),
-            Expr::Row { fields, ty } => self.row(fields, *ty, target),
+            Expr::Row { fields, ty, names } => self.row(fields, names, *ty, target),
             Expr::RowCompare { calls, equalities, op } => self.row_compare(calls, equalities, *op, target),
             Expr::Subscript { arg, indexes, slice, ty } => self.subscript(arg, indexes, *slice, *ty, target),
             Expr::Store(store) => self.store(store, target),

@@ -66,6 +66,8 @@ pub struct HashJoin {
     pub join: JoinType,
     /// Keys.
     pub keys: Vec<HashKey>,
+    /// What the inner sides of the keys read. If an outer query changes any of it, the table is built anew.
+    pub inner_key_reads: crate::SlotSet,
     /// The keys as expressions, for EXPLAIN.
     pub exprs: Vec<Expr>,
     /// What else must hold for a pair to match.

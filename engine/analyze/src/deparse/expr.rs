@@ -98,7 +98,7 @@ impl Printer<'_> {
                 }
                 Ok(())
             }
-            Expr::Row { fields, ty } => self.row(fields, *ty),
+            Expr::Row { fields, ty, .. } => self.row(fields, *ty),
             Expr::RowCompare { calls, .. } => self.row_compare(calls),
             Expr::FieldSelect { arg, field, name, .. } => self.field(arg, *field, name),
             Expr::Subscript { arg, indexes, slice, .. } => self.subscript(arg, indexes, *slice),

@@ -54,7 +54,7 @@ fn conform_tables(tx: Transaction<'_>, shape: &Relation) -> PgResult<()> {
 pub(super) fn conform_node(node: &mut Expr, shape: &Relation) {
     match node {
         Expr::Const { value, .. } => conform(value, shape),
-        Expr::Row { fields, ty } if ty.type_oid == shape.class.reltype => {
+        Expr::Row { fields, ty, .. } if ty.type_oid == shape.class.reltype => {
             for new in shape.desc.attrs.iter().skip(fields.len()) {
                 let ty = ColumnType { type_oid: new.type_oid, typmod: new.typmod, collation: new.collation };
                 fields.push(Expr::Const { value: Datum::Null, ty });

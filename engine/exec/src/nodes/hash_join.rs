@@ -324,7 +324,8 @@ impl Node for HashJoinState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         (self.open, self.candidate, self.unmatched) = (false, NONE, None);
-        let depends = self.inner.depends_on(x, changed);
+        let depends =
+            self.inner.depends_on(x, changed) || hash_join(x, self.id).inner_key_reads.intersects(changed);
         match &mut self.table {
             // The table still holds all inner rows.
             Some(table) if !depends && self.batches.is_none() => {

@@ -157,7 +157,8 @@ impl Node for SortState {
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // A bounded sort may have thrown away what a new bound wants.
         let (keys, bound) = sort_of(x, self.id);
-        if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(|key| key.presorted) {
+        let is_passing = |key: &SortKey| key.presorted || changed.contains(key.slot);
+        if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(is_passing) {
             (self.sorted, self.pending) = (None, None);
             return self.child.rescan(x, changed);
         }

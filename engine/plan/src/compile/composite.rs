@@ -11,10 +11,18 @@ use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::{Attribute, Oid, TupleDesc, types};
 
 impl Compiler<'_, '_> {
-    pub(super) fn row(&mut self, fields: &[Expr], ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
+    pub(super) fn row(
+        &mut self,
+        fields: &[Expr],
+        names: &[std::sync::Arc<str>],
+        ty: ColumnType,
+        target: Option<Slot>,
+    ) -> PgResult<Slot> {
         let (args, _) = self.args(fields)?;
         let desc = if ty.type_oid == types::RECORD {
-            anonymous_desc(fields.iter().map(Expr::ty))
+            let mut attrs = anonymous_desc(fields.iter().map(Expr::ty)).attrs.to_vec();
+            attrs.iter_mut().zip(names).for_each(|(attr, name)| attr.name = name.clone());
+            TupleDesc::new(attrs)
         } else {
             self.builder.ctx.env.composite_desc(ty.type_oid)?
         };

@@ -300,13 +300,30 @@ impl LevelPlanner<'_, '_> {
         if must_be_left && !found.is_some_and(|(join, _)| join.join == JoinType::Left && join.left_strict) {
             return None;
         }
-        if !self.lateral_is_legal(left, right, found) {
+        if !self.lateral_is_legal(left, right, found) || self.waits_for_inner_side(&joined) {
             return None;
         }
         Some(LegalJoin {
             special: found.map(|(join, _)| join.clone()),
             reversed: found.is_some_and(|(_, reversed)| reversed),
         })
+    }
+
+    /// Whether a set refers laterally to something that can only be joined to it as the inner side of a special join, and
+    /// so never has its row first.
+    fn waits_for_inner_side(&self, set: &RelSet) -> bool {
+        let lateral = self.lateral_of(set);
+        let mut reached = set.clone();
+        while !lateral.is_empty()
+            && let Some(join) = self.special.iter().find(|join| {
+                join.join != JoinType::Full
+                    && join.min_left.overlaps(&reached)
+                    && !join.min_right.is_subset_of(&reached)
+            })
+        {
+            reached.add(&join.min_right);
+        }
+        reached.overlaps(&lateral)
     }
 
     /// A lateral reference goes to the outer side, which must not be the null-extended one.

@@ -280,9 +280,13 @@ impl Pass<'_> {
     fn node_effect(&mut self, node: NodeId) -> Effect {
         let mut effect = Effect::default();
         let placeholder = NodeKind::BitmapAnd(Vec::new());
-        let kind = std::mem::replace(&mut self.plan.nodes[node.index()].kind, placeholder);
+        let mut kind = std::mem::replace(&mut self.plan.nodes[node.index()].kind, placeholder);
         let filter = self.plan.nodes[node.index()].filter.take();
         let project = std::mem::take(&mut self.plan.nodes[node.index()].project);
+        if let NodeKind::HashJoin(join) = &mut kind {
+            join.keys.iter().for_each(|key| self.value(&key.inner, &mut effect));
+            join.inner_key_reads = effect.reads.clone();
+        }
         self.kind_effect(&kind, &mut effect);
         self.filter(&filter, &mut effect);
         self.program(&project, &mut effect);
@@ -432,10 +436,7 @@ impl Pass<'_> {
     }
 
     fn hash_join(&mut self, node: &HashJoin, effect: &mut Effect) {
-        for key in &node.keys {
-            self.value(&key.outer, effect);
-            self.value(&key.inner, effect);
-        }
+        node.keys.iter().for_each(|key| self.value(&key.outer, effect));
         self.filter(&node.condition, effect);
     }
 
@@ -451,11 +452,11 @@ impl Pass<'_> {
 
     fn aggregation(&mut self, node: &Aggregation, effect: &mut Effect) {
         effect.reads.extend(node.keys.iter().map(|key| key.slot));
-        effect.writes.extend(node.key_outs.iter().copied());
-        for (from, to) in &node.carried {
-            effect.reads.insert(*from);
-            effect.writes.insert(*to);
-        }
+        effect.reads.extend(node.carried.iter().map(|(from, _)| *from));
+        // What is put back where it came from may be a column of an outer query, and stays that query's.
+        let keys = node.keys.iter().zip(&node.key_outs).map(|(key, out)| (key.slot, *out));
+        let moved = keys.chain(node.carried.iter().copied()).filter(|(from, to)| from != to);
+        effect.writes.extend(moved.map(|(_, to)| to));
         node.calls.iter().for_each(|call| self.aggregate_call(call, effect));
         if let Some(sets) = &node.sets {
             effect.writes.extend(sets.groupings.iter().map(|(_, slot)| *slot));

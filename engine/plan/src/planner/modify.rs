@@ -371,7 +371,7 @@ impl Builder<'_> {
                 .map(|(at, ty)| crate::builder::column_var(to, at as i16 + 1, *ty))
                 .collect();
             let ty = ColumnType { type_oid: var.type_oid, typmod: var.typmod, collation: 0 };
-            Some(Expr::Row { fields, ty })
+            Some(Expr::Row { fields, ty, names: Vec::new() })
         });
     }
 

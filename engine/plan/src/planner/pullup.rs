@@ -12,7 +12,7 @@ use super::inspect;
 use super::level::{JoinTree, LevelPlanner};
 use super::prepare::join_tree;
 use super::relset::RelSet;
-use super::sublink::{outer_ranges, simplify_exists};
+use super::sublink::{outer_ranges, simplify_exists, symbol};
 use crate::builder::column_var;
 use crate::join::JoinType;
 use crate::range::{PlanRange, RangeKind};
@@ -23,7 +23,7 @@ use redoubt_error::PgResult;
 impl LevelPlanner<'_, '_> {
     /// Pulls up what can be joined directly instead of being run as a subquery.
     pub(crate) fn pull_up(&mut self, tree: JoinTree) -> PgResult<JoinTree> {
-        let tree = self.pull_up_sublinks(tree);
+        let tree = self.pull_up_sublinks(tree, &RelSet::new());
         self.make_constants_subqueries();
         // The rest of the tree is kept where substitutions find it.
         let mut holder = tree;
@@ -56,36 +56,37 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    fn pull_up_sublinks(&mut self, tree: JoinTree) -> JoinTree {
+    /// `beside` are the relations of this level outside of the tree that it may refer to laterally.
+    fn pull_up_sublinks(&mut self, tree: JoinTree, beside: &RelSet) -> JoinTree {
         match tree {
             JoinTree::Rel(range) => JoinTree::Rel(range),
             JoinTree::From { items, quals } => {
-                let items = items.into_iter().map(|item| self.pull_up_sublinks(item)).collect();
-                self.sublinks_over(JoinTree::From { items, quals: Vec::new() }, quals)
+                let items = items.into_iter().map(|item| self.pull_up_sublinks(item, beside)).collect();
+                self.sublinks_over(JoinTree::From { items, quals: Vec::new() }, quals, beside)
             }
             JoinTree::Join { join: JoinType::Inner, left, right, quals } => {
-                let left = Box::new(self.pull_up_sublinks(*left));
-                let right = Box::new(self.pull_up_sublinks(*right));
+                let left = Box::new(self.pull_up_sublinks(*left, beside));
+                let right = Box::new(self.pull_up_sublinks(*right, beside));
                 let bare = JoinTree::Join { join: JoinType::Inner, left, right, quals: Vec::new() };
-                self.sublinks_over(bare, quals)
+                self.sublinks_over(bare, quals, beside)
             }
             JoinTree::Join { join, left, right, quals } => JoinTree::Join {
                 join,
-                left: Box::new(self.pull_up_sublinks(*left)),
-                right: Box::new(self.pull_up_sublinks(*right)),
+                left: Box::new(self.pull_up_sublinks(*left, beside)),
+                right: Box::new(self.pull_up_sublinks(*right, beside)),
                 quals,
             },
         }
     }
 
     /// Puts conditions over a tree; those that are convertible subqueries become joins with it.
-    fn sublinks_over(&mut self, mut tree: JoinTree, quals: Vec<Expr>) -> JoinTree {
+    fn sublinks_over(&mut self, mut tree: JoinTree, quals: Vec<Expr>, beside: &RelSet) -> JoinTree {
         let available = tree.relids();
         let mut rest = Vec::new();
         for qual in quals {
-            match self.sublink_join(qual, &available) {
+            match self.sublink_join(qual, &available, beside) {
                 Ok((join, right, quals)) => {
-                    let right = self.pull_up_sublinks(right);
+                    let right = self.pull_up_sublinks(right, beside);
                     tree = JoinTree::Join { join, left: Box::new(tree), right: Box::new(right), quals };
                 }
                 Err(qual) => rest.push(*qual),
@@ -105,6 +106,7 @@ impl LevelPlanner<'_, '_> {
         &mut self,
         qual: Expr,
         available: &RelSet,
+        beside: &RelSet,
     ) -> Result<(JoinType, JoinTree, Vec<Expr>), Box<Expr>> {
         let (link, negated) = match &qual {
             Expr::SubLink(link) => (link, false),
@@ -115,6 +117,8 @@ impl LevelPlanner<'_, '_> {
             _ => return Err(Box::new(qual)),
         };
         let converted = match link.kind {
+            // The join is made inside the tree, where the rows of the others are not to be had.
+            _ if outer_ranges(&link.query).overlaps(beside) => None,
             SubLinkKind::Exists => self.exists_join(link, available),
             SubLinkKind::Any if !negated => self.any_join(link, available),
             _ => None,
@@ -127,7 +131,9 @@ impl LevelPlanner<'_, '_> {
 
     /// `x = ANY (SELECT ...)` over a subquery that does not depend on this level.
     fn any_join(&mut self, link: &SubLink, available: &RelSet) -> Option<(JoinTree, Vec<Expr>)> {
-        if outer_ranges(&link.query).overlaps(available) {
+        // A join's conditions must all hold; rows compare so only by `=`.
+        let is_conjunction = link.tests.len() == 1 || link.tests.iter().all(|test| symbol(&test.call) == "=");
+        if !is_conjunction || outer_ranges(&link.query).overlaps(available) {
             return None;
         }
         let mut mentioned = RelSet::new();
@@ -395,7 +401,8 @@ impl LevelPlanner<'_, '_> {
                 self.query.rtable[self.builder.local_index[adopted]].lateral = true;
             }
         }
-        let inner = self.pull_up_sublinks(inner);
+        let beside = if lateral { tree.relids() } else { RelSet::new() };
+        let inner = self.pull_up_sublinks(inner, &beside);
         let mut inner = Some(inner);
         replace_rel(tree, range, &mut inner);
         let mut replace =

@@ -249,7 +249,11 @@ fn renumber_clause(clause: &mut OnConflict, target: &Target, own: &TupleDesc) ->
                         crate::builder::column_var(var.rt, own, ty)
                     })
                 });
-                return Some(Expr::Row { fields: fields.collect(), ty: Expr::Var(*var).ty() });
+                return Some(Expr::Row {
+                    fields: fields.collect(),
+                    ty: Expr::Var(*var).ty(),
+                    names: Vec::new(),
+                });
             }
             let attno = place(var.attno)?;
             Some(Expr::Var(Var { attno, ..*var }))

@@ -6,6 +6,7 @@
 use super::path;
 use super::relset::RelSet;
 use crate::builder::Builder;
+use crate::facts::operator_call;
 use crate::node::NodeId;
 use crate::program::Value;
 use crate::slot::{Slot, SlotSet};
@@ -171,11 +172,7 @@ impl Builder<'_> {
             let test = self.keys_test(conditions, &keys)?;
             return Ok(SubPlanKind::HashedAny { left, keys, test, unknown_is_false: false });
         }
-        let or = conditions.len() > 1 && all_inequalities(&conditions);
-        if conditions.len() > 1 && !or && !all_equalities(&conditions) {
-            return Err(PgError::unsupported("ordering comparison of a row with a subquery"));
-        }
-        let test = self.row_test(&conditions, columns, or)?;
+        let test = self.row_test(&conditions, columns)?;
         Ok(match link.kind {
             SubLinkKind::RowCompare => SubPlanKind::RowCompare { left, test },
             kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left, test },
@@ -183,7 +180,7 @@ impl Builder<'_> {
     }
 
     /// Compiles the comparison of the left sides with one row of the subquery.
-    fn row_test(&mut self, conditions: &[Call], columns: &[Slot], or: bool) -> PgResult<Value> {
+    fn row_test(&mut self, conditions: &[Call], columns: &[Slot]) -> PgResult<Value> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (call, &column) in conditions.iter().zip(columns) {
             let mut expr = Expr::Call(Box::new(call.clone()));
@@ -200,12 +197,40 @@ impl Builder<'_> {
             });
             calls.push(expr);
         }
-        let test = match calls.len() {
-            1 => calls.remove(0),
-            _ if or => Expr::Or(calls),
+        let test = match symbol(&conditions[0]) {
+            _ if calls.len() == 1 => calls.remove(0),
+            "<>" => Expr::Or(calls),
+            "<" => self.row_order(calls, RowCompareOp::Less)?,
+            "<=" => self.row_order(calls, RowCompareOp::LessEqual)?,
+            ">" => self.row_order(calls, RowCompareOp::Greater)?,
+            ">=" => self.row_order(calls, RowCompareOp::GreaterEqual)?,
             _ => Expr::And(calls),
         };
         self.compile(&test)
+    }
+
+    /// The comparison of two rows by their first fields that differ, with the equalities of the operators' families.
+    fn row_order(&self, fields: Vec<Expr>, op: RowCompareOp) -> PgResult<Expr> {
+        const EQUAL: u8 = 3;
+        let catalog = self.ctx.catalog;
+        let (mut calls, mut equalities) = (Vec::new(), Vec::new());
+        for field in fields {
+            let Expr::Call(call) = field else { unreachable!("fields are compared by calls") };
+            let CallForm::Operator { oid, .. } = call.form else { unreachable!("and these are operators") };
+            let equal = match catalog.btree_members(oid)?.first() {
+                Some(of) => catalog.btree_operator(of.family, EQUAL, of.left_type, of.right_type)?,
+                None => 0,
+            };
+            let (left, right) = (call.args[0].clone(), call.args[1].clone());
+            let Some(Expr::Call(equality)) =
+                operator_call(catalog, equal, left, right, call.input_collation)?
+            else {
+                return Err(redoubt_analyze::not_a_row_comparison(symbol(&call)));
+            };
+            equalities.push(*equality);
+            calls.push(*call);
+        }
+        Ok(Expr::RowCompare { calls, equalities, op })
     }
 
     /// Compiles the comparison of the left sides with the keys of one row of the hash table, which are what the
@@ -375,12 +400,4 @@ pub(super) fn symbol(call: &Call) -> &str {
         CallForm::Operator { symbol, .. } => symbol,
         _ => "",
     }
-}
-
-fn all_equalities(calls: &[Call]) -> bool {
-    calls.iter().all(|call| symbol(call) == "=")
-}
-
-fn all_inequalities(calls: &[Call]) -> bool {
-    calls.iter().all(|call| symbol(call) == "<>")
 }

@@ -75,6 +75,7 @@ impl Builder<'_> {
             inner: hash,
             join: join.join,
             keys: hash_keys,
+            inner_key_reads: crate::SlotSet::new(),
             exprs: keys.iter().map(|clause| outer_first(clause, join)).collect(),
             condition,
             single_match: join.single_match,

@@ -143,7 +143,7 @@ impl Builder<'_> {
         let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
         let slot = self.column(range, 0);
         let names = self.ranges[range].column_names.clone();
-        let mut program = self.compile_into(&Expr::Row { fields, ty }, slot)?;
+        let mut program = self.compile_into(&Expr::Row { fields, ty, names: Vec::new() }, slot)?;
         for step in &mut program.steps {
             if let crate::program::Step::MakeRow(row) = step {
                 row.desc = named_desc(&row.desc, &names);
