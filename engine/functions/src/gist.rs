@@ -21,6 +21,9 @@ use std::fmt::Debug;
 /// How bad it would be to put a value under a key: less is better, the second number decides between equals.
 pub type Penalty = (f64, f64);
 
+/// The strategy of a search for the nearest values.
+pub const DISTANCE_STRATEGY: i16 = 15;
+
 /// An operator class.
 pub trait GistClass: Debug + Send + Sync {
     /// Appends the key of a value that is not NULL.
@@ -51,7 +54,12 @@ pub trait GistClass: Debug + Send + Sync {
     /// Divides keys into two groups, neither of them empty: true for those of the second.
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool>;
 
-    /// At most the distance between a query and any value that a key stands for.
+    /// Whether [`GistClass::least_distance`] tells anything.
+    fn has_distance(&self) -> bool {
+        false
+    }
+
+    /// At most the distance between a query of [`DISTANCE_STRATEGY`] and any value that a key stands for.
     fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let _ = (key, query);
         0.0

@@ -119,6 +119,10 @@ impl GistClass for Boxes {
         matches!(class_type, crate::types::POINT | crate::types::BOX)
     }
 
+    fn has_distance(&self) -> bool {
+        true
+    }
+
     fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let (a, b) = (Extent::read(key), Extent::read(query));
         let [x, y] = [X, Y].map(|axis| (a.low[axis] - b.high[axis]).max(b.low[axis] - a.high[axis]).max(0.0));

@@ -77,11 +77,19 @@ impl Need {
 
 const IS_TERM: usize = usize::MAX;
 
-/// Evaluates what [`Need::compile`] wrote.
+/// What [`Need::compile`] wrote.
+fn steps(compiled: &[u8]) -> impl Iterator<Item = [usize; 2]> {
+    compiled.as_chunks().0.as_chunks().0.iter().map(|step| step.map(usize::from_ne_bytes))
+}
+
+fn may_have(signature: &[u8], bit: usize) -> bool {
+    signature.get(bit / 8 % signature.len().max(1)).is_none_or(|byte| byte & (1 << (bit % 8)) != 0)
+}
+
 fn is_met(compiled: &[u8], has: impl Fn(usize) -> bool) -> bool {
     let mut results = Vec::new();
-    for step in compiled.as_chunks().0.as_chunks().0 {
-        let result = match step.map(usize::from_ne_bytes) {
+    for step in steps(compiled) {
+        let result = match step {
             [term, IS_TERM] => has(term),
             [needed, of] => results.drain(results.len() - of..).filter(|met| *met).count() >= needed,
         };
@@ -154,6 +162,14 @@ impl GistClass for Resized {
     fn pick_split(&self, keys: &[&[u8]]) -> Vec<bool> {
         self.0.pick_split(keys)
     }
+
+    fn has_distance(&self) -> bool {
+        self.0.has_distance()
+    }
+
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        self.0.least_distance(key, query)
+    }
 }
 
 impl GistClass for Terms {
@@ -177,9 +193,21 @@ impl GistClass for Terms {
     }
 
     fn consistent(&self, key: &[u8], _: i16, query: &[u8], _: bool) -> bool {
-        is_met(query, |bit| {
-            key.get(bit / 8 % key.len().max(1)).is_none_or(|byte| byte & (1 << (bit % 8)) != 0)
-        })
+        is_met(query, |bit| may_have(key, bit))
+    }
+
+    fn has_distance(&self) -> bool {
+        true
+    }
+
+    /// The share of the query's terms that no value has, less what single precision may round away.
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        let (mut terms, mut missing) = (0, 0);
+        for [bit, _] in steps(query).filter(|[_, kind]| *kind == IS_TERM) {
+            terms += 1;
+            missing += u32::from(!may_have(key, bit));
+        }
+        (f64::from(missing) / f64::from(terms.max(1)) - 4.0 * f64::from(f32::EPSILON)).max(0.0)
     }
 
     fn unite(&self, key: &mut Vec<u8>, other: &[u8]) {

@@ -306,7 +306,7 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let index_only = self.covers(range, index, restrictions, conditions);
-        if let Some(order) = self.distance_from_point(range, index).filter(|_| outer.is_empty()) {
+        if let Some(order) = self.searched_distance(range, index).filter(|_| outer.is_empty()) {
             let wanted = self.wanted_order.clone();
             let mut path =
                 self.index_scan(range, index, conditions, restrictions, &outer, (false, index_only), wanted)?;

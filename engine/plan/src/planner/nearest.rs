@@ -82,22 +82,30 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The wanted order, if it is by the distance between a point and a shape of a GiST index.
-    pub(super) fn distance_from_point(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
-        let (IndexForm::Searched(_), [key]) = (&index.form, &self.wanted_order[..]) else { return None };
+    /// The wanted order, if it is by the distance between a point and a shape, or two texts, of a GiST index.
+    pub(super) fn searched_distance(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
+        let (IndexForm::Searched(classes), [key]) = (&index.form, &self.wanted_order[..]) else {
+            return None;
+        };
         self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
             |member| {
                 let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
                 let sides = match &*call.name {
-                    "point_distance" => 0..2,
+                    "point_distance" | "similarity_dist" => 0..2,
+                    "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
+                    "word_similarity_dist_commutator_op" | "strict_word_similarity_dist_commutator_op" => {
+                        0..1
+                    }
                     "dist_bp" | "dist_polyp" | "dist_cpoint" => 0..1,
                     "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
                     _ => return None,
                 };
                 sides.into_iter().find_map(|side| {
-                    let column = index.columns[..index.key_columns]
-                        .iter()
-                        .position(|column| matches_column(range, column, &call.args[side]))?;
+                    let column = index.columns[..index.key_columns].iter().zip(classes.iter()).position(
+                        |(column, class)| {
+                            class.has_distance() && matches_column(range, column, &call.args[side])
+                        },
+                    )?;
                     let from = &call.args[1 - side];
                     (self.local_relids(from).is_empty() && !inspect::is_volatile(from)).then(|| ByDistance {
                         distance: member.expr.clone(),

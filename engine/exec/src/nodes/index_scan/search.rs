@@ -81,8 +81,11 @@ impl IndexScanState {
                 continue;
             }
             let (Some(distance), Some(state)) = (distance, &mut self.search) else { return Ok(true) };
-            let exact =
-                if let Datum::Float8(exact) = x.value(&distance.exact)? { Some(*exact) } else { None };
+            let exact = match x.value(&distance.exact)? {
+                Datum::Float8(exact) => Some(*exact),
+                Datum::Float4(exact) => Some(f64::from(*exact)),
+                _ => None,
+            };
             redoubt_functions::memory::keep(size_of::<GistEntry>() + entry.payload.len())?;
             state.held.push(Reverse(GistEntry { rank: gist_distance_rank(exact), ..entry }));
         }
@@ -105,10 +108,11 @@ impl IndexScanState {
         let Some(conditions) = search_conditions(x, columns, &node.conditions)? else { return Ok(None) };
         let mut origin = None;
         if let Some(distance) = &node.distance
-            && let point = x.value(&distance.origin)?
-            && !point.is_null()
+            && let from = x.value(&distance.origin)?.clone()
+            && !from.is_null()
         {
-            columns[distance.column].compress(point, &mut origin.insert((distance.column, Vec::new())).1)?;
+            let (_, query) = origin.insert((distance.column, Vec::new()));
+            columns[distance.column].query(&from, redoubt_functions::DISTANCE_STRATEGY, x.ctx.env, query)?;
         }
         x.ctx.storage.index_locks(node.scan.relid, &node.index)?.gist(columns, &conditions);
         let (tree, is_ordered) = (x.ctx.storage.open_gist(node.index.storage)?, origin.is_some());
