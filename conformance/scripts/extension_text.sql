@@ -25,3 +25,8 @@ create text search configuration plain (copy = english);
 alter text search configuration plain alter mapping for word with unaccent, english_stem;
 select to_tsvector('plain', 'Hôtels and cafés');
 drop extension unaccent;
+-- A crosstab with result columns of its own.
+CREATE EXTENSION IF NOT EXISTS tablefunc;
+CREATE FUNCTION own_crosstab(text, text, OUT name text, OUT x int, OUT y int) RETURNS SETOF record
+AS '$libdir/tablefunc', 'crosstab_hash' LANGUAGE C STABLE STRICT;
+SELECT * FROM own_crosstab($$VALUES ('a', 'x', 1), ('a', 'y', 2), ('b', 'y', 3)$$, $$VALUES ('x'), ('y')$$);

@@ -80,9 +80,13 @@ pub fn register() {
         code
     });
     // Most symbols that come here are those of the session's functions, and need no table.
-    extension::register(
-        |symbol| if symbol.contains(':') { CODE.get(symbol).copied() } else { regress::code(symbol) },
-    );
+    extension::register(|symbol| {
+        if symbol.contains(':') {
+            CODE.get(symbol).copied()
+        } else {
+            tablefunc::code(symbol).or_else(|| regress::code(symbol))
+        }
+    });
 }
 
 impl Extension {

@@ -99,6 +99,16 @@ fn wrong_result(detail: impl Into<String>) -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, "invalid return type").detail(detail)
 }
 
+/// The symbols of `$libdir/tablefunc` by which users declare a `crosstab` with result columns of their own.
+pub(crate) fn code(symbol: &str) -> Option<redoubt_functions::extension::Code> {
+    let function: redoubt_functions::SrfFn = match symbol {
+        "crosstab" => crosstab,
+        "crosstab_hash" => crosstab_by_category,
+        _ => return None,
+    };
+    Some(redoubt_functions::extension::Code::Set(function))
+}
+
 fn wrong_source(detail: &str) -> PgError {
     invalid_parameter("invalid source data SQL statement").detail(detail)
 }

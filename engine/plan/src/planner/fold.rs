@@ -310,6 +310,7 @@ impl Builder<'_> {
             })
             .collect();
         let mut context = CallContext::new(self.ctx.env).with_types(&call.arg_types, call.ty.type_oid);
+        context.function = call.proc_oid;
         context.collation = call.input_collation;
         context.variadic = call.variadic;
         let value = crate::relabel::relabel(function(&context, &args)?, call.ty.type_oid);
