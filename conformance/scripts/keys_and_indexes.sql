@@ -61,3 +61,8 @@ create index on t (a text_ops);
 create index on t using nosuch (a);
 create index on t (a) with (fillfactor = 9);
 create index on t ((random()));
+-- Text joined to a number is immutable; joined to a date it is not.
+CREATE TABLE labelled (id int, name text, day date, label text GENERATED ALWAYS AS (id || '-' || name) STORED);
+CREATE INDEX ON labelled ((name || id));
+CREATE INDEX ON labelled ((name || day));
+INSERT INTO labelled VALUES (7, 'seven') RETURNING label;

@@ -269,7 +269,8 @@ pub fn analyze_index_predicate(
 pub fn is_immutable(expr: &Expr) -> bool {
     let mut immutable = true;
     visit::visit(expr, 0, &mut |node, _| {
-        immutable &= visit::own_calls(node).all(|call| call.volatility == 'i');
+        immutable &=
+            visit::own_calls(node).all(|call| call.volatility == 'i' || is_fixed_concatenation(call));
         match node {
             // Text input and output may look at settings; only the types that do not are few.
             Expr::CoerceViaIo { arg, ty, .. } => {
@@ -281,6 +282,18 @@ pub fn is_immutable(expr: &Expr) -> bool {
         immutable
     });
     immutable
+}
+
+/// `text || anynonarray` and its reverse are stable only for the sake of the types whose output is.
+fn is_fixed_concatenation(call: &crate::query::Call) -> bool {
+    const TEXTANYCAT: Oid = 2003;
+    const ANYTEXTCAT: Oid = 2004;
+    matches!(call.proc_oid, TEXTANYCAT | ANYTEXTCAT)
+        && call
+            .args
+            .iter()
+            .map(|arg| arg.ty().type_oid)
+            .all(|oid| oid < redoubt_catalog::memory::FIRST_NORMAL_OID && io_is_immutable(oid))
 }
 
 /// Whether a type's text input and output functions are immutable.
