@@ -90,3 +90,17 @@ drop materialized view mv;
 drop view v;
 drop table child, stock, delivery, made;
 drop role merger;
+-- DO NOTHING needs SELECT, which pg_read_all_data has in every schema.
+CREATE ROLE merge_stranger;
+CREATE SCHEMA merge_closed;
+CREATE TABLE merge_secret (id int);
+SET ROLE merge_stranger;
+MERGE INTO merge_secret USING (SELECT 1) s ON true WHEN MATCHED THEN DO NOTHING;
+SELECT has_schema_privilege('merge_closed', 'USAGE');
+RESET ROLE;
+GRANT pg_read_all_data TO merge_stranger;
+SET ROLE merge_stranger;
+MERGE INTO merge_secret USING (SELECT 1) s ON true WHEN MATCHED THEN DO NOTHING;
+SELECT has_schema_privilege('merge_closed', 'USAGE'), has_schema_privilege('merge_closed', 'CREATE');
+RESET ROLE;
+DROP ROLE merge_stranger;

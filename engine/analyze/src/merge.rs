@@ -145,7 +145,7 @@ fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
         }
         *ended = when.condition.is_none();
         perms = perms.with(match when.action {
-            ast::MergeAction::Nothing => Perms::default(),
+            ast::MergeAction::Nothing => Perms::SELECT,
             ast::MergeAction::Update { .. } => Perms::UPDATE,
             ast::MergeAction::Delete => Perms::DELETE,
             ast::MergeAction::Insert { .. } => Perms::INSERT,

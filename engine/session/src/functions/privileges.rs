@@ -160,6 +160,10 @@ fn held(
             options = options.union(item.grant_options);
         }
     }
+    // Some predefined roles may use every schema.
+    if role != 0 && matches!(kind, AclObject::Schema) {
+        privileges = privileges.union(env.catalog.privileges(role, kind, owner, Some(acl))?);
+    }
     Ok((privileges, options))
 }
 
