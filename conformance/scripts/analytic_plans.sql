@@ -17,3 +17,9 @@ CREATE SEQUENCE calls;
 SELECT (SELECT sum(id) FROM words WHERE kind = k AND id < n), (SELECT max(nextval('calls')) FROM words WHERE id = k),
        (SELECT max(id * x) FROM words), (WITH w AS MATERIALIZED (SELECT n) SELECT (SELECT max(w.n + k) FROM w))
 FROM (VALUES (1, 50, 1.0), (1, 50, 1.00), (1, 99, 1), (2, 99, 2), (NULL, 99, 2)) v (k, n, x);
+-- INTERSECT ALL and EXCEPT ALL count the left side first, however late its rows come.
+SET redoubt.datafusion_above_cost = 0;
+CREATE TABLE slow_side AS SELECT i % 40 AS a FROM generate_series(1, 400) i;
+CREATE TABLE quick_side AS SELECT generate_series(1, 5) AS a;
+ANALYZE slow_side, quick_side;
+SELECT count(*) FROM (SELECT x.a FROM slow_side x JOIN slow_side y USING (a) EXCEPT ALL SELECT a FROM quick_side) s;

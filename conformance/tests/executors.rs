@@ -7,13 +7,14 @@ use redoubt_conformance::{
 };
 
 /// Of the schedule, in its order; the first makes the tables.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "test_setup",
     "create_index",
     "select",
     "select_distinct",
     "aggregates",
     "join",
+    "window",
     "subselect",
     "union",
     "partition_join",

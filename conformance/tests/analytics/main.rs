@@ -143,7 +143,7 @@ fn what_datafusion_cannot_run_is_refused() {
     server.psql("INSERT INTO t (a, b, c) VALUES (1, 'x', '{1}'), (2, 'y', '{2}')");
     for (sql, what) in [
         ("SELECT 1", "a query without tables"),
-        ("SELECT rank() OVER (ORDER BY a) FROM t", "window functions"),
+        ("SELECT sum(a) OVER (ORDER BY b RANGE CURRENT ROW EXCLUDE TIES) FROM t", "EXCLUDE"),
         ("SELECT a, random() FROM t", "function random"),
         ("SELECT c FROM t", "columns of type integer[]"),
         ("SELECT ctid FROM t", "system columns"),

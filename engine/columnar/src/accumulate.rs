@@ -142,12 +142,15 @@ impl Summing {
     fn result(&self, sum: Option<i128>) -> PgResult<Datum> {
         let Some(sum) = sum else { return Ok(Datum::Null) };
         if self.result == Repr::Int8 {
-            return i64::try_from(sum)
-                .map(Datum::Int8)
-                .map_err(|_| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range"));
+            return bigint(sum);
         }
         Ok(Datum::numeric(Numeric::from(sum)))
     }
+}
+
+pub(crate) fn bigint(sum: i128) -> PgResult<Datum> {
+    let too_large = |_| PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range");
+    i64::try_from(sum).map(Datum::Int8).map_err(too_large)
 }
 
 /// 128-bit sums as an array; its scale means nothing.
@@ -263,7 +266,7 @@ impl GroupsAccumulator for Average {
         let mut collector = Collector::new(Repr::Numeric, groups.len());
         for group in groups {
             if let (Collector::Numeric(to, _), Some(units)) =
-                (&mut collector, decimal::quotient(group.1, group.0))
+                (&mut collector, decimal::quotient((group.1, 0), group.0))
             {
                 decimal::push_units(to, units);
                 continue;

@@ -5,7 +5,7 @@
 //! added as a numeric beside it. Addition of numerics is exact and shows the larger of the scales, so neither the
 //! order nor the division into parts shows in the result.
 
-use crate::accumulate::{each_row_alone, emit, passes, quotient, sum_at, sums_array};
+use crate::accumulate::{bigint, each_row_alone, emit, passes, quotient, sum_at, sums_array};
 use crate::error::to_datafusion;
 use crate::numeric_kernels::aligned;
 use crate::repr::{Collector, Repr};
@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 /// One group's sum.
 #[derive(Clone, Default)]
-struct Sum {
-    count: i64,
+pub(crate) struct Sum {
+    pub count: i64,
     /// In units of `10^-scale`.
     units: i128,
     scale: u32,
@@ -32,6 +32,40 @@ struct Sum {
 }
 
 impl Sum {
+    pub(crate) fn of_integer(value: i64) -> Sum {
+        Sum { count: 1, units: value.into(), ..Sum::default() }
+    }
+
+    pub(crate) fn of_numeric(numbers: &BinaryViewArray, row: usize) -> PgResult<Sum> {
+        let mut sum = Sum::of_integer(0);
+        sum.add(numbers, row).map(|()| sum)
+    }
+
+    pub(crate) fn merge(&mut self, part: &Sum) -> PgResult<()> {
+        self.count += part.count;
+        if !self.add_units(part.units, part.scale) {
+            self.add_rest(&part.whole()?)?;
+        }
+        part.rest.as_ref().map_or(Ok(()), |rest| self.add_rest(rest))
+    }
+
+    /// A sum of integers.
+    pub(crate) fn as_bigint(&self) -> PgResult<Datum> {
+        if self.count == 0 { Ok(Datum::Null) } else { bigint(self.units) }
+    }
+
+    pub(crate) fn push_result(&self, average: bool, collector: &mut Collector) -> PgResult<()> {
+        let units = Some((self.units, self.scale)).filter(|_| self.count > 0 && self.rest.is_none());
+        match (
+            collector,
+            if average { units.and_then(|sum| decimal::quotient(sum, self.count)) } else { units },
+        ) {
+            (Collector::Numeric(to, _), Some(units)) => decimal::push_units(to, units),
+            (collector, _) => collector.push(&self.result(average)?)?,
+        }
+        Ok(())
+    }
+
     fn add(&mut self, numbers: &BinaryViewArray, row: usize) -> PgResult<()> {
         if decimal::units_at(numbers, row).is_some_and(|(units, scale)| self.add_units(units, scale)) {
             return Ok(());
@@ -133,20 +167,14 @@ impl ExactSums {
         let (counts, scales) = (states[0].as_primitive::<Int64Type>(), states[2].as_primitive::<Int32Type>());
         let (units, rests) = (states[1].as_primitive(), states[3].as_binary::<i64>());
         for (row, &group) in groups.iter().enumerate() {
-            let part = Sum {
+            let rest =
+                rests.is_valid(row).then(|| numeric(Values::new(rests.value(row)).read()?).map(Box::new));
+            self.sums[group].merge(&Sum {
                 count: counts.value(row),
                 units: sum_at(units, row).unwrap_or(0),
                 scale: scales.value(row) as u32,
-                rest: None,
-            };
-            let sum = &mut self.sums[group];
-            sum.count += part.count;
-            if !sum.add_units(part.units, part.scale) {
-                sum.add_rest(&part.whole()?)?;
-            }
-            if rests.is_valid(row) {
-                sum.add_rest(&numeric(Values::new(rests.value(row)).read()?)?)?;
-            }
+                rest: rest.transpose()?,
+            })?;
         }
         Ok(())
     }
@@ -190,17 +218,9 @@ impl GroupsAccumulator for ExactSums {
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let sums = emit(&mut self.sums, to);
         let mut collector = Collector::new(Repr::Numeric, sums.len());
-        for sum in &sums {
-            match (&mut collector, sum) {
-                (Collector::Numeric(to, _), Sum { count: 1.., rest: None, .. }) if !self.average => {
-                    decimal::push_units(to, (sum.units, sum.scale))
-                }
-                _ => sum
-                    .result(self.average)
-                    .and_then(|value| collector.push(&value))
-                    .map_err(to_datafusion)?,
-            }
-        }
+        sums.iter()
+            .try_for_each(|sum| sum.push_result(self.average, &mut collector))
+            .map_err(to_datafusion)?;
         Ok(collector.finish())
     }
 

@@ -99,7 +99,7 @@ fn has_order(repr: Repr) -> bool {
 
 /// An aggregate function with the layouts of its argument and result.
 pub(crate) struct PgAggregate {
-    kind: Kind,
+    pub kind: Kind,
     args: Vec<Repr>,
     result: Repr,
     around: Arc<Surroundings>,
@@ -128,7 +128,7 @@ impl PgAggregate {
         }
     }
 
-    fn groups(&self) -> Result<Box<dyn GroupsAccumulator>> {
+    pub(crate) fn groups(&self) -> Result<Box<dyn GroupsAccumulator>> {
         Ok(match self.kind {
             Kind::CountRows => Box::new(Counting::new(false)),
             Kind::CountValues => Box::new(Counting::new(true)),

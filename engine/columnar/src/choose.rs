@@ -138,6 +138,10 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
         NodeKind::NestedLoop(join) => (vec![join.outer], is_whole),
         NodeKind::RecursiveUnion(union) => (vec![union.start], is_whole),
         NodeKind::Limit(limit) => (vec![limit.child], false),
+        // It wants one side after the other, and DataFusion would mix them.
+        NodeKind::SetOp(operation) if operation.hashed => {
+            (children(&plan.nodes[operation.child.index()].kind), true)
+        }
         kind => (children(kind), is_whole || blocks(kind)),
     };
     children.into_iter().for_each(|child| choose(plan, child, is_whole, limits, chosen));
@@ -166,13 +170,14 @@ fn pays(plan: &Plan, node: NodeId) -> bool {
         NodeKind::Aggregate(_)
             | NodeKind::HashJoin(_)
             | NodeKind::SetOp(_)
+            | NodeKind::Window(_)
             | NodeKind::Unique { .. }
             | NodeKind::Sort { bound: Some(_), .. }
     ) || plan.nodes[node.index()].filter.is_some()
         || children(kind).into_iter().any(|child| pays(plan, child))
 }
 
-/// About how much memory a subtree holds at once that cannot be spilled: the tables of its joins, and groups whose
+/// About how much memory a subtree holds at once that cannot be spilled: the tables of its joins, windows, and groups whose
 /// states have no form outside.
 fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
     /// Per row of a join's table: its hash and chain.
@@ -188,6 +193,9 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
         NodeKind::HashJoin(join) if builds_outer(plan, join) => table(join.outer),
         NodeKind::HashJoin(join) => table(join.inner),
         NodeKind::NestedLoop(join) => table(join.inner),
+        NodeKind::Window(window) => {
+            2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES
+        }
         NodeKind::Aggregate(aggregation) if depends_on_order(node, aggregation) => {
             aggregation.groups.max(1.0) * aggregation.calls.len() as f64 * STATE_BYTES
         }

@@ -102,20 +102,22 @@ pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
     }
 }
 
-/// What numeric division makes of two integers: at least 16 significant digits, counted in fours. Nothing for large ones.
-pub(crate) fn quotient(dividend: i128, divisor: i64) -> Option<Units> {
+/// What numeric division by a count gives: at least 16 significant digits, counted in fours. Nothing for large numbers.
+pub(crate) fn quotient((dividend, own_scale): Units, divisor: i64) -> Option<Units> {
     let (size, divisor) = (u64::try_from(dividend.unsigned_abs()).ok()?, u64::try_from(divisor).ok()?);
-    let lead = |number: u64| {
-        let weight = number.checked_ilog10().unwrap_or(0) / 4;
-        (weight as i32, number / 10_000_u64.pow(weight))
+    // The weight and the value of the first group of four digits; groups are counted from the point.
+    let lead = |number: u64, scale: u32| {
+        let padded = number.checked_mul(10_u64.pow(scale.next_multiple_of(4) - scale))?;
+        let Some(digits) = padded.checked_ilog10() else { return Some((0, 0)) };
+        Some(((digits / 4) as i32 - scale.div_ceil(4) as i32, padded / 10_000_u64.pow(digits / 4)))
     };
-    let (above, below) = (lead(size), lead(divisor));
-    let scale = (16 - 4 * (above.0 - below.0 - i32::from(above.1 <= below.1))).max(0) as u32;
+    let (above, below) = (lead(size, own_scale)?, lead(divisor, 0)?);
+    let scale = (16 - 4 * (above.0 - below.0 - i32::from(above.1 <= below.1))).max(own_scale as i32) as u32;
     let rounded = i128::from(size)
-        .checked_mul(10_i128.pow(scale))?
+        .checked_mul(10_i128.checked_pow(scale - own_scale)?)?
         .checked_add((divisor / 2).into())?
         .checked_div(divisor.into())?;
-    Some((dividend.signum() * rounded, scale))
+    (scale <= 36).then_some((dividend.signum() * rounded, scale))
 }
 
 #[cfg(test)]
@@ -126,13 +128,16 @@ mod tests {
     fn quotients_are_those_of_numeric_division() {
         let sizes = [0, 1, 2, 3, 7, 9_999, 10_000, 10_001, 29_999, 123_456_789, 1 << 40, i64::MAX];
         for dividend in sizes.map(i128::from).into_iter().flat_map(|size| [size, -size]) {
-            for &divisor in &sizes[1..] {
-                let Some(units) = quotient(dividend, divisor) else { continue };
-                let expect = crate::accumulate::quotient(dividend.into(), divisor);
-                assert_eq!(format!("{:?}", datum(units)), format!("{expect:?}"), "{dividend} / {divisor}");
+            for (&divisor, scale) in
+                sizes[1..].iter().flat_map(|size| [0, 1, 2, 4, 7, 18].map(|scale| (size, scale)))
+            {
+                let Some(units) = quotient((dividend, scale), divisor) else { continue };
+                let Ok(Datum::Numeric(sum)) = datum((dividend, scale)) else { panic!("not a number") };
+                let expect = crate::accumulate::quotient((*sum).clone(), divisor);
+                assert_eq!(format!("{:?}", datum(units)), format!("{expect:?}"), "{sum:?} / {divisor}");
             }
         }
-        assert_eq!(quotient(3, 2), Some((15 * 10_i128.pow(15), 16)));
-        assert_eq!(quotient(0, 0), None);
+        assert_eq!(quotient((3, 0), 2), Some((15 * 10_i128.pow(15), 16)));
+        assert_eq!(quotient((0, 0), 0), None);
     }
 }

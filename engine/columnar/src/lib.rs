@@ -35,6 +35,7 @@ mod text_kernels;
 mod transition;
 mod translate;
 mod verified;
+mod window;
 
 pub use cache::{CachedTable, cached_tables};
 pub use choose::{NAME, offload_all, offload_parts, runs_subqueries_once, total_cost};

@@ -15,6 +15,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::AggState;
 use redoubt_functions::{CallContext, Datum, key};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Transition};
+use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -136,6 +137,9 @@ impl Transitions {
 fn call_of(around: &Surroundings, node: NodeId, at: usize) -> PgResult<&AggCall> {
     match &around.plan.nodes[node.index()].kind {
         NodeKind::Aggregate(aggregation) => Ok(&aggregation.calls[at]),
+        NodeKind::Window(window) if let WindowFunction::Aggregate(call) = &window.calls[at].function => {
+            Ok(call)
+        }
         _ => Err(PgError::internal("an aggregate call of a node that is no aggregate")),
     }
 }

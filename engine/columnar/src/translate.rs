@@ -10,6 +10,7 @@ mod join;
 mod layout;
 mod sort;
 mod subqueries;
+mod window;
 
 pub(crate) use group::depends_on_order;
 pub(crate) use join::builds_outer;
@@ -31,6 +32,7 @@ use redoubt_plan::join::JoinType;
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::{ScanColumns, SeqScan};
 use redoubt_plan::subplan::SubPlanId;
+use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, Slot};
 use redoubt_txn::Backend;
 use std::collections::HashMap;
@@ -142,6 +144,7 @@ impl<'a> Translator<'a> {
                 self.unique(*child, keys)?
             }
             NodeKind::Sort { child, keys, bound } => self.sort(*child, keys, bound.as_ref())?,
+            NodeKind::Window(windowing) => self.window(id, windowing)?,
             NodeKind::Limit(limit) => self.limit(limit)?,
             NodeKind::SetOp(operation) => self.set_operation(operation)?,
             NodeKind::Append { children, .. } => self.append(children)?,
@@ -272,6 +275,9 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
     let here = match &node.kind {
         NodeKind::Aggregate(aggregation) => depends_on_order(root, aggregation),
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
+        NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
+            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(root, at, call).has_parts())
+        }),
         _ => false,
     };
     here || redoubt_plan::children(&node.kind).into_iter().any(|child| needs_order(plan, child))
@@ -298,7 +304,6 @@ fn name_of(kind: &NodeKind) -> &'static str {
         NodeKind::WorkTableScan(_) | NodeKind::RecursiveUnion(_) => "recursive WITH queries",
         NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full join by merging",
         NodeKind::MergeJoin(_) => "a merge join",
-        NodeKind::Window(_) => "window functions",
         NodeKind::LockRows(_) => "row locks",
         NodeKind::ModifyTable(_) => "statements that change rows",
         NodeKind::MergeAppend(_) => "tables merged in their order",

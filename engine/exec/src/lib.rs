@@ -47,6 +47,7 @@ pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows};
 pub use position::Updatable;
 pub use pushdown::{PushdownMode, pushdown_detail, pushdown_of};
+pub use quicksort::sort as quicksort;
 pub use referential::{DeferredEvents, Event};
 pub use row_evaluator::RowEvaluator;
 pub use spill::{Account, ExternalSort, Sortable, TempFile, Work, WorkSpace};

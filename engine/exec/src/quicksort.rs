@@ -16,10 +16,7 @@ const NINTHER_MIN: usize = 40;
 ///
 /// # Errors
 /// The comparison's; the order is undefined then.
-pub(crate) fn sort<T>(
-    items: &mut [T],
-    compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>,
-) -> PgResult<()> {
+pub fn sort<T>(items: &mut [T], compare: &mut impl FnMut(&T, &T) -> PgResult<Ordering>) -> PgResult<()> {
     let mut items = items;
     loop {
         let len = items.len();

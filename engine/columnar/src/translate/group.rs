@@ -47,7 +47,7 @@ fn arg_type(call: &AggCall) -> Option<Oid> {
     }
 }
 
-fn kind_of(node: NodeId, at: usize, call: &AggCall) -> Kind {
+pub(super) fn kind_of(node: NodeId, at: usize, call: &AggCall) -> Kind {
     let arg = arg_type(call).map(|type_oid| Repr::of_type(type_oid).unwrap_or(Repr::Encoded));
     Kind::of_call(call, proc_oid(call), arg, node, at)
 }
@@ -63,7 +63,7 @@ pub(crate) fn depends_on_order(node: NodeId, aggregation: &Aggregation) -> bool 
 }
 
 /// Whether equal values of a key are the same bytes. Those of a `char(n)` or `numeric(p,s)` are: one padding, one scale.
-fn is_by_bytes(key: &GroupKey) -> bool {
+pub(super) fn is_by_bytes(key: &GroupKey) -> bool {
     match key.equality.type_oid {
         types::BPCHAR | types::NUMERIC => {
             key.expr.ty().type_oid == key.equality.type_oid && key.expr.ty().typmod >= 0
@@ -260,8 +260,8 @@ impl Translator<'_> {
         Ok(Built { exec: Arc::new(FilterExec::try_new(Arc::new(test), exec)?), columns })
     }
 
-    /// One aggregate call: checked, and its arguments added to the input.
-    fn call(&mut self, id: NodeId, at: usize, call: &AggCall, grouping: &mut Grouping) -> Translated<()> {
+    /// Checks an aggregate call, and gives its arguments.
+    pub(super) fn arguments(&mut self, call: &AggCall) -> Translated<Vec<(Slot, Repr)>> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
         if aggregate.proc_oid >= FIRST_USER_OID {
             return refuse(format!("aggregate {}", aggregate.name));
@@ -287,7 +287,13 @@ impl Translator<'_> {
             };
             args.push((slot, repr));
         }
-        let kind = kind_of(id, at, call);
+        Ok(args)
+    }
+
+    /// One aggregate call: checked, and its arguments added to the input.
+    fn call(&mut self, id: NodeId, at: usize, call: &AggCall, grouping: &mut Grouping) -> Translated<()> {
+        let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
+        let (kind, args) = (kind_of(id, at, call), self.arguments(call)?);
         if matches!(kind, Kind::Call(..)) {
             if !aggregate.order_by.is_empty() {
                 return refuse("ORDER BY in an aggregate's arguments");

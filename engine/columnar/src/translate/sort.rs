@@ -6,8 +6,10 @@ use crate::repr::Repr;
 use arrow::compute::SortOptions;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
+use datafusion_physical_plan::ExecutionPlanProperties;
 use datafusion_physical_plan::limit::GlobalLimitExec;
 use datafusion_physical_plan::sorts::sort::SortExec;
+use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use redoubt_error::{PgError, SqlState, code};
 use redoubt_functions::{Datum, types};
 use redoubt_plan::aggregate::AggStrategy;
@@ -68,8 +70,7 @@ impl Translator<'_> {
         self.sorted(built, &keys, fetch, &live)
     }
 
-    /// Sorts what a node delivers. Columns that Arrow orders as PostgreSQL does sort as they are, all others
-    /// by their key bytes, in which direction and NULLs are already.
+    /// Sorts what a node delivers.
     pub(super) fn sorted(
         &mut self,
         built: Built,
@@ -82,24 +83,35 @@ impl Translator<'_> {
         let mut columns: Vec<Option<(Slot, Repr)>> = wanted.into_iter().map(Some).collect();
         let mut order = Vec::with_capacity(keys.len());
         for key in keys {
-            let &Ordering { slot, type_oid, descending, nulls_first } = key;
-            let repr = self.layout_or_any(slot);
-            let natively = repr.is_identity() && type_oid != types::BPCHAR;
-            let options = if natively {
-                outputs.push(Output::Slot(slot, repr));
-                SortOptions { descending, nulls_first }
-            } else {
-                outputs.push(Output::Key { slot, type_oid, descending, nulls_first, keep_null: false });
-                SortOptions { descending: false, nulls_first: false }
-            };
+            let (output, options) = self.sort_column(key);
+            outputs.push(output);
             let at = outputs.len() - 1;
             order.push(PhysicalSortExpr::new(Arc::new(Column::new(&format!("c{at}"), at)), options));
             columns.push(None);
         }
-        let exec = self.program(one_partition(built), Vec::new(), outputs);
-        let Some(order) = LexOrdering::new(order) else { return Ok(Built { exec, columns }) };
-        let sort = SortExec::new(order, exec).with_fetch(fetch);
-        Ok(Built { exec: Arc::new(sort), columns })
+        // Where the order of ties is open anyway, each thread sorts its own rows.
+        let exec =
+            self.program(if self.in_order { one_partition(built) } else { built }, Vec::new(), outputs);
+        let Some(order) = LexOrdering::new(order) else { return Ok(one_partition(Built { exec, columns })) };
+        let is_divided = exec.output_partitioning().partition_count() > 1;
+        let sort =
+            Arc::new(SortExec::new(order.clone(), exec).with_preserve_partitioning(true).with_fetch(fetch));
+        if !is_divided {
+            return Ok(Built { exec: sort, columns });
+        }
+        Ok(Built { exec: Arc::new(SortPreservingMergeExec::new(order, sort).with_fetch(fetch)), columns })
+    }
+
+    /// Columns that Arrow orders as PostgreSQL does sort as they are, all others by their key bytes, in which direction
+    /// and NULLs are already.
+    pub(super) fn sort_column(&self, key: &Ordering) -> (Output, SortOptions) {
+        let &Ordering { slot, type_oid, descending, nulls_first } = key;
+        let repr = self.layout_or_any(slot);
+        if repr.is_identity() && type_oid != types::BPCHAR {
+            return (Output::Slot(slot, repr), SortOptions { descending, nulls_first });
+        }
+        let key = Output::Key { slot, type_oid, descending, nulls_first, keep_null: false };
+        (key, SortOptions { descending: false, nulls_first: false })
     }
 
     pub(super) fn limit(&mut self, limit: &Limit) -> Translated<Built> {

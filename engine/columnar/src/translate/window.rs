@@ -1,0 +1,194 @@
+//! Window functions.
+
+use super::group::{is_by_bytes, kind_of};
+use super::layout::repr_of;
+use super::sort::Ordering;
+use super::{Built, Translated, Translator, one_partition, refuse};
+use crate::aggregate::PgAggregate;
+use crate::program_exec::{Output, Work};
+use crate::repr::Repr;
+use crate::window::{Edge, Frame, Function, Window, WindowExec};
+use redoubt_analyze::query::{FrameExclude, FrameMode};
+use redoubt_error::{PgError, code};
+use redoubt_functions::Datum;
+use redoubt_plan::node::GroupKey;
+use redoubt_plan::program::{Program, Step};
+use redoubt_plan::window::{Bound, BuiltinWindow, WindowFunction, Windowing};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
+use std::sync::Arc;
+
+/// What a window's input computes for it.
+#[derive(Default)]
+struct Input {
+    work: Vec<Work>,
+    outputs: Vec<Output>,
+    /// Columns so far: a call's arguments are several.
+    width: usize,
+}
+
+impl Input {
+    fn push(&mut self, output: Output) -> usize {
+        self.outputs.push(output);
+        self.width += 1;
+        self.width - 1
+    }
+}
+
+impl Translator<'_> {
+    pub(super) fn window(&mut self, id: NodeId, node: &Windowing) -> Translated<Built> {
+        let (child, mut input) = (self.plan_node(node.child), Input::default());
+        let (built, order) = match &child.kind {
+            NodeKind::Sort { child: unsorted, keys, bound: None } if child.filter.is_none() => {
+                let built = self.node(*unsorted)?;
+                input.work = self.work_of(child, Vec::new())?;
+                (built, keys.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?)
+            }
+            _ if keeps_order(self.plan, node.child) => (self.node(node.child)?, Vec::new()),
+            _ => return refuse("a window over rows that come sorted"),
+        };
+        let mut columns: Vec<_> = self.live(child).into_iter().map(Some).collect();
+        for &(slot, repr) in columns.iter().flatten() {
+            input.push(Output::Slot(slot, repr));
+        }
+        let sort =
+            order.iter().map(|key| self.sort_column(key)).map(|(key, how)| (input.push(key), how)).collect();
+        let (passed, first_key) = (columns.len(), input.width);
+        for key in node.partition.iter().chain(&node.order) {
+            input.push(self.equality_column(key)?);
+        }
+        let (keys, frame) = (first_key..input.width, self.frame(node)?);
+        let mut functions = Vec::with_capacity(node.calls.len());
+        for (at, call) in node.calls.iter().enumerate() {
+            let function = self.window_function((id, at), node, frame, &mut input)?;
+            self.set_layout(call.out, function.result)?;
+            columns.push(Some((call.out, function.result)));
+            functions.push(function);
+        }
+        let exec = self.program(built, input.work, input.outputs);
+        self.built.extend((!order.is_empty()).then(|| (node.child, exec.clone())));
+        let (partition_keys, backend) = (node.partition.len(), self.backend.clone());
+        let window = Arc::new(Window { passed, sort, keys, partition_keys, frame, functions, backend });
+        let exec = one_partition(Built { exec, columns: Vec::new() }).exec;
+        let built = Built { exec: Arc::new(WindowExec::new(exec, window)), columns: columns.clone() };
+        // That of a window below another is in the upper one's filter.
+        let Some(condition) = node.run_condition.as_ref().filter(|_| node.is_top) else { return Ok(built) };
+        self.learn(&condition.program)?;
+        let outputs = columns.iter().flatten().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        Ok(Built {
+            exec: self.program(built, vec![Work::Filter(condition.program.clone())], outputs),
+            columns,
+        })
+    }
+
+    /// A column whose values are the same bytes where the keys are equal.
+    fn equality_column(&self, key: &GroupKey) -> Translated<Output> {
+        if key.equality.function.is_some() || key.equality.collator.is_some() {
+            return refuse("a window by an operator of its own");
+        }
+        let (slot, type_oid) = (key.slot, key.equality.type_oid);
+        Ok(if is_by_bytes(key) {
+            Output::Slot(slot, self.layout_or_any(slot))
+        } else {
+            Output::Key { slot, type_oid, descending: false, nulls_first: false, keep_null: false }
+        })
+    }
+
+    fn frame(&mut self, node: &Windowing) -> Translated<Frame> {
+        let frame = &node.frame;
+        if frame.exclude != FrameExclude::NoOthers || frame.in_range.is_some() {
+            return refuse("a frame with EXCLUDE, or RANGE with an offset,");
+        }
+        let edge = if frame.mode == FrameMode::Rows { Edge::Rows } else { Edge::Groups };
+        let (start, end) = (self.offset(&frame.start, "starting")?, self.offset(&frame.end, "ending")?);
+        Ok(Frame { start: start.map_or(Edge::Unbounded, edge), end: end.map_or(Edge::Unbounded, edge) })
+    }
+
+    /// From the current row; nothing if unbounded.
+    fn offset(&mut self, bound: &Bound, which: &str) -> Translated<Option<i64>> {
+        let (value, sign) = match bound {
+            Bound::UnboundedPreceding | Bound::UnboundedFollowing => return Ok(None),
+            Bound::CurrentRow => return Ok(Some(0)),
+            Bound::Preceding(value) => (value, -1),
+            Bound::Following(value) => (value, 1),
+        };
+        match self.around.frame[value.slot.index()] {
+            Datum::Int8(offset @ 0..) if value.program.steps.is_empty() => Ok(Some(sign * offset)),
+            Datum::Int8(_) if value.program.steps.is_empty() => {
+                let message = format!("frame {which} offset must not be negative");
+                self.error = Some(PgError::new(code::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
+                refuse("a negative offset")
+            }
+            _ => refuse("a frame whose offset is no constant"),
+        }
+    }
+
+    fn window_function(
+        &mut self,
+        (id, at): (NodeId, usize),
+        node: &Windowing,
+        frame: Frame,
+        input: &mut Input,
+    ) -> Translated<Function> {
+        let (call, first) = (&node.calls[at], input.width);
+        let result = repr_of(call.result_type)?;
+        // Arguments are computed for all rows, and must not fail where the row executor does not look.
+        let require = |program: &Program, is_run_for_all: bool| {
+            let copies = program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
+            if copies || is_run_for_all && node.run_condition.is_none() {
+                Ok(())
+            } else {
+                refuse("a window function whose arguments are computed for some rows only")
+            }
+        };
+        let aggregate = match &call.function {
+            WindowFunction::Aggregate(aggregate) => aggregate,
+            WindowFunction::Builtin { kind, program, args, count } => {
+                require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
+                self.learn(program)?;
+                input.work.push(Work::Compute(program.clone()));
+                for at in 0..usize::from(*count) {
+                    let repr = if at == 1 || *kind == BuiltinWindow::Ntile { Repr::Int4 } else { result };
+                    self.push_argument(args.plus(at), repr, input)?;
+                }
+                return Ok(Function::builtin(*kind, first..input.width, result));
+            }
+        };
+        for program in aggregate.filter.iter().map(|filter| &filter.program).chain([&aggregate.program]) {
+            require(program, frame.has_current_row())?;
+        }
+        let (kind, args) = (kind_of(id, at, aggregate), self.arguments(aggregate)?);
+        if !kind.has_parts() && !frame.is_partition() {
+            return refuse("this aggregate over a part of a partition");
+        }
+        let is_filtered = aggregate.filter.is_some();
+        let calls_before = input.work.iter().filter(|work| matches!(work, Work::Arguments { .. })).count();
+        input.outputs.push(Output::Arguments(calls_before));
+        input.width += args.len() + usize::from(is_filtered);
+        let function =
+            PgAggregate::new(kind, args.iter().map(|arg| arg.1).collect(), result, self.around.clone());
+        input.work.push(Work::Arguments {
+            filter: aggregate.filter.clone(),
+            program: aggregate.program.clone(),
+            args,
+        });
+        Ok(Function::aggregate(function, is_filtered, first..input.width, result))
+    }
+
+    fn push_argument(&self, slot: Slot, repr: Repr, input: &mut Input) -> Translated<()> {
+        if self.layout(slot).is_some_and(|own| own != repr) {
+            return refuse("a value that has one type here and another there");
+        }
+        input.push(Output::Slot(slot, repr));
+        Ok(())
+    }
+}
+
+/// Whether a node's translation has whatever order the planner counts on. A nested loop's may not.
+fn keeps_order(plan: &Plan, id: NodeId) -> bool {
+    match &plan.nodes[id.index()].kind {
+        NodeKind::SubqueryScan { child, .. }
+        | NodeKind::Result { child: Some(child), .. }
+        | NodeKind::Material(child) => keeps_order(plan, *child),
+        kind => !matches!(kind, NodeKind::NestedLoop(_) | NodeKind::Append { .. }),
+    }
+}

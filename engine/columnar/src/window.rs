@@ -1,0 +1,226 @@
+//! Window functions: a node that takes in all rows, sorts them, and computes each function for all at once.
+//!
+//! It sorts by the row executor's algorithm, so that both number equal rows alike when they get them in the same order.
+//! It does not spill.
+
+mod frame;
+mod functions;
+mod sliding;
+
+pub(crate) use frame::{Edge, Frame};
+pub(crate) use functions::Function;
+
+use crate::error::to_datafusion;
+use crate::heap_scan::check_pending;
+use crate::program_exec::schema_of_types;
+use crate::run::BATCH_ROWS;
+use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
+use arrow::compute::{SortOptions, concat_batches, take};
+use arrow::row::{RowConverter, SortField};
+use datafusion_common::Result;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, ReplaceChildrenOptions};
+use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use frame::Peers;
+use futures_util::{TryStreamExt, stream};
+use redoubt_error::PgResult;
+use redoubt_txn::Backend;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// What sorting and a function need for each row, beside its columns.
+const ROW_BYTES: usize = 64;
+
+/// What is computed, over the input's columns by their places.
+pub(crate) struct Window {
+    /// So many of the first columns are passed on; the results follow them.
+    pub passed: usize,
+    /// Empty if the rows come sorted.
+    pub sort: Vec<(usize, SortOptions)>,
+    /// Those of PARTITION BY, then those of ORDER BY.
+    pub keys: Range<usize>,
+    pub partition_keys: usize,
+    pub frame: Frame,
+    pub functions: Vec<Function>,
+    pub backend: Option<Arc<Backend>>,
+}
+
+impl Window {
+    fn check_pending(&self) -> PgResult<()> {
+        self.backend.as_deref().map_or(Ok(()), check_pending)
+    }
+
+    /// The rows' places in the order of the keys.
+    fn order(&self, all: &RecordBatch) -> Result<UInt32Array> {
+        if self.sort.is_empty() {
+            return Ok((0..all.num_rows() as u32).collect());
+        }
+        let columns: Vec<ArrayRef> = self.sort.iter().map(|(at, _)| all.column(*at).clone()).collect();
+        let field = |((_, options), column): (&(usize, SortOptions), &ArrayRef)| {
+            SortField::new_with_options(column.data_type().clone(), *options)
+        };
+        let keys = RowConverter::new(self.sort.iter().zip(&columns).map(field).collect())?
+            .convert_columns(&columns)?;
+        let are_short = keys.iter().all(|key| key.data().len() <= size_of::<u128>());
+        let mut entries: Vec<_> =
+            keys.iter().zip(0_u32..).map(|(key, row)| (prefix(key.data()), row)).collect();
+        let mut compared = 0_u16;
+        redoubt_exec::quicksort(&mut entries, &mut |a: &([u64; 2], u32), b: &([u64; 2], u32)| {
+            compared = compared.wrapping_add(1);
+            if compared == 0 {
+                self.check_pending()?;
+            }
+            let order = (a.0[0], a.0[1]).cmp(&(b.0[0], b.0[1]));
+            Ok(if order.is_ne() || are_short {
+                order
+            } else {
+                keys.row(a.1 as usize).cmp(&keys.row(b.1 as usize))
+            })
+        })
+        .map_err(to_datafusion)?;
+        Ok(UInt32Array::from_iter_values(entries.iter().map(|entry| entry.1)))
+    }
+
+    /// The order of the rows, and each function's results in it.
+    fn compute(&self, all: &RecordBatch) -> Result<(UInt32Array, Vec<ArrayRef>)> {
+        let order = self.order(all)?;
+        let sorted = |columns: Range<usize>| -> Result<Vec<ArrayRef>> {
+            columns.map(|at| Ok(take(all.column(at), &order, None)?)).collect()
+        };
+        let peers = Peers::new(&sorted(self.keys.clone())?, self.partition_keys, all.num_rows())?;
+        let mut results = Vec::with_capacity(self.functions.len());
+        for function in &self.functions {
+            self.check_pending().map_err(to_datafusion)?;
+            results.push(function.compute(&sorted(function.columns.clone())?, &peers, self.frame)?);
+        }
+        Ok((order, results))
+    }
+}
+
+/// The first 16 bytes of a key, as numbers in the same order.
+fn prefix(key: &[u8]) -> [u64; 2] {
+    let (mut bytes, len) = ([0; 16], key.len().min(16));
+    bytes[..len].copy_from_slice(&key[..len]);
+    let whole = u128::from_be_bytes(bytes);
+    [(whole >> 64) as u64, whole as u64]
+}
+
+/// The node. Its input has one partition.
+pub(crate) struct WindowExec {
+    input: Arc<dyn ExecutionPlan>,
+    window: Arc<Window>,
+    properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl WindowExec {
+    pub(crate) fn new(input: Arc<dyn ExecutionPlan>, window: Arc<Window>) -> Self {
+        let fields = input.schema().fields().clone();
+        let passed = fields[..window.passed].iter().map(|field| field.data_type().clone());
+        let schema = schema_of_types(passed.chain(window.functions.iter().map(|one| one.result.data_type())));
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(schema),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Final,
+            Boundedness::Bounded,
+        );
+        WindowExec {
+            input,
+            window,
+            properties: Arc::new(properties),
+            metrics: ExecutionPlanMetricsSet::new(),
+        }
+    }
+}
+
+/// All rows in one batch. The parts and the whole exist together for a moment.
+async fn collect(mut input: SendableRecordBatchStream, memory: &MemoryReservation) -> Result<RecordBatch> {
+    let mut batches = Vec::new();
+    while let Some(batch) = input.try_next().await? {
+        memory.try_grow(2 * batch.get_array_memory_size() + ROW_BYTES * batch.num_rows())?;
+        batches.push(batch);
+    }
+    Ok(concat_batches(&input.schema(), &batches)?)
+}
+
+impl fmt::Debug for WindowExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "WindowExec({} functions)", self.window.functions.len())
+    }
+}
+
+impl DisplayAs for WindowExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?}")
+    }
+}
+
+impl ExecutionPlan for WindowExec {
+    fn name(&self) -> &str {
+        "WindowExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+        _: ReplaceChildrenOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(WindowExec::new(children.swap_remove(0), self.window.clone())))
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(WindowExec::new(children.swap_remove(0), self.window.clone())))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let memory = MemoryConsumer::new("a window").register(context.memory_pool());
+        let (input, window, schema) =
+            (self.input.execute(partition, context)?, self.window.clone(), self.schema());
+        let metrics = BaselineMetrics::new(&self.metrics, partition);
+        let batches = async move {
+            let all = collect(input, &memory).await?;
+            let timer = metrics.elapsed_compute().timer();
+            let (order, results) = window.compute(&all)?;
+            timer.done();
+            let count = order.len();
+            let batch_at = move |start: usize| -> Result<RecordBatch> {
+                let (_held, _timer) = (&memory, metrics.elapsed_compute().timer());
+                let rows = order.slice(start, BATCH_ROWS.min(order.len() - start));
+                let passed = all.columns()[..window.passed].iter().map(|column| take(column, &rows, None));
+                let columns = passed.chain(results.iter().map(|result| Ok(result.slice(start, rows.len()))));
+                metrics.record_output(rows.len());
+                Ok(RecordBatch::try_new(schema.clone(), columns.collect::<Result<_, _>>()?)?)
+            };
+            Result::<_>::Ok(stream::iter((0..count).step_by(BATCH_ROWS).map(batch_at)))
+        };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::once(batches).try_flatten())))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}

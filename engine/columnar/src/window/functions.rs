@@ -1,0 +1,214 @@
+//! One window function's results for all rows, from its arguments in the rows' order.
+
+use super::frame::{Frame, Peers, Place};
+use super::sliding::slide;
+use crate::accumulate::passes;
+use crate::accumulate_numeric::Sum;
+use crate::aggregate::{Kind, PgAggregate};
+use crate::error::to_datafusion;
+use crate::repr::{Collector, Repr, widen};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, UInt32Array,
+    make_comparator, new_null_array,
+};
+use arrow::compute::{SortOptions, interleave, take};
+use arrow::datatypes::Int32Type;
+use datafusion_common::Result;
+use datafusion_expr::EmitTo;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use redoubt_plan::window::BuiltinWindow;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A call.
+pub(crate) struct Function {
+    what: What,
+    /// Its arguments in the input; with a FILTER, the last says whether a row counts.
+    pub columns: Range<usize>,
+    pub result: Repr,
+}
+
+enum What {
+    Builtin(BuiltinWindow),
+    Aggregate { aggregate: PgAggregate, is_filtered: bool },
+}
+
+impl Function {
+    pub(crate) fn builtin(kind: BuiltinWindow, columns: Range<usize>, result: Repr) -> Function {
+        Function { what: What::Builtin(kind), columns, result }
+    }
+
+    /// Unless the frame is the whole partition, the aggregate must be one that has parts.
+    pub(crate) fn aggregate(
+        aggregate: PgAggregate,
+        is_filtered: bool,
+        columns: Range<usize>,
+        result: Repr,
+    ) -> Function {
+        Function { what: What::Aggregate { aggregate, is_filtered }, columns, result }
+    }
+
+    pub(super) fn compute(&self, args: &[ArrayRef], peers: &Peers, frame: Frame) -> Result<ArrayRef> {
+        let (aggregate, is_filtered) = match &self.what {
+            What::Builtin(kind) => return builtin(*kind, args, peers, frame),
+            What::Aggregate { aggregate, is_filtered } => (aggregate, *is_filtered),
+        };
+        let (args, filter) = args.split_at(args.len() - usize::from(is_filtered));
+        let filter = filter.first().map(|filter| filter.as_boolean());
+        if frame.is_partition() {
+            let groups: Vec<usize> = peers.places().map(|place| place.partition).collect();
+            let mut accumulator = aggregate.groups()?;
+            accumulator.update_batch(args, &groups, filter, peers.partitions())?;
+            let groups = UInt32Array::from_iter_values(groups.iter().map(|group| *group as u32));
+            return Ok(take(&accumulator.evaluate(EmitTo::All)?, &groups, None)?);
+        }
+        let frames = peers.places().map(|place| place.frame(frame));
+        match aggregate.kind {
+            kind @ (Kind::Min | Kind::Max) => extremes(kind == Kind::Max, &args[0], filter, frames),
+            kind => sums(kind, args.first(), filter, frames, self.result).map_err(to_datafusion),
+        }
+    }
+}
+
+fn builtin(kind: BuiltinWindow, args: &[ArrayRef], peers: &Peers, frame: Frame) -> Result<ArrayRef> {
+    let numbers = |of: fn(&Place<'_>) -> usize| -> ArrayRef {
+        Arc::new(Int64Array::from_iter_values(peers.places().map(|place| of(&place) as i64 + 1)))
+    };
+    let shares = |of: fn(Range<usize>, Range<usize>) -> f64| -> ArrayRef {
+        Arc::new(Float64Array::from_iter_values(
+            peers.places().map(|place| of(place.peers(), place.partition_rows())),
+        ))
+    };
+    let values = |of: fn(Range<usize>) -> Option<usize>| {
+        let rows: UInt32Array =
+            peers.places().map(|place| of(place.frame(frame)).map(|row| row as u32)).collect();
+        take(&args[0], &rows, None)
+    };
+    Ok(match kind {
+        BuiltinWindow::RowNumber => numbers(|place| place.row - place.partition_rows().start),
+        BuiltinWindow::Rank => numbers(|place| place.peers().start - place.partition_rows().start),
+        BuiltinWindow::DenseRank => numbers(|place| place.group),
+        BuiltinWindow::PercentRank => {
+            shares(|peers, all| (peers.start - all.start) as f64 / (all.len() - 1).max(1) as f64)
+        }
+        BuiltinWindow::CumeDist => shares(|peers, all| (peers.end - all.start) as f64 / all.len() as f64),
+        BuiltinWindow::Ntile => {
+            let tiles =
+                peers.places().map(|place| tile(&place, integer(&args[0], place.partition_rows().start)));
+            Arc::new(tiles.collect::<PgResult<Int32Array>>().map_err(to_datafusion)?)
+        }
+        BuiltinWindow::Lag => shifted(args, peers, -1)?,
+        BuiltinWindow::Lead => shifted(args, peers, 1)?,
+        BuiltinWindow::FirstValue => values(|mut rows| rows.next())?,
+        BuiltinWindow::LastValue => values(|mut rows| rows.next_back())?,
+        BuiltinWindow::NthValue => {
+            let rows = peers.places().map(|place| nth(place.frame(frame), integer(&args[1], place.row)));
+            take(&args[0], &rows.collect::<PgResult<UInt32Array>>().map_err(to_datafusion)?, None)?
+        }
+    })
+}
+
+fn integer(array: &ArrayRef, row: usize) -> Option<isize> {
+    array.is_valid(row).then(|| array.as_primitive::<Int32Type>().value(row) as isize)
+}
+
+fn tile(place: &Place<'_>, buckets: Option<isize>) -> PgResult<Option<i32>> {
+    let buckets = match buckets {
+        None => return Ok(None),
+        Some(buckets @ 1..) => buckets as usize,
+        Some(_) => {
+            return Err(PgError::new(
+                code::INVALID_ARGUMENT_FOR_NTILE,
+                "argument of ntile must be greater than zero",
+            ));
+        }
+    };
+    let all = place.partition_rows();
+    // The first buckets have one row more.
+    let (row, size, larger) = (place.row - all.start, all.len() / buckets, all.len() % buckets);
+    let bucket = if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size };
+    Ok(Some(bucket as i32 + 1))
+}
+
+fn nth(mut rows: Range<usize>, number: Option<isize>) -> PgResult<Option<u32>> {
+    match number {
+        None => Ok(None),
+        Some(number @ 1..) => Ok(rows.nth(number as usize - 1).map(|row| row as u32)),
+        Some(_) => Err(PgError::new(
+            code::INVALID_ARGUMENT_FOR_NTH_VALUE,
+            "argument of nth_value must be greater than zero",
+        )),
+    }
+}
+
+/// `lag` and `lead`.
+fn shifted(args: &[ArrayRef], peers: &Peers, direction: isize) -> Result<ArrayRef> {
+    const NULL: (usize, usize) = (0, 0);
+    let null = new_null_array(args[0].data_type(), 1);
+    let mut picks = Vec::with_capacity(peers.rows());
+    picks.extend(peers.places().map(|place| {
+        let Some(offset) = args.get(1).map_or(Some(1), |offsets| integer(offsets, place.row)) else {
+            return NULL;
+        };
+        match place
+            .row
+            .checked_add_signed(direction * offset)
+            .filter(|row| place.partition_rows().contains(row))
+        {
+            Some(row) => (1, row),
+            None if args.len() > 2 => (2, place.row),
+            None => NULL,
+        }
+    }));
+    Ok(interleave(&[&*null, &*args[0], &**args.get(2).unwrap_or(&null)], &picks)?)
+}
+
+fn extremes(
+    is_max: bool,
+    values: &ArrayRef,
+    filter: Option<&BooleanArray>,
+    frames: impl Iterator<Item = Range<usize>>,
+) -> Result<ArrayRef> {
+    let compare = make_comparator(values, values, SortOptions { descending: is_max, nulls_first: false })?;
+    let mut rows = Vec::with_capacity(values.len());
+    slide(
+        frames,
+        |row| Ok((values.is_valid(row) && passes(filter, row)).then_some(row)),
+        |best: &mut Option<usize>, other| {
+            *best = best.iter().chain(other).copied().min_by(|a, b| compare(*a, *b));
+            Ok(())
+        },
+        |best| {
+            rows.push(best.map(|row| row as u32));
+            Ok(())
+        },
+    )
+    .map_err(to_datafusion)?;
+    Ok(take(values, &UInt32Array::from(rows), None)?)
+}
+
+/// Counts, and sums and averages of exact numbers.
+fn sums(
+    kind: Kind,
+    values: Option<&ArrayRef>,
+    filter: Option<&BooleanArray>,
+    frames: impl Iterator<Item = Range<usize>>,
+    result: Repr,
+) -> PgResult<ArrayRef> {
+    let summed = values.filter(|_| !matches!(kind, Kind::CountRows | Kind::CountValues));
+    let numerics = summed.and_then(|values| values.as_binary_view_opt());
+    let integers = summed.filter(|_| numerics.is_none()).map(widen);
+    let of_row = |row| match (numerics, &integers) {
+        _ if !passes(filter, row) || values.is_some_and(|values| values.is_null(row)) => Ok(Sum::default()),
+        (Some(numerics), _) => Sum::of_numeric(numerics, row),
+        (_, integers) => Ok(Sum::of_integer(integers.as_ref().map_or(0, |integers| integers.value(row)))),
+    };
+    let mut collector = Collector::new(result, values.map_or(0, |values| values.len()));
+    slide(frames, of_row, Sum::merge, |sum| match kind {
+        Kind::CountRows | Kind::CountValues => collector.push(&Datum::Int8(sum.count)),
+        Kind::SumInt8 => collector.push(&sum.as_bigint()?),
+        _ => sum.push_result(matches!(kind, Kind::Average | Kind::AverageExact), &mut collector),
+    })?;
+    Ok(collector.finish())
+}
