@@ -1,5 +1,6 @@
-//! DuckDB as a yardstick for TPC-H: in memory, in a Python process.
+//! DuckDB as a yardstick for analytic queries: in memory, in a Python process.
 
+use crate::analytics::Workload;
 use crate::peer::output_of;
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +12,7 @@ schema, tables, queries, rounds = json.loads(sys.argv[1])
 db = duckdb.connect()
 db.execute('SET enable_progress_bar = false;' + schema)
 for table in tables:
-    db.execute(f\"COPY {table} FROM '{table}.csv' (HEADER false)\")
+    db.execute(f\"COPY {table} FROM '{table}.csv' (HEADER false, ALLOW_QUOTED_NULLS false)\")
 def seconds(query):
     started = time.perf_counter()
     for statement in filter(str.strip, query.split(';')):
@@ -21,13 +22,9 @@ print(json.dumps([[seconds(query) for _ in range(rounds)] for query in queries])
 ";
 
 /// For each query, the seconds of each round. `dir` has a CSV file for each table.
-pub fn measure(
-    dir: &Path,
-    schema: &str,
-    tables: &[&str],
-    queries: &[String],
-    rounds: u32,
-) -> Result<Vec<Vec<f64>>, String> {
+pub fn measure(dir: &Path, workload: &Workload, rounds: u32) -> Result<Vec<Vec<f64>>, String> {
+    let Workload { schema, tables, queries, .. } = workload;
+    let queries: Vec<&str> = queries.iter().map(|query| &*query.text).collect();
     let python = |arguments: &[&str]| output_of(Command::new("python3").args(arguments).current_dir(dir));
     python(&["-m", "pip", "install", "--quiet", "--target", ".", PACKAGE])?;
     let seconds =

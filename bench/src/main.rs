@@ -5,8 +5,10 @@
 //! `bench/README.md`.
 
 mod accounting;
+mod analytics;
 mod cell;
 mod chart;
+mod clickbench;
 mod duckdb;
 mod figures;
 mod idle;
@@ -64,6 +66,9 @@ struct Arguments {
     /// Scale factors at which the 22 queries of TPC-H are run.
     #[arg(long, value_delimiter = ',')]
     tpch: Vec<f64>,
+    /// A checkout of ClickBench, whose queries are run over a million generated rows.
+    #[arg(long, value_name = "DIRECTORY")]
+    clickbench: Option<PathBuf>,
     /// Also run each server alone: TPC-B for so many seconds after a warm-up, kill -9, reads with a tenth cached.
     #[arg(long, value_name = "SECONDS")]
     sustained: Option<u32>,
@@ -97,7 +102,11 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     );
     let names: Vec<PeerName> = PeerName::chosen(&arguments.only);
     let mut cells: Vec<Cell> = plan.cells(&arguments.only);
-    let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && arguments.tpch.is_empty());
+    let workloads = arguments.tpch.iter().map(|scale_factor| tpch::workload(*scale_factor));
+    let workloads: Vec<_> = workloads
+        .chain(arguments.clickbench.as_deref().map(clickbench::workload))
+        .collect::<Result<_, _>>()?;
+    let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && workloads.is_empty());
     if !has_rounds && arguments.sustained.is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
     }
@@ -142,10 +151,9 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
             results.note_recovery(peer.name, *seconds, ready)?;
         }
     }
-    for scale_factor in &arguments.tpch {
-        tpch::run(&suite, &mut peers, *scale_factor, &mut results)?;
-    }
-    println!("{}\n{}", report::table(&results), report::tpch_table(&results));
+    workloads.iter().try_for_each(|workload| analytics::run(&suite, &mut peers, workload, &mut results))?;
+    println!("{}", report::table(&results));
+    results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
     results.write_charts()?;
     println!("results: {}", results.path().display());
     Ok(results.failed())

@@ -1,5 +1,6 @@
 //! The table at the end, and the line that shows how far a run is.
 
+use crate::analytics::Answered;
 use crate::figures::Spread;
 use crate::measurement::Measurement;
 use crate::peer::PeerName;
@@ -90,29 +91,27 @@ pub fn table(results: &Results) -> String {
     out
 }
 
-/// TPC-H: seconds of each query (the median of its runs) on each peer, and what is wrong with an answer.
-pub fn tpch_table(results: &Results) -> String {
-    let mut out = String::new();
-    for (scale_factor, all) in results.tpch() {
-        let _written = writeln!(out, "TPC-H at scale factor {scale_factor}, seconds");
-        let mut sums = std::collections::BTreeMap::<String, (u32, f64)>::new();
-        for answered in all {
-            let executor =
-                answered.executor.as_ref().map_or_else(String::new, |executor| format!(" ({executor})"));
-            let median = Spread::of(answered.seconds.clone()).map(|s| s.median);
-            let sum = sums.entry(format!("{}{executor}", answered.peer)).or_default();
-            *sum = median.map_or(*sum, |seconds| (sum.0 + 1, sum.1 + seconds));
-            let _written = writeln!(
-                out,
-                "query {:>2} {:<32} {:>9} {}",
-                answered.query,
-                format!("{}{executor}", answered.peer),
-                median.map_or_else(|| "-".into(), |seconds| format!("{seconds:.3}")),
-                answered.trouble.as_deref().or(answered.refused.as_deref()).unwrap_or_default(),
-            );
-        }
-        for (peer, (queries, seconds)) in sums {
-            let _written = writeln!(out, "sum      {peer:<32} {seconds:>9.3} of {queries} queries");
+/// A Markdown table with a column for each pass: the median seconds of each query. Then what was wrong or refused.
+pub fn query_table(workload: &str, all: &[Answered]) -> String {
+    let passes: Vec<&[Answered]> =
+        all.chunk_by(|a, b| (&a.peer, &a.executor) == (&b.peer, &b.executor)).collect();
+    let name = |one: &Answered| match &one.executor {
+        Some(kind) => format!("{}, {kind}", one.peer),
+        None => one.peer.clone(),
+    };
+    let median = |one: &Answered| Spread::of(one.seconds.clone()).map(|spread| spread.median);
+    let shown = |seconds: Option<f64>| seconds.map_or_else(|| "-".into(), |seconds| format!("{seconds:.3}"));
+    let row = |head: &str, cell: &dyn Fn(&[Answered]) -> String| {
+        format!("| {head} | {} |\n", passes.iter().map(|pass| cell(pass)).collect::<Vec<_>>().join(" | "))
+    };
+    let mut out = row(&format!("{workload}, s"), &|pass| name(&pass[0])) + &row("---", &|_| "---".into());
+    for at in 0..passes.first().map_or(0, |pass| pass.len()) {
+        out += &row(&format!("Q{}", at + 1), &|pass| shown(pass.get(at).and_then(median)));
+    }
+    out += &row("all", &|pass| shown(pass.iter().map(median).sum()));
+    for one in all {
+        if let Some(remark) = one.trouble.as_ref().or(one.refused.as_ref()) {
+            out += &format!("Q{} on {}: {remark}\n", one.query, name(one));
         }
     }
     out
@@ -125,6 +124,21 @@ fn ratio(spread: Option<Spread>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pass_without_a_time_for_each_query_has_no_sum() {
+        let one = |peer: &str, query, seconds: &[f64]| Answered {
+            peer: peer.into(),
+            query,
+            seconds: seconds.into(),
+            refused: seconds.is_empty().then(|| "no".into()),
+            ..Answered::default()
+        };
+        let all = [one("a", 1, &[9.0, 1.0, 2.0]), one("a", 2, &[1.0]), one("b", 1, &[4.0]), one("b", 2, &[])];
+        let expect = "| w, s | a | b |\n| --- | --- | --- |\n| Q1 | 2.000 | 4.000 |\n| Q2 | 1.000 | - |\n\
+                      | all | 3.000 | - |\nQ2 on b: no\n";
+        assert_eq!(query_table("w", &all), expect);
+    }
 
     #[test]
     fn bars() {

@@ -1,12 +1,12 @@
 //! The results of a run: kept in a file after every measurement, so that an interrupted run goes on.
 
+use crate::analytics::Answered;
 use crate::cell::{Cell, Plan};
 use crate::chart;
 use crate::figures::Spread;
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName};
 use crate::sustained::Sustained;
-use crate::tpch::Answered;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,9 +26,9 @@ struct Content {
     rounds: Vec<Round>,
     /// By peer: after so many seconds of load, seconds until it was ready again.
     recoveries: Vec<(String, u32, f64)>,
-    /// By scale factor: TPC-H's queries.
+    /// By workload: its queries.
     #[serde(default)]
-    tpch: Vec<(f64, Vec<Answered>)>,
+    analytics: Vec<(String, Vec<Answered>)>,
     /// By seconds of a cell: what each server did alone.
     #[serde(default)]
     sustained: Vec<(u32, Sustained)>,
@@ -199,36 +199,30 @@ impl Results {
         Spread::of(ratios.collect())
     }
 
-    /// Keeps how a query of TPC-H went on all peers, in place of what was known of it.
-    pub fn note_answers(&mut self, scale_factor: f64, answered: Vec<Answered>) -> Result<(), String> {
-        let known = self.content.tpch.iter().position(|(factor, _)| *factor == scale_factor);
-        let known = known.unwrap_or_else(|| {
-            self.content.tpch.push((scale_factor, Vec::new()));
-            self.content.tpch.len() - 1
-        });
-        let all = &mut self.content.tpch[known].1;
-        all.retain(|old| !answered.iter().any(|new| new.query == old.query));
-        all.extend(answered);
+    /// Keeps how a workload's queries went, in place of what was known of them.
+    pub fn note_answers(&mut self, workload: &str, answered: Vec<Answered>) -> Result<(), String> {
+        self.content.analytics.retain(|(name, _)| name != workload);
+        self.content.analytics.push((workload.into(), answered));
         self.save()
     }
 
-    /// Whether it is known how a query went on all of these peers.
-    pub fn has_answers(&self, scale_factor: f64, query: u32, peers: &[&Peer]) -> bool {
-        let known = self.content.tpch.iter().find(|(factor, _)| *factor == scale_factor);
-        peers.iter().all(|peer| {
-            known.is_some_and(|(_, all)| all.iter().any(|a| a.query == query && a.peer == peer.name.as_str()))
-        })
+    /// Whether it is known how a workload went on all of these peers.
+    pub fn has_answers(&self, workload: &str, peers: &[&Peer]) -> bool {
+        let known = self.content.analytics.iter().find(|(name, _)| name == workload);
+        peers
+            .iter()
+            .all(|peer| known.is_some_and(|(_, all)| all.iter().any(|a| a.peer == peer.name.as_str())))
     }
 
-    /// TPC-H's queries by scale factor.
-    pub fn tpch(&self) -> &[(f64, Vec<Answered>)] {
-        &self.content.tpch
+    /// Queries by workload.
+    pub fn analytics(&self) -> &[(String, Vec<Answered>)] {
+        &self.content.analytics
     }
 
     /// Transactions that failed, and queries that failed or were answered wrongly, all in all.
     pub fn failed(&self) -> u64 {
         let transactions: u64 = self.content.rounds.iter().map(|round| round.measured.failed).sum();
-        let queries = self.content.tpch.iter().flat_map(|(_, all)| all).filter(|a| a.trouble.is_some());
+        let queries = self.content.analytics.iter().flat_map(|(_, all)| all).filter(|a| a.trouble.is_some());
         transactions + queries.count() as u64
     }
 
