@@ -32,3 +32,22 @@ SELECT ('a', 'b') ~~ ANY (SELECT 'a', 'b');
 -- The fields of a join's row have the names of its columns.
 SELECT row_to_json(j), (j).a FROM (s1 JOIN s3 USING (a, b)) j;
 SELECT row_to_json(j) FROM (s1 JOIN s3 USING (a)) j (k, x, y) ORDER BY k, y;
+-- A kept WITH query over an outer row, which the scans of several tables ask for in turn.
+CREATE TABLE parts (a int, b int) PARTITION BY LIST (a);
+CREATE TABLE parts_low PARTITION OF parts FOR VALUES IN (0, 1);
+CREATE TABLE parts_rest PARTITION OF parts DEFAULT;
+INSERT INTO parts SELECT * FROM s1;
+SELECT a FROM parts p WHERE a = (WITH w AS MATERIALIZED (SELECT p.a) TABLE w) ORDER BY 1;
+-- A column from outside of an outer join, by way of a subquery, in that join's condition.
+SELECT count(*), count(w.a) FROM s1 v JOIN (LATERAL (SELECT v.b FROM s3) l LEFT JOIN s2 w ON l.b = 1) ON true;
+-- Views in which * stands for columns of the same name.
+CREATE VIEW twice (x, y, z) AS WITH w AS (SELECT s1.a, s3.a, 0 AS a_1 FROM s1 JOIN s3 USING (b)) TABLE w;
+SELECT * FROM twice ORDER BY 1;
+CREATE VIEW spread AS SELECT ROW(j.*)::text FROM (SELECT * FROM s1 JOIN s3 ON s1.b = s3.b) j;
+SELECT * FROM spread ORDER BY 1;
+CREATE VIEW whole AS SELECT row_to_json(j)::text FROM (SELECT * FROM s1 JOIN s3 ON s1.b = s3.b) j;
+SELECT * FROM whole ORDER BY 1;
+-- The same in a semi join that is planned on its own.
+SET join_collapse_limit = 1;
+SET from_collapse_limit = 1;
+SELECT count(*) FROM s2 v JOIN LATERAL (SELECT FROM LATERAL (SELECT v.a FROM s3) i WHERE EXISTS (SELECT FROM s1 WHERE s1.a <> i.a)) l ON true;

@@ -249,10 +249,10 @@ impl LevelPlanner<'_, '_> {
         // An outer join that becomes an inner one frees its nullable side; what is pulled up may reduce further joins.
         loop {
             super::prepare::reduce_outer_joins(tree);
-            if self.find_simple(tree, false, false).is_none() {
+            if self.find_simple(tree, false, false, None).is_none() {
                 return Ok(());
             }
-            while let Some(range) = self.find_simple(tree, false, false) {
+            while let Some(range) = self.find_simple(tree, false, false, None) {
                 self.dissolve(tree, range)?;
             }
             // Columns may have become constants.
@@ -298,7 +298,14 @@ impl LevelPlanner<'_, '_> {
 
     /// A subquery of the tree that may be pulled up. What is `fixed` is a side of a join other than an inner one:
     /// it must not vanish, since its one row is what the other side's rows are joined to.
-    fn find_simple(&self, tree: &JoinTree, nullable: bool, fixed: bool) -> Option<usize> {
+    /// `within` is the lowest such join above.
+    fn find_simple(
+        &self,
+        tree: &JoinTree,
+        nullable: bool,
+        fixed: bool,
+        within: Option<&JoinTree>,
+    ) -> Option<usize> {
         // Beside a table, a subquery without FROM is not what keeps its side in being.
         let is_table = |range: usize| matches!(self.builder.ranges[range].kind, RangeKind::Relation { .. });
         let fixed = fixed
@@ -306,11 +313,13 @@ impl LevelPlanner<'_, '_> {
                 && tree.relids().iter().any(is_table));
         match tree {
             JoinTree::Rel(range) => {
-                let pulled = self.is_simple(*range, nullable) && !(fixed && self.has_no_from(*range));
+                let pulled = self.is_simple(*range, nullable)
+                    && !(fixed && self.has_no_from(*range))
+                    && !within.is_some_and(|join| self.refers_beyond(*range, join));
                 pulled.then_some(*range)
             }
             JoinTree::From { items, .. } => {
-                items.iter().find_map(|item| self.find_simple(item, nullable, fixed))
+                items.iter().find_map(|item| self.find_simple(item, nullable, fixed, within))
             }
             JoinTree::Join { join, left, right, .. } => {
                 let (left_nullable, right_nullable) = match join {
@@ -318,10 +327,17 @@ impl LevelPlanner<'_, '_> {
                     JoinType::Full => (true, true),
                     _ => (nullable, nullable),
                 };
-                self.find_simple(left, left_nullable, fixed || *join != JoinType::Inner)
-                    .or_else(|| self.find_simple(right, right_nullable, fixed))
+                let within = if *join == JoinType::Inner { within } else { Some(tree) };
+                self.find_simple(left, left_nullable, fixed || *join != JoinType::Inner, within)
+                    .or_else(|| self.find_simple(right, right_nullable, fixed, within))
             }
         }
+    }
+
+    /// Whether a LATERAL subquery's columns come from outside of a join, whose conditions would then speak of that.
+    fn refers_beyond(&self, range: usize, join: &JoinTree) -> bool {
+        let entry = &self.query.rtable[self.builder.local_index[range]];
+        matches!(&entry.kind, RteKind::Subquery(query) if entry.lateral && !outer_ranges(query).is_subset_of(&join.relids()))
     }
 
     fn has_no_from(&self, range: usize) -> bool {
