@@ -347,16 +347,12 @@ impl Analyzer<'_> {
                 }
             }
         }
-        // ROW(...) calls its fields f1, f2 and so on.
-        if let Expr::Row { fields, .. } = &arg
-            && ty.type_oid == types::RECORD
-        {
-            let mut names = (1..=fields.len()).map(|number| format!("f{number}"));
-            return Ok(names.position(|field| field == name).map(|index| fields[index].clone()));
-        }
         if ty.type_oid == types::RECORD {
             let Some(fields) = self.record_fields(&arg)? else { return Ok(None) };
             let found = fields.iter().position(|(field, _)| &**field == name);
+            if let Expr::Row { fields, .. } = &arg {
+                return Ok(found.map(|index| fields[index].clone()));
+            }
             return Ok(found.map(|index| Expr::FieldSelect {
                 arg: Box::new(arg),
                 name: name.into(),

@@ -119,14 +119,13 @@ impl Analyzer<'_> {
     fn expand_value(&mut self, value: Expr) -> PgResult<Vec<(Arc<str>, Expr)>> {
         let ty = value.ty();
         if ty.type_oid == types::RECORD {
-            if let Expr::Row { fields, .. } = value {
-                let named = fields.into_iter().enumerate();
-                return Ok(named.map(|(index, field)| (format!("f{}", index + 1).into(), field)).collect());
-            }
             let Some(fields) = self.record_fields(&value)? else {
                 let message = "record type has not been registered";
                 return Err(PgError::new(code::WRONG_OBJECT_TYPE, message));
             };
+            if let Expr::Row { fields: values, .. } = value {
+                return Ok(fields.into_iter().map(|(name, _)| name).zip(values).collect());
+            }
             let named = fields.into_iter().enumerate();
             return Ok(named
                 .map(|(index, (name, ty))| {

@@ -117,7 +117,8 @@ impl Printer<'_> {
     fn print_entry(&mut self, rt: usize, query: &Query) -> PgResult<()> {
         let entry = &query.rtable[rt];
         let scope = self.scopes.last().ok_or_else(|| PgError::internal("FROM outside of a query"))?;
-        let name = scope.entries[rt].0.clone().unwrap_or_default();
+        let (name, columns) = scope.entries[rt].clone();
+        let name = name.unwrap_or_default();
         if entry.lateral {
             self.text("LATERAL ");
         }
@@ -149,7 +150,7 @@ impl Printer<'_> {
                 self.query(inner, None, true)?;
                 self.text(") ");
                 self.ident(&name);
-                self.column_aliases(&entry.column_names, &own_names(inner))
+                self.column_aliases(&columns, &own_names(inner))
             }
             RteKind::Function { functions, with_ordinality } => {
                 self.functions(functions, *with_ordinality, entry, &name)
@@ -164,14 +165,15 @@ impl Printer<'_> {
                 self.column_aliases(&entry.column_names, &own)
             }
             RteKind::Cte { name: cte, levels_up, index, .. } => {
+                let level = self.scopes.len().checked_sub(1 + levels_up);
+                let own = level.and_then(|level| self.scopes[level].ctes.get(*index)).cloned();
+                let own = own.map(|(_, own)| own).unwrap_or_default();
                 self.ident(cte);
-                if name != **cte {
+                if name != **cte || columns != own {
                     self.text(" ");
                     self.ident(&name);
                 }
-                let level = self.scopes.len().checked_sub(1 + levels_up);
-                let own = level.and_then(|level| self.scopes[level].ctes.get(*index)).cloned();
-                self.column_aliases(&entry.column_names, &own.map(|(_, own)| own).unwrap_or_default())
+                self.column_aliases(&columns, &own)
             }
             RteKind::Join | RteKind::Excluded => Err(PgError::internal("not an item of FROM")),
         }

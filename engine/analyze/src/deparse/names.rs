@@ -3,11 +3,12 @@
 use super::joins::visible;
 use super::{DeparseContext, Printer};
 use crate::default_expr::TableShape;
-use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, WindowClause};
+use crate::query::{Expr, Query, RteKind, SortGroup, TargetEntry, Var, WindowClause};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// What the variables of one query level refer to.
@@ -66,12 +67,12 @@ impl Printer<'_> {
             .flat_map(|scope| scope.entries.iter().filter_map(|(name, _)| name.clone()))
             .collect();
         let mut entries = Vec::with_capacity(query.rtable.len());
-        for entry in &query.rtable {
+        for (rt, entry) in query.rtable.iter().enumerate() {
             let named = (entry.in_from_clause || matches!(entry.kind, RteKind::Excluded))
                 && !(matches!(entry.kind, RteKind::Join) && &*entry.alias == "unnamed_join");
             let name = named.then(|| unique_name(&entry.alias, &taken));
             taken.extend(name.clone());
-            entries.push((name, entry.column_names.clone()));
+            entries.push((name, column_names(query, rt)));
         }
         let join_columns =
             query.jointree.items.iter().flat_map(|item| visible(item, query, &entries)).collect();
@@ -201,6 +202,41 @@ impl Printer<'_> {
             .catalog
             .quote_in_schema((!visible).then_some(collation.collnamespace), &collation.collname)
     }
+}
+
+/// The names of an entry's columns. Those of a subquery that are alike are numbered if `*` has referred to one of them.
+fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
+    let names = &query.rtable[rt].column_names;
+    let mut seen = HashSet::new();
+    let repeated: HashSet<&Arc<str>> = names.iter().filter(|name| !seen.insert(*name)).collect();
+    let mut is_ambiguous = false;
+    if !repeated.is_empty() && matches!(query.rtable[rt].kind, RteKind::Subquery(_) | RteKind::Cte { .. }) {
+        crate::visit::visit_query(query, 0, &mut |node, depth| {
+            if let Expr::Var(var @ Var { attno: 1.., .. }) = node
+                && (var.rt, var.levels_up) == (rt, depth)
+            {
+                is_ambiguous |= repeated.contains(&names[var.attno as usize - 1]);
+            }
+            true
+        });
+    }
+    if !is_ambiguous || query.set_operation.is_some() {
+        return names.clone();
+    }
+    let mut counts: HashMap<&Arc<str>, usize> = HashMap::new();
+    let numbered = names.iter().map(|name| {
+        let count = counts.entry(name).or_default();
+        loop {
+            *count += 1;
+            let candidate: Arc<str> = format!("{name}_{}", *count - 1).into();
+            match *count {
+                1 => return name.clone(),
+                _ if !seen.contains(&candidate) => return candidate,
+                _ => {}
+            }
+        }
+    });
+    numbered.collect()
 }
 
 /// The name, with a number behind it if it is taken.
