@@ -41,3 +41,6 @@ SELECT json_populate_recordset(1, '[]');
 SELECT DISTINCT j FROM docs;
 SELECT * FROM docs ORDER BY j;
 DROP TABLE docs;
+-- A scalar is its own first and last element.
+SELECT j, j -> 0 AS first, j ->> 0 AS text, j ->> -1 AS last, j -> 1 AS second, j #> '{0}' AS by_path, j[0]
+FROM (VALUES ('"a"'::jsonb), ('1.50'), ('null'), ('{"0": 1}')) v (j);

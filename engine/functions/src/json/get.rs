@@ -103,12 +103,20 @@ fn jsonb_field_text(value: &JsonbValue, key: &str) -> Option<String> {
     value.field(key)?.as_text()
 }
 
+/// To `->` and `->>` a scalar is an array of itself, as PostgreSQL stores it. `->> 0` is a common way to its text.
+fn element_or_scalar(value: &Jsonb, index: i32) -> Option<&Jsonb> {
+    match value {
+        Jsonb::Array(_) | Jsonb::Object(_) => value.element(index.into()),
+        scalar => matches!(index, 0 | -1).then_some(scalar),
+    }
+}
+
 fn jsonb_element(value: &Jsonb, index: i32) -> Option<Jsonb> {
-    value.element(index.into()).cloned()
+    element_or_scalar(value, index).cloned()
 }
 
 fn jsonb_element_text(value: &Jsonb, index: i32) -> Option<String> {
-    value.element(index.into())?.as_text()
+    element_or_scalar(value, index)?.as_text()
 }
 
 impl Jsonb {
