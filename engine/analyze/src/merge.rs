@@ -145,11 +145,12 @@ fn permissions(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
         }
         *ended = when.condition.is_none();
         perms = perms.with(match when.action {
-            ast::MergeAction::Nothing => Perms::SELECT,
+            ast::MergeAction::Nothing => Perms::default(),
             ast::MergeAction::Update { .. } => Perms::UPDATE,
             ast::MergeAction::Delete => Perms::DELETE,
             ast::MergeAction::Insert { .. } => Perms::INSERT,
         });
     }
-    Ok(perms)
+    // DO NOTHING alone must not open the table to everybody.
+    Ok(if perms == Perms::default() { Perms::SELECT } else { perms })
 }
