@@ -40,3 +40,8 @@ select name from places where spot && '(7,7),(8,8)' order by 1;
 alter table places drop column note;
 select indexdef from pg_indexes where tablename = 'places' order by 1;
 select (select count(*) from places where name ^@ 'p8'), (select count(*) from places where name < 'p2');
+-- A class is valid if it has all that its method needs.
+CREATE OPERATOR CLASS half_made_ops FOR TYPE int4 USING btree AS OPERATOR 1 <, FUNCTION 1 btint4cmp(int4, int4);
+\set VERBOSITY sqlstate
+SELECT count(*) FROM pg_opclass WHERE oid < 16384 AND NOT amvalidate(oid);
+SELECT amvalidate(oid) FROM pg_opclass WHERE opcname = 'half_made_ops';

@@ -14,6 +14,7 @@ use std::sync::{Arc, LazyLock};
 
 mod activity;
 mod archive;
+mod class_validation;
 mod clock;
 mod column_cache;
 mod definitions;
@@ -106,6 +107,7 @@ static FAMILIES: &[Family] = &[
     column_cache::BUILTINS,
     definitions::BUILTINS,
     extensions::BUILTINS,
+    class_validation::BUILTINS,
     index_properties::BUILTINS,
     large_objects::BUILTINS,
     objects::BUILTINS,

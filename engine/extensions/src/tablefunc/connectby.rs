@@ -23,10 +23,10 @@ pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
         ctx.env.check_interrupts()?;
         let own = row[0].clone().unwrap_or_default();
         path.truncate(depth);
-        if path.contains(&own) {
+        if row[0].is_some() && path.contains(&own) {
             return Err(PgError::new(code::INVALID_RECURSION, "infinite recursion detected"));
         }
-        if max_depth <= 0 || depth < max_depth as usize {
+        if row[0].is_some() && (max_depth <= 0 || depth < max_depth as usize) {
             let own = quote_literal(&own);
             let query = format!(
                 "SELECT {key}, {parent} FROM {table} WHERE {parent} = {own} AND {key} <> {parent} {order}"

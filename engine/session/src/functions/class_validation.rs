@@ -1,0 +1,67 @@
+//! `amvalidate`: whether an operator class has what its access method needs here.
+
+use super::{Family, session_functions};
+use redoubt_catalog::rows::{PgAmop, PgAmproc, PgOpclass};
+use redoubt_catalog::{BRIN, BTREE, GIN, GIST, HASH, SPGIST};
+use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::{CallContext, Datum, Oid, types};
+use redoubt_statement::env::StatementEnv;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub(super) const BUILTINS: Family = session_functions! {
+    "amvalidate": validate;
+};
+
+/// Each fault is reported as INFO.
+fn validate(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let oid = args[0].as_oid()?;
+    let Some(class) = env.catalog.opclass_by_oid(oid)? else {
+        return Err(PgError::new(
+            code::UNDEFINED_OBJECT,
+            format!("operator class with OID {oid} does not exist"),
+        ));
+    };
+    let operators = env.catalog.operators_of_family(class.opcfamily)?;
+    let mut faults = missing(&class, &operators, &env.catalog.procs_of_family(class.opcfamily)?);
+    for member in operators.iter() {
+        let Some(operator) = env.catalog.operator_by_oid(member.amopopr)? else { continue };
+        if member.amoppurpose == 's' && operator.oprresult != types::BOOL {
+            faults.insert(format!("contains operator {} with wrong signature", operator.oprname));
+        }
+    }
+    for fault in &faults {
+        let message = format!("operator class \"{}\" {fault}", class.opcname);
+        context
+            .env
+            .notice(PgError::new(code::INVALID_OBJECT_DEFINITION, message).with_severity(Severity::Info));
+    }
+    Ok(Datum::Bool(faults.is_empty()))
+}
+
+fn missing(class: &PgOpclass, operators: &[Arc<PgAmop>], procs: &[Arc<PgAmproc>]) -> BTreeSet<String> {
+    let mut pairs = BTreeSet::from([(class.opcintype, class.opcintype)]);
+    pairs.extend(operators.iter().map(|member| (member.amoplefttype, member.amoprighttype)));
+    let has_operator = |pair: (Oid, Oid), strategy| {
+        operators.iter().any(|of| (of.amoplefttype, of.amoprighttype) == pair && of.amopstrategy == strategy)
+    };
+    let has_proc = |pair: (Oid, Oid)| {
+        procs.iter().any(|of| (of.amproclefttype, of.amprocrighttype) == pair && of.amprocnum == 1)
+    };
+    let has_number = |number| procs.iter().any(|of| of.amprocnum == number);
+    let (strategies, support, is_supported) = match class.opcmethod {
+        BTREE => (5, 1, pairs.iter().all(|pair| has_proc(*pair))),
+        HASH => (1, 1, pairs.iter().all(|&(left, right)| has_proc((left, left)) && has_proc((right, right)))),
+        GIN => (0, 2, has_number(2)),
+        GIST | SPGIST | BRIN => (0, 1, has_number(1)),
+        _ => (0, 0, true),
+    };
+    let mut faults = BTreeSet::new();
+    if !pairs.iter().all(|pair| (1..=strategies).all(|strategy| has_operator(*pair, strategy))) {
+        faults.insert("is missing operator(s)".into());
+    }
+    if !is_supported {
+        faults.insert(format!("is missing support function {support}"));
+    }
+    faults
+}
