@@ -1,9 +1,10 @@
-//! Random queries over three small tables: joins, subqueries of every kind, WITH, grouping sets, windows, set
+//! Random queries over small tables: joins, subqueries of every kind, WITH, grouping sets, windows, set
 //! operations, over columns full of NULLs. What each answers does not depend on the order of rows, so two servers
 //! can be held against each other. The same seed gives the same queries.
 
 mod conditions;
 mod expressions;
+mod nesting;
 mod queries;
 mod repeated;
 
@@ -144,7 +145,12 @@ impl Iterator for RandomQueries {
         if self.dice.in_hundred(10) {
             return Some(self.join_chain());
         }
+        if self.dice.in_hundred(50) {
+            return Some(self.nested());
+        }
         let kinds: Vec<Kind> = (0..=self.dice.roll(4)).map(|_| *self.dice.pick(RESULTS)).collect();
-        Some(self.select(&Scope::default(), 0, &kinds))
+        // PostgreSQL takes the setting for a placeholder.
+        let setting = *self.dice.pick(&["", "SET LOCAL redoubt.datafusion_above_cost = 0; "]);
+        Some(format!("{setting}{}", self.select(&Scope::default(), 0, &kinds)))
     }
 }

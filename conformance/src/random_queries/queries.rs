@@ -2,6 +2,22 @@
 
 use super::{COLUMNS, Kind, RandomQueries, Scope};
 
+/// `#` stands for an integer, `%` for a numeric.
+#[rustfmt::skip]
+const WINDOW_FUNCTIONS: &[&str] = &[
+    "row_number()", "rank()", "dense_rank()", "percent_rank()", "cume_dist()", "ntile(3)", "lag(#)", "lead(#, 2, -1)",
+    "first_value(#)", "last_value(#)", "nth_value(#, 2)", "count(*)", "count(#)", "sum(#)", "avg(#)", "min(#)", "max(#)",
+    "sum(%)", "avg(%)", "sum(%) FILTER (WHERE # > 2)",
+];
+const FRAMES: &[(&str, &str)] = &[
+    ("UNBOUNDED PRECEDING", "CURRENT ROW"),
+    ("UNBOUNDED PRECEDING", "UNBOUNDED FOLLOWING"),
+    ("1 PRECEDING", "CURRENT ROW"),
+    ("3 PRECEDING", "2 PRECEDING"),
+    ("2 PRECEDING", "3 FOLLOWING"),
+    ("1 FOLLOWING", "UNBOUNDED FOLLOWING"),
+];
+
 impl RandomQueries {
     /// A query that yields these kinds; `outer` is what it may refer to outside of itself.
     pub(super) fn select(&mut self, outer: &Scope, depth: usize, kinds: &[Kind]) -> String {
@@ -97,18 +113,11 @@ impl RandomQueries {
             scope.own.iter().filter(|(_, kind)| *kind != Kind::Json).map(|(name, _)| name.as_str()).collect();
         let order = order.join(", ");
         let argument = self.value(Kind::Int, &Scope { own: scope.own.clone(), outer: Vec::new() }, 9);
-        let function = match self.dice.roll(5) {
-            0 => format!("sum({argument})"),
-            1 => "row_number()".into(),
-            2 => format!("lag({argument})"),
-            3 => "dense_rank()".into(),
-            _ => format!("max({argument})"),
-        };
-        let frame = match function.starts_with("sum") {
-            true => " ROWS BETWEEN 1 PRECEDING AND CURRENT ROW",
-            false => "",
-        };
-        results.push(format!("{function} OVER (PARTITION BY {partition} ORDER BY {order}{frame})"));
+        let number = self.value(Kind::Numeric, &Scope { own: scope.own.clone(), outer: Vec::new() }, 9);
+        let function = self.dice.pick(WINDOW_FUNCTIONS).replace('#', &argument).replace('%', &number);
+        let (start, end) = *self.dice.pick(FRAMES);
+        let frame = format!("{} BETWEEN {start} AND {end}", self.dice.pick(&["ROWS", "GROUPS"]));
+        results.push(format!("{function} OVER (PARTITION BY {partition} ORDER BY {order} {frame})"));
         format!("SELECT {} FROM {rows}", results.join(", "))
     }
 

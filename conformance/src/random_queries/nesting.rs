@@ -1,0 +1,235 @@
+//! Queries for the planner's transformations: little but integer columns, in subqueries of every kind within each other,
+//! which refer to any level around them. Their conditions often hold, so that a lost reference shows in the rows.
+
+use super::RandomQueries;
+
+/// Of two integer columns and a few rows.
+const TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "both_sides"];
+const OPERATORS: &[&str] = &["=", "=", "=", "=", "<", ">=", "<>"];
+const MAX_DEPTH: usize = 3;
+
+/// PostgreSQL takes ours for a placeholder.
+const SETTINGS: &[&str] = &[
+    "",
+    "",
+    "SET enable_hashjoin = off;",
+    "SET enable_nestloop = off;",
+    "SET enable_hashjoin = off; SET enable_nestloop = off; SET enable_hashagg = off;",
+    "SET enable_seqscan = off;",
+    "SET enable_nestloop = off; SET enable_mergejoin = off; SET enable_sort = off;",
+    "SET enable_hashjoin = off; SET enable_mergejoin = off; SET enable_material = off;",
+    "SET join_collapse_limit = 1; SET from_collapse_limit = 1;",
+    "SET redoubt.datafusion_above_cost = 0;",
+];
+
+impl RandomQueries {
+    /// With settings that end with it.
+    pub(super) fn nested(&mut self) -> String {
+        let settings = self.dice.pick(SETTINGS).replace("SET", "SET LOCAL");
+        let statement = match self.dice.roll(20) {
+            0..3 => self.change(),
+            // A view is stored as text, which has to mean the same.
+            3 | 4 => format!("CREATE VIEW v (x, y) AS {}; TABLE v; DROP VIEW v", self.two_columns(&[], 0)),
+            _ => self.two_columns(&[], 0),
+        };
+        format!("{settings} {statement}")
+    }
+
+    /// Changes a fresh copy of a table and shows it. New values do not depend on which row of a join is met first.
+    fn change(&mut self) -> String {
+        let (table, name) = (*self.dice.pick(&["scratch", "scratch_parts"]), self.name());
+        let own = [format!("{name}.a"), format!("{name}.b")];
+        let (from, others) = self.joined(&[], 1);
+        let (value, alone) = (self.term(&own, &[], 0), self.test(&own, &[], 0));
+        let link = format!("{} = {}", self.dice.pick(&own), self.dice.pick(&others));
+        let joined = format!("{link} AND {}", self.test(&[&own[..], &others].concat(), &[], 1));
+        let change = match self.dice.roll(6) {
+            0 => format!("UPDATE {table} {name} SET a = {value} WHERE {alone}"),
+            1 => format!("UPDATE {table} {name} SET a = {value}, b = {name}.a FROM {from} WHERE {joined}"),
+            2 => format!("DELETE FROM {table} {name} WHERE {alone}"),
+            3 => format!("DELETE FROM {table} {name} USING {from} WHERE {joined}"),
+            4 => format!("UPDATE {table} {name} SET (b, a) = ({} LIMIT 1)", self.sorted(&own, 1)),
+            _ => format!(
+                "MERGE INTO {table} {name} USING (SELECT DISTINCT z.a FROM ({}) z(a, b)) m ON m.a = {name}.a \
+                 WHEN MATCHED AND {alone} THEN DELETE WHEN MATCHED THEN UPDATE SET a = {value} \
+                 WHEN NOT MATCHED THEN INSERT VALUES (m.a, 9)",
+                self.two_columns(&[], 1)
+            ),
+        };
+        format!("DELETE FROM {table}; INSERT INTO {table} TABLE s2; {change}; TABLE {table}")
+    }
+
+    fn sorted(&mut self, outer: &[String], depth: usize) -> String {
+        format!("SELECT * FROM ({}) z(a, b) ORDER BY 1, 2", self.two_columns(outer, depth))
+    }
+
+    fn two_columns(&mut self, outer: &[String], depth: usize) -> String {
+        let (from, own) = self.joined(outer, depth);
+        let mut rows = format!("FROM {from}");
+        for word in ["WHERE", "AND"].into_iter().take(self.dice.roll(3)) {
+            rows += &format!(" {word} {}", self.test(&own, outer, depth));
+        }
+        let (a, b) = (self.dice.pick(&own).clone(), self.term(&own, outer, depth));
+        let other = self.dice.pick(&own).clone();
+        let (near, far) = (self.operand(&[&own, outer].concat()), self.operand(outer));
+        match self.dice.roll(36) {
+            0 => format!("SELECT DISTINCT {a}, {b} {rows}"),
+            1 => format!("SELECT {a}, count({other})::int {rows} GROUP BY 1"),
+            2 => format!("SELECT min({a}), count(*)::int {rows}"),
+            3 => format!("SELECT {a}, max({other}) {rows} GROUP BY ROLLUP (1)"),
+            4 => format!("SELECT {a}, {b} {rows} ORDER BY 1, 2 LIMIT {}", self.dice.between(1, 4)),
+            5 => format!("SELECT {a}, {b} {rows} OFFSET 0"),
+            6 => format!("SELECT {a}, (rank() OVER (PARTITION BY {a} ORDER BY {other}))::int {rows}"),
+            7 => format!("SELECT DISTINCT ON (1) {a}, {other} {rows} ORDER BY 1, 2"),
+            8 | 9 if depth < MAX_DEPTH => {
+                let operation = *self.dice.pick(&[
+                    "UNION ALL",
+                    "UNION ALL",
+                    "UNION",
+                    "EXCEPT",
+                    "EXCEPT ALL",
+                    "INTERSECT",
+                    "INTERSECT ALL",
+                ]);
+                format!("(SELECT {a}, {b} {rows}) {operation} ({})", self.two_columns(outer, depth + 1))
+            }
+            10 => format!(
+                "SELECT {near}::int, sum({a} + {far})::int {rows} GROUP BY 1 HAVING count({a}) <> {far}"
+            ),
+            11 => format!("SELECT max({a}) FILTER (WHERE {other} <> {far}), count(DISTINCT {a})::int {rows}"),
+            12 => format!("SELECT {a}, grouping({other}) + {far} {rows} GROUP BY CUBE ({a}, {other})"),
+            13 => {
+                format!("SELECT {a}, (sum({other}) OVER (PARTITION BY {near}::int ORDER BY {a}))::int {rows}")
+            }
+            14 => format!("SELECT {near}::int, {a} {rows} ORDER BY 1 DESC, 2 LIMIT abs({far}) OFFSET 1"),
+            15 => format!("SELECT {a}, generate_series({near}, 2) {rows}"),
+            16 => format!("SELECT {near}::int, {a} {rows} ORDER BY 1 FETCH FIRST 2 ROWS WITH TIES"),
+            17 => format!("SELECT max({a}), min({a}) + {far} {rows}"),
+            18 => format!(
+                "WITH RECURSIVE c(a, b) AS (SELECT {a}, {b} {rows} UNION SELECT y.b, {far} FROM c JOIN s2 y USING (a)) TABLE c"
+            ),
+            19 => format!(
+                "WITH c(a, b) AS (SELECT {a}, {b} {rows}) SELECT a, (SELECT count(*)::int FROM c d WHERE d.b <= c.a) FROM c"
+            ),
+            _ => format!("SELECT {a}, {b} {rows}"),
+        }
+    }
+
+    /// A FROM item and its columns.
+    fn joined(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
+        let (mut text, mut own) = self.relation(outer, &[], depth);
+        for _ in 0..self.dice.roll(MAX_DEPTH - depth.min(2)) {
+            let join =
+                *self.dice.pick(&["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"]);
+            let beside = if join.starts_with(['J', 'L']) { own.clone() } else { Vec::new() };
+            let (item, brought) = match self.dice.in_hundred(12) && depth < MAX_DEPTH {
+                true => self.joined(&[outer, &beside].concat(), depth + 1),
+                false => self.relation(outer, &beside, depth),
+            };
+            let mut equality = format!("{} = {}", self.dice.pick(&own), self.dice.pick(&brought));
+            if self.dice.in_hundred(15) {
+                equality += &format!(" + {}", self.operand(outer));
+            }
+            own.extend(brought);
+            let condition = match self.dice.roll(6) {
+                _ if join == "FULL JOIN" => equality,
+                0 => "true".into(),
+                1 => self.test(&own, outer, depth + 1),
+                2 => format!("{equality} AND {}", self.test(&own, outer, depth + 1)),
+                _ => equality,
+            };
+            text = format!("({text} {join} {item} ON {condition})");
+        }
+        (text, own)
+    }
+
+    fn relation(&mut self, outer: &[String], beside: &[String], depth: usize) -> (String, Vec<String>) {
+        let (name, visible) = (self.name(), [outer, beside].concat());
+        let item = match self.dice.roll(24) {
+            0..7 if depth < MAX_DEPTH => format!("LATERAL ({})", self.two_columns(&visible, depth + 1)),
+            7 if depth < MAX_DEPTH => {
+                let query = self.two_columns(&visible, depth + 1);
+                format!("LATERAL (WITH w AS {}MATERIALIZED ({query}) TABLE w)", self.dice.pick(&["", "NOT "]))
+            }
+            8 => format!("LATERAL (SELECT {}, {})", self.operand(&visible), self.operand(&visible)),
+            9 => format!("LATERAL (VALUES ({}, 1), (2, {}))", self.operand(&visible), self.operand(&visible)),
+            10 => format!("unnest(ARRAY[{}, 2], ARRAY[{}])", self.operand(&visible), self.operand(&visible)),
+            11 => format!("rows_from({})", self.operand(&visible)),
+            12 => {
+                let (left, right) = (*self.dice.pick(TABLES), *self.dice.pick(TABLES));
+                format!(
+                    "({left} x {} JOIN {right} y USING (a, b))",
+                    self.dice.pick(&["LEFT", "RIGHT", "FULL"])
+                )
+            }
+            _ => self.dice.pick(TABLES).to_string(),
+        };
+        (format!("{item} {name}(a, b)"), vec![format!("{name}.a"), format!("{name}.b")])
+    }
+
+    fn operand(&mut self, columns: &[String]) -> String {
+        match columns.is_empty() || self.dice.in_hundred(15) {
+            true => self.dice.between(0, 3).to_string(),
+            false => self.dice.pick(columns).clone(),
+        }
+    }
+
+    fn term(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        let columns = if outer.is_empty() || self.dice.in_hundred(50) { own } else { outer };
+        match self.dice.roll(18) {
+            0 => format!("coalesce({}, {})", self.operand(own), self.operand(columns)),
+            1 => format!("({} + 1)", self.operand(columns)),
+            2 if depth < MAX_DEPTH => {
+                let query = self.two_columns(&[own, outer].concat(), depth + 1);
+                format!(
+                    "(SELECT {} FROM ({query}) z(a, b))",
+                    self.dice.pick(&["max(z.a)", "count(z.b)::int"])
+                )
+            }
+            3 if depth < MAX_DEPTH => {
+                format!(
+                    "CASE WHEN {} THEN {} ELSE 1 END",
+                    self.test(own, outer, depth + 1),
+                    self.operand(columns)
+                )
+            }
+            4 if depth < MAX_DEPTH => {
+                format!(
+                    "(ARRAY(SELECT y.b FROM ({}) y ORDER BY 1))[2]",
+                    self.sorted(&[own, outer].concat(), depth + 1)
+                )
+            }
+            _ => format!("{}::int", self.operand(columns)),
+        }
+    }
+
+    fn test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        let (column, operator) = (self.dice.pick(own).clone(), *self.dice.pick(OPERATORS));
+        let (not, quantifier) = (*self.dice.pick(&["", "", "NOT "]), *self.dice.pick(&["ANY", "ANY", "ALL"]));
+        let roll = self.dice.roll(if depth < MAX_DEPTH { 20 } else { 10 });
+        // Often the subquery does not know this level, which makes it a join.
+        let visible = if self.dice.in_hundred(50) { [own, outer].concat() } else { outer.to_vec() };
+        match roll {
+            0 => format!("{column} IS {not}NULL"),
+            1 => format!("({} OR {column} IS NULL)", self.test(own, outer, depth + 1)),
+            2 => format!("{} {operator} {}", self.operand(outer), self.operand(outer)),
+            3 => format!("{column} IS {not}DISTINCT FROM {}", self.term(own, outer, depth)),
+            4 => format!("{column} {not}IN ({}, {})", self.operand(own), self.operand(outer)),
+            5..10 => format!("{column} {operator} {}", self.term(own, outer, depth)),
+            10..14 => {
+                let query = self.two_columns(&visible, depth + 1);
+                format!("{not}{column} {operator} {quantifier} (SELECT z.a FROM ({query}) z(a, b))")
+            }
+            14..16 => {
+                let (other, query) = (self.operand(own), self.two_columns(&visible, depth + 1));
+                format!("{not}({column}, {other}) {operator} {quantifier} ({query})")
+            }
+            _ => {
+                let (from, inner) = self.joined(&visible, depth + 1);
+                let more = self.test(&inner, &[own, outer].concat(), depth + 1);
+                let link = self.dice.pick(&inner);
+                format!("{not}EXISTS (SELECT FROM {from} WHERE {link} {operator} {column} AND {more})")
+            }
+        }
+    }
+}
