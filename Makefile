@@ -18,7 +18,7 @@ help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
 	@echo "make test           everything that must hold, in at most an hour on two cores"
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
-	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (FILE=int4 shows one file or spec, ACCEPT=1; EXECUTOR=datafusion compares executors)"
+	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors)"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
 	@echo "make differential   random queries whose answers have to be PostgreSQL's  (SEEDS=a..b, QUERIES=n of each)"
 	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
@@ -81,7 +81,7 @@ test:
 conformance: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin conformance -- \
-	    $(if $(ACCEPT),--accept) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
+	    $(if $(ACCEPT),--accept) $(if $(CONTRIB),--contrib) $(if $(EXECUTOR),--executor=$(EXECUTOR)) $(FILE)
 
 differential: build
 	@tools/install-client

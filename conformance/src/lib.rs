@@ -4,6 +4,7 @@
 
 mod chart;
 mod compare;
+mod contrib;
 pub mod disk;
 mod executors;
 pub mod members;
@@ -27,7 +28,8 @@ mod target;
 mod todo;
 
 pub use chart::draw;
-pub use compare::{Compared, compare};
+pub use compare::{Compared, Expected, compare};
+pub use contrib::Contrib;
 pub use executors::{BothExecutors, Disagreement, ExecutorTally};
 pub use metrics::metrics;
 pub use random_queries::{RandomQueries, TABLES};

@@ -101,6 +101,13 @@ impl Run {
         self.one(command, name)
     }
 
+    /// Runs one file of an extension's suite, which reads its data from where it lies.
+    pub fn file_in(&mut self, directory: &Path, name: &str) -> Result<FileRun, String> {
+        let mut command = self.suite.program("pg_regress");
+        command.arg(format!("--inputdir={}", shown(directory))).current_dir(directory);
+        self.one(command, name)
+    }
+
     /// Without the proxy, in which one connection's answer can overtake another's notice. Only the output is judged.
     pub fn direct(mut self) -> Run {
         self.is_direct = true;
@@ -195,7 +202,10 @@ impl Run {
 
     /// Waits for pg_regress; `None` if it took too long and was killed with its psql.
     fn finish(&self, mut command: Command) -> Result<Option<bool>, String> {
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).current_dir(&self.output);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        if command.get_current_dir().is_none() {
+            command.current_dir(&self.output);
+        }
         let mut child = command.process_group(0).spawn().map_err(|error| format!("pg_regress: {error}"))?;
         let group = format!("-{}", child.id());
         let (send, receive) = mpsc::channel();
@@ -232,6 +242,7 @@ impl Run {
             (shown(&self.suite.regress()), "@inputdir@"),
             (shown(&self.suite.isolation()), "@inputdir@"),
             (shown(&self.suite.libraries()), "@libdir@"),
+            (shown(&self.suite.contrib()), "@inputdir@"),
         ]
     }
 

@@ -50,6 +50,11 @@ impl Suite {
         self.root.join("src/test/isolation")
     }
 
+    /// The sources of the extensions, with their suites.
+    pub fn contrib(&self) -> PathBuf {
+        self.root.join("contrib")
+    }
+
     /// A directory that outlives a run, beside the suite, for what is worth keeping of it.
     pub fn kept(&self) -> PathBuf {
         self.root.parent().unwrap_or(&self.root).join("kept")
@@ -110,7 +115,7 @@ fn scheduled(path: &Path) -> Result<Vec<String>, String> {
     Ok(lines.flat_map(str::split_whitespace).map(str::to_string).collect())
 }
 
-fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 

@@ -39,7 +39,7 @@ pub struct Target {
     pub port: u16,
     /// Whether PostgreSQL flushes its log, as Redoubt always does.
     pub fsync: bool,
-    /// Further settings of PostgreSQL.
+    /// Further settings.
     pub settings: &'static [&'static str],
     child: Option<Child>,
 }
@@ -109,6 +109,7 @@ impl Target {
                 let mut command = Command::new("prlimit");
                 command.arg(MEMORY_LIMIT).arg(binary).args(["start", "-c", "max_prepared_transactions=2"]);
                 command.args(["-c", &format!("redoubt.tsearch_data={}", shown(&self.suite.dictionaries()))]);
+                command.args(self.settings.iter().flat_map(|setting| ["-c", setting]));
                 command
             }
             Kind::Postgres(_) => {

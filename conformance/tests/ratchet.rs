@@ -3,7 +3,7 @@
 //! the test says SKIPPED and why.
 
 use redoubt_conformance::{
-    FileRun, Run, Suite, Target, redoubt_binary, say_skipped, scratch_dir, unused_port,
+    Contrib, FileRun, Run, Suite, Target, redoubt_binary, say_skipped, scratch_dir, unused_port,
 };
 use std::path::Path;
 
@@ -63,4 +63,30 @@ fn what_passed_passes() {
     let gone: Vec<&String> = files.iter().filter(|name| !scheduled.contains(name)).collect();
     assert!(gone.is_empty(), "listed, but not in the suite: {gone:?}");
     assert!(faults.is_empty(), "{}\n{differences}", faults.join("\n"));
+}
+
+#[test]
+fn what_passed_of_the_extensions_suites_passes() {
+    let suite = match Suite::fetch() {
+        Ok(suite) => suite,
+        Err(reason) => {
+            say_skipped("the ratchet of the extensions' suites", &reason);
+            return;
+        }
+    };
+    let mut listed = listed("contrib");
+    for contrib in Contrib::all(&suite).expect("the suites") {
+        if !listed.iter().any(|line| line.split('/').next() == Some(contrib.name)) {
+            continue;
+        }
+        let (runs, differences) = contrib.run(&suite).unwrap_or_else(|error| panic!("{error}"));
+        for run in runs {
+            let name = format!("{}/{}", contrib.name, run.name);
+            if let Some(at) = listed.iter().position(|line| *line == name) {
+                listed.remove(at);
+                assert_eq!(fault(&run), None, "in {}\n{differences}", contrib.name);
+            }
+        }
+    }
+    assert!(listed.is_empty(), "listed, but not in the suites: {listed:?}");
 }

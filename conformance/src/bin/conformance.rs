@@ -4,10 +4,11 @@
 //! With names of files, only these are run (after the schedule's first, which makes the tables that
 //! the others read) and every difference is shown. `--accept` writes the lists in `passing/`.
 //! `--executor=datafusion` asks every query of these files in both executors and compares the answers.
+//! `--contrib` runs the suites of the extensions instead, or of the named ones.
 
 use redoubt_conformance::{
-    BothExecutors, Compared, Reference, Run, Score, Suite, Target, Todo, draw, judge, redoubt_binary,
-    scratch_dir, unused_port,
+    BothExecutors, Compared, Contrib, Expected, FileRun, Reference, Run, Score, Suite, Target, Todo, draw,
+    judge, redoubt_binary, scratch_dir, unused_port,
 };
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -15,6 +16,8 @@ use std::process::{Command, ExitCode};
 
 /// Compares the executors.
 const BOTH: &str = "--executor=datafusion";
+/// Runs the extensions' suites.
+const CONTRIB: &str = "--contrib";
 /// How many reasons for not running in DataFusion are shown.
 const REASONS: usize = 60;
 
@@ -23,11 +26,14 @@ fn main() -> ExitCode {
         std::env::args().skip(1).partition(|argument| argument.starts_with("--"));
     let has = |name: &str| options.iter().any(|option| option == name);
     let (accept, both) = (has("--accept"), has(BOTH));
-    if let Some(unknown) = options.iter().find(|option| *option != "--accept" && *option != BOTH) {
+    if let Some(unknown) =
+        options.iter().find(|option| !["--accept", BOTH, CONTRIB].contains(&option.as_str()))
+    {
         eprintln!("conformance: {unknown} is not an option");
         return ExitCode::from(2);
     }
     let result = match (both, names.is_empty()) {
+        _ if has(CONTRIB) => contrib(&names, accept),
         (true, _) => in_both_executors(&names),
         (false, true) => everything(accept),
         (false, false) => some(&names),
@@ -120,7 +126,7 @@ fn everything(accept: bool) -> Result<(), String> {
 }
 
 /// What the server was asked last: what it died or hung of.
-fn last_statement(file: &redoubt_conformance::FileRun) -> String {
+fn last_statement(file: &FileRun) -> String {
     file.exchanges.last().map(|exchange| exchange.statement.trim().to_string()).unwrap_or_default()
 }
 
@@ -165,16 +171,7 @@ fn some(names: &[String]) -> Result<(), String> {
         let file = run.file(name)?;
         let expected = reference.file(name)?;
         let (score, compared) = judge(&file, &expected);
-        for (expected, compared) in expected.iter().zip(&compared) {
-            match *compared {
-                Compared::Same(_) => {}
-                Compared::Missing => println!("== never sent: {}", expected.first.statement.trim()),
-                Compared::Differs(at) => {
-                    println!("== {}", expected.first.statement.trim());
-                    print!("{}", differing(&expected.first.printed(), &file.exchanges[at].printed()));
-                }
-            }
-        }
+        show_differences(&file, &expected, &compared);
         let verdict = if score.passed { "passes whole" } else { "does not pass whole" };
         println!("{name}: {} of {} statements, {verdict}", score.matched, score.total);
         if score.crashed || score.hung {
@@ -186,6 +183,56 @@ fn some(names: &[String]) -> Result<(), String> {
         home.join("regress-output/regression.diffs").display()
     );
     Ok(())
+}
+
+fn show_differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) {
+    for (expected, compared) in expected.iter().zip(compared) {
+        match *compared {
+            Compared::Same(_) => {}
+            Compared::Missing => println!("== never sent: {}", expected.first.statement.trim()),
+            Compared::Differs(at) => {
+                println!("== {}", expected.first.statement.trim());
+                print!("{}", differing(&expected.first.printed(), &file.exchanges[at].printed()));
+            }
+        }
+    }
+}
+
+/// Runs the suites of all extensions; or of the named ones, and shows how each answer differs.
+fn contrib(names: &[String], accept: bool) -> Result<(), String> {
+    let suite = Suite::fetch()?;
+    let mut all = Contrib::all(&suite)?;
+    if let Some(unknown) = names.iter().find(|name| all.iter().all(|contrib| contrib.name != *name)) {
+        return Err(format!("{unknown} is not an extension with a suite"));
+    }
+    all.retain(|contrib| names.is_empty() || names.iter().any(|name| name == contrib.name));
+    let (mut passing, mut has_fallen) = (String::new(), false);
+    for contrib in &all {
+        let mut score = Score::default();
+        for (file, expected) in contrib.run(&suite)?.0.iter().zip(contrib.expected(&suite)?) {
+            let (judged, compared) = judge(file, &expected);
+            if !names.is_empty() {
+                show_differences(file, &expected, &compared);
+            }
+            if judged.crashed || judged.hung {
+                println!("CRASH or HANG at: {}\n{}", last_statement(file), file.log);
+                has_fallen = true;
+            }
+            judged.internal.iter().for_each(|internal| println!("XX000 in {}: {internal}", file.name));
+            if judged.passed {
+                passing += &format!("{}/{}\n", contrib.name, file.name);
+            }
+            score.files.push(judged);
+        }
+        let (matched, total) =
+            score.files.iter().fold((0, 0), |sum, file| (sum.0 + file.matched, sum.1 + file.total));
+        let (passed, files) = (score.files_passed(), score.files.len());
+        println!("{:20} {passed:2} of {files:2} files, {matched:4} of {total:4} statements", contrib.name);
+    }
+    if has_fallen {
+        return Err("the server fell".into());
+    }
+    if accept && names.is_empty() { write("passing/contrib", &passing) } else { Ok(()) }
 }
 
 /// Asks the queries of the named files, or of all, in both executors.
