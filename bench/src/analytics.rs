@@ -147,7 +147,7 @@ impl Passes<'_> {
             "-h127.0.0.1",
             "-Upostgres",
         ]);
-        pgbench.arg(format!("-p{}", peer.port()));
+        pgbench.arg(format!("-p{}", peer.port())).arg("postgres");
         let mut writer = pgbench
             .current_dir(dir)
             .stdout(Stdio::null())
