@@ -146,16 +146,21 @@ pub(super) fn order_of(text: &str) -> Order {
         .map(|(token, _)| token.as_str())
         .take_while(|token| !ends.contains(token))
         .collect();
-    let columns: Option<Vec<String>> = keys.split(|token| *token == ",").map(column_of_key).collect();
+    let before: Vec<&str> = top[..at].iter().map(|(token, _)| token.as_str()).collect();
+    let columns: Option<Vec<String>> =
+        keys.split(|token| *token == ",").map(|key| column_of_key(key, &before)).collect();
     columns.map_or(Order::Whole, Order::By)
 }
 
-/// The column that a key of ORDER BY names, if it is no more than that.
-fn column_of_key(key: &[&str]) -> Option<String> {
+/// The column that a key of ORDER BY names, if it is no more than that, or whose window call it repeats.
+fn column_of_key(key: &[&str], before: &[&str]) -> Option<String> {
     let end = key.iter().position(|token| ["asc", "desc", "nulls"].contains(token)).unwrap_or(key.len());
     let is_word = |word: &str| word.chars().all(|c| c.is_alphanumeric() || c == '_');
     match key[..end] {
         [column] | [_, ".", column] if is_word(column) => Some(column.to_string()),
+        [name, "(", ")", "over", _] if before.windows(end).any(|call| call == &key[..end]) => {
+            Some(name.to_string())
+        }
         _ => None,
     }
 }
@@ -192,6 +197,8 @@ mod tests {
         check("select a from t", Order::Any);
         check("select a, b from t order by a desc nulls last, t.b limit 3", by(&["a", "b"]));
         check("select a from (select 1 order by 2) t order by 1;", by(&["1"]));
+        check("select rank() over w from t order by rank() over w", by(&["rank"]));
+        check("select rank() over v from t order by rank() over w", Order::Whole);
         check("select a from t order by a + 1", Order::Whole);
         check("select a from t order by f(a), a", Order::Whole);
         check("select a from t order by \"A\"", Order::Whole);
