@@ -93,7 +93,7 @@ SELECT n, i4::int8 - 1, i2::int4 * 60000, f4::float8 IS NULL, num::text, c || '|
 SELECT string_agg(t, ',') FROM (SELECT t FROM special WHERE n IN (3, 5, 8)) s;
 -- Windows.
 SELECT sum(n), sum(r), sum(d), sum(tile), round(sum(share::numeric), 3) FROM (SELECT row_number() OVER w AS n, rank() OVER w AS r, dense_rank() OVER w AS d, ntile(7) OVER w AS tile, cume_dist() OVER w AS share FROM facts WHERE id <= 200000 WINDOW w AS (PARTITION BY kind ORDER BY grp DESC)) s;
-SELECT sum(running), sum(moving), sum(low), sum(counted) FROM (SELECT sum(price) OVER (PARTITION BY grp ORDER BY day) AS running, avg(small) OVER w AS moving, min(price) OVER w AS low, count(note) OVER w AS counted FROM facts WHERE id <= 200000 WINDOW w AS (PARTITION BY grp ORDER BY id ROWS BETWEEN 3 PRECEDING AND 1 FOLLOWING)) s;
-SELECT n, lag(t) OVER w, lead(num, 2, 0) OVER w, first_value(d) OVER w, last_value(f8) OVER w, nth_value(c, 2) OVER w, max(iv) OVER (PARTITION BY bo) FROM special WINDOW w AS (ORDER BY n DESC) ORDER BY n;
+SELECT sum(running), sum(moving), sum(low), sum(counted) FROM (SELECT sum(price) OVER (PARTITION BY grp ORDER BY day) AS running, avg(small) OVER w AS moving, min(big) OVER w AS low, count(note) OVER w AS counted FROM facts WHERE id <= 200000 WINDOW w AS (PARTITION BY grp ORDER BY id ROWS BETWEEN 3 PRECEDING AND 1 FOLLOWING)) s;
+SELECT n, lag(t) OVER w, lead(num, 2, 0) OVER w, first_value(d) OVER w, last_value(f8) OVER w, nth_value(c, 2) OVER w, max(iv) OVER (PARTITION BY bo ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING) FROM special WINDOW w AS (ORDER BY n DESC) ORDER BY n;
 SELECT n, rank() OVER (ORDER BY num NULLS FIRST), count(*) OVER (ORDER BY f8 GROUPS BETWEEN 1 PRECEDING AND CURRENT ROW), sum(i8) FILTER (WHERE bo) OVER (ORDER BY n ROWS BETWEEN 2 FOLLOWING AND UNBOUNDED FOLLOWING) FROM special ORDER BY n;
 SELECT a, row_number() OVER (), sum(c) OVER (ORDER BY a) FROM empty;
