@@ -275,7 +275,14 @@ impl Division<'_> {
                 self.groups = before;
                 Ok(false)
             }
-            Node::Concat(_) => self.divide_sequence(id, 0, start, end),
+            Node::Concat(parts) => {
+                let before = self.groups.clone();
+                if tree.is_regular(id) && self.divide_regular_sequence(id, parts, start, end)? {
+                    return Ok(true);
+                }
+                self.groups = before;
+                self.divide_sequence(id, 0, start, end)
+            }
             Node::Alternation(branches) => {
                 let before = self.groups.clone();
                 for branch in branches {
@@ -333,6 +340,45 @@ impl Division<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// What [`Self::divide_sequence`] tries first, for a sequence that its automaton has matched exactly. The rest is sure to
+    /// follow a part that can end in one place only, and parts behind the last group do not matter.
+    fn divide_regular_sequence(
+        &mut self,
+        id: NodeId,
+        parts: &[NodeId],
+        mut start: usize,
+        end: usize,
+    ) -> PgResult<bool> {
+        let (regex, tree) = (self.regex, &self.regex.tree);
+        let needed = parts.iter().rposition(|part| tree.has_groups(*part)).map_or(0, |last| last + 1);
+        for (at, &part) in parts[..needed].iter().enumerate() {
+            let middle = match tree.nodes[part] {
+                _ if at + 1 == parts.len() => end,
+                Node::Empty | Node::Look(_) => start,
+                Node::Class(_) => self.text.ceil_char_boundary(start + 1),
+                _ => {
+                    let mut middles = regex.automaton(part, 0)?.ends(self.text, start, end)?;
+                    if tree.preference(part) == Preference::Short {
+                        middles.reverse();
+                    }
+                    loop {
+                        let Some(middle) = middles.pop() else { return Ok(false) };
+                        if middles.is_empty()
+                            || regex.automaton(id, at + 1)?.reaches(self.text, middle, end)?
+                        {
+                            break middle;
+                        }
+                    }
+                }
+            };
+            if tree.has_groups(part) && !self.divide(part, start, middle)? {
+                return Ok(false);
+            }
+            start = middle;
+        }
+        Ok(true)
     }
 
     /// A sequence from its part `first` on: that part takes what it prefers and the rest can
