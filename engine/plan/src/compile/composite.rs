@@ -21,7 +21,9 @@ impl Compiler<'_, '_> {
         let (args, _) = self.args(fields)?;
         let desc = if ty.type_oid == types::RECORD {
             let mut attrs = anonymous_desc(fields.iter().map(Expr::ty)).attrs.to_vec();
-            attrs.iter_mut().zip(names).for_each(|(attr, name)| attr.name = name.clone());
+            for (attr, name) in attrs.iter_mut().zip(names) {
+                (attr.name, attr.dropped) = (name.clone(), name.is_empty());
+            }
             TupleDesc::new(attrs)
         } else {
             self.builder.ctx.env.composite_desc(ty.type_oid)?

@@ -142,13 +142,8 @@ impl Builder<'_> {
             .collect();
         let ty = ColumnType { type_oid: types::RECORD, typmod: -1, collation: 0 };
         let slot = self.column(range, 0);
-        let names = self.ranges[range].column_names.clone();
-        let mut program = self.compile_into(&Expr::Row { fields, ty, names: Vec::new() }, slot)?;
-        for step in &mut program.steps {
-            if let crate::program::Step::MakeRow(row) = step {
-                row.desc = named_desc(&row.desc, &names);
-            }
-        }
+        let names = self.ranges[range].column_names.to_vec();
+        let program = self.compile_into(&Expr::Row { fields, ty, names }, slot)?;
         self.node_mut(node).project.append(program);
         Ok(())
     }
@@ -370,25 +365,6 @@ impl Builder<'_> {
             scan.row_type = self.row_types.get(&item).copied().unwrap_or(types::RECORD);
         }
     }
-}
-
-/// An anonymous record's descriptor with the range's column names.
-fn named_desc(
-    desc: &redoubt_functions::TupleDesc,
-    names: &[std::sync::Arc<str>],
-) -> redoubt_functions::TupleDesc {
-    let attrs: Vec<_> = desc
-        .attrs
-        .iter()
-        .zip(names)
-        .map(|(attr, name)| {
-            let mut attr = attr.clone();
-            attr.name = name.clone();
-            attr.dropped = name.is_empty();
-            attr
-        })
-        .collect();
-    redoubt_functions::TupleDesc::new(attrs)
 }
 
 /// The row that a function in FROM is expected to return.
