@@ -263,6 +263,11 @@ pub(super) fn class_options(
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let known: &[_] = match class.opcmethod {
         _ if options.is_empty() => &[],
+        GIST if &*class.opcname == "gist__int_ops"
+            && options.iter().any(|option| &*option.name.name == "numranges") =>
+        {
+            return Err(PgError::unsupported("numranges in this operator class"));
+        }
         GIST => &[("siglen", Kind::Int(1, 2024))],
         BRIN if class.opcname.ends_with("_multi_ops") => &[("values_per_range", Kind::Int(8, 256))],
         BRIN if class.opcname.ends_with("_bloom_ops") => &[
