@@ -81,3 +81,66 @@ fn each_block_is_read_once_and_then_hit_in_both_executors() {
         ),
     );
 }
+
+/// Each command is held up, at a row of the table or by an open transaction, and looked at there.
+#[test]
+fn long_commands_show_their_progress() {
+    let server = start(&["autovacuum=off"]);
+    server.psql(
+        "CREATE FUNCTION held(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+             AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1) WHERE n = 500; RETURN n; END';
+         CREATE TABLE t WITH (fillfactor = 10) AS SELECT g AS n, repeat('x', 500) AS pad FROM generate_series(1, 1000) g;
+         CREATE INDEX i ON t (held(n));
+         CREATE STATISTICS s ON (held(n)) FROM t;
+         CREATE TABLE u (n int CHECK (held(n) > 0), pad text);
+         CREATE ROLE plain",
+    );
+    let file = server.dir.join("rows.txt").display().to_string();
+    server.psql(&format!("COPY t TO '{file}'"));
+    let (index, cluster) = (
+        "command, phase, relid::regclass, blocks_done, blocks_total FROM pg_stat_progress_create_index",
+        "command, phase, heap_tuples_scanned, heap_tuples_written, heap_blks_total FROM pg_stat_progress_cluster",
+    );
+    let copy = "command, type, tuples_processed, tuples_excluded, bytes_processed > 0, bytes_total FROM pg_stat_progress_copy";
+    let analyze = "phase, sample_blks_scanned, sample_blks_total FROM pg_stat_progress_analyze";
+    let mut holder = OpenSession::start(&server);
+    for (sql, view, expect) in [
+        ("REINDEX INDEX i", index, "REINDEX|building index|t|500|1000"),
+        ("CREATE INDEX ON t (held(n))", index, "CREATE INDEX|building index|t|500|1000"),
+        (
+            "CREATE INDEX CONCURRENTLY ON t (held(n))",
+            index,
+            "CREATE INDEX CONCURRENTLY|building index|t|500|1000",
+        ),
+        ("CLUSTER t USING i", cluster, "CLUSTER|seq scanning heap|500|0|1000"),
+        ("VACUUM FULL t", cluster, "VACUUM FULL|rebuilding index|1000|1000|1000"),
+        ("ANALYZE t", analyze, "computing extended statistics|1000|1000"),
+        (&format!("COPY u FROM '{file}' WHERE n > 99"), copy, "COPY FROM|FILE|400|99|t|504893"),
+        ("COPY (SELECT held(g) FROM generate_series(1, 600) g) TO STDOUT", copy, "COPY TO|PIPE|499|0|t|0"),
+    ] {
+        holder.run("SELECT pg_advisory_lock(1);");
+        let mut command = in_background(&server, sql);
+        wait_for(&server, "pg_stat_activity WHERE wait_event = 'advisory'");
+        assert_eq!(server.psql(&format!("SELECT {view}")), expect, "{sql}");
+        assert_eq!(server.psql(&format!("SET ROLE plain; SELECT {view}")).replace('|', ""), "", "{sql}");
+        holder.run("SELECT pg_advisory_unlock(1);");
+        assert!(command.wait().expect("it ends").success(), "{sql}");
+        assert_eq!(server.psql(&format!("SELECT {view}")), "", "{sql}");
+    }
+}
+
+#[test]
+fn a_slow_autovacuum_shows_its_progress() {
+    let server = start(&["autovacuum_naptime=1"]);
+    server.psql(
+        "CREATE TABLE t WITH (fillfactor = 10, autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1)
+             AS SELECT g AS n, repeat('x', 500) AS pad FROM generate_series(1, 2000) g;
+         CREATE INDEX ON t (n);
+         DELETE FROM t",
+    );
+    wait_for(
+        &server,
+        "pg_stat_progress_vacuum WHERE relid = 't'::regclass AND phase = 'scanning heap' AND heap_blks_total = 2000
+             AND heap_blks_scanned > 2 AND num_dead_tuples > 2",
+    );
+}

@@ -26,6 +26,7 @@ use redoubt_statement::client::Client;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_txn::progress::{Command, Param, Shown};
 use std::sync::Arc;
 use to::copy_to;
 
@@ -185,4 +186,11 @@ fn os_error(error: &std::io::Error) -> String {
         Some((words, _)) => words.to_string(),
         None => text,
     }
+}
+
+/// The numbers are those of `pg_stat_progress_copy`.
+fn show_copy(tx: Transaction<'_>, relation: u32, is_from: bool, is_file: bool) -> Shown {
+    let first =
+        [(Param::COPY_COMMAND, if is_from { 1 } else { 2 }), (Param::COPY_TYPE, if is_file { 1 } else { 3 })];
+    tx.facts.backend.show_progress(Command::Copy, relation, &first)
 }

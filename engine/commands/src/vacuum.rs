@@ -12,6 +12,8 @@ mod tree;
 
 pub use cluster::{cluster_all, cluster_table};
 
+pub(crate) use full::SCANNING_HEAP;
+
 use crate::options::option_boolean;
 use crate::steps::Steps;
 use full::vacuum_full;
@@ -25,6 +27,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{DefElem, Ident, Vacuum, VacuumRelation};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::progress::Command;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use sample::analyze_table;
 use std::sync::Arc;
@@ -211,6 +214,7 @@ fn vacuum_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgRes
     if relation.kind == 'p' {
         return Ok(true);
     }
+    let _shown = tx.facts.backend.show_progress(Command::Vacuum, relation.oid, &[]);
     let scope = StatementScope::current(tx)?;
     let table = scope.open(relation.oid)?;
     let indexes = scope.catalog().indexes_of(&relation)?;

@@ -67,10 +67,12 @@ pub struct Backend {
     pub(crate) logs_changes: AtomicBool,
     pub(crate) changes: Mutex<Option<crate::changes::Pending>>,
     pub(crate) wait_log: Mutex<Option<WaitLog>>,
+    /// Of its long command.
+    pub progress: crate::progress::Progress,
 }
 
 impl Backend {
-    fn new(id: BackendId, pid: i32) -> Self {
+    pub(crate) fn new(id: BackendId, pid: i32) -> Self {
         Self {
             id,
             pid,
@@ -91,6 +93,7 @@ impl Backend {
             logs_changes: AtomicBool::new(false),
             changes: Mutex::new(None),
             wait_log: Mutex::new(None),
+            progress: Default::default(),
         }
     }
 

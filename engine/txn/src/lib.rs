@@ -32,6 +32,7 @@ mod journal;
 mod locks;
 mod manager;
 mod prepared;
+pub mod progress;
 mod replay;
 mod rowlocks;
 mod serializable;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use redoubt_buffer::{Access, BlockNo, Latched, Mtr};
 use redoubt_error::PgResult;
 use redoubt_page::{Op, Page};
+use redoubt_txn::progress::Param;
 use redoubt_txn::{Backend, Horizon, StatusMissing};
 
 use crate::access_method::AccessMethod;
@@ -18,6 +19,12 @@ use crate::heap::page::{Item, item};
 use crate::heap::prune::{PRUNING_BYTES, Pruning};
 use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
+
+/// Phases of `pg_stat_progress_vacuum`.
+const SCANNING_HEAP: usize = 1;
+const VACUUMING_INDEXES: usize = 2;
+const VACUUMING_HEAP: usize = 3;
+const FINAL_CLEANUP: usize = 6;
 
 /// How to vacuum.
 #[derive(Clone, Copy, Debug)]
@@ -101,8 +108,11 @@ impl Heap {
         let access = if self.is_large(stats.pages) { Access::Once } else { Access::Normal };
         let mut vacuum = Vacuum { heap: self, backend, indexes, horizon, access, dead: Vec::new(), stats };
         let mut ahead = ReadAhead::new(self);
+        vacuum.report(Param::VACUUM_HEAP_BLKS_TOTAL, stats.pages as usize);
+        vacuum.report(Param::VACUUM_MAX_DEAD_TUPLES, options.max_dead_rows);
         for block in 0..vacuum.stats.pages {
             backend.check_for_interrupts()?;
+            vacuum.report(Param::VACUUM_PHASE, SCANNING_HEAP);
             if options.all_pages || !self.is_all_visible(block)? {
                 ahead.approach(self, block, stats.pages, access)?;
                 vacuum.prune(block)?;
@@ -115,11 +125,15 @@ impl Heap {
             if !options.index_cleanup && !indexes.is_empty() {
                 vacuum.dead.clear();
             }
+            vacuum.report(Param::VACUUM_HEAP_BLKS_SCANNED, block as usize + 1);
+            vacuum.report(Param::VACUUM_NUM_DEAD_TUPLES, vacuum.dead.len());
             if vacuum.dead.len() >= options.max_dead_rows {
                 vacuum.remove_dead()?;
             }
         }
         vacuum.remove_dead()?;
+        vacuum.report(Param::VACUUM_HEAP_BLKS_VACUUMED, stats.pages as usize);
+        vacuum.report(Param::VACUUM_PHASE, FINAL_CLEANUP);
         self.free.publish();
         if !self.is_overflow {
             self.save_free_space()?;
@@ -160,6 +174,12 @@ impl Heap {
 }
 
 impl Vacuum<'_> {
+    fn report(&self, param: Param, value: usize) {
+        if !self.heap.is_overflow {
+            self.backend.progress.set(param, value);
+        }
+    }
+
     /// Removes dead versions from a page and notes the stubs that are left.
     fn prune(&mut self, block: BlockNo) -> PgResult<()> {
         let heap = self.heap;
@@ -212,16 +232,20 @@ impl Vacuum<'_> {
             return Ok(());
         }
         let dead = std::mem::take(&mut self.dead);
+        self.report(Param::VACUUM_PHASE, VACUUMING_INDEXES);
         for index in self.indexes {
             self.backend.check_for_interrupts()?;
             let done = index.vacuum(&self.horizon, &mut |tid| dead.binary_search(&tid).is_ok())?;
             self.stats.index_entries_removed += done.entries_removed;
         }
         self.stats.index_passes += 1;
+        self.report(Param::VACUUM_INDEX_VACUUM_COUNT, self.stats.index_passes as usize);
+        self.report(Param::VACUUM_PHASE, VACUUMING_HEAP);
         for on_block in dead.chunk_by(|a, b| a.block == b.block) {
             self.backend.check_for_interrupts()?;
             let slots: Vec<u16> = on_block.iter().map(|tid| tid.slot).collect();
             self.remove_stubs_of(on_block[0].block, &slots)?;
+            self.report(Param::VACUUM_HEAP_BLKS_VACUUMED, on_block[0].block as usize + 1);
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_txn::progress::Param;
 use std::sync::Arc;
 
 /// Longest part of the data that an error's context shows, in bytes.
@@ -55,7 +56,11 @@ pub(super) fn copy_from(
     let scope = StatementScope::current(tx)?;
     let plan = plan_copy_from(&scope, copy, &target)?;
     let columns = target.read_columns(&options)?;
-    let mut input = match super::files::open_to_read(tx, copy)? {
+    let file = super::files::open_to_read(tx, copy)?;
+    let _shown = super::show_copy(tx, target.relation.oid, true, file.is_some());
+    let size = file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |metadata| metadata.len());
+    tx.facts.backend.progress.set(Param::COPY_BYTES_TOTAL, size);
+    let mut input = match file {
         Some(file) => Input::new(Source::File(file)),
         None => {
             let format = match options.format {
@@ -66,6 +71,7 @@ pub(super) fn copy_from(
             Input::new(Source::Client { client, facts: tx.facts })
         }
     };
+    input.progress = Some(&tx.facts.backend.progress);
     if options.format != CopyFormat::Binary {
         input.convert_from(options.encoding.unwrap_or(tx.client_encoding()));
     }

@@ -4,6 +4,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Encoding;
 use redoubt_statement::client::{Client, CopyData};
 use redoubt_statement::facts::SessionFacts;
+use redoubt_txn::progress::{Param, Progress};
 use std::fs::File;
 use std::io::Read;
 
@@ -32,6 +33,8 @@ pub(super) struct Input<'a> {
     encoding: Encoding,
     /// What has been read and not converted: the beginning of a character, or from a bad one on.
     unconverted: Vec<u8>,
+    /// Counts the bytes that are read.
+    pub progress: Option<&'a Progress>,
 }
 
 impl<'a> Input<'a> {
@@ -43,6 +46,7 @@ impl<'a> Input<'a> {
             ended: false,
             encoding: Encoding::UTF8,
             unconverted: Vec::new(),
+            progress: None,
         }
     }
 
@@ -131,6 +135,8 @@ impl<'a> Input<'a> {
                 }
             }
         };
+        self.progress
+            .inspect(|progress| progress.add(Param::COPY_BYTES_PROCESSED, self.bytes.len() - before));
         Ok(!self.ended)
     }
 

@@ -13,6 +13,7 @@ use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_txn::progress::Param;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 
@@ -24,21 +25,22 @@ pub(super) fn copy_to(
     client: &mut dyn Client,
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
-    let (planned, force_quote) = match &copy.source {
+    let (planned, force_quote, relation) = match &copy.source {
         CopySource::Relation { name, columns } => {
             let target = Target::find(tx, &scope, name, columns, LockMode::AccessShare)?;
             target.refuse_kinds_to_read()?;
             let force_quote = target.flags(&options.force_quote, "FORCE_QUOTE")?;
-            (tx.plan(&select_of(&target), &Params::fixed(Vec::new()))?, force_quote)
+            (tx.plan(&select_of(&target), &Params::fixed(Vec::new()))?, force_quote, target.relation.oid)
         }
         CopySource::Query { statement } => {
             let planned = tx.plan(&query_of(statement)?, &Params::fixed(Vec::new()))?;
             check_has_rows(&planned.plan)?;
             let force_quote = named_outputs(&options.force_quote, &planned.columns)?;
-            (planned, force_quote)
+            (planned, force_quote, 0)
         }
     };
     let file = super::files::open_to_write(tx, copy)?;
+    let _shown = super::show_copy(tx, relation, false, file.is_some());
     let encoder = Encoder { options, columns: &planned.columns, force_quote };
     match file {
         Some(file) => {
@@ -88,8 +90,10 @@ fn copy_rows(
         encoder.row(execution.row(), &env, &mut scratch, &mut out)?;
         encoding.encode_tail(&mut out, 0)?;
         sink.put(&out)?;
-        out.clear();
         rows += 1;
+        tx.facts.backend.progress.set(Param::COPY_TUPLES_PROCESSED, rows);
+        tx.facts.backend.progress.add(Param::COPY_BYTES_PROCESSED, out.len());
+        out.clear();
     }
     if encoder.options.format == CopyFormat::Binary {
         out.extend_from_slice(&(-1i16).to_be_bytes());

@@ -11,7 +11,9 @@
 use super::create_index::make_index;
 use super::drop::{check_may_drop, drop_objects};
 use super::find_object::find_object;
-use super::index_build::fill_gaps_of_index;
+use super::index_build::{
+    Build, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_gaps_of_index, show_build,
+};
 use super::lookup::lock_existing;
 use super::owner::check_object_owner;
 use super::recreate::{name_of, parsed_index};
@@ -29,6 +31,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateIndex, Drop as DropStatement, DropBehavior, Ident, ObjectName, ReindexKind};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::progress::Param;
 use redoubt_txn::{Backend, LockLife, LockMode, LockTag, LockWait};
 use std::sync::Arc;
 
@@ -47,6 +50,7 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
     }
 
     let Some(index) = make_index(steps.tx(), create)? else { return Ok(()) };
+    let _shown = show_build(steps.tx(), Build::CreateConcurrently, table.oid, index);
     let held = TableHeld::by(steps.tx(), &table)?;
     steps.commit()?;
     steps.tx().ensure_transaction()?;
@@ -57,6 +61,7 @@ pub fn create_index_concurrently(steps: &mut dyn Steps, create: &CreateIndex) ->
 /// Fills an index that is there for writers, once all of them know of it. If that fails, they need not maintain it any
 /// more, nor be refused for its sake.
 fn fill_beside_writers(steps: &mut dyn Steps, held: &TableHeld, (table, index): (Oid, Oid)) -> PgResult<()> {
+    held.backend.progress.set(Param::INDEX_PHASE, WAITING_FOR_WRITERS);
     let filled = held.wait_for_users(LockMode::Share);
     let Err(error) = filled.and_then(|()| fill_gaps_of_index(steps.tx(), table, index)) else {
         return Ok(());
@@ -217,14 +222,17 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
     drop(scope);
     let made = make_index(steps.tx(), &create)?;
     let new = made.ok_or_else(|| PgError::internal("no index was made in the place of another"))?;
+    let _shown = show_build(steps.tx(), Build::ReindexConcurrently, table.oid, new);
     // Who defers a check does so in both.
     mark_index(steps.tx(), new, |row| row.indimmediate = old.row.indimmediate)?;
     steps.commit()?;
     steps.tx().ensure_transaction()?;
     fill_beside_writers(steps, &held, (table.oid, new))?;
     exchange_trees(steps.tx(), index, new)?;
+    held.backend.progress.set(Param::INDEX_PHASE, WAITING_TO_MARK_DEAD);
     next_step(steps, &held)?;
     mark_index(steps.tx(), new, |row| (row.indisready, row.indislive) = (false, false))?;
+    held.backend.progress.set(Param::INDEX_PHASE, WAITING_TO_DROP);
     next_step(steps, &held)?;
     drop_address(steps.tx(), ObjectAddress::relation(new))
 }

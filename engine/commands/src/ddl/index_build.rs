@@ -5,9 +5,10 @@
 //! another key, the index says so (`indcheckxmin`), and transactions with an older snapshot do not read through it.
 
 use super::index_pair::Pair;
+use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
     BTree, Brin, BulkBuilder, FetchBuf, Gist, GistColumns, GistSearch, Heap, Inserted, Liveness, Nearest,
-    RowVersions, Tid, TupleRef, Unique, deform, gin_entries,
+    RowChain, RowVersions, Tid, TupleRef, Unique, deform, gin_entries,
 };
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
@@ -22,6 +23,7 @@ use redoubt_plan::{CatalogFacts, PlanCatalog, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::progress::{Command, Param, Progress, Shown};
 use std::sync::Arc;
 
 /// How full leaves of a GiST index are made, in percent, as in PostgreSQL.
@@ -30,6 +32,35 @@ const PAGE_BYTES: usize = 8192;
 
 /// How many rows are read between two looks at whether the statement was cancelled.
 const ROWS_PER_CHECK: u64 = 1024;
+
+/// Commands of `pg_stat_progress_create_index`.
+#[derive(Clone, Copy)]
+pub(super) enum Build {
+    Create = 1,
+    CreateConcurrently,
+    Reindex,
+    ReindexConcurrently,
+}
+
+/// Its phases.
+pub(super) const WAITING_FOR_WRITERS: u32 = 1;
+const BUILDING: u32 = 2;
+pub(super) const WAITING_TO_MARK_DEAD: u32 = 8;
+pub(super) const WAITING_TO_DROP: u32 = 9;
+
+pub(super) fn show_build(tx: Transaction<'_>, build: Build, table: Oid, index: Oid) -> Shown {
+    let first = [(Param::INDEX_COMMAND, build as u32), (Param::INDEX_RELID, index)];
+    tx.facts.backend.show_progress(Command::CreateIndex, table, &first)
+}
+
+/// Counts a row of the scan that an index is built by, or a table is clustered by.
+pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
+    progress.set(Param::INDEX_BLOCKS_DONE, row.root.block + 1);
+    if progress.get(Param::CLUSTER_PHASE) == i64::from(SCANNING_HEAP) {
+        progress.set(Param::CLUSTER_HEAP_BLKS_SCANNED, row.root.block + 1);
+        progress.add(Param::CLUSTER_HEAP_TUPLES_SCANNED, row.versions.len());
+    }
+}
 
 /// The entries that an index is to have, in its order.
 pub(crate) struct SortedKeys {
@@ -66,6 +97,9 @@ fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: Fill) -> PgResu
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
     let heap = scope.open(table)?.heap;
+    let _shown = show_build(tx, Build::Create, table, index);
+    tx.facts.backend.progress.set(Param::INDEX_PHASE, BUILDING);
+    tx.facts.backend.progress.set(Param::INDEX_BLOCKS_TOTAL, heap.nblocks());
     let rows = match fill {
         Fill::Whole => RowVersions::new(heap.clone(), tx.txn()),
         Fill::Missing => RowVersions::seen_by(heap.clone(), tx.txn(), scope.snapshot.clone()),
@@ -247,6 +281,7 @@ fn fill_gaps(
 
 fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()> {
     *entries += 1;
+    tx.facts.backend.progress.set(Param::INDEX_TUPLES_DONE, *entries);
     if entries.is_multiple_of(ROWS_PER_CHECK) { tx.facts.backend.check_for_interrupts() } else { Ok(()) }
 }
 
@@ -329,7 +364,7 @@ fn collect_keys(
     keys: &mut ExternalSort<Pair>,
 ) -> PgResult<Counted> {
     let mut counted = Counted { live: 0, broken: false };
-    let mut seen = 0_u64;
+    let (mut seen, progress) = (0_u64, &tx.facts.backend.progress);
     // Of a block range index: the summary of the range that is being read.
     let mut range: Option<Pair> = None;
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
@@ -339,6 +374,7 @@ fn collect_keys(
             tx.facts.backend.check_for_interrupts()?;
         }
         counted.live += u64::from(row.live);
+        report_scanned(progress, &row);
         let (last, before) = row.versions.split_last().expect("a row has a version");
         let made = maker.key(ctx, tuple_of(last)?, &mut newest)?;
         maker.payload(newest.len(), &mut payload)?;
@@ -347,8 +383,10 @@ fn collect_keys(
             counted.broken |= (other, &older) != (made, &newest);
         }
         let Some(has_null) = made else { continue };
-        let mut push =
-            |key| keys.push(Pair::new(key, &payload, row.root, (row.live, has_null)), &mut Pair::order);
+        let mut push = |key| {
+            progress.add(Param::INDEX_TUPLES_TOTAL, 1);
+            keys.push(Pair::new(key, &payload, row.root, (row.live, has_null)), &mut Pair::order)
+        };
         match &maker.index.form {
             IndexForm::Inverted(_) => gin_entries(&newest).try_for_each(push)?,
             IndexForm::Summarized(layout) => {

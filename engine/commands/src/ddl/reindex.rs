@@ -1,5 +1,6 @@
 //! REINDEX: indexes are made again from their tables, and take their own places when the transaction commits.
 
+use super::index_build::{Build, show_build};
 use super::lookup::lock_existing;
 use super::owner::check_object_owner;
 use super::rewrite::rebuild_index;
@@ -202,6 +203,7 @@ impl ReindexOptions {
     }
 
     fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
+        let _shown = show_build(tx, Build::Reindex, table, index);
         rebuild_index(tx, table, index)?;
         self.finish(tx, index)
     }

@@ -16,6 +16,7 @@ use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::{CatalogFacts, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
+use redoubt_txn::progress::Param;
 
 /// How many rows are read between two looks at whether the statement was cancelled.
 const ROWS_PER_CHECK: u64 = 1024;
@@ -140,7 +141,11 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if relation.kind == 'p' {
         return Ok(());
     }
-    relation.indexes.iter().try_for_each(|index| rebuild_index(tx, table, *index))
+    for index in &relation.indexes {
+        rebuild_index(tx, table, *index)?;
+        tx.facts.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
+    }
+    Ok(())
 }
 
 /// Makes one index again.

@@ -2,7 +2,7 @@
 //! CLUSTER in the order of an index (PostgreSQL's `cluster_rel`). Versions keep their stamps: snapshots that are older than the move see what they saw.
 
 use super::{Options, Target, inform, lock_target};
-use crate::ddl::index_build::with_sorted_keys;
+use crate::ddl::index_build::{report_scanned, with_sorted_keys};
 use crate::ddl::rewrite::rebuild_indexes;
 use crate::ddl::truncate::check_not_in_use;
 use redoubt_access::{RowChain, RowVersions};
@@ -15,9 +15,15 @@ use redoubt_functions::Oid;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_txn::progress::{Command, Param};
 
 /// How many rows are moved between two looks at whether the statement was cancelled.
 const ROWS_PER_CHECK: u64 = 1024;
+
+/// Phases of `pg_stat_progress_cluster`.
+pub(crate) const SCANNING_HEAP: u32 = 1;
+const WRITING_NEW_HEAP: u32 = 4;
+const REBUILDING_INDEX: u32 = 6;
 
 /// What was moved.
 pub(super) struct Moved {
@@ -67,9 +73,18 @@ pub(super) fn vacuum_full(tx: Transaction<'_>, target: &Target, options: Options
 pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) -> PgResult<Moved> {
     let scope = StatementScope::current(tx)?;
     let relation = scope.relation(table)?;
+    let first = [
+        // CLUSTER, or VACUUM FULL.
+        (Param::CLUSTER_COMMAND, if order.is_some() { 1 } else { 2 }),
+        (Param::CLUSTER_INDEX_RELID, order.unwrap_or(0)),
+        (Param::CLUSTER_PHASE, SCANNING_HEAP),
+        (Param::CLUSTER_HEAP_BLKS_TOTAL, scope.open(table)?.heap.nblocks()),
+    ];
+    let _shown = tx.facts.backend.show_progress(Command::Cluster, table, &first);
     let moved =
         tx.as_owner(relation.owner, || redoubt_buffer::blocking(|| move_versions(&scope, &relation, order)))?;
     drop(scope);
+    tx.facts.backend.progress.set(Param::CLUSTER_PHASE, REBUILDING_INDEX);
     rebuild_indexes(tx, table)?;
     Ok(moved)
 }
@@ -81,13 +96,14 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
     let node = ddl.new_storage(relation.oid)?;
     let heap = scope.engine().heap(node, relation.table_id())?;
     let mut moved = Moved { live: 0, recently_dead: 0, old_pages: old.heap.nblocks() };
-    let mut version = Vec::new();
+    let (mut version, progress) = (Vec::new(), &scope.tx.facts.backend.progress);
     let mut take = |row: RowChain<'_>| {
         for bytes in row.versions {
             version.clear();
             version.extend_from_slice(bytes);
             heap.insert_version(scope.tx.txn(), &mut version, options)?;
         }
+        progress.add(Param::CLUSTER_HEAP_TUPLES_WRITTEN, row.versions.len());
         let live = u64::from(row.live);
         moved.live += live;
         moved.recently_dead += row.versions.len() as u64 - live;
@@ -100,12 +116,14 @@ fn move_versions(scope: &StatementScope<'_>, relation: &Relation, order: Option<
     match order {
         None => {
             while let Some(row) = rows.next_row()? {
+                report_scanned(progress, &row);
                 take(row)?;
             }
         }
         Some(index) => {
             let all = RowVersions::new(old.heap.clone(), scope.tx.txn());
             with_sorted_keys(scope, relation, index, all, false, |_, keys| {
+                progress.set(Param::CLUSTER_PHASE, WRITING_NEW_HEAP);
                 while let Some(root) = keys.next_row()? {
                     rows.row_at(root)?.map_or(Ok(()), &mut take)?;
                 }

@@ -14,6 +14,7 @@ use redoubt_statement::statistics::column_statistics::ColumnStatistics;
 use redoubt_statement::statistics::sampling::{Column, ROWS_PER_TARGET};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
+use redoubt_txn::progress::{Command, Param};
 use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
@@ -22,6 +23,11 @@ const PG_STATISTIC: Oid = 2619;
 const KIND_COMMON: i16 = 1;
 const KIND_HISTOGRAM: i16 = 2;
 const KIND_CORRELATION: i16 = 3;
+/// Phases of `pg_stat_progress_analyze`.
+const SAMPLING: u32 = 1;
+const SAMPLING_INHERITED: u32 = 2;
+const COMPUTING: u32 = 3;
+const COMPUTING_EXTENDED: u32 = 4;
 
 pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Options) -> PgResult<()> {
     let Some(relation) = lock_target(tx, target, LockMode::ShareUpdateExclusive, options, "analyze")? else {
@@ -31,6 +37,9 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         // Statistics of statistics: its values are of all types at once. PostgreSQL skips it silently, too.
         return Ok(());
     }
+    let (backend, phase) =
+        (&tx.facts.backend, if relation.kind == 'p' { SAMPLING_INHERITED } else { SAMPLING });
+    let _shown = backend.show_progress(Command::Analyze, relation.oid, &[(Param::ANALYZE_PHASE, phase)]);
     let scope = StatementScope::current(tx)?;
     let columns = columns_to_analyze(tx, &relation, &target.columns);
     if relation.kind == 'p' {
@@ -59,11 +68,13 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
             ),
         );
     }
+    backend.progress.set(Param::ANALYZE_PHASE, COMPUTING);
     // What no row says is not known.
     for column in columns.iter().filter(|_| !rows.rows.is_empty()) {
         let statistics = tx.column_statistics(&scope, &relation.desc, column, &rows)?;
         store_statistics(&scope, &relation, column.attno, &statistics, false)?;
     }
+    backend.progress.set(Param::ANALYZE_PHASE, COMPUTING_EXTENDED);
     super::extended::analyze_objects(&scope, &relation, &columns, &rows, false)?;
     let visible = scope.open(relation.oid)?.heap.all_visible_blocks()?;
     let store = scope.store();
@@ -73,6 +84,7 @@ pub(super) fn analyze_table(tx: Transaction<'_>, target: &Target, options: Optio
         store.set_relation_size(index.oid, pages as i32, rows.table_rows as f32, 0)?;
     }
     if relation.class.relhassubclass {
+        backend.progress.set(Param::ANALYZE_PHASE, SAMPLING_INHERITED);
         analyze_tree(&scope, &relation, &columns, options)?;
     }
     tx.count_analyze((relation.database, relation.oid), rows.table_rows);

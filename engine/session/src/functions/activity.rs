@@ -6,6 +6,7 @@ use crate::session::Session;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{CallContext, Datum, Oid, Rows, types};
 use redoubt_statement::env::StatementEnv;
+use redoubt_txn::progress::Command;
 use redoubt_txn::{Extent, Interrupt, LockInfo, LockTag, PredicateLock};
 use std::time::{Duration, Instant};
 
@@ -29,6 +30,7 @@ pub(super) const BUILTINS: Family = session_functions! {
 pub(super) const SETS: SetFamily = session_sets! {
     "pg_stat_get_activity": activity;
     "pg_stat_get_backend_idset": backend_ids;
+    "pg_stat_get_progress_info": progress;
     "pg_lock_status": locks;
 };
 
@@ -114,6 +116,40 @@ pub(crate) fn may_see(env: &Env<'_>, user: Oid) -> PgResult<bool> {
     const READ_ALL_STATS: Oid = 3375;
     let own = env.facts.user_oid();
     Ok(env.catalog.has_privileges_of(own, user)? || env.catalog.has_privileges_of(own, READ_ALL_STATS)?)
+}
+
+fn progress(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {
+    let command = match args[0].as_str()?.to_ascii_uppercase().as_str() {
+        "VACUUM" => Command::Vacuum,
+        "ANALYZE" => Command::Analyze,
+        "CLUSTER" => Command::Cluster,
+        "CREATE INDEX" => Command::CreateIndex,
+        "COPY" => Command::Copy,
+        // No client can ask for one.
+        "BASEBACKUP" => return Ok(all_rows(Vec::new())),
+        _ => {
+            let message = format!("invalid command name: \"{}\"", args[0].as_str()?);
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        }
+    };
+    let names: Vec<_> = (1..=20).map(|number| format!("param{number}")).collect();
+    let head = [("pid", types::INT4), ("datid", types::OID), ("relid", types::OID)];
+    let desc =
+        columns(&head.into_iter().chain(names.iter().map(|name| (&**name, types::INT8))).collect::<Vec<_>>());
+    let backends = env.facts.shared.engine.txns().backends().into_iter();
+    let running: Vec<_> =
+        backends.filter_map(|backend| Some((backend.pid(), backend.progress.of(command)?))).collect();
+    let mut rows = Vec::new();
+    for (pid, seen) in Session::of(env.tx).instance.activities() {
+        let Some((_, (relation, params))) = running.iter().find(|(own, _)| *own == pid) else { continue };
+        let mut fields = vec![Datum::Int4(pid), Datum::Oid(seen.database)];
+        if may_see(env, seen.user)? {
+            fields.extend([Datum::Oid(*relation)].into_iter().chain(params.map(Datum::Int8)));
+        }
+        fields.resize(desc.len(), Datum::Null);
+        rows.push(row(&desc, fields));
+    }
+    Ok(all_rows(rows))
 }
 
 fn activity(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Rows> {

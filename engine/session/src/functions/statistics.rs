@@ -100,7 +100,6 @@ pub(super) const BUILTINS: Family = answers! {
 };
 
 pub(super) const SETS: SetFamily = session_sets! {
-    "pg_stat_get_progress_info": none;
     "pg_stat_get_recovery_prefetch": prefetch;
 };
 
@@ -238,10 +237,6 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 /// Counters are always current, and there are none of SLRU caches.
 fn nothing(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
-}
-
-fn none(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
-    Ok(Box::new(std::iter::empty()))
 }
 
 fn wal(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {

@@ -10,6 +10,7 @@ use redoubt_exec::Relations;
 use redoubt_functions::Datum;
 use redoubt_functions::TupleDesc;
 use redoubt_functions::random::Prng;
+use redoubt_txn::progress::Param;
 use std::collections::BTreeSet;
 
 /// Rows sampled for each unit of the statistics target: with a table of a million rows, a histogram's bins are
@@ -46,7 +47,10 @@ impl Transaction<'_> {
         let mut chosen: Vec<(u64, Vec<Datum>)> = Vec::new();
         let mut seen = 0u64;
         let together = table.heap.most_ahead();
+        let progress = &self.facts.backend.progress;
+        progress.set(Param::ANALYZE_SAMPLE_BLKS_TOTAL, blocks.len());
         for (at, &block) in blocks.iter().enumerate() {
+            progress.set(Param::ANALYZE_SAMPLE_BLKS_SCANNED, at + 1);
             if at.is_multiple_of(together) {
                 let next = blocks[at..].iter().take(together).copied();
                 table.heap.fetch_ahead(next, redoubt_buffer::Access::Once)?;

@@ -22,6 +22,7 @@ use redoubt_plan::facts::{TriggerEvent, TriggerTiming};
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_plan::{NodeKind, Plan, Slot, SlotSet};
 use redoubt_txn::Write;
+use redoubt_txn::progress::Param;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -120,6 +121,7 @@ impl Feed {
                 form_tuple(desc, &x.frame[node.new_row.index()..][..desc.len()], batch.next_tuple())?;
             }
             batch.push(&mut x, node, &mut target, line)?;
+            ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
             // What a trigger reads has to be there.
             if batch.is_full() || x.has_before_row(node, TriggerEvent::Insert) {
                 batch.flush(&mut x, node, &mut target, source)?;
@@ -320,7 +322,10 @@ pub(super) fn compute_row<'a>(
     if !child.next(x)? {
         return Err(PgError::internal("a row of parameters is always one row"));
     }
-    node.condition.as_ref().map_or(Ok(true), |condition| x.value(condition).map(is_true))
+    let Some(condition) = &node.condition else { return Ok(true) };
+    let passes = is_true(x.value(condition)?);
+    x.ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_EXCLUDED, usize::from(!passes));
+    Ok(passes)
 }
 
 /// Rows of a partitioned table go to their partitions one by one.
@@ -336,6 +341,7 @@ fn run_singly<'a>(
     loop {
         x.ctx.check_for_interrupts()?;
         params.clear();
+        x.ctx.storage.txn.backend().progress.set(Param::COPY_TUPLES_PROCESSED, x.processed);
         if source.next_row(&mut params)?.is_none() {
             break;
         }

@@ -1,0 +1,122 @@
+//! How far a connection's long command has come, for the `pg_stat_progress_*` views.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU32};
+
+use crate::backend::Backend;
+
+/// `param1` to `param20` of `pg_stat_get_progress_info`.
+const PARAMS: usize = 20;
+const IDLE: u8 = 0;
+
+/// The commands that have a view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Command {
+    Vacuum = 1,
+    Analyze,
+    Cluster,
+    CreateIndex,
+    Copy,
+}
+
+/// A command's parameter, from 1, by the name of its column in the view. The view has the words of phases and kinds.
+#[derive(Clone, Copy, Debug)]
+pub struct Param(Command, usize);
+
+#[allow(missing_docs)]
+impl Param {
+    pub const VACUUM_PHASE: Param = Param(Command::Vacuum, 1);
+    pub const VACUUM_HEAP_BLKS_TOTAL: Param = Param(Command::Vacuum, 2);
+    pub const VACUUM_HEAP_BLKS_SCANNED: Param = Param(Command::Vacuum, 3);
+    pub const VACUUM_HEAP_BLKS_VACUUMED: Param = Param(Command::Vacuum, 4);
+    pub const VACUUM_INDEX_VACUUM_COUNT: Param = Param(Command::Vacuum, 5);
+    pub const VACUUM_MAX_DEAD_TUPLES: Param = Param(Command::Vacuum, 6);
+    pub const VACUUM_NUM_DEAD_TUPLES: Param = Param(Command::Vacuum, 7);
+    pub const ANALYZE_PHASE: Param = Param(Command::Analyze, 1);
+    pub const ANALYZE_SAMPLE_BLKS_TOTAL: Param = Param(Command::Analyze, 2);
+    pub const ANALYZE_SAMPLE_BLKS_SCANNED: Param = Param(Command::Analyze, 3);
+    pub const CLUSTER_COMMAND: Param = Param(Command::Cluster, 1);
+    pub const CLUSTER_PHASE: Param = Param(Command::Cluster, 2);
+    pub const CLUSTER_INDEX_RELID: Param = Param(Command::Cluster, 3);
+    pub const CLUSTER_HEAP_TUPLES_SCANNED: Param = Param(Command::Cluster, 4);
+    pub const CLUSTER_HEAP_TUPLES_WRITTEN: Param = Param(Command::Cluster, 5);
+    pub const CLUSTER_HEAP_BLKS_TOTAL: Param = Param(Command::Cluster, 6);
+    pub const CLUSTER_HEAP_BLKS_SCANNED: Param = Param(Command::Cluster, 7);
+    pub const CLUSTER_INDEX_REBUILD_COUNT: Param = Param(Command::Cluster, 8);
+    pub const INDEX_COMMAND: Param = Param(Command::CreateIndex, 1);
+    pub const INDEX_RELID: Param = Param(Command::CreateIndex, 7);
+    pub const INDEX_PHASE: Param = Param(Command::CreateIndex, 10);
+    pub const INDEX_TUPLES_TOTAL: Param = Param(Command::CreateIndex, 12);
+    pub const INDEX_TUPLES_DONE: Param = Param(Command::CreateIndex, 13);
+    pub const INDEX_BLOCKS_TOTAL: Param = Param(Command::CreateIndex, 16);
+    pub const INDEX_BLOCKS_DONE: Param = Param(Command::CreateIndex, 17);
+    pub const COPY_BYTES_PROCESSED: Param = Param(Command::Copy, 1);
+    pub const COPY_BYTES_TOTAL: Param = Param(Command::Copy, 2);
+    pub const COPY_TUPLES_PROCESSED: Param = Param(Command::Copy, 3);
+    pub const COPY_TUPLES_EXCLUDED: Param = Param(Command::Copy, 4);
+    pub const COPY_COMMAND: Param = Param(Command::Copy, 5);
+    pub const COPY_TYPE: Param = Param(Command::Copy, 6);
+}
+
+/// Written by its connection alone. Others may read numbers of different moments.
+#[derive(Default)]
+pub struct Progress {
+    command: AtomicU8,
+    relation: AtomicU32,
+    params: [AtomicI64; PARAMS],
+}
+
+impl Progress {
+    /// Does nothing unless the parameter's command is the one that is shown.
+    #[inline]
+    pub fn set(&self, Param(command, number): Param, value: impl TryInto<i64>) {
+        if self.command.load(Relaxed) == command as u8 {
+            self.params[number - 1].store(value.try_into().unwrap_or(i64::MAX), Relaxed);
+        }
+    }
+
+    /// As [`Progress::set`].
+    #[inline]
+    pub fn add(&self, param: Param, more: usize) {
+        self.set(param, self.get(param).saturating_add_unsigned(more as u64));
+    }
+
+    /// It means something only while its command is shown.
+    #[inline]
+    pub fn get(&self, param: Param) -> i64 {
+        self.params[param.1 - 1].load(Relaxed)
+    }
+
+    /// The relation and the parameters, if this command is under way.
+    pub fn of(&self, command: Command) -> Option<(u32, [i64; PARAMS])> {
+        (self.command.load(Acquire) == command as u8)
+            .then(|| (self.relation.load(Relaxed), self.params.each_ref().map(|param| param.load(Relaxed))))
+    }
+}
+
+/// Shows a command until it is dropped.
+#[must_use]
+pub struct Shown(Option<Arc<Backend>>);
+
+impl Backend {
+    /// Shows a command on a relation with its first parameters, unless it is a part of one that is shown.
+    pub fn show_progress(self: &Arc<Self>, command: Command, relation: u32, first: &[(Param, u32)]) -> Shown {
+        let progress = &self.progress;
+        if progress.command.load(Relaxed) != IDLE {
+            return Shown(None);
+        }
+        progress.params.iter().for_each(|param| param.store(0, Relaxed));
+        first.iter().for_each(|(param, value)| progress.params[param.1 - 1].store((*value).into(), Relaxed));
+        progress.relation.store(relation, Relaxed);
+        progress.command.store(command as u8, Release);
+        Shown(Some(self.clone()))
+    }
+}
+
+impl Drop for Shown {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|backend| backend.progress.command.store(IDLE, Release));
+    }
+}
