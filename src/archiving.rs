@@ -69,7 +69,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
     if let Err(error) = requests::serve(directory, SOCKET, answer) {
         tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
     }
-    instance.set_archiving(Box::new(ForSessions(archiver.clone())));
+    instance.set_archiving(Box::new(ForSessions(archiver.clone(), directory.into())));
     *RUNNING.lock().expect("nothing panics under it") = Some(archiver);
     Ok(())
 }
@@ -208,7 +208,8 @@ impl Host for Server {
     }
 }
 
-struct ForSessions(Archiver);
+/// With the data directory.
+struct ForSessions(Archiver, PathBuf);
 
 impl Archiving for ForSessions {
     fn archive_now(&self, point: Option<&str>, check: &dyn Fn() -> PgResult<()>) -> PgResult<Lsn> {
@@ -225,6 +226,17 @@ impl Archiving for ForSessions {
                 }
             }
         }
+    }
+
+    fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()> {
+        let failed = |error: &dyn Error| PgError::new(code::IO_ERROR, error.to_string());
+        let archive = open(&self.1.to_string_lossy()).map_err(|error| failed(&*error))?;
+        archive.create_snapshot(name, lsn).map_err(|error| match error {
+            redoubt_archive::ArchiveError::Refused(reason) => {
+                PgError::new(code::INVALID_PARAMETER_VALUE, reason)
+            }
+            other => failed(&other),
+        })
     }
 
     fn statistics(&self) -> ArchiverStatistics {

@@ -98,8 +98,14 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     );
     server.psql("SELECT pg_create_restore_point('first')");
     let snapshot = |verb, name| redoubt(&["ctl", "snapshot", verb, name], &home.0);
-    for name in ["kept", "dropped"] {
-        snapshot("create", name).expect("a snapshot");
+    server.psql("SELECT redoubt_snapshot('kept')");
+    snapshot("create", "dropped").expect("a snapshot");
+    for (sql, error) in [
+        ("SELECT redoubt_snapshot('dropped')", "already exists"),
+        ("SELECT redoubt_snapshot('../log')", "a snapshot's name"),
+        ("CREATE ROLE plain; SET ROLE plain; SELECT redoubt_snapshot('mine')", "permission denied"),
+    ] {
+        assert!(server.try_psql(sql).expect_err(sql).contains(error), "{sql}");
     }
     assert!(snapshot("create", "kept").expect_err("twice").contains("already exists"));
     assert!(snapshot("drop", "../log").expect_err("a path").contains("a snapshot's name"));

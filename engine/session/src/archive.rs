@@ -12,6 +12,12 @@ pub trait Archiving: Send + Sync {
     /// When the archive's store fails, or `check` does, which is called now and then.
     fn archive_now(&self, point: Option<&str>, check: &dyn Fn() -> PgResult<()>) -> PgResult<Lsn>;
 
+    /// Keeps a position that [`Archiving::archive_now`] has returned as a snapshot.
+    ///
+    /// # Errors
+    /// When the name is taken or no name, or the store fails.
+    fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()>;
+
     /// For `pg_stat_archiver`.
     fn statistics(&self) -> ArchiverStatistics;
 }

@@ -1,4 +1,4 @@
-//! `pg_create_restore_point`, `pg_switch_wal` and `pg_stat_archiver`.
+//! `pg_create_restore_point`, `pg_switch_wal`, `redoubt_snapshot` and `pg_stat_archiver`.
 
 use super::{Family, columns, row, session_functions};
 use crate::session::Session;
@@ -9,6 +9,7 @@ use redoubt_statement::env::StatementEnv;
 pub(super) const BUILTINS: Family = session_functions! {
     "pg_create_restore_point": create_restore_point;
     "pg_switch_wal": switch_wal;
+    "redoubt_snapshot": create_snapshot;
     "pg_stat_get_archiver": statistics;
 };
 
@@ -20,12 +21,22 @@ fn create_restore_point(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Dat
         let message = format!("value too long for restore point (maximum {MAX_NAME_BYTES} characters)");
         return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
     }
-    archive_now(env, Some(name))?.ok_or_else(|| {
-        PgError::new(
-            code::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            "this server keeps no archive for a restore point",
-        )
-        .hint("Set archive_mode to \"on\" and restart the writer.")
+    archive_now(env, Some(name))?.ok_or_else(|| no_archive("a restore point"))
+}
+
+fn no_archive(purpose: &str) -> PgError {
+    PgError::new(
+        code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("this server keeps no archive for {purpose}"),
+    )
+    .hint("Set archive_mode to \"on\" and restart the writer.")
+}
+
+fn create_snapshot(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+    let archiving = Session::of(env.tx).instance.archiving.get().ok_or_else(|| no_archive("a snapshot"))?;
+    redoubt_buffer::blocking(|| {
+        let lsn = archiving.archive_now(None, &|| env.facts.backend.check_for_interrupts())?;
+        archiving.create_snapshot(args[0].as_str()?, lsn).map(|()| Datum::Lsn(lsn.get()))
     })
 }
 
