@@ -25,7 +25,7 @@ use std::path::Path;
 pub(crate) const MAX_INSTANCES: u16 = 16;
 
 /// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
-pub(crate) const PROTOCOL_VERSION: u32 = 1;
+pub(crate) const PROTOCOL_VERSION: u32 = 2;
 
 /// The number in `instance-N`, or in `N`.
 pub(crate) fn parse_instance(name: &str) -> Result<u16, String> {

@@ -45,9 +45,11 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")");
+
 /// A PostgreSQL-compatible database whose log is the database.
 #[derive(Parser)]
-#[command(name = "redoubt", version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")"))]
+#[command(name = "redoubt", version = VERSION)]
 #[command(
     after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
 )]

@@ -157,6 +157,8 @@ fn describe() {
     describe_counter!("redoubt_file_cache_hits_total", "Pages read from the file cache.");
     describe_gauge!("redoubt_file_cache_pages", "Pages in the file cache now.");
     describe_counter!("redoubt_log_writes_total", "Flushed writes of the log (nodes in this process).");
+    describe_counter!("redoubt_datafusion_tasks_total", "Parts of divided queries that this reader has run.");
+    describe_counter!("redoubt_datafusion_retries_total", "Divided queries that ran again without readers.");
     describe_counter!("redoubt_hedged_reads_total", "Page reads for which a second segment was asked.");
     describe_gauge!(
         "redoubt_log_chunks",

@@ -13,7 +13,7 @@ use std::str::FromStr;
 /// Beyond so many at one address, clients wait in the kernel's backlog.
 const MAX_WAITING: usize = 256;
 /// The reader address passes over a reader that is further behind.
-const MAX_LAG_US: u64 = 5_000_000;
+pub(super) const MAX_LAG_US: u64 = 5_000_000;
 const DATA_API: &str = "Data API";
 
 /// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.

@@ -247,8 +247,9 @@ impl Feed {
         let (settled, vdl, sent_us) = (self.txns.settled(), self.log.volume.vdl(), now_us());
         let records = self.log.records(self.head.read_point, vdl)?;
         let outcomes = self.txns.take_outcomes(settled, vdl);
-        let frame =
-            Arc::new(stream::encode(&ToReader::Frame { vdl: vdl.get(), outcomes, sent_us }, &records));
+        let horizon = self.txns.horizon().lsn().get();
+        let frame = ToReader::Frame { vdl: vdl.get(), outcomes, sent_us, horizon };
+        let frame = Arc::new(stream::encode(&frame, &records));
         for outlet in self.outlets.values_mut() {
             let answer = outlet
                 .question

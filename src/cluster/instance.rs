@@ -145,6 +145,7 @@ impl Run {
         let durability = Box::new(Leased { state: self.state.clone(), commits: OnceLock::new() });
         let server = front.assemble(&self.start, &self.home, engine, catalog, durability)?;
         server.instance.join_cluster(self.state.clone());
+        server.instance.share_queries(self.state.clone(), crate::VERSION);
         self.state.server.get_or_init(|| (server.instance.clone(), server.host.clone()));
         Ok(server)
     }
@@ -167,6 +168,7 @@ impl Run {
         let (storage, log) = self.open(found, &lead, &front.settings)?;
         self.state.written.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
+        engine.txns().refuse_borrowing_below(Lsn::MAX);
         feed::start(&self.state, log, engine.txns(), &lead.readers, lead.events, &front.settings);
         server::prepare_catalogs(&self.start, found, Mode::Processes, &engine)?;
         let server = self.assemble(front, &engine, Catalog::new())?;
@@ -195,6 +197,7 @@ impl Run {
         replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at).map_err(plain)?;
         feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
         self.state.written.get_or_init(|| storage.volume.clone());
+        replay.engine.txns().refuse_borrowing_below(Lsn::MAX);
         replay.engine.promote().map_err(plain)?;
         // The writer before may have been an older program.
         server::prepare_catalogs(&self.start, &Found::Cluster, Mode::Processes, &replay.engine)?;

@@ -47,6 +47,10 @@ pub(super) enum Request {
     },
     /// From an instance that steps down, with a client's socket and a file that describes its session.
     Session,
+    /// With a socket for a reader, over which it gets parts of queries to run.
+    Tasks {
+        reader: u64,
+    },
     Failover {
         to: Option<u16>,
     },
@@ -83,6 +87,8 @@ pub(super) enum Order {
     Release {
         reader: u64,
     },
+    /// With the socket of [`Request::Tasks`].
+    Tasks,
     StepDown,
     /// There are clients. They are handed over only after the answer, so that an instance that hangs gets none.
     Offer,

@@ -161,6 +161,9 @@ impl MachineRouter {
         loop {
             match link.receive() {
                 Ok((Request::Session, files)) => sessions.push(files),
+                Ok((Request::Tasks { reader }, files)) => {
+                    drop(self.runtime.spawn(self.clone().carry_tasks(reader, files)))
+                }
                 Ok((request, _)) => self.handle(request),
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) => tracing::warn!(%error, "a message to the router was not understood"),
@@ -206,7 +209,8 @@ impl MachineRouter {
             | Request::Ready
             | Request::Restart { .. }
             | Request::Session
-            | Request::Status => {}
+            | Request::Status
+            | Request::Tasks { .. } => {}
         }
     }
 

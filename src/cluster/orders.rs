@@ -68,7 +68,7 @@ fn listen(
         let instance = state.server.get().map(|(instance, _)| instance);
         match order {
             Order::Renewed { sent_ms } => state.renewed_ms.store(sent_ms, Ordering::Release),
-            Order::Members(members) => state.update(|status| status.members = members),
+            Order::Members(members) => state.note_members(members),
             Order::Lead { readers, must_wait } => {
                 followed.change(None);
                 let events = events.take().ok_or("it was appointed twice")?;
@@ -81,6 +81,10 @@ fn listen(
             }
             Order::Feed { reader } => drop(feed.send(Event::Connected(reader, stream()?))),
             Order::Release { reader } => drop(feed.send(Event::Released(reader))),
+            Order::Tasks => instance
+                .zip(stream().ok())
+                .into_iter()
+                .for_each(|(instance, socket)| instance.run_tasks(socket)),
             Order::StepDown => state.finish(End::StepDown),
             Order::Offer => state.tell_router(&Request::Ready),
             Order::Client { ends } => drop(admit.send((files, ends))),

@@ -47,6 +47,7 @@ impl Replay {
         state.visible.store(vdl, Ordering::Release);
         let volume = Arc::new(ReaderVolume { state: state.clone(), read_only, read_floor: vdl.into() });
         let engine = Engine::open_reader(volume.clone(), pages, &outcomes)?;
+        engine.txns().refuse_borrowing_below(Lsn::new(vdl));
         Ok(Self { state: state.clone(), volume, engine, catalog: Catalog::new() })
     }
 
@@ -60,7 +61,7 @@ impl Replay {
             match message {
                 ToReader::Begin { .. } => return Err(out_of_order()),
                 ToReader::Bridge { vdl } => self.bridge(&records, Lsn::new(vdl))?,
-                ToReader::Frame { vdl, outcomes, sent_us } => {
+                ToReader::Frame { vdl, outcomes, sent_us, horizon } => {
                     let receiver = Receiver { start_lsn, received_lsn: vdl, sent_us, received_us: now_us() };
                     state.update(|status| status.receiver = Some(receiver));
                     while state.is_paused_for(LOCK_INTERVAL) {
@@ -69,6 +70,7 @@ impl Replay {
                             state.update(|status| status.pause.wish(false));
                         }
                     }
+                    self.engine.txns().refuse_borrowing_below(Lsn::new(horizon));
                     self.apply(&records, Lsn::new(vdl))?;
                     let locks = self.lock(&outcomes.effects.locks, Lsn::new(vdl), sent_us, instance);
                     self.show(&outcomes, Lsn::new(vdl), sent_us)?;
@@ -90,6 +92,7 @@ impl Replay {
     /// Applies the last records of a writer that has ended.
     pub(super) fn bridge(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
         let exclusive_commits = self.engine.space().exclusive_commits();
+        self.engine.txns().refuse_borrowing_below(vdl);
         self.apply(records, vdl)?;
         let outcomes = self.engine.txns().final_outcomes(vdl)?;
         if self.engine.space().exclusive_commits() != exclusive_commits {

@@ -178,7 +178,11 @@ impl Router {
                     instance: None,
                 });
             }
-            Request::Evict { .. } | Request::Session => return,
+            Request::Tasks { reader } if self.instances().any(|(asking, _)| asking == key) => {
+                self.tell(reader, &Order::Tasks, &files);
+                return;
+            }
+            Request::Evict { .. } | Request::Session | Request::Tasks { .. } => return,
             Request::Cancel { pid, secret } => return self.tell_all(&Order::Cancel { pid, secret }),
             Request::Failover { to } => match self.begin_failover(key, to) {
                 Ok(()) => return,

@@ -1,5 +1,6 @@
 //! What the threads of one instance share, and what its sessions may ask of it.
 
+use super::addresses::MAX_LAG_US;
 use super::link::{Admission, Link, Request};
 use super::stream::{self, ToWriter};
 use parking_lot::{Condvar, Mutex};
@@ -7,9 +8,10 @@ use redoubt_client::Volume;
 use redoubt_page::Lsn;
 use redoubt_protocol::usable_lease_ms;
 use redoubt_session::Instance;
-use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Role, now_us};
+use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Readers, Role, now_us};
 use redoubt_wire::Host;
-use std::io::Write;
+use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,6 +22,8 @@ use tokio::sync::watch;
 pub(super) const READ_LEASE_MS: u64 = 1000;
 /// A reader that has shown no frame for so long counts that time as its lag.
 const SILENCE_US: u64 = 1_000_000;
+/// News of another machine's instance may take so long, whatever the lease.
+const NEWS_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and starts again.
 #[derive(Clone, Debug)]
@@ -50,6 +54,8 @@ pub(super) struct State {
     pub(super) answered: AtomicU64,
     status: Mutex<ClusterStatus>,
     changed: Condvar,
+    /// By run: the time of a member's last heartbeat on its clock, and when that was first heard here.
+    heard: Mutex<BTreeMap<u64, (i64, u64)>>,
     pub(super) end: watch::Sender<Option<End>>,
 }
 
@@ -71,6 +77,7 @@ impl State {
             answered: AtomicU64::default(),
             status: Mutex::new(ClusterStatus { own, ..ClusterStatus::default() }),
             changed: Condvar::new(),
+            heard: Mutex::default(),
             end: watch::Sender::new(None),
         })
     }
@@ -147,6 +154,17 @@ impl State {
     pub(super) fn update(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock());
         self.changed.notify_all();
+    }
+
+    pub(super) fn note_members(&self, members: Vec<Member>) {
+        let mut heard = self.heard.lock();
+        let news = |member: &Member| {
+            let known = heard.get(&member.run).filter(|(at_us, _)| *at_us == member.at_us);
+            (member.run, known.copied().unwrap_or((member.at_us, self.now_ms())))
+        };
+        *heard = members.iter().map(news).collect();
+        drop(heard);
+        self.update(|status| status.members = members);
     }
 
     /// Waits while replay is paused, `patience` at most. Returns whether it still is.
@@ -231,5 +249,28 @@ impl Cluster for State {
         let mut status = self.status.lock();
         self.changed.wait_while_for(&mut status, |status| !is_reached(status), patience);
         is_reached(&status)
+    }
+}
+
+impl Readers for State {
+    fn current(&self) -> Vec<u64> {
+        let members = self.status.lock().members.clone();
+        let current =
+            members.iter().filter(|member| member.role == Role::Reader && member.lag_us <= MAX_LAG_US);
+        current.map(|member| member.run).filter(|run| self.is_alive(*run)).collect()
+    }
+
+    fn is_alive(&self, reader: u64) -> bool {
+        let limit_ms = self.admission.lease_ms.max(NEWS_MS);
+        self.heard.lock().get(&reader).is_some_and(|(_, heard_ms)| self.now_ms() < heard_ms + limit_ms)
+    }
+
+    fn connect(&self, reader: u64) -> io::Result<UnixStream> {
+        let (ours, theirs) = UnixStream::pair()?;
+        self.link.send(&Request::Tasks { reader }, &[theirs.into()]).map(|()| ours)
+    }
+
+    fn catch_up(&self, lsn: Lsn) {
+        self.wait(Goal::Visible(lsn), Duration::from_micros(MAX_LAG_US));
     }
 }

@@ -9,19 +9,15 @@ use std::io::{self, Read};
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToReader {
     /// Where a new reader begins, and each group's last record.
-    Begin {
-        vdl: u64,
-        outcomes: Outcomes,
-        tails: Vec<u64>,
-    },
+    Begin { vdl: u64, outcomes: Outcomes, tails: Vec<u64> },
     /// The end of the log of the writers before this one, whose outcomes nobody has told.
-    Bridge {
-        vdl: u64,
-    },
+    Bridge { vdl: u64 },
     Frame {
         vdl: u64,
         outcomes: Outcomes,
         sent_us: i64,
+        /// The records remove no row version that a snapshot from this position on sees.
+        horizon: u64,
     },
     /// Every commit that was acknowledged before this question was asked has been sent.
     Answer(u64),

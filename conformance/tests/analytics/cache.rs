@@ -9,6 +9,8 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, p
     INSERT INTO t SELECT g, nullif(g % 7, 3), g::int8 * g * g, nullif(g % 5000, 17) * 1.01, round(g / 7.0, g % 3),
         date '2000-01-01' + g / 20, 'k' || nullif(g % 5, 0), (g % 11)::text, 'né ' || md5(g::text) || md5(g || '')
     FROM generate_series(1, 20000) g; ANALYZE t";
+/// No stretch fits the memory.
+const IN_FILE: &str = "-credoubt.column_cache=100kB";
 const COLUMNS: &str = "SET redoubt.executor = datafusion;";
 
 fn start(arguments: &[&str]) -> Server {
@@ -47,11 +49,30 @@ fn only_changed_blocks_are_read_again() {
 
 #[test]
 fn a_full_cache_keeps_a_part() {
-    let server = start(&["-credoubt.column_cache=100kB"]);
+    let server = start(&["-credoubt.column_cache=100kB", "-credoubt.column_cache_file_size=0"]);
     server.psql("SELECT redoubt_prewarm('t')");
     assert_eq!(cached(&server, "blks_cached"), 128);
     assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note) FROM t")), "20000");
     assert_eq!(cached(&server, "blks_hit"), 128);
+}
+
+#[test]
+fn the_file_has_what_the_memory_has_no_room_for() {
+    let server = start(&[IN_FILE]);
+    let blocks: u64 = server.psql("SELECT redoubt_prewarm('t')").parse().expect("a number");
+    let file_bytes = cached(&server, "file_bytes");
+    assert!(file_bytes > 1 << 20 && cached(&server, "bytes") < 100 << 10);
+    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note), sum(small) FROM t")), "20000|51427");
+    assert_eq!(cached(&server, "blks_hit"), blocks);
+
+    // The file has no name, but its process has it open.
+    let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("its files").flatten();
+    let is_it =
+        |path: &_| std::fs::read_link(path).is_ok_and(|to| to.to_string_lossy().contains("pgsql_tmp0."));
+    let path = open.map(|entry| entry.path()).find(is_it).expect("the file");
+    std::fs::write(path, vec![1; file_bytes as usize]).expect("damaged");
+    assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note), sum(small) FROM t")), "20000|51427");
+    assert_eq!(cached(&server, "blks_hit"), blocks);
 }
 
 #[test]
@@ -71,7 +92,10 @@ fn serializable_scans_meet_concurrent_writes() {
 /// Sessions with old snapshots and open changes fill the cache for each other.
 #[test]
 fn every_snapshot_sees_its_own_rows() {
-    let server = start(&[]);
+    [start(&[]), start(&[IN_FILE])].into_iter().for_each(change_and_compare);
+}
+
+fn change_and_compare(server: Server) {
     let mut sessions = [(); 3].map(|()| OpenSession::start(&server));
     let mut random = Random(1);
     for step in 0..400 {
@@ -143,11 +167,16 @@ const QUERIES: &[&str] = &[
     "SELECT small, word FROM t EXCEPT SELECT small, word FROM t WHERE id < 60",
     "SELECT small, word FROM t INTERSECT SELECT small, word FROM t WHERE id < 60",
     "SELECT id FROM t LIMIT 3 OFFSET 9000",
+    "SELECT extract(YEAR FROM day), extract(dow FROM day + id % 2), extract(second FROM id % 2 * interval '0.5 s'), count(*)
+        FROM t GROUP BY 1, 2, 3",
 ];
 
 #[test]
 fn packed_columns_give_the_row_executor_s_answers() {
-    let server = start(&[]);
+    [start(&[]), start(&[IN_FILE])].into_iter().for_each(compare_executors);
+}
+
+fn compare_executors(server: Server) {
     let queries: Vec<_> = QUERIES.iter().map(ToString::to_string).collect();
     for change in ["SELECT", "UPDATE t SET price = 'NaN', mixed = 1e40 WHERE id % 9000 = 1"] {
         server.psql(change);

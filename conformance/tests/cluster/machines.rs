@@ -261,6 +261,22 @@ fn replace_nodes(network: &mut Network, history: &History) {
     history.wait_for_some_progress();
 }
 
+/// From the writer and from each reader, over the two readers.
+fn divide_a_query() {
+    const QUERY: &str =
+        "SELECT count(*), sum(n) FROM (SELECT g % 50, count(DISTINCT g) AS n FROM many GROUP BY 1) s";
+    let table =
+        "CREATE TABLE many WITH (fillfactor = 10) AS SELECT g FROM generate_series(1, 15000) g; ANALYZE many";
+    ask(1, &format!("SET synchronous_commit = remote_apply; {table}")).expect("made");
+    for machine in MACHINES {
+        let mut client = Client::connect_at(address(machine, 5434), "postgres").expect("a session");
+        client.run("SET redoubt.max_readers_per_query = 2; SET min_parallel_table_scan_size = 0");
+        client.run("SET redoubt.executor = datafusion");
+        wait("both readers take part", || client.readers_of(QUERY) == 2);
+        client.check(QUERY, "50|15000");
+    }
+}
+
 fn survive(mut network: Network) {
     network.start_cluster();
     writer(1, 0, 2);
@@ -271,6 +287,7 @@ fn survive(mut network: Network) {
         });
     }
     ask(1, &format!("SET synchronous_commit = remote_apply; {SCHEMA}")).expect("made");
+    divide_a_query();
     let history = History::default();
     history.record(&MACHINES.map(|machine| address(machine, 5432)), || {
         for (name, accident) in (0..rounds().div_ceil(10)).flat_map(|_| ACCIDENTS) {

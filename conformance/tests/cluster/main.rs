@@ -2,6 +2,7 @@
 
 mod addresses;
 mod archive;
+mod divided;
 mod failover;
 mod histories;
 mod machines;

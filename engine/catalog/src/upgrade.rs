@@ -23,7 +23,7 @@ use rustc_hash::FxHashSet;
 const COMPARED: &[(&str, &[&str])] = &[
     ("pg_class", &["relnatts", "reltoastrelid"]),
     ("pg_type", &[]),
-    ("pg_proc", &["prolang", "prosrc"]),
+    ("pg_proc", &["prolang", "prosrc", "proallargtypes", "proargmodes", "proargnames"]),
     ("pg_operator", &[]),
     ("pg_am", &[]),
     ("pg_opfamily", &[]),

@@ -26,7 +26,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// What an aggregate function does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Kind {
     /// `count(*)`.
     CountRows,
@@ -51,6 +51,7 @@ pub(crate) enum Kind {
     /// The value in the group's first row: a key, or a column that depends on the keys.
     First,
     /// Any other call, by its node and number: the row executor's functions.
+    #[serde(skip)]
     Call(NodeId, usize),
 }
 
@@ -100,8 +101,8 @@ fn has_order(repr: Repr) -> bool {
 /// An aggregate function with the layouts of its argument and result.
 pub(crate) struct PgAggregate {
     pub kind: Kind,
-    args: Vec<Repr>,
-    result: Repr,
+    pub args: Vec<Repr>,
+    pub result: Repr,
     around: Arc<Surroundings>,
     signature: Signature,
 }

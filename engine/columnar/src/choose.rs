@@ -196,7 +196,7 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
         NodeKind::Window(window) => {
             2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES
         }
-        NodeKind::Aggregate(aggregation) if depends_on_order(node, aggregation) => {
+        NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
             aggregation.groups.max(1.0) * aggregation.calls.len() as f64 * STATE_BYTES
         }
         _ => 0.0,

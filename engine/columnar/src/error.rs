@@ -2,7 +2,54 @@
 
 use arrow::error::ArrowError;
 use datafusion_common::DataFusionError;
-use redoubt_error::{PgError, code};
+use redoubt_error::{PgError, SqlState, code};
+use serde::{Deserialize, Serialize};
+
+/// What a [`SentError`] follows in the text of an error that has come from a reader.
+const SENT: &str = "redoubt error: ";
+
+/// What crosses between instances of an error.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SentError {
+    code: [char; 5],
+    message: String,
+    detail: Option<String>,
+    hint: Option<String>,
+}
+
+impl SentError {
+    pub(crate) fn of(error: &PgError) -> SentError {
+        let (report, code) = (error.fields(), error.code());
+        SentError {
+            code: std::array::from_fn(|at| code.as_str().as_bytes()[at].into()),
+            message: report.message.clone(),
+            detail: report.detail.clone(),
+            hint: report.hint.clone(),
+        }
+    }
+
+    pub(crate) fn into_error(self) -> PgError {
+        let is_code = self.code.iter().all(char::is_ascii_alphanumeric);
+        let code = if is_code { SqlState::new(&String::from_iter(self.code)) } else { code::INTERNAL_ERROR };
+        let error = self.detail.into_iter().fold(PgError::new(code, self.message), PgError::detail);
+        self.hint.into_iter().fold(error, PgError::hint)
+    }
+}
+
+/// A task's error in a form that gRPC carries, and in which [`from_datafusion`] finds it again.
+pub(crate) fn for_coordinator(error: &DataFusionError) -> DataFusionError {
+    let sent = serde_json::to_string(&SentError::of(&from_datafusion(error))).expect("errors are JSON");
+    DataFusionError::Execution(format!("{SENT}{sent}"))
+}
+
+/// An error that is not ours, unless a reader has sent it.
+fn foreign(library: &str, error: &dyn std::fmt::Display) -> PgError {
+    let text = error.to_string();
+    let sent = text
+        .split_once(SENT)
+        .and_then(|(_, json)| SentError::deserialize(&mut serde_json::Deserializer::from_str(json)).ok());
+    sent.map_or_else(|| PgError::internal(format!("{library}: {text}")), SentError::into_error)
+}
 
 /// Wraps an error so that [`from_datafusion`] finds it again.
 pub(crate) fn to_datafusion(error: PgError) -> DataFusionError {
@@ -16,7 +63,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
             Some(ours) => ours.clone(),
             None => match inner.downcast_ref::<DataFusionError>() {
                 Some(nested) => from_datafusion(nested),
-                None => PgError::internal(format!("DataFusion: {inner}")),
+                None => foreign("DataFusion", inner),
             },
         },
         DataFusionError::ArrowError(inner, _) => from_arrow(inner),
@@ -29,7 +76,7 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> PgError {
             error = error.detail(what.clone());
             error.hint("Raise redoubt.datafusion_mem, or set redoubt.executor to row.")
         }
-        other => PgError::internal(format!("DataFusion: {other}")),
+        other => foreign("DataFusion", other),
     }
 }
 
@@ -39,11 +86,11 @@ fn from_arrow(error: &ArrowError) -> PgError {
             Some(nested) => from_datafusion(nested),
             None => match inner.downcast_ref::<PgError>() {
                 Some(ours) => ours.clone(),
-                None => PgError::internal(format!("Arrow: {inner}")),
+                None => foreign("Arrow", inner),
             },
         },
         ArrowError::IoError(_, inner) => from_io(inner),
-        other => PgError::internal(format!("Arrow: {other}")),
+        other => foreign("Arrow", other),
     }
 }
 

@@ -16,14 +16,17 @@ use arrow::compute::interleave;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::ElementSet;
 use redoubt_functions::{Datum, PlainEnv};
-use redoubt_plan::program::{Program, Step};
+use redoubt_plan::program::{CallSite, Program, Step};
 use redoubt_plan::subplan::SubPlanKind;
 use redoubt_plan::{Plan, Slot};
+use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
 /// What expressions are computed with, shared by everything that works on one statement.
 pub(crate) struct Surroundings {
-    pub plan: Arc<Plan>,
+    /// Absent on a reader that runs a part of another instance's statement.
+    pub plan: Option<Arc<Plan>>,
+    pub code: Code,
     /// Constants, parameters and outer values: the frame when the subtree was started.
     pub frame: Vec<Datum>,
     /// The session's settings and times.
@@ -34,11 +37,32 @@ pub(crate) struct Surroundings {
     pub answers: Vec<OnceLock<PgResult<Answer>>>,
 }
 
+/// What steps refer to in their plan.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Code {
+    pub call_sites: Vec<CallSite>,
+    /// By subquery: what IN looks up in it, as a program and the slots that this writes. Empty for other kinds.
+    pub look_ups: Vec<(Program, Vec<Slot>)>,
+    array_caches: u32,
+}
+
 impl Surroundings {
     pub(crate) fn new(plan: &Arc<Plan>, frame: &[Datum], env: PlainEnv) -> Self {
-        let sets = (0..plan.array_caches).map(|_| OnceLock::new()).collect();
-        let answers = plan.subplans.iter().map(|_| OnceLock::new()).collect();
-        Surroundings { plan: plan.clone(), frame: frame.to_vec(), env, sets, answers }
+        let look_ups = plan.subplans.iter().map(|subplan| match &subplan.kind {
+            SubPlanKind::HashedAny { left, keys, .. } => {
+                (left.clone(), keys.iter().map(|key| key.left).collect())
+            }
+            _ => Default::default(),
+        });
+        let (call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_caches);
+        let code = Code { call_sites, look_ups: look_ups.collect(), array_caches };
+        Surroundings { plan: Some(plan.clone()), ..Self::of_code(code, frame.to_vec(), env) }
+    }
+
+    pub(crate) fn of_code(code: Code, frame: Vec<Datum>, env: PlainEnv) -> Self {
+        let sets = (0..code.array_caches).map(|_| OnceLock::new()).collect();
+        let answers = code.look_ups.iter().map(|_| OnceLock::new()).collect();
+        Surroundings { plan: None, code, frame, env, sets, answers }
     }
 }
 
@@ -188,12 +212,10 @@ impl<'s> Batch<'s> {
 
     fn compute(&mut self, step: &Step, rows: &Rows) -> PgResult<()> {
         let around = self.around;
-        if let Step::SubPlan { id, .. } = step
-            && let SubPlanKind::HashedAny { left, .. } = &around.plan.subplans[id.index()].kind
-        {
-            self.run(left, rows.clone())?;
+        if let Step::SubPlan { id, .. } = step {
+            self.run(&around.code.look_ups[id.index()].0, rows.clone())?;
         }
-        let (slots, out) = steps::slots(&around.plan, step);
+        let (slots, out) = steps::slots(&around.code, step);
         let operands = slots.iter().map(|slot| self.read(*slot, rows)).collect::<PgResult<Vec<_>>>()?;
         let result = match self.compute_packed(step, &operands, rows) {
             Some(result) => result,
@@ -232,7 +254,7 @@ impl<'s> Batch<'s> {
                 let (repr, values) = over(values)?;
                 Some(Written::Whole(Packed { repr, form: Form::Dictionary { values, keys: keys.clone() } }))
             }
-            _ if steps::is_inequality(&self.around.plan, step) => {
+            _ if steps::is_inequality(&self.around.code, step) => {
                 let (_, ends) = over(&packed.bounds()?)?;
                 let mut ends = ends.as_boolean().iter();
                 let (least, greatest) = (ends.next()??, ends.next()??);

@@ -86,18 +86,31 @@ impl Drop for Hold {
     }
 }
 
-/// A scan of a whole table.
+/// Which part of a table an instance reads.
+#[derive(Clone, Copy)]
+pub(crate) struct Share {
+    pub task: usize,
+    pub tasks: usize,
+}
+
+impl Share {
+    pub(crate) const ALL: Share = Share { task: 0, tasks: 1 };
+}
+
+/// A scan of a whole table, or of a share.
+#[derive(Clone)]
 pub(crate) struct HeapScanExec {
     /// Absent while it is only asked whether a plan can run here.
-    source: Option<Source>,
+    pub source: Option<Source>,
     /// In the order of the attributes.
-    columns: Arc<[ColumnId]>,
-    slots: Vec<Slot>,
-    runner: Runner,
-    partitions: usize,
+    pub columns: Arc<[ColumnId]>,
+    pub slots: Vec<Slot>,
+    pub runner: Runner,
+    pub partitions: usize,
+    pub share: Share,
     in_order: bool,
     /// How long the table was when the statement came to it; all partitions divide the same length.
-    blocks: u32,
+    pub blocks: u32,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }
@@ -125,10 +138,16 @@ impl HeapScanExec {
             runner,
             columns: columns.into(),
             partitions,
+            share: Share::ALL,
             in_order,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         }
+    }
+
+    /// The same scan for so many tasks. Each learns its share when it gets the plan.
+    pub(crate) fn divided(&self, tasks: usize) -> Self {
+        HeapScanExec { share: Share { task: 0, tasks }, ..self.clone() }
     }
 }
 
@@ -181,10 +200,11 @@ impl ExecutionPlan for HeapScanExec {
             return Err(to_datafusion(PgError::internal("a plan that was only examined is run")));
         };
         let stretches = self.blocks.div_ceil(STRETCH_BLOCKS) as usize;
-        let bound = |at: usize| {
-            ((stretches * at / self.partitions) as u32).saturating_mul(STRETCH_BLOCKS).min(self.blocks)
-        };
-        let blocks = bound(partition)..bound(partition + 1);
+        let (part, parts) =
+            (self.share.task * self.partitions + partition, self.share.tasks * self.partitions);
+        let bound =
+            |at: usize| ((stretches * at / parts) as u32).saturating_mul(STRETCH_BLOCKS).min(self.blocks);
+        let blocks = bound(part)..bound(part + 1);
         let mut stretches = Stretches::new(
             source.heap.clone(),
             &source.snapshot,

@@ -7,7 +7,7 @@ use arrow::array::{Array, ArrayRef};
 use arrow::buffer::BooleanBuffer;
 use parking_lot::Mutex;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// Keys that span more values than this share bits.
 const MAX_BITS: u64 = 1 << 24;
@@ -18,6 +18,8 @@ const TRIAL_ROWS: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct KeyFilter {
+    /// What its two ends find each other by in another process.
+    pub number: u64,
     keys: Mutex<Vec<i64>>,
     bits: OnceLock<Bits>,
     asked: AtomicUsize,
@@ -32,7 +34,27 @@ struct Bits {
     words: Vec<u64>,
 }
 
+/// For `#[serde(with)]`: an empty filter of the same number.
+pub(crate) mod by_number {
+    use super::KeyFilter;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use std::sync::Arc;
+
+    pub(crate) fn serialize<S: Serializer>(filter: &KeyFilter, output: S) -> Result<S::Ok, S::Error> {
+        filter.number.serialize(output)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<KeyFilter>, D::Error> {
+        Ok(Arc::new(KeyFilter { number: u64::deserialize(input)?, ..KeyFilter::default() }))
+    }
+}
+
 impl KeyFilter {
+    pub(crate) fn new() -> KeyFilter {
+        static MADE: AtomicU64 = AtomicU64::new(0);
+        KeyFilter { number: MADE.fetch_add(1, Relaxed), ..KeyFilter::default() }
+    }
+
     pub(crate) fn add(&self, keys: &ArrayRef) {
         let mut all = self.keys.lock();
         if all.len() <= MAX_KEYS {

@@ -26,20 +26,21 @@ use redoubt_functions::{Datum, Oid, key};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{Program, Value};
 use redoubt_txn::Backend;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
 /// What is done with each batch, in order.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Work {
     /// Only rows that pass go on.
     Filter(Program),
     /// Rows are dropped whose key a join above does not have.
-    Probe(Slot, Arc<KeyFilter>),
+    Probe(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
     /// Notes the keys of a join's table; in one partition.
-    Collect(Slot, Arc<KeyFilter>),
+    Collect(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
     /// Gives a slot one value.
-    Set(Slot, Datum),
+    Set(Slot, #[serde(with = "crate::distributed::stored")] Datum),
     /// Computes slots.
     Compute(Program),
     /// Computes an aggregate call's arguments for the rows that its FILTER passes.
@@ -47,7 +48,7 @@ pub(crate) enum Work {
 }
 
 /// A column of the result.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Output {
     /// A slot.
     Slot(Slot, Repr),
@@ -65,9 +66,9 @@ pub(crate) struct ProgramExec {
     backend: Option<Arc<Backend>>,
     input: Arc<dyn ExecutionPlan>,
     /// The slots of the input's columns; `None` for columns that are not needed.
-    columns: Vec<Option<(Slot, Repr)>>,
-    work: Vec<Work>,
-    outputs: Vec<Output>,
+    pub columns: Vec<Option<(Slot, Repr)>>,
+    pub work: Vec<Work>,
+    pub outputs: Vec<Output>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
 }

@@ -14,7 +14,7 @@ use redoubt_functions::{Datum, Oid, types};
 use std::sync::Arc;
 
 /// The layout of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Repr {
     Bool,
     Int2,

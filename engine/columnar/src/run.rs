@@ -5,6 +5,7 @@
 //! interrupts meanwhile, and what runs on the pool looks at them with every batch. Dropping the rows ends the
 //! tasks.
 
+use crate::distributed::{Sharing, Team};
 use crate::error::from_datafusion;
 use crate::evaluate::Surroundings;
 use crate::heap_scan::{Hold, Holders, Source};
@@ -18,7 +19,7 @@ use datafusion_common::DataFusionError;
 use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
 use datafusion_execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion_execution::runtime_env::RuntimeEnvBuilder;
+use datafusion_execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::metrics::MetricValue;
 use futures_util::StreamExt;
@@ -26,11 +27,13 @@ use redoubt_access::Pushdown;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Offload, OffloadedRows, PushdownMode, Work, pushdown_detail, pushdown_of};
 use redoubt_functions::{Datum, PlainEnv};
-use redoubt_plan::explain::NodeStats;
+use redoubt_plan::explain::{NodeDetail, NodeStats};
+use redoubt_plan::subplan::SubPlanId;
 use redoubt_plan::{NodeId, Plan, Slot};
 use redoubt_txn::Backend;
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::future::ready;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -45,7 +48,7 @@ const WAITING_BATCHES: usize = 2;
 const LOOK_AROUND: Duration = Duration::from_millis(20);
 
 /// The executor as a session uses it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct DataFusion {
     /// The most memory that a statement's sorts, hash tables and groups may take, in bytes; what can be
     /// spilled goes to disk beyond it.
@@ -56,6 +59,8 @@ pub struct DataFusion {
     pub work: Work,
     /// It must run what it is given: a lack of memory is the statement's error, and not the row executor's to cope with.
     pub forced: bool,
+    /// In a cluster with readers.
+    pub sharing: Option<Sharing>,
 }
 
 /// The pool's threads, one per core, at most 16.
@@ -63,13 +68,15 @@ pub(crate) fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from).clamp(1, 16)
 }
 
-fn runtime() -> PgResult<&'static Runtime> {
+pub(crate) fn runtime() -> PgResult<&'static Runtime> {
     static RUNTIME: OnceLock<Result<Runtime, String>> = OnceLock::new();
     let made = RUNTIME.get_or_init(|| {
         Builder::new_multi_thread()
             .worker_threads(threads())
             .thread_name("columnar")
-            .enable_time()
+            .enable_all()
+            // A task computes for long between two yields, and other instances' messages must not wait for many.
+            .event_interval(2)
             .build()
             .map_err(|error| error.to_string())
     });
@@ -78,27 +85,125 @@ fn runtime() -> PgResult<&'static Runtime> {
     })
 }
 
+/// The memory and the temporary files of a subtree, or of a reader's task.
+pub(crate) fn environment(memory_bytes: usize, work: Work) -> PgResult<Arc<RuntimeEnv>> {
+    let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles(work))));
+    RuntimeEnvBuilder::new()
+        .with_memory_pool(Arc::new(Pool::new(memory_bytes)))
+        .with_disk_manager_builder(disk)
+        .build_arc()
+        .map_err(|error| from_datafusion(&error))
+}
+
+pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionConfig {
+    // What a sort keeps back for merging what it has spilled.
+    let for_merging = (memory_bytes / 16).clamp(64 << 10, 10 << 20);
+    let mut config = config
+        .with_batch_size(BATCH_ROWS)
+        .with_target_partitions(threads())
+        .with_sort_spill_reservation_bytes(for_merging);
+    // An array of four bytes a key is still smaller than most tables, and looked up faster.
+    config.options_mut().execution.perfect_hash_join_small_build_threshold =
+        (memory_bytes >> 10).min(1 << 18);
+    config
+}
+
 impl DataFusion {
     fn task_context(&self) -> PgResult<TaskContext> {
-        let disk = DiskManagerBuilder::default()
-            .with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles(self.work.clone()))));
-        let env = RuntimeEnvBuilder::new()
-            .with_memory_pool(Arc::new(Pool::new(self.memory_bytes)))
-            .with_disk_manager_builder(disk)
-            .build_arc()
-            .map_err(|error| from_datafusion(&error))?;
-        // What a sort keeps back for merging what it has spilled.
-        let for_merging = (self.memory_bytes / 16).clamp(64 << 10, 10 << 20);
-        let mut config = SessionConfig::new()
-            .with_batch_size(BATCH_ROWS)
-            .with_target_partitions(threads())
-            .with_sort_spill_reservation_bytes(for_merging);
-        // An array of four bytes a key is still smaller than most tables, and looked up faster.
-        config.options_mut().execution.perfect_hash_join_small_build_threshold =
-            (self.memory_bytes >> 10).min(1 << 18);
+        let env = environment(self.memory_bytes, self.work.clone())?;
+        let config = configure(SessionConfig::new(), self.memory_bytes);
         let none = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
         Ok(TaskContext::new(None, String::new(), config, none.0, none.1, none.2, none.3, env))
     }
+
+    /// Translates a subtree, runs its subqueries, and starts it.
+    fn launch(
+        &self,
+        (plan, node): (&Arc<Plan>, NodeId),
+        ctx: &ExecContext<'_>,
+        around: &Arc<Surroundings>,
+        team: Option<&Team>,
+    ) -> PgResult<Running> {
+        let backend = ctx.storage.txn.backend().clone();
+        let holders = Arc::new(Holders::default());
+        let pushdowns = RefCell::new(HashMap::new());
+        let open = |id, relid| {
+            let table = ctx.storage.relations.open(relid)?;
+            let snapshot = ctx.storage.snapshot.clone();
+            let pushdown = pushdown_of(ctx, plan, id, &around.frame, &table.heap);
+            pushdowns.borrow_mut().extend(pushdown.clone().map(|pushdown| (id, pushdown)));
+            let is_forced = pushdown.is_some() && ctx.storage.relations.pushdown_mode() == PushdownMode::On;
+            Ok(Source {
+                heap: table.heap,
+                snapshot,
+                cache_bytes: if is_forced { 0 } else { self.cache_bytes },
+                pushdown,
+                hold: Hold::new(&holders),
+            })
+        };
+        // A plan shows where rows have to come together only if it has several partitions.
+        let partitions = threads().max(1 + usize::from(team.is_some()));
+        let mut translator = Translator::new(around, Some(backend.clone()), Some(&open), partitions);
+        translator.team = team;
+        let built = match translator.translate(node) {
+            Ok(built) => built,
+            Err(Refusal(what)) => {
+                return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
+            }
+        };
+        let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around)?;
+        let cut = translator.team.map_or(Ok(None), |team| team.cut(&built.exec));
+        let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
+        let ((sender, batches), context) = (mpsc::channel(WAITING_BATCHES), self.task_context()?);
+        let task = match &cut {
+            None => runtime()?.spawn(run(ready(Ok((built.exec, Arc::new(context)))), sender)),
+            Some((team, exec)) => {
+                let snapshot = (ctx.storage.snapshot.clone(), Hold::new(&holders));
+                runtime()?.spawn(run(team.prepare((exec.clone(), &context), self, around, snapshot), sender))
+            }
+        };
+        metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
+        Ok(Running {
+            pushdowns: pushdowns.take(),
+            columns: built.columns,
+            nodes: std::mem::take(&mut translator.built),
+            of_subqueries,
+            team: cut.map(|(team, _)| team.clone()),
+            backend,
+            batches,
+            task: Some(task),
+            holders: holders.clone(),
+            batch: None,
+            row: 0,
+            failure: None,
+        })
+    }
+
+    /// Runs those of the subqueries that have no answer yet. Returns their measurements.
+    fn answer(
+        &self,
+        plan: &Arc<Plan>,
+        subqueries: &[SubPlanId],
+        ctx: &ExecContext<'_>,
+        around: &Surroundings,
+    ) -> PgResult<Vec<(NodeId, NodeStats)>> {
+        let mut measured = Vec::new();
+        for id in subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
+            let subplan = &plan.subplans[id.index()];
+            let mut rows = self.start(plan, subplan.root, ctx, &around.frame)?;
+            match Answer::of(subplan, &mut *rows, &mut around.frame.clone(), self.memory_bytes) {
+                // What is not about the rows, or the room for them, ends the statement in any case.
+                Err(error) if !matches!(class(&error).as_str(), "21" | "22" | "53") => return Err(error),
+                answer => around.answers[id.index()].get_or_init(|| answer),
+            };
+            rows.measured(&mut |node, stats| measured.push((node, stats)));
+        }
+        Ok(measured)
+    }
+}
+
+fn class(error: &PgError) -> String {
+    error.code().as_str()[..2].to_owned()
 }
 
 impl Offload for DataFusion {
@@ -112,58 +217,15 @@ impl Offload for DataFusion {
         let settings = (*ctx.env.settings()).clone();
         let env = PlainEnv::new(settings, ctx.env.transaction_timestamp_us());
         let around = Arc::new(Surroundings::new(plan, frame, env));
-        let backend = ctx.storage.txn.backend().clone();
-        let holders = Arc::new(Holders::default());
-        let pushdowns = RefCell::new(HashMap::new());
-        let open = |id, relid| {
-            let table = ctx.storage.relations.open(relid)?;
-            let snapshot = ctx.storage.snapshot.clone();
-            let pushdown = pushdown_of(ctx, plan, id, frame, &table.heap);
-            pushdowns.borrow_mut().extend(pushdown.clone().map(|pushdown| (id, pushdown)));
-            let is_forced = pushdown.is_some() && ctx.storage.relations.pushdown_mode() == PushdownMode::On;
-            Ok(Source {
-                heap: table.heap,
-                snapshot,
-                cache_bytes: if is_forced { 0 } else { self.cache_bytes },
-                pushdown,
-                hold: Hold::new(&holders),
-            })
-        };
-        let mut translator = Translator::new(&around, Some(backend.clone()), Some(&open), threads());
-        let built = match translator.translate(node) {
-            Ok(built) => built,
-            Err(Refusal(what)) => {
-                return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
-            }
-        };
-        let mut of_subqueries = Vec::new();
-        for id in translator.subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
-            let subplan = &plan.subplans[id.index()];
-            let mut rows = self.start(plan, subplan.root, ctx, frame)?;
-            match Answer::of(subplan, &mut *rows, &mut frame.to_vec(), self.memory_bytes) {
-                // What is not about the rows, or the room for them, ends the statement in any case.
-                Err(error) if !matches!(&error.code().as_str()[..2], "21" | "22" | "53") => {
-                    return Err(error);
-                }
-                answer => around.answers[id.index()].get_or_init(|| answer),
-            };
-            rows.measured(&mut |node, stats| of_subqueries.push((node, stats)));
+        let team = self.sharing.as_ref().and_then(|sharing| Team::of(sharing, ctx));
+        let mut running = self.launch((plan, node), ctx, &around, team.as_ref())?;
+        if let Some(error) = running.lost_before_rows() {
+            tracing::warn!(cause = error.fields().detail, "a query runs again without the readers");
+            metrics::counter!("redoubt_datafusion_retries_total").increment(1);
+            drop(running);
+            running = self.launch((plan, node), ctx, &around, None)?;
         }
-        let (sender, batches) = mpsc::channel(WAITING_BATCHES);
-        let task = runtime()?.spawn(run(built.exec, Arc::new(self.task_context()?), sender));
-        metrics::counter!("redoubt_datafusion_subtrees_total").increment(1);
-        Ok(Box::new(Running {
-            pushdowns: pushdowns.take(),
-            columns: built.columns,
-            nodes: std::mem::take(&mut translator.built),
-            of_subqueries,
-            backend,
-            batches,
-            task,
-            holders: holders.clone(),
-            batch: None,
-            row: 0,
-        }))
+        Ok(Box::new(running))
     }
 
     /// Joins and groups that do not fit in memory here go to files there. Their sizes were estimates.
@@ -174,12 +236,12 @@ impl Offload for DataFusion {
 
 /// Runs a plan to its end. It is started here, too, because nodes start tasks where they are started.
 async fn run(
-    exec: Arc<dyn ExecutionPlan>,
-    context: Arc<TaskContext>,
+    prepared: impl Future<Output = Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>), DataFusionError>>,
     sender: mpsc::Sender<Result<RecordBatch, DataFusionError>>,
 ) {
-    let mut stream = match exec.execute(0, context) {
-        Ok(stream) => stream,
+    let started = prepared.await.and_then(|(exec, context)| Ok((exec.execute(0, context)?, exec)));
+    let (mut stream, _exec) = match started {
+        Ok(started) => started,
         Err(error) => {
             // Nobody listens when the statement has ended already.
             let _told = sender.send(Err(error)).await;
@@ -201,17 +263,22 @@ struct Running {
     nodes: Vec<(NodeId, Arc<dyn ExecutionPlan>)>,
     of_subqueries: Vec<(NodeId, NodeStats)>,
     pushdowns: HashMap<NodeId, Pushdown>,
+    /// If it is divided among readers.
+    team: Option<Team>,
     backend: Arc<Backend>,
     batches: mpsc::Receiver<Result<RecordBatch, DataFusionError>>,
-    task: JoinHandle<()>,
+    /// Until it has ended.
+    task: Option<JoinHandle<()>>,
     holders: Arc<Holders>,
     batch: Option<RecordBatch>,
     row: usize,
+    /// An error that came while nobody asked for a row.
+    failure: Option<PgError>,
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.task.abort();
+        self.task.iter().for_each(JoinHandle::abort);
         // What has been sent, and the plan itself, hold the snapshot too.
         self.batches.close();
         self.nodes.clear();
@@ -219,7 +286,30 @@ impl Drop for Running {
     }
 }
 
+/// The error of a query whose readers have failed it.
+fn lost(cause: &str) -> PgError {
+    PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not finish the query on the readers").detail(cause)
+}
+
 impl Running {
+    /// Waits for the first row of a divided subtree. Returns the error if the readers fail it before.
+    fn lost_before_rows(&mut self) -> Option<PgError> {
+        self.team.as_ref()?;
+        self.failure = self.has_row().err();
+        self.failure.take_if(|error| error.code() == code::T_R_SERIALIZATION_FAILURE)
+    }
+
+    fn has_row(&mut self) -> PgResult<bool> {
+        while self.batch.as_ref().is_none_or(|batch| self.row >= batch.num_rows()) {
+            self.row = 0;
+            self.batch = self.failure.take().map_or_else(|| self.next_batch(), Err)?;
+            if self.batch.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Waits for the next batch; nothing at the end.
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
         loop {
@@ -230,12 +320,16 @@ impl Running {
             });
             self.holders.take_over_usage();
             match waited {
-                Err(_) => continue,
+                Err(_) if self.team.as_ref().is_none_or(Team::is_alive) => continue,
+                Err(_) => return Err(lost("A reader has stopped or does not answer.")),
                 Ok(Some(Ok(batch))) => return Ok(Some(batch)),
                 Ok(Some(Err(error))) => {
                     // Our own interrupt says what it was: a cancel, a timeout, the end of the connection.
                     self.backend.check_for_interrupts()?;
-                    return Err(from_datafusion(&error));
+                    let error = from_datafusion(&error);
+                    // Errors of values, of a statement's limits and of features would be the same without readers.
+                    let is_own = matches!(class(&error).as_str(), "0A" | "21" | "22" | "42" | "53" | "54");
+                    return Err(if is_own || self.team.is_none() { error } else { lost(error.message()) });
                 }
                 Ok(None) => return self.end(),
             }
@@ -244,7 +338,7 @@ impl Running {
 
     /// The channel is closed: the plan has come to its end, or its task has panicked.
     fn end(&mut self) -> PgResult<Option<RecordBatch>> {
-        let (task, handle) = (&mut self.task, runtime()?.handle());
+        let (Some(task), handle) = (self.task.take(), runtime()?.handle()) else { return Ok(None) };
         match redoubt_buffer::blocking(|| handle.block_on(task)) {
             Ok(()) => Ok(None),
             Err(error) => Err(PgError::internal(format!("DataFusion stopped: {error}"))),
@@ -254,12 +348,8 @@ impl Running {
 
 impl OffloadedRows for Running {
     fn next(&mut self, frame: &mut [Datum]) -> PgResult<bool> {
-        while self.batch.as_ref().is_none_or(|batch| self.row >= batch.num_rows()) {
-            self.row = 0;
-            self.batch = self.next_batch()?;
-            if self.batch.is_none() {
-                return Ok(false);
-            }
+        if !self.has_row()? {
+            return Ok(false);
         }
         let batch = self.batch.as_ref().expect("a batch with a row left");
         for (column, array) in self.columns.iter().zip(batch.columns()) {
@@ -273,6 +363,13 @@ impl OffloadedRows for Running {
 
     fn measured(&self, tell: &mut dyn FnMut(NodeId, NodeStats)) {
         self.of_subqueries.iter().for_each(|(id, stats)| tell(*id, *stats));
+        if let Some(team) = &self.team {
+            for (at, (id, _)) in self.nodes.iter().rev().enumerate() {
+                let detail = (at == 0).then_some(NodeDetail::Readers(team.readers.len() as u64));
+                tell(*id, NodeStats { detail, ..team.stats(*id) });
+            }
+            return;
+        }
         for (id, exec) in &self.nodes {
             let rows = exec.metrics().and_then(|metrics| metrics.output_rows()).unwrap_or(0) as u64;
             let total_ms = compute_ms(exec);

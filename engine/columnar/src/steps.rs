@@ -1,18 +1,17 @@
 //! What the steps of a program compute from their operands: by a kernel that a test holds against the row executor's
 //! function, or by that function, row by row.
 
-use crate::evaluate::{Column, Surroundings};
+use crate::evaluate::{Code, Column, Surroundings};
 use crate::kernels;
 use crate::repr::{Collector, Reader, Repr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ElementSet, compare_with_elements};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare, io};
 use redoubt_plan::program::{Comparison, FastOp, Program, SiteId, Step};
-use redoubt_plan::subplan::SubPlanKind;
-use redoubt_plan::{Plan, Slot, SlotSet};
+use redoubt_plan::{Slot, SlotSet};
 
 /// The slots that a step reads, and the one that it writes. None for a step without a translation.
-pub(crate) fn slots(plan: &Plan, step: &Step) -> (Vec<Slot>, Option<Slot>) {
+pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
     let run = |first: Slot, count: u16| (0..usize::from(count)).map(|at| first.plus(at)).collect();
     match *step {
         Step::Require(slot)
@@ -31,31 +30,26 @@ pub(crate) fn slots(plan: &Plan, step: &Step) -> (Vec<Slot>, Option<Slot>) {
         }
         Step::Distinct { args, out, .. } | Step::NullIf { args, out, .. } => (run(args, 2), Some(out)),
         Step::ArrayOp(ref op) => (vec![op.args, op.array], Some(op.out)),
-        Step::SubPlan { id, out } => match &plan.subplans[id.index()].kind {
-            SubPlanKind::HashedAny { keys, .. } => (keys.iter().map(|key| key.left).collect(), Some(out)),
-            _ => (Vec::new(), Some(out)),
-        },
+        Step::SubPlan { id, out } => (code.look_ups[id.index()].1.clone(), Some(out)),
         _ => (Vec::new(), None),
     }
 }
 
 /// Adds the slots that a program reads.
-pub(crate) fn add_reads(plan: &Plan, program: &Program, reads: &mut SlotSet) {
+pub(crate) fn add_reads(code: &Code, program: &Program, reads: &mut SlotSet) {
     for step in &program.steps {
-        reads.extend(slots(plan, step).0);
-        if let Step::SubPlan { id, .. } = step
-            && let SubPlanKind::HashedAny { left, .. } = &plan.subplans[id.index()].kind
-        {
-            add_reads(plan, left, reads);
+        reads.extend(slots(code, step).0);
+        if let Step::SubPlan { id, .. } = step {
+            add_reads(code, &code.look_ups[id.index()].0, reads);
         }
     }
 }
 
 /// Whether a step is `<`, `<=`, `>` or `>=`: what holds for two values against a constant then holds for all between them.
-pub(crate) fn is_inequality(plan: &Plan, step: &Step) -> bool {
+pub(crate) fn is_inequality(code: &Code, step: &Step) -> bool {
     let comparison = match *step {
         Step::Fast { op: FastOp::Int(how) | FastOp::Date(how) | FastOp::Timestamp(how), .. } => Some(how),
-        Step::Call { site, .. } => kernels::comparison_of(plan.call_sites[site.0 as usize].proc_oid),
+        Step::Call { site, .. } => kernels::comparison_of(code.call_sites[site.0 as usize].proc_oid),
         _ => None,
     };
     !matches!(comparison, None | Some(Comparison::Eq | Comparison::Ne))
@@ -73,7 +67,7 @@ pub(crate) fn compute(
     match *step {
         Step::Fast { op, .. } => kernels::apply(op, &operands[0], &operands[1], rows),
         Step::Call { function, strict, site, .. } => {
-            let (context, site) = (around.context(site), &around.plan.call_sites[site.0 as usize]);
+            let (context, site) = (around.context(site), &around.code.call_sites[site.0 as usize]);
             if let Some(column) = kernels::call(site.proc_oid, operands, rows)? {
                 return Ok(column);
             }
@@ -118,7 +112,7 @@ pub(crate) fn compute(
         }
         Step::ArrayOp(ref op) => {
             if let Some(column) =
-                kernels::any(around.plan.call_sites[op.site.0 as usize].proc_oid, op.any, operands, rows)?
+                kernels::any(around.code.call_sites[op.site.0 as usize].proc_oid, op.any, operands, rows)?
             {
                 return Ok(column);
             }
@@ -168,7 +162,7 @@ pub(crate) fn by_rows(
 
 impl Surroundings {
     pub(crate) fn context(&self, site: SiteId) -> CallContext<'_> {
-        let site = &self.plan.call_sites[site.0 as usize];
+        let site = &self.code.call_sites[site.0 as usize];
         CallContext {
             collation: site.collation,
             arg_types: &site.arg_types,

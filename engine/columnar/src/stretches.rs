@@ -1,6 +1,6 @@
 //! A table's columns, stretch by stretch: from the cache, or from the pages and then into the cache.
 
-use crate::cache::{Block, CACHE, ColumnId, STRETCH_BLOCKS, Stretch};
+use crate::cache::{self, Block, CACHE, ColumnId, Room, STRETCH_BLOCKS, Stretch};
 use crate::decode::Decoder;
 use crate::flow::Rows;
 use crate::heap_scan::check_pending;
@@ -104,8 +104,11 @@ impl Stretches {
         let mut to_read: Vec<_> = blocks.clone().collect();
         if self.cache_bytes > 0 {
             let changed_at = self.heap.last_changes(blocks.clone())?;
-            let (held, has_room) = CACHE.lock().get(&self.heap, first, self.cache_bytes);
-            let held = held.unwrap_or_default();
+            let (held, room) = CACHE.lock().get(&self.heap, first, self.cache_bytes);
+            let held = held.unwrap_or_default().loaded(&self.wanted);
+            if room == Room::Memory && self.wanted.iter().any(|id| held.filed.contains_key(id)) {
+                cache::keep(&self.heap, first, (*held).clone(), self.cache_bytes);
+            }
             let is_valid = |at: usize| {
                 held.blocks
                     .get(at)
@@ -120,7 +123,7 @@ impl Stretches {
                     let valid = held.blocks.iter().enumerate().map(|(at, block)| (block.rows, is_valid(at)));
                     self.cached = pieces(&held, &self.wanted, (changed > 0).then(|| runs(valid)));
                     to_read.retain(|block| !is_valid((block - first) as usize));
-                } else if has_room || has_columns {
+                } else if room != Room::None || has_columns {
                     self.filling = Some(self.fill(first, changed_at, &held, changed == 0));
                 }
             }
@@ -140,13 +143,16 @@ impl Stretches {
         } else {
             Stretch { seen_from: self.snapshot, ..Stretch::default() }
         };
-        let others =
-            held.columns.keys().filter(|id| self.wanted.iter().all(|own| own.attribute != id.attribute));
+        let others = held
+            .columns
+            .keys()
+            .chain(held.filed.keys())
+            .filter(|id| self.wanted.iter().all(|own| own.attribute != id.attribute));
         let mut columns: Vec<_> = self
             .wanted
             .iter()
             .chain(others)
-            .filter(|id| !stretch.columns.contains_key(*id))
+            .filter(|id| !stretch.columns.contains_key(*id) && !stretch.filed.contains_key(*id))
             .cloned()
             .collect();
         columns.sort_by_key(|id| id.attribute);
@@ -177,7 +183,7 @@ impl Stretches {
                 stretch.blocks =
                     self.decoder.met().iter().zip(changed_at.iter().copied()).map(block).collect();
             }
-            CACHE.lock().put(&self.heap, filling.first, filling.stretch, self.cache_bytes);
+            cache::keep(&self.heap, filling.first, filling.stretch, self.cache_bytes);
             return Ok(None);
         }
         stretch.batch_rows.extend(is_new.then_some(len));

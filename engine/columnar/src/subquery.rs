@@ -5,17 +5,20 @@
 use crate::evaluate::Column;
 use crate::repr::Repr;
 use crate::steps::by_rows;
-use hashbrown::HashSet;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::OffloadedRows;
 use redoubt_functions::Datum;
 use redoubt_plan::subplan::{SubPlan, SubPlanKind};
+use serde::{Deserialize, Serialize};
+
+type HashSet<T> = std::collections::HashSet<T, hashbrown::DefaultHashBuilder>;
 
 /// What a member of a set takes beside its text.
 const MEMBER_BYTES: usize = 32;
 
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    Value(Datum),
+    Value(#[serde(with = "crate::distributed::stored")] Datum),
     Set { integers: HashSet<i64>, texts: HashSet<Box<str>>, has_null: bool },
 }
 
@@ -39,7 +42,7 @@ impl Answer {
                 Ok(Answer::Value(value))
             };
         };
-        let (mut integers, mut texts, mut has_null) = (HashSet::new(), HashSet::new(), false);
+        let (mut integers, mut texts, mut has_null) = (HashSet::default(), HashSet::default(), false);
         while rows.next(frame)? {
             let value = &frame[keys[0].right.index()];
             let is_new = match value {

@@ -135,7 +135,8 @@ impl Transitions {
 }
 
 fn call_of(around: &Surroundings, node: NodeId, at: usize) -> PgResult<&AggCall> {
-    match &around.plan.nodes[node.index()].kind {
+    let plan = around.plan.as_ref().ok_or_else(|| PgError::internal("an aggregate call without its plan"))?;
+    match &plan.nodes[node.index()].kind {
         NodeKind::Aggregate(aggregation) => Ok(&aggregation.calls[at]),
         NodeKind::Window(window) if let WindowFunction::Aggregate(call) = &window.calls[at].function => {
             Ok(call)

@@ -18,6 +18,7 @@ pub(crate) use sort::only_copies;
 pub(crate) use subqueries::is_independent;
 
 use crate::cache::{ColumnId, STRETCH_BLOCKS};
+use crate::distributed::{MeterExec, Team};
 use crate::evaluate::Surroundings;
 use crate::heap_scan::{HeapScanExec, Source};
 use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
@@ -72,6 +73,8 @@ pub(crate) struct Translator<'a> {
     /// Absent while it is only asked whether the subtree can be translated.
     open: Option<OpenSource<'a>>,
     partitions: usize,
+    /// The readers that the plan may be divided among.
+    pub team: Option<&'a Team>,
     /// Whether rows have to come in the row executor's order.
     in_order: bool,
     /// Grouping sets so far.
@@ -96,11 +99,12 @@ impl<'a> Translator<'a> {
         partitions: usize,
     ) -> Self {
         Translator {
-            plan: &around.plan,
+            plan: around.plan.as_ref().expect("the statement is this instance's"),
             around: around.clone(),
             backend,
             open,
             partitions,
+            team: None,
             in_order: false,
             sets: 0,
             probes: HashMap::new(),
@@ -114,7 +118,7 @@ impl<'a> Translator<'a> {
     /// Translates the subtree under a node into a plan of one partition.
     pub(crate) fn translate(&mut self, root: NodeId) -> Translated<Built> {
         if needs_order(self.plan, root) || !reorders(self.plan, root) {
-            (self.in_order, self.partitions) = (true, 1);
+            (self.in_order, self.partitions, self.team) = (true, 1, None);
         }
         let built = self.node(root)?;
         Ok(one_partition(built))
@@ -152,7 +156,9 @@ impl<'a> Translator<'a> {
         };
         let built = if matches!(node.kind, NodeKind::SeqScan(_)) { built } else { self.finish(node, built)? };
         self.built.push((id, built.exec.clone()));
-        Ok(built)
+        let Some(team) = self.team else { return Ok(built) };
+        let exec = Arc::new(MeterExec { node: id, input: built.exec, meters: team.meters.clone() });
+        Ok(Built { exec, columns: built.columns })
     }
 
     /// A scan, with the node's filter and projection.
@@ -190,7 +196,10 @@ impl<'a> Translator<'a> {
             },
         };
         let blocks = source.as_ref().map_or(0, |source| source.heap.nblocks());
-        let partitions = self.partitions.min((blocks / STRETCH_BLOCKS) as usize).max(1);
+        let partitions = match self.team {
+            Some(team) if blocks >= team.min_blocks => self.partitions,
+            _ => self.partitions.min((blocks / STRETCH_BLOCKS) as usize).max(1),
+        };
         let (node, probes) = (self.plan_node(id), self.probes.remove(&id).unwrap_or_default());
         let (work, wanted) = (self.work_of(node, probes)?, self.live(node));
         let outputs: Vec<_> = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
@@ -273,7 +282,7 @@ pub(crate) fn one_partition(built: Built) -> Built {
 fn needs_order(plan: &Plan, root: NodeId) -> bool {
     let node = &plan.nodes[root.index()];
     let here = match &node.kind {
-        NodeKind::Aggregate(aggregation) => depends_on_order(root, aggregation),
+        NodeKind::Aggregate(aggregation) => depends_on_order(plan, root, aggregation),
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
         NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
             matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(root, at, call).has_parts())

@@ -19,6 +19,7 @@ use arrow::compute::{SortOptions, concat_batches, take};
 use arrow::row::{RowConverter, SortField};
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_common::utils::memory::get_record_batch_memory_size;
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
@@ -143,7 +144,7 @@ impl WindowExec {
 async fn collect(mut input: SendableRecordBatchStream, memory: &MemoryReservation) -> Result<RecordBatch> {
     let mut batches = Vec::new();
     while let Some(batch) = input.try_next().await? {
-        memory.try_grow(2 * batch.get_array_memory_size() + ROW_BYTES * batch.num_rows())?;
+        memory.try_grow(2 * get_record_batch_memory_size(&batch) + ROW_BYTES * batch.num_rows())?;
         batches.push(batch);
     }
     Ok(concat_batches(&input.schema(), &batches)?)

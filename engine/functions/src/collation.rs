@@ -6,6 +6,7 @@
 mod locale;
 pub(crate) mod ops;
 
+pub(crate) use locale::collator;
 pub use ops::{greatest, least, stand_in_call};
 
 use crate::text::bpchar_key;
@@ -13,6 +14,7 @@ use crate::text::unicode::Letters;
 use crate::{ArrayValue, CallContext, Datum, Env, Oid, RecordValue, TupleDesc, compare, key, types};
 use icu_collator::CollatorBorrowed;
 use redoubt_error::{PgError, PgResult, code};
+use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
@@ -50,9 +52,10 @@ pub fn indeterminate(purpose: &str) -> PgError {
 }
 
 /// What a collation does.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Collation {
     /// Its order; none for that of code points.
+    #[serde(with = "crate::by_name::collator")]
     pub collator: Option<&'static Collator>,
     /// Which characters are letters.
     pub letters: Letters,
@@ -132,6 +135,7 @@ impl Collation {
 /// The order of a language. The process has one for each locale that it has met.
 pub struct Collator {
     rules: CollatorBorrowed<'static>,
+    pub(crate) locale: Box<str>,
     /// Strings that the rules take for equal are ordered by code point.
     pub deterministic: bool,
 }

@@ -5,11 +5,12 @@ use crate::text_search::{TsDictionary, TsMapping};
 use crate::timezone::Zone;
 use crate::{Datum, Oid, RangeType, Rows, TupleDesc, TypeRef};
 use redoubt_error::{PgError, PgResult};
+use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::sync::Arc;
 
 /// The output half of the `DateStyle` setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateFormat {
     /// `ISO`
     Iso,
@@ -22,7 +23,7 @@ pub enum DateFormat {
 }
 
 /// The input half of the `DateStyle` setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateOrder {
     /// `YMD`
     Ymd,
@@ -33,7 +34,7 @@ pub enum DateOrder {
 }
 
 /// The `IntervalStyle` setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IntervalStyle {
     /// `postgres`
     Postgres,
@@ -46,7 +47,7 @@ pub enum IntervalStyle {
 }
 
 /// The `bytea_output` setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ByteaOutput {
     /// `hex`
     Hex,
@@ -55,7 +56,7 @@ pub enum ByteaOutput {
 }
 
 /// The session settings that types and functions depend on.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
     /// First half of `DateStyle`.
     pub date_format: DateFormat,
@@ -64,6 +65,7 @@ pub struct Settings {
     /// `IntervalStyle`.
     pub interval_style: IntervalStyle,
     /// `TimeZone`.
+    #[serde(with = "crate::by_name::zone")]
     pub timezone: Arc<Zone>,
     /// `extra_float_digits`, -15 to 3.
     pub extra_float_digits: i32,
@@ -76,6 +78,7 @@ pub struct Settings {
     /// The database's collation.
     pub collation: Collation,
     /// `client_encoding`, which text has in binary forms too.
+    #[serde(with = "crate::by_name::encoding")]
     pub client_encoding: crate::Encoding,
 }
 

@@ -11,6 +11,7 @@ mod array;
 mod bit;
 mod boolean;
 pub mod brin;
+pub mod by_name;
 mod bytea;
 mod catalog_types;
 pub mod collation;

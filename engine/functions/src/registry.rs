@@ -94,6 +94,12 @@ pub fn builtin(prosrc: &str) -> Option<ScalarFn> {
     })
 }
 
+/// A symbol of a built-in. It may have several, since the compiler merges functions that do the same.
+pub(crate) fn name_of(function: ScalarFn) -> Option<&'static str> {
+    let mut all = FAMILIES.iter().copied().flatten();
+    all.find(|(_, known)| std::ptr::fn_addr_eq(*known, function)).map(|(name, _)| *name)
+}
+
 /// All built-in symbols, in no particular order, for completeness reports.
 pub fn builtin_names() -> impl Iterator<Item = &'static str> {
     FAMILIES.iter().copied().flatten().map(|entry| entry.0)

@@ -115,6 +115,8 @@ pub enum NodeDetail {
         /// What was sent of them.
         kib: u64,
     },
+    /// The top of what DataFusion runs: how many readers it was divided among.
+    Readers(u64),
     /// Hash: its table.
     Hash {
         /// Buckets.

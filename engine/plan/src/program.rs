@@ -11,10 +11,11 @@ use crate::subplan::SubPlanId;
 use redoubt_analyze::query::ColumnType;
 use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::{Oid, ScalarFn, TupleDesc};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A compiled expression or list of them.
-#[derive(Debug, Default, Clone)]
+/// A compiled expression or list of them. It can be serialized if DataFusion can run it.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub struct Program {
     /// The steps.
     pub steps: Box<[Step]>,
@@ -42,7 +43,7 @@ impl Program {
 }
 
 /// An expression with the slot that holds its value once its program has run.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Value {
     /// What to run first; empty for a column, parameter or constant.
     pub program: Program,
@@ -58,13 +59,14 @@ impl Value {
 }
 
 /// What a call site passes to its function besides the arguments.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CallSite {
     /// Actual argument types.
     pub arg_types: Box<[Oid]>,
     /// The result's type.
     pub result_type: Oid,
     /// The columns of a column definition list, for a function in FROM.
+    #[serde(skip)]
     pub result_desc: Option<TupleDesc>,
     /// The collation the function runs under.
     pub collation: Oid,
@@ -73,15 +75,16 @@ pub struct CallSite {
     /// `pg_proc.oid`, for privileges and messages.
     pub proc_oid: Oid,
     /// `pg_proc.proname`.
+    #[serde(skip)]
     pub name: Arc<str>,
 }
 
 /// The number of a call site in `Plan::call_sites`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteId(pub u32);
 
 /// A comparison between two numbers of one kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum Comparison {
     Eq,
@@ -94,7 +97,7 @@ pub enum Comparison {
 
 /// Built-in operators that have a step of their own: the interpreter computes them in place,
 /// without gathering arguments. All are strict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FastOp {
     /// Any mixture of int2, int4 and int8.
     Int(Comparison),
@@ -125,7 +128,7 @@ pub enum FastOp {
 }
 
 /// One step. `out` is where the result goes; jumps name the index of the next step.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Step {
     /// Copies a slot.
     Copy {
@@ -137,6 +140,7 @@ pub enum Step {
     /// Calls a function on `count` consecutive slots.
     Call {
         /// The function.
+        #[serde(with = "redoubt_functions::by_name::function")]
         function: ScalarFn,
         /// First argument.
         args: Slot,
@@ -162,6 +166,7 @@ pub enum Step {
     },
     /// Fails with `0A000`: a call of a function that has no implementation here. Only reached
     /// when the call is, so that an unused branch does no harm.
+    #[serde(skip)]
     Unsupported(Arc<str>),
     /// Goes on elsewhere.
     Jump(u32),
@@ -242,6 +247,7 @@ pub enum Step {
     /// IS [NOT] DISTINCT FROM. Two NULLs are equal, one is not; the equality function decides the rest.
     Distinct {
         /// The equality function.
+        #[serde(with = "redoubt_functions::by_name::function")]
         function: ScalarFn,
         /// Its two arguments.
         args: Slot,
@@ -255,6 +261,7 @@ pub enum Step {
     /// NULLIF.
     NullIf {
         /// The equality function.
+        #[serde(with = "redoubt_functions::by_name::function")]
         function: ScalarFn,
         /// Its two arguments.
         args: Slot,
@@ -292,6 +299,7 @@ pub enum Step {
         out: Slot,
     },
     /// ROW(...) over consecutive slots.
+    #[serde(skip)]
     MakeRow(Box<MakeRow>),
     /// A field of a composite; NULL if the composite is.
     Field {
@@ -303,8 +311,10 @@ pub enum Step {
         out: Slot,
     },
     /// `a[i]`, `a[i:j]`.
+    #[serde(skip)]
     Subscript(Box<SubscriptOp>),
     /// A value with one part replaced.
+    #[serde(skip)]
     Store(Box<StoreOp>),
     /// A cast by way of text.
     ViaText {
@@ -320,8 +330,10 @@ pub enum Step {
         out: Slot,
     },
     /// A cast of every element of an array.
+    #[serde(skip)]
     ArrayCast(Box<ArrayCast>),
     /// Row-wise `<`, `<=`, `>`, `>=`: compares consecutive pairs and stops at the first that differ.
+    #[serde(skip)]
     RowCompare(Box<RowCompare>),
     /// A subquery's value.
     SubPlan {
@@ -342,9 +354,10 @@ pub enum Step {
 }
 
 /// `scalar op ANY|ALL (array)`.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ArrayOp {
     /// The element operator.
+    #[serde(with = "redoubt_functions::by_name::function")]
     pub function: ScalarFn,
     /// Strict.
     pub strict: bool,

@@ -10,7 +10,7 @@
 use std::fmt;
 
 /// The number of a datum in the frame.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Slot(pub u32);
 
 impl Slot {

@@ -7,7 +7,7 @@ use redoubt_analyze::query::{CommandType, Expr};
 use std::sync::Arc;
 
 /// The number of a subquery in `Plan::subplans`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct SubPlanId(pub u32);
 
 impl SubPlanId {

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 pub use redoubt_functions::timestamp::now_us;
+pub use redoubt_statement::executor::Readers;
 
 /// How long an interrupt may go unnoticed by a session that waits for another instance.
 const LOOK: Duration = Duration::from_millis(20);

@@ -127,6 +127,7 @@ impl Instance {
         durability: Box<dyn Durability>,
     ) -> Arc<Instance> {
         redoubt_statement::work::clean(&settings);
+        redoubt_statement::executor::cache_columns_in_file(&settings);
         redoubt_functions::text_search::set_directory(settings.text(Parameter::TsearchData));
         redoubt_functions::memory::set_limit(settings.int(Parameter::MemoryLimit) as usize * 1024);
         engine.txns().limit_change_log(crate::replication::retention_bytes(&settings));

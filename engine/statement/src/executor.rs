@@ -1,13 +1,17 @@
 //! The choice between the row executor and DataFusion (`redoubt.executor`).
 
-use crate::settings::Parameter;
+use crate::facts::Shared;
+use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
-use redoubt_columnar::{DataFusion, offload_all, offload_parts, runs_subqueries_once, total_cost};
+use redoubt_columnar::{
+    DataFusion, Peers, Sharing, offload_all, offload_parts, runs_subqueries_once, total_cost,
+};
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
+use std::sync::Arc;
 
-pub use redoubt_columnar::{cached_tables, prewarm};
+pub use redoubt_columnar::{Readers, cached_tables, prewarm};
 
 /// Where a statement that is planned comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +20,32 @@ pub enum Origin {
     Client,
     /// The server itself; the row executor runs it, whatever the setting, and no policy applies.
     Server,
+}
+
+fn column_cache_bytes(settings: &Settings) -> usize {
+    let half_of_pool = || settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES / 2;
+    usize::try_from(settings.int(Parameter::RedoubtColumnCache))
+        .map_or_else(|_| half_of_pool(), |kib| kib * 1024)
+}
+
+/// Gives the column cache its file.
+pub fn cache_columns_in_file(settings: &Settings) {
+    const MAX_DEFAULT_BYTES: u64 = 16 << 30;
+    let of_disk = || {
+        let disk = rustix::fs::statvfs(settings.text(Parameter::DataDirectory));
+        disk.map_or(0, |disk| (disk.f_bavail / 20).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_BYTES))
+    };
+    let bytes = u64::try_from(settings.int(Parameter::ColumnCacheFileSize))
+        .map_or_else(|_| of_disk(), |kib| kib * 1024);
+    redoubt_columnar::cache_columns_in_file(crate::work::directory(settings), bytes);
+}
+
+impl Shared {
+    /// Sets [`Shared::peers`].
+    pub fn share_queries(&self, readers: Arc<dyn Readers>, version: &str, settings: &Settings) {
+        let (cache_bytes, directory) = (column_cache_bytes(settings), crate::work::directory(settings));
+        self.peers.get_or_init(|| Peers::new(readers, version, self.engine.clone(), cache_bytes, directory));
+    }
 }
 
 impl Transaction<'_> {
@@ -32,6 +62,11 @@ impl Transaction<'_> {
             cache_bytes: self.column_cache_bytes(),
             work: self.work(),
             forced: self.datafusion_only(),
+            sharing: self.facts.shared.peers.get().map(|peers| Sharing {
+                peers: peers.clone(),
+                max_readers: self.settings.int(Parameter::MaxReadersPerQuery) as usize,
+                min_blocks: self.settings.int(Parameter::MinParallelTableScanSize) as u32,
+            }),
         }
     }
 
@@ -81,10 +116,7 @@ impl Transaction<'_> {
 
     /// The size of the column cache.
     pub fn column_cache_bytes(self) -> usize {
-        let half_of_pool =
-            || self.settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES / 2;
-        usize::try_from(self.settings.int(Parameter::RedoubtColumnCache))
-            .map_or_else(|_| half_of_pool(), |kib| kib * 1024)
+        column_cache_bytes(&self.settings.borrow())
     }
 
     /// Settings under which the planner makes the plans that DataFusion can run: tables read from end to end,

@@ -89,6 +89,8 @@ pub struct Shared {
     pub counters: TableCounters,
     /// The metrics of statements and transactions.
     pub measures: Measures,
+    /// The other instances of a cluster, for queries that are divided.
+    pub peers: std::sync::OnceLock<Arc<redoubt_columnar::Peers>>,
     /// Who has which temporary schema.
     pub(crate) temporary_numbers: TemporaryNumbers,
 }
@@ -101,6 +103,7 @@ impl Shared {
             catalog,
             counters: TableCounters::default(),
             measures: Measures::new(),
+            peers: Default::default(),
             temporary_numbers: TemporaryNumbers::default(),
         })
     }

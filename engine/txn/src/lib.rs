@@ -22,6 +22,7 @@
 //! `README.md` says how visibility follows from commit LSNs, and has the locking rules.
 
 mod backend;
+mod borrowed;
 mod changes;
 mod combo;
 mod commit_record;

@@ -55,6 +55,8 @@ pub(crate) struct Inner {
     pub(crate) settled: AtomicU64,
     settling: Mutex<()>,
     pub(crate) journal: OnceLock<Journal>,
+    /// See [`TxnManager::refuse_borrowing_below`].
+    pub(crate) borrowable_from: AtomicU64,
 }
 
 impl TxnManager {
@@ -98,6 +100,7 @@ impl TxnManager {
                 settled: AtomicU64::new(next.get()),
                 settling: Mutex::new(()),
                 journal: OnceLock::new(),
+                borrowable_from: AtomicU64::new(0),
             }),
         })
     }

@@ -56,6 +56,11 @@ impl Directory {
         }
     }
 
+    /// Whether no chunk from that of `xid` on has been dropped.
+    pub(crate) fn reaches_back_to(&self, xid: Xid) -> bool {
+        xid.get() / CHUNK_XIDS >= self.first_chunk
+    }
+
     #[inline]
     fn word(&self, xid: Xid) -> Option<&AtomicU64> {
         let chunk = (xid.get() / CHUNK_XIDS).checked_sub(self.first_chunk)?;

@@ -53,6 +53,24 @@ fn a_snapshot_sees_what_is_durable_and_no_more() {
 }
 
 #[test]
+fn a_borrowed_snapshot_counts_until_its_time_is_given_up() {
+    let txns = open(&MemVolume::new());
+    let (early, late) = (begin(&txns), begin(&txns));
+    let xids = [early.xid().unwrap(), late.xid().unwrap()];
+    early.commit().unwrap();
+    let (lsn, xmin) = begin(&txns).statement_snapshot().map(|own| (own.lsn(), own.xmin())).unwrap();
+    let later = late.commit().unwrap();
+    let borrowed = txns.borrow_snapshot(lsn, xmin).unwrap();
+    assert_eq!(xids.map(|xid| view(&txns, &borrowed, xid)), [View::Committed, View::Invisible]);
+    assert!(txns.horizon().lsn() >= later, "it holds nothing back");
+    assert!(txns.borrow_snapshot(Lsn::MAX, xmin).is_err());
+    txns.refuse_borrowing_below(lsn);
+    assert!(borrowed.check_borrowed().is_ok());
+    txns.refuse_borrowing_below(later);
+    assert!(borrowed.check_borrowed().is_err() && txns.borrow_snapshot(lsn, xmin).is_err());
+}
+
+#[test]
 fn a_connection_waits_for_what_it_has_built_on() {
     let volume = MemVolume::new();
     let txns = open(&volume);

@@ -47,6 +47,9 @@ pub(super) enum Call {
         writer: u64,
         reader: u64,
     },
+    Tasks {
+        reader: u64,
+    },
     /// With the description of its session, if it has one.
     Client {
         run: u64,
@@ -207,6 +210,7 @@ impl MachineRouter {
             Call::Feed { writer, reader } => {
                 self.order(|local| local.own.run == writer, &Order::Feed { reader }, &[theirs.into()])
             }
+            Call::Tasks { reader } => self.give_tasks(reader, theirs.into()),
             Call::Client { run, ends } => self.give_client(run, theirs.into(), ends, &session)?,
         };
         if !is_taken {
@@ -223,6 +227,23 @@ impl MachineRouter {
             local.own.run == run && local.member.role != Role::Starting && !local.is_stepping_down
         };
         Ok(self.order(fits, &Order::Client { ends }, &files))
+    }
+
+    fn give_tasks(&self, reader: u64, socket: OwnedFd) -> bool {
+        self.order(|local| local.own.run == reader, &Order::Tasks, &[socket])
+    }
+
+    /// Joins a socket of the instance to a reader. It is closed if that cannot be reached.
+    pub(super) async fn carry_tasks(self: Arc<Self>, reader: u64, mut files: Vec<OwnedFd>) -> io::Result<()> {
+        let other =
+            self.view().present.iter().find(|found| found.member.run == reader).map(|found| found.router);
+        let (socket, other) = files.pop().zip(other).ok_or(io::ErrorKind::NotFound)?;
+        if other == self.peers.address {
+            self.give_tasks(reader, socket);
+            return Ok(());
+        }
+        let (connection, _) = self.peers.call(other, Call::Tasks { reader }, &[]).await?;
+        self.peers.carry(socket, connection, other).await
     }
 
     /// Joins the instance to a writer, for as long as that is what the roles say.

@@ -21,7 +21,8 @@ use redoubt_analyze::query::{Expr, SetOp};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::node::{GroupKey, SetOperationNode};
-use redoubt_plan::{NodeId, NodeKind, Slot};
+use redoubt_plan::range::RangeKind;
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
 use std::sync::Arc;
 
 /// Aggregates whose DISTINCT form does not depend on the order in which values come: `count`, and `sum` and
@@ -53,8 +54,8 @@ pub(super) fn kind_of(node: NodeId, at: usize, call: &AggCall) -> Kind {
 }
 
 /// Whether a grouping's answer may depend on the order of its rows.
-pub(crate) fn depends_on_order(node: NodeId, aggregation: &Aggregation) -> bool {
-    !aggregation.keys.iter().all(is_by_bytes)
+pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregation) -> bool {
+    !aggregation.keys.iter().all(|key| is_by_bytes(plan, key))
         || aggregation
             .calls
             .iter()
@@ -63,13 +64,29 @@ pub(crate) fn depends_on_order(node: NodeId, aggregation: &Aggregation) -> bool 
 }
 
 /// Whether equal values of a key are the same bytes. Those of a `char(n)` or `numeric(p,s)` are: one padding, one scale.
-pub(super) fn is_by_bytes(key: &GroupKey) -> bool {
+pub(super) fn is_by_bytes(plan: &Plan, key: &GroupKey) -> bool {
     match key.equality.type_oid {
+        types::NUMERIC if is_whole_field(plan, &key.expr) => true,
         types::BPCHAR | types::NUMERIC => {
             key.expr.ty().type_oid == key.equality.type_oid && key.expr.ty().typmod >= 0
         }
         type_oid => Repr::of_type(type_oid).is_some_and(Repr::is_identity),
     }
+}
+
+/// Whether it is an `extract` whose results have no fraction.
+fn is_whole_field(plan: &Plan, expr: &Expr) -> bool {
+    const EXTRACT: std::ops::RangeInclusive<Oid> = 6199..=6204;
+    const WHOLE: &str =
+        "millennium century decade year isoyear quarter month week day dow isodow doy hour minute";
+    if let Expr::Var(var) = expr
+        && let RangeKind::Computed(exprs) = &plan.ranges[var.rt].kind
+    {
+        return exprs.get(var.attno as usize - 1).is_some_and(|expr| is_whole_field(plan, expr));
+    }
+    let Expr::Call(call) = expr else { return false };
+    let Some(Expr::Const { value: Datum::Text(field), .. }) = call.args.first() else { return false };
+    EXTRACT.contains(&call.proc_oid) && WHOLE.split(' ').any(|whole| field.eq_ignore_ascii_case(whole))
 }
 
 /// An aggregate function and where its arguments are in the input.
@@ -103,12 +120,12 @@ impl Grouping {
     }
 
     /// Groups by a slot; `out` gets the value of a group's first row.
-    fn key(&mut self, key: &GroupKey, repr: Repr, out: Slot) -> Translated<()> {
+    fn key(&mut self, plan: &Plan, key: &GroupKey, repr: Repr, out: Slot) -> Translated<()> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
             return refuse("grouping by an operator of its own");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
-        if is_by_bytes(key) {
+        if is_by_bytes(plan, key) {
             let at = self.push(Output::Slot(slot, repr));
             self.keys.push((at, Some((out, repr))));
             return Ok(());
@@ -171,7 +188,7 @@ impl Translator<'_> {
             let repr = self.layout_or_any(key.slot);
             self.set_layout(*out, repr)?;
             if *is_in_set {
-                grouping.key(key, repr, *out)?;
+                grouping.key(self.plan, key, repr, *out)?;
             }
         }
         for (from, to) in &aggregation.carried {
@@ -239,13 +256,13 @@ impl Translator<'_> {
             || !node.hashed
             || self.in_order
             || node.keys.is_empty()
-            || !node.keys.iter().all(is_by_bytes)
+            || !node.keys.iter().all(|key| is_by_bytes(self.plan, key))
         {
             return refuse("this form of INTERSECT and EXCEPT");
         }
         let (built, mut grouping) = (self.node(node.child)?, Grouping::default());
         for key in &node.keys {
-            grouping.key(key, self.layout_or_any(key.slot), key.slot)?;
+            grouping.key(self.plan, key, self.layout_or_any(key.slot), key.slot)?;
         }
         let flag = grouping.push(Output::Wide(node.flag));
         let extreme =
@@ -342,7 +359,7 @@ impl Translator<'_> {
         let built = self.node(*child)?;
         let mut grouping = Grouping::default();
         for key in keys {
-            grouping.key(key, self.layout_or_any(key.slot), key.slot)?;
+            grouping.key(self.plan, key, self.layout_or_any(key.slot), key.slot)?;
         }
         for slot in &self.plan_node(*child).live {
             if !keys.iter().any(|key| key.slot == *slot) {

@@ -1,6 +1,8 @@
 //! Joins. DataFusion builds its table from the left input; ours from the inner one, so sides are swapped.
 
 use super::{Built, Translated, Translator, one_partition, refuse};
+use crate::evaluate::Code;
+use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{Output, Work, schema_of_types};
 use crate::repr::Repr;
@@ -91,7 +93,8 @@ impl Translator<'_> {
             } else {
                 (join.outer, &key.outer, &key.inner)
             };
-            let ((scan, slot), filter) = (scan_of(self.plan, side, probing.slot)?, Arc::default());
+            let ((scan, slot), filter) =
+                (scan_of(self.plan, &self.around.code, side, probing.slot)?, Arc::new(KeyFilter::new()));
             self.probes.entry(scan).or_default().push(Work::Probe(slot, Arc::clone(&filter)));
             Some(Work::Collect(table.slot, filter))
         };
@@ -103,7 +106,7 @@ impl Translator<'_> {
         let node = self.plan_node(id);
         let mut reads = node.live.iter().copied().collect();
         for program in node.filter.iter().map(|filter| &filter.program).chain([&node.project]) {
-            steps::add_reads(self.plan, program, &mut reads);
+            steps::add_reads(&self.around.code, program, &mut reads);
         }
         reads
     }
@@ -169,7 +172,7 @@ impl Translator<'_> {
         let Some(condition) = condition else { return Ok(None) };
         self.learn(&condition.program)?;
         let mut reads = SlotSet::new();
-        steps::add_reads(self.plan, &condition.program, &mut reads);
+        steps::add_reads(&self.around.code, &condition.program, &mut reads);
         let (mut columns, mut indices) = (Vec::new(), Vec::new());
         for (side, built) in [(JoinSide::Left, left), (JoinSide::Right, right)] {
             for (index, column) in built.columns.iter().enumerate() {
@@ -193,9 +196,9 @@ pub(crate) fn builds_outer(plan: &Plan, join: &HashJoin) -> bool {
 }
 
 /// The scan and the column that a node's slot comes from, if dropping a row there only drops rows with that value here.
-fn scan_of(plan: &Plan, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
+fn scan_of(plan: &Plan, code: &Code, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
     let node = &plan.nodes[id.index()];
-    let mut writers = node.project.steps.iter().filter(move |step| steps::slots(plan, step).1 == Some(slot));
+    let mut writers = node.project.steps.iter().filter(move |step| steps::slots(code, step).1 == Some(slot));
     match (writers.next(), writers.next()) {
         (None, _) => {}
         (Some(Step::Copy { from, .. }), None) => slot = *from,
@@ -205,15 +208,18 @@ fn scan_of(plan: &Plan, id: NodeId, mut slot: Slot) -> Option<(NodeId, Slot)> {
         NodeKind::SeqScan(scan) => {
             scan.scan.columns.iter().any(|(_, own)| *own == slot).then_some((id, slot))
         }
-        NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) => scan_of(plan, *child, slot),
+        NodeKind::SubqueryScan { child, .. } | NodeKind::Hash(child) => scan_of(plan, code, *child, slot),
         NodeKind::HashJoin(join) => match join.join {
-            JoinType::Inner => scan_of(plan, join.outer, slot).or_else(|| scan_of(plan, join.inner, slot)),
-            JoinType::Left | JoinType::Semi | JoinType::Anti => scan_of(plan, join.outer, slot),
+            JoinType::Inner => {
+                scan_of(plan, code, join.outer, slot).or_else(|| scan_of(plan, code, join.inner, slot))
+            }
+            JoinType::Left | JoinType::Semi | JoinType::Anti => scan_of(plan, code, join.outer, slot),
             JoinType::Right | JoinType::Full => None,
         },
         // With calls, a group that has lost some of its rows might fail in an expression.
         NodeKind::Aggregate(groups) if groups.calls.is_empty() && groups.sets.is_none() => scan_of(
             plan,
+            code,
             groups.child,
             groups.keys[groups.key_outs.iter().position(|out| *out == slot)?].slot,
         ),

@@ -86,7 +86,7 @@ impl Translator<'_> {
             return refuse("a window by an operator of its own");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
-        Ok(if is_by_bytes(key) {
+        Ok(if is_by_bytes(self.plan, key) {
             Output::Slot(slot, self.layout_or_any(slot))
         } else {
             Output::Key { slot, type_oid, descending: false, nulls_first: false, keep_null: false }

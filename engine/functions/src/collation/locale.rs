@@ -58,7 +58,7 @@ fn is_turkic(name: &str) -> bool {
     matches!(name.split(['-', '_', '@']).next(), Some("tr" | "az"))
 }
 
-fn collator(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
+pub(crate) fn collator(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
     let known = &COLLATORS[usize::from(deterministic)];
     if let Some(collator) = known.read().get(name) {
         return Ok(collator);
@@ -69,7 +69,7 @@ fn collator(name: &str, deterministic: bool) -> PgResult<&'static Collator> {
     Ok(*known
         .write()
         .entry(name.into())
-        .or_insert_with(|| Box::leak(Box::new(Collator { rules, deterministic }))))
+        .or_insert_with(|| Box::leak(Box::new(Collator { rules, locale: name.into(), deterministic }))))
 }
 
 fn parse(name: &str) -> Option<Locale> {

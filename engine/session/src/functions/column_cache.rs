@@ -43,10 +43,11 @@ fn cached_tables(_: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgRe
         ("bytes", INT8),
         ("blks_hit", INT8),
         ("blks_read", INT8),
+        ("file_bytes", INT8),
     ]);
     let rows = redoubt_statement::executor::cached_tables().into_iter().map(|cached| {
         let table = [cached.table.database, cached.table.relation].map(Datum::Oid);
-        let counts = [cached.blocks, cached.bytes, cached.blocks_hit, cached.blocks_read]
+        let counts = [cached.blocks, cached.bytes, cached.blocks_hit, cached.blocks_read, cached.file_bytes]
             .map(|count| Datum::Int8(count as i64));
         row(&desc, table.into_iter().chain(counts).collect())
     });

@@ -1,10 +1,11 @@
 //! What its cluster does to an instance's sessions.
 
 use super::{Instance, raise};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Readers};
 use redoubt_commands::ddl::database_lock;
 use redoubt_statement::settings::Parameter;
 use redoubt_txn::{Interrupt, LockTag};
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -15,6 +16,18 @@ impl Instance {
         self.next_process_id.store((cluster.status().own.run % 2000) as i32 * 1_000_000, Ordering::Relaxed);
         self.cluster.get_or_init(|| cluster);
         self.set_recovery("on");
+    }
+
+    /// Lets it divide queries among the readers, and run parts for other instances of the same `version`.
+    pub fn share_queries(&self, readers: Arc<dyn Readers>, version: &str) {
+        self.shared.share_queries(readers, version, &self.settings());
+    }
+
+    /// Runs the parts of queries that come over a socket from another instance.
+    pub fn run_tasks(&self, socket: UnixStream) {
+        if let Some(peers) = self.shared.peers.get() {
+            peers.serve(socket);
+        }
     }
 
     /// Its way to the other instances, if there can be any.

@@ -265,7 +265,7 @@ parameters! {
     MaxWorkerProcesses "max_worker_processes" Kind::Int(0, 262_143, Unit::None), "8", Postmaster, [Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
     MinDynamicSharedMemory "min_dynamic_shared_memory" Kind::Int(0, MAX_INT, Unit::MB), "0", Postmaster, [Inert], "Resource Usage / Memory", NO_SHARED_MEMORY;
     MinParallelIndexScanSize "min_parallel_index_scan_size" Kind::Int(0, 715_827_882, Unit::Pages), "64", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
-    MinParallelTableScanSize "min_parallel_table_scan_size" Kind::Int(0, 715_827_882, Unit::Pages), "1024", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
+    MinParallelTableScanSize "min_parallel_table_scan_size" Kind::Int(0, 715_827_882, Unit::Pages), "1024", User, [Explain], "Query Tuning / Planner Cost Constants", "The smallest table whose scan is divided among readers.";
     MinWalSize "min_wal_size" Kind::Int(2, MAX_INT, Unit::MB), "80", Sighup, [Inert], "Write-Ahead Log / Checkpoints", NO_WAL;
     OldSnapshotThreshold "old_snapshot_threshold" Kind::Int(-1, 86400, Unit::Min), "-1", Postmaster, [Inert], "Resource Usage / Asynchronous Behavior", NO_FREEZING;
     ParallelLeaderParticipation "parallel_leader_participation" Kind::Bool, "on", User, [Explain Inert], "Resource Usage / Asynchronous Behavior", NO_WORKERS;
@@ -311,6 +311,7 @@ parameters! {
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
     ArchiveSize "redoubt.archive_size" Kind::Int(1, MAX_INT, Unit::MB), "10240", Sighup, [], "Write-Ahead Log / Archiving", "Size above which the archive gives up its oldest part.";
     RedoubtColumnCache "redoubt.column_cache" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Memory", "Memory for decoded columns of tables; -1 is half of shared_buffers.";
+    ColumnCacheFileSize "redoubt.column_cache_file_size" Kind::Int(-1, MAX_INT, Unit::KB), "-1", Postmaster, [], "Resource Usage / Disk", "Size of the file for columns that redoubt.column_cache has no room for; -1 is a twentieth of the free space, 0 is off.";
     ConsoleAddress "redoubt.console_address" Kind::Text, "", Postmaster, [], "Redoubt", "Address and port of the web console; none if empty.";
     DataApiCallTimeout "redoubt.data_api_call_timeout_s" Kind::Int(1, 86_400, Unit::S), "45", Sighup, [], "Redoubt", "How long a call of the Data API may take.";
     DataApiIdleTimeout "redoubt.data_api_idle_timeout_s" Kind::Int(1, 86_400, Unit::S), "180", Sighup, [], "Redoubt", "How long a transaction of the Data API may go without a call.";
@@ -327,6 +328,7 @@ parameters! {
     LogSize "redoubt.log_size" Kind::Int(131_072, MAX_INT, Unit::KB), "2097152", Postmaster, [], "Redoubt", "The most that the log of a group of storage nodes on one device may grow to.";
     MaxCapacity "redoubt.max_capacity" Kind::Real(0.0, 1024.0, Unit::None), "0", Postmaster, [], "Redoubt", "Units of 2 GB that an instance may grow to; 0 keeps its size fixed.";
     MaxReaders "redoubt.max_readers" Kind::Int(0, 15, Unit::None), "0", Postmaster, [], "Redoubt", "Readers that load may bring a cluster to; 0 keeps their number fixed.";
+    MaxReadersPerQuery "redoubt.max_readers_per_query" Kind::Int(0, 15, Unit::None), "0", User, [], "Query Tuning / Other Planner Options", "Readers that a query in DataFusion may be divided among.";
     MemoryLimit "redoubt.memory_limit" Kind::Int(0, MAX_INT, Unit::KB), "0", Postmaster, [], "Resource Usage / Memory", "Memory of an instance beyond which statements that grow fail; 0 is no limit.";
     MetricsAddress "redoubt.metrics_address" Kind::Text, "", Postmaster, [], "Reporting and Logging", "Address and port of the HTTP server for /metrics, /healthz and /readyz; none if empty.";
     MinCapacity "redoubt.min_capacity" Kind::Real(0.001, 1024.0, Unit::None), "0.5", Postmaster, [], "Redoubt", "Units of 2 GB that an instance starts with and shrinks to.";

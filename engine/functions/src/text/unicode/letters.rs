@@ -12,7 +12,7 @@ static ALPHANUMERIC: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Alp
 static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| class_of(r"\p{Changes_When_Casemapped}"));
 
 /// The letters of a locale.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Letters {
     /// `C`, `POSIX`.
     Ascii,

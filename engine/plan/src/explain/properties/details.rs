@@ -301,6 +301,7 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
             list.push(("Peak Memory Usage", Property::Part(kib)));
             list.push(("Disk Usage", Property::Part(disk_kib)));
         }
+        NodeDetail::Readers(count) => list.push(("Readers", Property::Count(count))),
         NodeDetail::HeapFetches(count) => list.push(("Heap Fetches", Property::Count(count))),
         NodeDetail::HeapBlocks { exact, lossy } => {
             let mut line = "Heap Blocks:".to_owned();

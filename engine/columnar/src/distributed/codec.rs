@@ -1,0 +1,345 @@
+//! A task as bytes: a line of JSON with what all its nodes share, then the plan by `datafusion-proto`, in which our own
+//! nodes, conditions and aggregates are JSON again.
+
+use super::MeterExec;
+use super::peers::Peers;
+use super::task::TaskExec;
+use crate::aggregate::{Kind, PgAggregate};
+use crate::cache::ColumnId;
+use crate::error::{SentError, to_datafusion};
+use crate::evaluate::{Code, Surroundings};
+use crate::heap_scan::{HeapScanExec, Hold, Share, Source};
+use crate::key_filter::KeyFilter;
+use crate::predicate::Predicate;
+use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
+use crate::repr::Repr;
+use crate::subquery::Answer;
+use datafusion_common::{DataFusionError, Result, internal_datafusion_err, internal_err};
+use datafusion_distributed::{DistributedCodec, DistributedTaskContext};
+use datafusion_execution::TaskContext;
+use datafusion_expr::AggregateUDF;
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_expr_common::physical_expr::proto_decode::PhysicalExprDecodeCtx;
+use datafusion_physical_expr_common::physical_expr::proto_encode::PhysicalExprEncodeCtx;
+use datafusion_physical_plan::ExecutionPlan;
+use datafusion_physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion_proto::bytes::{
+    physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec,
+};
+use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
+use parking_lot::Mutex;
+use redoubt_access::TableId;
+use redoubt_buffer::{Lsn, RelNode};
+use redoubt_functions::{Datum, PlainEnv, Settings};
+use redoubt_plan::program::Program;
+use redoubt_plan::{NodeId, Slot};
+use redoubt_txn::{Snapshot, Xid};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+
+type Exec = Arc<dyn ExecutionPlan>;
+type Columns = Vec<Option<(Slot, Repr)>>;
+
+#[derive(Serialize, Deserialize)]
+struct Head<'a> {
+    snapshot: (u64, Xid),
+    code: Cow<'a, Code>,
+    frame: Vec<Value>,
+    settings: Settings,
+    now_us: i64,
+    answers: Vec<Option<Result<Cow<'a, Answer>, SentError>>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Value(#[serde(with = "stored")] Datum);
+
+#[derive(Serialize, Deserialize)]
+enum Node {
+    Scan(Scan),
+    Program {
+        columns: Columns,
+        work: Vec<Work>,
+        outputs: Vec<Output>,
+    },
+    Meter(u32),
+    /// One of the library's, in its bytes.
+    Network(Vec<u8>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Scan {
+    storage: u32,
+    table: TableId,
+    blocks: u32,
+    tasks: usize,
+    partitions: usize,
+    columns: Vec<(usize, Repr, Vec<u8>)>,
+    slots: Vec<Slot>,
+    work: Vec<Work>,
+    outputs: Vec<Output>,
+}
+
+/// For `#[serde(with)]`: a value as the heap stores it.
+pub(crate) mod stored {
+    use redoubt_access::value::{Values, encode};
+    use redoubt_functions::Datum;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+    pub(crate) fn serialize<S: Serializer>(datum: &Datum, output: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        encode(datum, &mut bytes).map_err(ser::Error::custom)?;
+        bytes.serialize(output)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Datum, D::Error> {
+        Values::new(&Vec::deserialize(input)?).read().map_err(de::Error::custom)
+    }
+}
+
+fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<()> {
+    serde_json::to_writer(out, value).map_err(|error| DataFusionError::External(error.into()))
+}
+
+fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    serde_json::from_slice(bytes).map_err(|error| DataFusionError::External(error.into()))
+}
+
+/// The library's codec of a [`TaskExec`].
+pub(super) enum TaskCodec {
+    Sending(Arc<Surroundings>),
+    Receiving(Arc<Peers>),
+}
+
+impl PhysicalExtensionCodec for TaskCodec {
+    fn try_encode(
+        &self,
+        node: Exec,
+        out: &mut Vec<u8>,
+        _: &dyn PhysicalProtoConverterExtension,
+    ) -> Result<()> {
+        let (TaskCodec::Sending(around), Some(task)) = (self, node.downcast_ref::<TaskExec>()) else {
+            return internal_err!("{} is no task to send", node.name());
+        };
+        let answers = around.answers.iter().map(|answer| {
+            answer.get().map(|answer| answer.as_ref().map(Cow::Borrowed).map_err(SentError::of))
+        });
+        let head = Head {
+            snapshot: (task.snapshot().lsn().get(), task.snapshot().xmin()),
+            code: Cow::Borrowed(&around.code),
+            frame: around.frame.iter().cloned().map(Value).collect(),
+            settings: (*around.env.settings).clone(),
+            now_us: around.env.now_us,
+            answers: answers.collect(),
+        };
+        write(&head, out)?;
+        out.push(b'\n');
+        out.extend(physical_plan_to_bytes_with_extension_codec(task.take_plan(0)?, &NodeCodec(None))?);
+        Ok(())
+    }
+
+    fn try_decode(
+        &self,
+        bytes: &[u8],
+        _: &[Exec],
+        context: &TaskContext,
+        _: &dyn PhysicalProtoConverterExtension,
+    ) -> Result<Exec> {
+        let (TaskCodec::Receiving(peers), Some(end)) = (self, memchr::memchr(b'\n', bytes)) else {
+            return internal_err!("no task has been received");
+        };
+        // It waits for replay, and for the pages that say where tables are.
+        tokio::task::block_in_place(|| {
+            let receiver = Arc::new(Receiver::new(peers, read(&bytes[..end])?)?);
+            let codec = NodeCodec(Some(receiver.clone()));
+            let plan = physical_plan_from_bytes_with_extension_codec(&bytes[end + 1..], context, &codec)?;
+            metrics::counter!("redoubt_datafusion_tasks_total").increment(1);
+            Ok(Arc::new(TaskExec::new(plan, receiver.snapshot.clone(), receiver.meters.clone())) as Exec)
+        })
+    }
+}
+
+/// What the nodes of a received task are made with.
+struct Receiver {
+    peers: Arc<Peers>,
+    around: Arc<Surroundings>,
+    snapshot: Snapshot,
+    meters: ExecutionPlanMetricsSet,
+    /// By their numbers. One whose keys another task collects lets all rows pass.
+    key_filters: Mutex<HashMap<u64, Arc<KeyFilter>>>,
+}
+
+impl Receiver {
+    fn new(peers: &Arc<Peers>, head: Head<'_>) -> Result<Receiver> {
+        let (lsn, xmin) = (Lsn::new(head.snapshot.0), head.snapshot.1);
+        peers.readers.catch_up(lsn);
+        let snapshot = peers.engine.txns().borrow_snapshot(lsn, xmin).map_err(to_datafusion)?;
+        let frame = head.frame.into_iter().map(|value| value.0).collect();
+        let around =
+            Surroundings::of_code(head.code.into_owned(), frame, PlainEnv::new(head.settings, head.now_us));
+        for (known, answer) in around.answers.iter().zip(head.answers) {
+            if let Some(answer) = answer {
+                known.get_or_init(|| answer.map(Cow::into_owned).map_err(SentError::into_error));
+            }
+        }
+        let (peers, around) = (peers.clone(), Arc::new(around));
+        Ok(Receiver { peers, around, snapshot, meters: Default::default(), key_filters: Mutex::default() })
+    }
+
+    fn join_filters(&self, mut work: Vec<Work>) -> Vec<Work> {
+        for work in &mut work {
+            if let Work::Probe(_, filter) | Work::Collect(_, filter) = work {
+                *filter = self.key_filters.lock().entry(filter.number).or_insert(filter.clone()).clone();
+            }
+        }
+        work
+    }
+
+    fn scan(&self, scan: Scan, context: &TaskContext) -> Result<HeapScanExec> {
+        let task = context.session_config().get_extension::<DistributedTaskContext>();
+        let share = match task {
+            _ if scan.tasks == 1 => Share::ALL,
+            Some(task) if task.task_count == scan.tasks => Share { task: task.task_index, tasks: scan.tasks },
+            _ => return internal_err!("a scan is divided among other tasks than its stage"),
+        };
+        let source = Source {
+            heap: self.peers.engine.heap(RelNode(scan.storage), scan.table).map_err(to_datafusion)?,
+            snapshot: self.snapshot.clone(),
+            cache_bytes: self.peers.cache_bytes,
+            pushdown: None,
+            hold: Hold::new(&Arc::default()),
+        };
+        let (work, outputs) = (self.join_filters(scan.work), scan.outputs);
+        let schema = schema_of(&outputs, &work);
+        let runner = Runner { around: self.around.clone(), backend: None, work, outputs, schema };
+        let column = |(attribute, repr, missing): (_, _, Vec<u8>)| ColumnId {
+            attribute,
+            repr,
+            missing: missing.into(),
+        };
+        let columns = scan.columns.into_iter().map(column).collect();
+        let mut exec = HeapScanExec::new(Some(source), columns, scan.slots, runner, scan.partitions, false);
+        (exec.blocks, exec.share) = (scan.blocks, share);
+        Ok(exec)
+    }
+}
+
+/// The codec of what is in a task.
+struct NodeCodec(Option<Arc<Receiver>>);
+
+impl NodeCodec {
+    fn receiver(&self) -> Result<&Receiver> {
+        self.0.as_deref().ok_or_else(|| internal_datafusion_err!("the sender of a task decodes it"))
+    }
+}
+
+fn describe(scan: &HeapScanExec) -> Result<Scan> {
+    let Some(Source { heap, .. }) = &scan.source else { return internal_err!("a scan has no table") };
+    Ok(Scan {
+        storage: heap.node().0,
+        table: heap.table(),
+        blocks: scan.blocks,
+        tasks: scan.share.tasks,
+        partitions: scan.partitions,
+        columns: scan.columns.iter().map(|id| (id.attribute, id.repr, id.missing.to_vec())).collect(),
+        slots: scan.slots.clone(),
+        work: scan.runner.work.clone(),
+        outputs: scan.runner.outputs.clone(),
+    })
+}
+
+impl PhysicalExtensionCodec for NodeCodec {
+    fn try_encode(
+        &self,
+        node: Exec,
+        out: &mut Vec<u8>,
+        converter: &dyn PhysicalProtoConverterExtension,
+    ) -> Result<()> {
+        let described = if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
+            Node::Scan(describe(scan)?)
+        } else if let Some(ProgramExec { columns, work, outputs, .. }) = node.downcast_ref() {
+            Node::Program { columns: columns.clone(), work: work.clone(), outputs: outputs.clone() }
+        } else if let Some(meter) = node.downcast_ref::<MeterExec>() {
+            Node::Meter(meter.node.0)
+        } else {
+            let mut bytes = Vec::new();
+            DistributedCodec.try_encode(node, &mut bytes, converter)?;
+            Node::Network(bytes)
+        };
+        write(&described, out)
+    }
+
+    fn try_decode(
+        &self,
+        bytes: &[u8],
+        inputs: &[Exec],
+        context: &TaskContext,
+        converter: &dyn PhysicalProtoConverterExtension,
+    ) -> Result<Exec> {
+        let receiver = self.receiver()?;
+        Ok(match (read(bytes)?, inputs) {
+            (Node::Scan(scan), []) => Arc::new(receiver.scan(scan, context)?),
+            (Node::Program { columns, work, outputs }, [input]) => {
+                let (around, work) = (receiver.around.clone(), receiver.join_filters(work));
+                Arc::new(ProgramExec::new(around, None, input.clone(), columns, work, outputs))
+            }
+            (Node::Meter(node), [input]) => Arc::new(MeterExec {
+                node: NodeId(node),
+                input: input.clone(),
+                meters: receiver.meters.clone(),
+            }),
+            (Node::Network(bytes), _) => DistributedCodec.try_decode(&bytes, inputs, context, converter)?,
+            _ => return internal_err!("a node has {} inputs", inputs.len()),
+        })
+    }
+
+    fn try_encode_expr(
+        &self,
+        node: &Arc<dyn PhysicalExpr>,
+        out: &mut Vec<u8>,
+        _: &PhysicalExprEncodeCtx<'_>,
+    ) -> Result<()> {
+        let Some(predicate) = node.downcast_ref::<Predicate>() else {
+            return internal_err!("{node} is not ours");
+        };
+        write(&(&predicate.program, &predicate.columns), out)
+    }
+
+    fn try_decode_expr(
+        &self,
+        bytes: &[u8],
+        _: &[Arc<dyn PhysicalExpr>],
+        _: &PhysicalExprDecodeCtx<'_>,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        let (program, columns): (Program, Columns) = read(bytes)?;
+        Ok(Arc::new(Predicate { around: self.receiver()?.around.clone(), program, columns }))
+    }
+
+    fn try_encode_udaf(&self, function: &AggregateUDF, out: &mut Vec<u8>) -> Result<()> {
+        let Some(ours) = function.inner().downcast_ref::<PgAggregate>() else {
+            return internal_err!("{} is not ours", function.name());
+        };
+        write(&(ours.kind, &ours.args, ours.result), out)
+    }
+
+    fn try_decode_udaf(&self, _: &str, bytes: &[u8]) -> Result<Arc<AggregateUDF>> {
+        let (kind, args, result): (Kind, Vec<Repr>, Repr) = read(bytes)?;
+        let function = PgAggregate::new(kind, args, result, self.receiver()?.around.clone());
+        Ok(Arc::new(AggregateUDF::new_from_impl(function)))
+    }
+}
+
+impl fmt::Debug for TaskCodec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TaskCodec")
+    }
+}
+
+impl fmt::Debug for NodeCodec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("NodeCodec")
+    }
+}

@@ -1,0 +1,194 @@
+//! The instance that has the client: it chooses readers, sends them their tasks, and runs the top stage itself.
+
+use super::codec::TaskCodec;
+use super::peers::{Peers, TERMS, Terms, url_of};
+use super::stages::Stages;
+use super::task::TaskExec;
+use super::{Sharing, meter};
+use crate::evaluate::Surroundings;
+use crate::heap_scan::Hold;
+use crate::run::DataFusion;
+use arrow::array::RecordBatch;
+use async_trait::async_trait;
+use datafusion::catalog::Session;
+use datafusion::execution::SessionStateBuilder;
+use datafusion::execution::context::QueryPlanner;
+use datafusion_common::{DataFusionError, Result, internal_err};
+use datafusion_distributed::{
+    BroadcastExec, ChannelResolver, CoordinatorToWorkerMsg, DistributedExt, ExecuteTaskRequest,
+    GetWorkerInfoRequest, GetWorkerInfoResponse, MaybeEncoded, RouteTasksEvent, RouteTasksEventResponse,
+    SessionStateBuilderExt, SetPlanRequest, WorkerChannel, WorkerToCoordinatorMsg,
+};
+use datafusion_execution::TaskContext;
+use datafusion_expr::LogicalPlan;
+use datafusion_physical_plan::ExecutionPlan;
+use datafusion_physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion_physical_plan::repartition::RepartitionExec;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
+use redoubt_exec::ExecContext;
+use redoubt_plan::NodeId;
+use redoubt_plan::explain::NodeStats;
+use redoubt_txn::{Isolation, Snapshot};
+use std::sync::Arc;
+use tonic::codegen::http::{HeaderMap, HeaderValue};
+use url::Url;
+
+type Exec = Arc<dyn ExecutionPlan>;
+
+/// Rows that have come from one task and wait for their consumer.
+const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
+
+/// The readers of one query.
+#[derive(Clone)]
+pub(crate) struct Team {
+    peers: Arc<Peers>,
+    pub readers: Vec<u64>,
+    pub min_blocks: u32,
+    /// What has been counted here, and by the tasks that have ended.
+    pub meters: ExecutionPlanMetricsSet,
+}
+
+impl Team {
+    /// Nothing unless two readers or more see what the statement does. They know nothing of its own transaction.
+    pub(crate) fn of(sharing: &Sharing, ctx: &ExecContext<'_>) -> Option<Team> {
+        let txn = ctx.storage.txn;
+        let is_private =
+            txn.top_xid().is_some() || txn.has_used_temporary() || txn.isolation() == Isolation::Serializable;
+        if sharing.max_readers < 2 || is_private {
+            return None;
+        }
+        let (peers, mut readers) = (sharing.peers.clone(), sharing.peers.readers.current());
+        readers.truncate(sharing.max_readers);
+        (readers.len() > 1).then(|| Team {
+            peers,
+            readers,
+            min_blocks: sharing.min_blocks,
+            meters: Default::default(),
+        })
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        self.readers.iter().all(|reader| self.peers.readers.is_alive(*reader))
+    }
+
+    pub(crate) fn cut(&self, plan: &Exec) -> Result<Option<Exec>> {
+        Stages { tasks: self.readers.len(), min_blocks: self.min_blocks }.cut(plan)
+    }
+
+    pub(crate) fn stats(&self, node: NodeId) -> NodeStats {
+        meter::stats(&self.meters.clone_inner(), node)
+    }
+
+    /// Has the library number the stages of a plan that has been cut. Returns what runs it, and in which context.
+    pub(crate) fn prepare(
+        &self,
+        (plan, context): (Exec, &TaskContext),
+        executor: &DataFusion,
+        around: &Arc<Surroundings>,
+        snapshot: (Snapshot, Hold),
+    ) -> impl Future<Output = Result<(Exec, Arc<TaskContext>)>> + use<> {
+        let (memory_bytes, file_bytes) = (executor.memory_bytes, executor.work.file_bytes);
+        let terms = Terms { build: self.peers.build.clone(), memory_bytes, file_bytes };
+        let query = Arc::new(Query { team: self.clone(), terms, snapshot });
+        // A reader gets the same share every time, and so finds it in its caches.
+        let urls: Vec<Url> = self.readers.iter().copied().map(url_of).collect();
+        let route = move |stage: RouteTasksEvent<'_>| {
+            Some(Ok(RouteTasksEventResponse::new(urls.iter().take(stage.task_count).cloned().collect())))
+        };
+        let config = (context.session_config().clone())
+            .with_distributed_user_codec(TaskCodec::Sending(around.clone()))
+            .with_distributed_channel_resolver(Channels(query))
+            .with_distributed_route_tasks_handler(route);
+        let builder = SessionStateBuilder::new().with_config(config).with_runtime_env(context.runtime_env());
+        async move {
+            let builder = builder.with_query_planner(Arc::new(Planned(plan))).with_distributed_planner();
+            let builder =
+                builder.with_distributed_worker_connection_buffer_budget_bytes(CONNECTION_BUFFER_BYTES)?;
+            let state = builder.with_distributed_compression(None)?.build();
+            let plan = state.query_planner().create_physical_plan(&LogicalPlan::default(), &state).await?;
+            Ok((plan, state.task_ctx()))
+        }
+    }
+}
+
+/// The library takes plans from a planner only.
+#[derive(Debug)]
+struct Planned(Exec);
+
+#[async_trait]
+impl QueryPlanner for Planned {
+    async fn create_physical_plan(&self, _: &LogicalPlan, _: &dyn Session) -> Result<Exec> {
+        Ok(self.0.clone())
+    }
+}
+
+struct Query {
+    team: Team,
+    terms: Terms,
+    snapshot: (Snapshot, Hold),
+}
+
+struct Channels(Arc<Query>);
+
+#[async_trait]
+impl ChannelResolver for Channels {
+    async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
+        Ok(Box::new(Channel { inner: self.0.team.peers.channel(url)?, query: self.0.clone() }))
+    }
+}
+
+/// Sends plans as [`TaskExec`]s, and keeps what these have counted.
+struct Channel {
+    inner: Box<dyn WorkerChannel>,
+    query: Arc<Query>,
+}
+
+#[async_trait]
+impl WorkerChannel for Channel {
+    async fn coordinator_channel(
+        &mut self,
+        mut headers: HeaderMap,
+        mut request: SetPlanRequest,
+        messages: BoxStream<'static, CoordinatorToWorkerMsg>,
+        metrics: ExecutionPlanMetricsSet,
+        context: &Arc<TaskContext>,
+    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
+        let MaybeEncoded::Decoded(mut plan) = request.plan else {
+            return internal_err!("a plan comes encoded");
+        };
+        // The reader puts that node on top again, as its consumers ask.
+        if plan.is::<RepartitionExec>() || plan.is::<BroadcastExec>() {
+            plan = plan.children()[0].clone();
+        }
+        let task = TaskExec::new(plan, self.query.snapshot.0.clone(), Default::default());
+        request.plan = MaybeEncoded::Decoded(Arc::new(task));
+        let terms = serde_json::to_vec(&self.query.terms).expect("terms are JSON");
+        let terms =
+            HeaderValue::from_bytes(&terms).map_err(|error| DataFusionError::External(error.into()))?;
+        headers.insert(TERMS, terms);
+        let meters = self.query.team.meters.clone();
+        let keep = move |message: &WorkerToCoordinatorMsg| {
+            if let WorkerToCoordinatorMsg::TaskMetrics(task) = message {
+                let counted = task.pre_order_plan_metrics.iter().flat_map(|metrics| metrics.iter());
+                counted.for_each(|metric| meters.register(metric.clone()));
+            }
+        };
+        let answers = self.inner.coordinator_channel(headers, request, messages, metrics, context).await?;
+        Ok(answers.inspect_ok(keep).boxed())
+    }
+
+    async fn execute_task(
+        &mut self,
+        headers: HeaderMap,
+        request: ExecuteTaskRequest,
+        metrics: ExecutionPlanMetricsSet,
+        context: &Arc<TaskContext>,
+    ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
+        self.inner.execute_task(headers, request, metrics, context).await
+    }
+
+    async fn get_worker_info(&mut self, request: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
+        self.inner.get_worker_info(request).await
+    }
+}

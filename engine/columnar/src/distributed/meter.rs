@@ -1,0 +1,86 @@
+//! Counts a plan node's rows and time under its number, so that EXPLAIN ANALYZE can add up what all readers have done.
+
+use datafusion_common::Result;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures_util::{StreamExt, stream};
+use redoubt_plan::NodeId;
+use redoubt_plan::explain::NodeStats;
+use std::fmt;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Instant;
+
+#[derive(Debug)]
+pub(crate) struct MeterExec {
+    pub node: NodeId,
+    pub input: Arc<dyn ExecutionPlan>,
+    /// Shared by all nodes of a task.
+    pub meters: ExecutionPlanMetricsSet,
+}
+
+fn names(node: NodeId) -> [String; 3] {
+    ["loops", "rows", "nanoseconds"].map(|what| format!("{what} of {}", node.0))
+}
+
+/// What has been counted of a node. Each task that ran it is a loop.
+pub(super) fn stats(meters: &MetricsSet, node: NodeId) -> NodeStats {
+    let [loops, rows, nanoseconds] =
+        names(node).map(|name| meters.sum_by_name(&name).map_or(0, |sum| sum.as_usize() as u64));
+    NodeStats { loops, rows, total_ms: nanoseconds as f64 / 1e6, ..NodeStats::default() }
+}
+
+impl DisplayAs for MeterExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "MeterExec({})", self.node.0)
+    }
+}
+
+impl ExecutionPlan for MeterExec {
+    fn name(&self) -> &str {
+        "MeterExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(MeterExec { input: children.swap_remove(0), meters: self.meters.clone(), ..*self }))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let [loops, rows, nanoseconds] =
+            names(self.node).map(|name| MetricBuilder::new(&self.meters).counter(name, partition));
+        loops.add(usize::from(partition == 0));
+        let mut input = self.input.execute(partition, context)?;
+        let batches = stream::poll_fn(move |context| {
+            let begun = Instant::now();
+            let polled = input.poll_next_unpin(context);
+            nanoseconds.add(begun.elapsed().as_nanos() as usize);
+            if let Poll::Ready(Some(Ok(batch))) = &polled {
+                rows.add(batch.num_rows());
+            }
+            polled
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}

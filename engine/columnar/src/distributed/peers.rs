@@ -1,0 +1,148 @@
+//! An instance's gRPC connections: to each reader, and from each instance that has tasks for it.
+
+use super::Readers;
+use super::codec::TaskCodec;
+use crate::error::to_datafusion;
+use crate::run::{configure, environment, runtime};
+use async_trait::async_trait;
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion_common::{DataFusionError, Result, exec_datafusion_err};
+use datafusion_distributed::grpc::{BoxCloneSyncChannel, create_worker_client};
+use datafusion_distributed::{ChannelResolver, DistributedExt, Worker, WorkerChannel, WorkerQueryContext};
+use futures_util::stream;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use redoubt_access::Engine;
+use redoubt_exec::{Work, WorkSpace};
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::future::ready;
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::mpsc;
+use tonic::transport::{Channel, Endpoint, Server};
+use url::Url;
+
+/// The header with a task's [`Terms`].
+pub(super) const TERMS: &str = "redoubt-terms";
+/// HTTP/2's largest. With less, the streams of a client that does not read would hold up all others.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+
+/// What a reader has to know before it decodes a task.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Terms {
+    pub build: String,
+    pub memory_bytes: usize,
+    pub file_bytes: Option<u64>,
+}
+
+/// An instance's side of the queries that are divided among readers.
+pub struct Peers {
+    pub(super) readers: Arc<dyn Readers>,
+    /// Plans and the hashes that spread rows are the same only within one build.
+    pub(super) build: String,
+    pub(super) engine: Arc<Engine>,
+    pub(super) cache_bytes: usize,
+    temporary_directory: PathBuf,
+    /// Names tasks' temporary files. Sessions have the positive numbers.
+    last_task: AtomicI32,
+    channels: Mutex<HashMap<u64, Channel>>,
+    /// The server starts with its first connection.
+    incoming: OnceLock<mpsc::UnboundedSender<UnixStream>>,
+}
+
+pub(super) fn url_of(reader: u64) -> Url {
+    Url::parse(&format!("reader:{reader}")).expect("a scheme and digits")
+}
+
+fn register(socket: UnixStream) -> io::Result<tokio::net::UnixStream> {
+    socket.set_nonblocking(true)?;
+    tokio::net::UnixStream::from_std(socket)
+}
+
+impl Peers {
+    /// For an instance of this `version` of the program, with a column cache of `cache_bytes`.
+    pub fn new(
+        readers: Arc<dyn Readers>,
+        version: &str,
+        engine: Arc<Engine>,
+        cache_bytes: usize,
+        temporary_directory: PathBuf,
+    ) -> Arc<Peers> {
+        Arc::new(Peers {
+            readers,
+            build: format!("{version} on {}", std::env::consts::ARCH),
+            engine,
+            cache_bytes,
+            temporary_directory,
+            last_task: AtomicI32::new(-1),
+            channels: Mutex::default(),
+            incoming: OnceLock::new(),
+        })
+    }
+
+    /// Runs the tasks that come over a socket. The cluster has made sure that an instance is at its other end.
+    pub fn serve(self: &Arc<Self>, socket: UnixStream) {
+        let Ok(runtime) = runtime() else { return };
+        let incoming = self.incoming.get_or_init(|| {
+            let ((incoming, mut sockets), peers) = (mpsc::unbounded_channel(), self.clone());
+            let sockets =
+                stream::poll_fn(move |context| sockets.poll_recv(context).map(|next| next.map(register)));
+            let worker = Worker::from_session_builder(move |context| ready(peers.session(context)));
+            let server = Server::builder()
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .http2_max_pending_accept_reset_streams(Some(usize::MAX));
+            runtime.spawn(server.serve_with_incoming(worker.into_worker_server(), sockets));
+            incoming
+        });
+        let _closed_if_nobody_serves = incoming.send(socket);
+    }
+
+    /// What one task runs in.
+    fn session(self: &Arc<Self>, mut context: WorkerQueryContext) -> Result<SessionState> {
+        let terms =
+            context.headers.get(TERMS).and_then(|terms| serde_json::from_slice(terms.as_bytes()).ok());
+        let terms = terms.filter(|terms: &Terms| terms.build == self.build);
+        let terms =
+            terms.ok_or_else(|| exec_datafusion_err!("a reader runs another build: {}", self.build))?;
+        let space =
+            WorkSpace::new(self.temporary_directory.clone(), self.last_task.fetch_sub(1, Ordering::Relaxed));
+        let work = Work { file_bytes: terms.file_bytes, ..Work::standard(&space) };
+        let config = configure(context.builder.config().take().unwrap_or_default(), terms.memory_bytes)
+            .with_distributed_user_codec(TaskCodec::Receiving(self.clone()))
+            .with_distributed_channel_resolver(Channels(self.clone()));
+        let environment = environment(terms.memory_bytes, work).map_err(to_datafusion)?;
+        Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(environment).build())
+    }
+
+    /// It connects when it is first used, and again after a failure.
+    pub(super) fn channel(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
+        let reader: u64 = url.path().parse().map_err(|_| exec_datafusion_err!("{url} names no reader"))?;
+        let mut channels = self.channels.lock();
+        channels.retain(|reader, _| self.readers.is_alive(*reader));
+        let channel = channels.entry(reader).or_insert_with(|| {
+            let readers = self.readers.clone();
+            let connect = move |_| ready(readers.connect(reader).and_then(register).map(TokioIo::new));
+            Endpoint::from_static("http://reader")
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .connect_with_connector_lazy(tower::service_fn(connect))
+        });
+        Ok(create_worker_client(BoxCloneSyncChannel::new(channel.clone())))
+    }
+}
+
+/// A task's way to the tasks that it reads from.
+struct Channels(Arc<Peers>);
+
+#[async_trait]
+impl ChannelResolver for Channels {
+    async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>, DataFusionError> {
+        self.0.channel(url)
+    }
+}

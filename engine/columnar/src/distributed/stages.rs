@@ -1,0 +1,202 @@
+//! Where a plan's rows cross between instances.
+//!
+//! Every reader can read every table. So a stage divides one input among its tasks, and each task has the other inputs
+//! whole: it reads them itself if they are small, and gets them by broadcast if not.
+
+use super::MeterExec;
+use crate::heap_scan::HeapScanExec;
+use crate::program_exec::ProgramExec;
+use crate::window::WindowExec;
+use datafusion_common::{JoinType, Result};
+use datafusion_distributed::{BroadcastExec, NetworkBroadcastExec, NetworkCoalesceExec, NetworkShuffleExec};
+use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion_physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceChildrenOptions};
+use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion_physical_plan::limit::GlobalLimitExec;
+use datafusion_physical_plan::repartition::RepartitionExec;
+use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion_physical_plan::union::UnionExec;
+use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use std::sync::Arc;
+
+type Exec = Arc<dyn ExecutionPlan>;
+
+/// Who runs a node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// Whoever needs its rows: nothing in it has changed.
+    Anywhere,
+    /// Every task, each for its share. It has several partitions, so that a node which needs all rows together has one
+    /// below it that merges them.
+    Divided,
+    /// One task, which gets rows from others.
+    Gathered,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Stages {
+    pub tasks: usize,
+    pub min_blocks: u32,
+}
+
+impl Stages {
+    /// A plan of one partition with its boundaries; nothing if no scan is worth dividing.
+    pub(super) fn cut(self, plan: &Exec) -> Result<Option<Exec>> {
+        let (plan, place) = self.place(plan)?;
+        assert!(place != Place::Divided, "the top has one partition");
+        Ok((place == Place::Gathered).then_some(plan))
+    }
+
+    fn place(self, node: &Exec) -> Result<(Exec, Place)> {
+        if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
+            let is_large = scan.blocks >= self.min_blocks && has_partitions(node);
+            let divided = || (Arc::new(scan.divided(self.tasks)) as Exec, Place::Divided);
+            return Ok(if is_large { divided() } else { (node.clone(), Place::Anywhere) });
+        }
+        if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+            return self.join(node, *join.join_type());
+        }
+        if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
+            return self.join(node, *join.join_type());
+        }
+        if node.is::<UnionExec>() {
+            return self.union(node);
+        }
+        let (input, place) = self.place(node.children()[0])?;
+        Ok(match place {
+            Place::Anywhere => (node.clone(), place),
+            Place::Gathered => (over(node, [input])?, place),
+            // Partial groups are few.
+            Place::Divided if node.is::<CoalescePartitionsExec>() || spreads_partial_groups(node) => {
+                (over(node, [self.gather(input)?])?, Place::Gathered)
+            }
+            // Each task merges its own partitions: they share a buffer on their way, which one alone could fill.
+            Place::Divided if node.is::<SortPreservingMergeExec>() => {
+                (over(node, [self.gather(over(node, [input])?)?])?, Place::Gathered)
+            }
+            Place::Divided if node.is::<RepartitionExec>() => {
+                (Arc::new(NetworkShuffleExec::try_new(over(node, [input])?, self.tasks)?), place)
+            }
+            Place::Divided => (over(node, [input])?, place),
+        })
+    }
+
+    fn gather(self, divided: Exec) -> Result<Exec> {
+        Ok(Arc::new(NetworkCoalesceExec::try_new(divided, self.tasks, 1)?))
+    }
+
+    /// A join may divide the side whose unmatched rows it delivers, or either if it delivers none.
+    fn join(self, node: &Exec, kind: JoinType) -> Result<(Exec, Place)> {
+        let (table, probe) = (node.children()[0], node.children()[1]);
+        let (placed_probe, probe_place) = self.place(probe)?;
+        let by_probe =
+            matches!(kind, JoinType::Inner | JoinType::Right | JoinType::RightSemi | JoinType::RightAnti);
+        if by_probe && probe_place == Place::Divided && is_portable(table) {
+            return Ok((over(node, [self.broadcast(table)?, placed_probe])?, Place::Divided));
+        }
+        let by_table = matches!(kind, JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti);
+        if by_table
+            && has_partitions(node)
+            && is_repeatable(probe)
+            && let (rows, Place::Divided) = self.place(rows_of(table))?
+        {
+            return Ok((over(node, [table_of(table, rows)?, probe.clone()])?, Place::Divided));
+        }
+        // The probing side's rows are not gathered: its scans could not drop them by the table's keys.
+        let (probe, probe_place) = if probe_place == Place::Divided {
+            (probe.clone(), Place::Anywhere)
+        } else {
+            (placed_probe, probe_place)
+        };
+        Ok(match (self.place(table)?, probe_place) {
+            ((_, Place::Anywhere), Place::Anywhere) => (node.clone(), Place::Anywhere),
+            ((table, _), _) => (over(node, [table, probe])?, Place::Gathered),
+        })
+    }
+
+    /// A join's table, whole in every task.
+    fn broadcast(self, table: &Exec) -> Result<Exec> {
+        let (rows, place) = self.place(rows_of(table))?;
+        if place == Place::Anywhere && is_repeatable(table) {
+            return Ok(table.clone());
+        }
+        let producers = if place == Place::Divided { self.tasks } else { 1 };
+        // The library multiplies this by the tasks that read it.
+        let rows = Arc::new(BroadcastExec::new(rows, 1));
+        table_of(table, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
+    }
+
+    /// With one input divided, all must be, or none.
+    fn union(self, node: &Exec) -> Result<(Exec, Place)> {
+        let placed =
+            node.children().into_iter().map(|input| self.place(input)).collect::<Result<Vec<_>>>()?;
+        if placed.iter().all(|(_, place)| *place == Place::Anywhere) {
+            return Ok((node.clone(), Place::Anywhere));
+        }
+        let mut divided = Vec::new();
+        for (input, place) in &placed {
+            divided.extend(if *place == Place::Divided {
+                Some(input.clone())
+            } else {
+                self.divide_scan(input)?
+            });
+        }
+        if divided.len() == placed.len() {
+            return Ok((over(node, divided)?, Place::Divided));
+        }
+        let whole = |(input, place)| if place == Place::Divided { self.gather(input) } else { Ok(input) };
+        Ok((over(node, placed.into_iter().map(whole).collect::<Result<Vec<_>>>()?)?, Place::Gathered))
+    }
+
+    /// Divides what only filters and projects a table, however small.
+    fn divide_scan(self, node: &Exec) -> Result<Option<Exec>> {
+        if let Some(scan) = node.downcast_ref::<HeapScanExec>() {
+            return Ok(Some(Arc::new(scan.divided(self.tasks))));
+        }
+        if !node.is::<ProgramExec>() && !node.is::<MeterExec>() {
+            return Ok(None);
+        }
+        self.divide_scan(node.children()[0])?.map(|input| over(node, [input])).transpose()
+    }
+}
+
+fn over(node: &Exec, inputs: impl IntoIterator<Item = Exec>) -> Result<Exec> {
+    let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+    node.clone().replace_children(inputs.into_iter().collect(), options)
+}
+
+fn has_partitions(node: &Exec) -> bool {
+    node.output_partitioning().partition_count() > 1
+}
+
+fn spreads_partial_groups(node: &Exec) -> bool {
+    let groups = node.children()[0].downcast_ref::<AggregateExec>();
+    node.is::<RepartitionExec>() && groups.is_some_and(|groups| *groups.mode() == AggregateMode::Partial)
+}
+
+/// A join's table before its partitions are merged and its keys computed.
+fn rows_of(table: &Exec) -> &Exec {
+    let merged = if table.is::<ProgramExec>() { table.children()[0] } else { table };
+    if merged.is::<CoalescePartitionsExec>() { merged.children()[0] } else { merged }
+}
+
+/// The table made of other rows. Its keys are collected in the join's task, whose scans filter by them.
+fn table_of(table: &Exec, rows: Exec) -> Result<Exec> {
+    let merged: Exec = Arc::new(CoalescePartitionsExec::new(rows));
+    if table.is::<ProgramExec>() { over(table, [merged]) } else { Ok(merged) }
+}
+
+fn has(node: &Exec, is_such: fn(&Exec) -> bool) -> bool {
+    is_such(node) || node.children().into_iter().any(|input| has(input, is_such))
+}
+
+/// Whether it can be sent to another instance.
+fn is_portable(node: &Exec) -> bool {
+    !has(node, |node| node.is::<WindowExec>())
+}
+
+/// Whether every instance that ran it would get the same rows. A limit leaves open which.
+fn is_repeatable(node: &Exec) -> bool {
+    is_portable(node) && !has(node, |node| node.is::<GlobalLimitExec>() || node.fetch().is_some())
+}

@@ -1,0 +1,102 @@
+//! What one reader runs of a stage. The library sees a leaf: its own codec has no room for our expressions and aggregates.
+
+use crate::error::{for_coordinator, to_datafusion};
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_common::{Result, internal_datafusion_err};
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+};
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use redoubt_txn::Snapshot;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+#[derive(Debug)]
+pub(super) struct TaskExec {
+    /// One for each partition that has not begun. The library keeps this node for a while, and a plan its hash tables.
+    plans: Mutex<Vec<Option<Arc<dyn ExecutionPlan>>>>,
+    properties: Arc<PlanProperties>,
+    snapshot: Snapshot,
+    meters: ExecutionPlanMetricsSet,
+}
+
+impl TaskExec {
+    pub(super) fn new(
+        plan: Arc<dyn ExecutionPlan>,
+        snapshot: Snapshot,
+        meters: ExecutionPlanMetricsSet,
+    ) -> Self {
+        let plans = Mutex::new(vec![Some(plan.clone()); plan.output_partitioning().partition_count()]);
+        TaskExec { plans, properties: plan.properties().clone(), snapshot, meters }
+    }
+
+    pub(super) fn take_plan(&self, partition: usize) -> Result<Arc<dyn ExecutionPlan>> {
+        let plan = self.plans.lock().get_mut(partition).and_then(Option::take);
+        plan.ok_or_else(|| internal_datafusion_err!("partition {partition} of a task is asked for twice"))
+    }
+
+    pub(super) fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+}
+
+impl DisplayAs for TaskExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for TaskExec {
+    fn name(&self) -> &str {
+        "TaskExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (plan, snapshot) = (self.take_plan(partition)?, self.snapshot.clone());
+        // To the library a stream that has panicked has ended, and a part of the rows would pass for all.
+        let mut input = AssertUnwindSafe(plan.execute(partition, context)?).catch_unwind();
+        let mut running = Some(plan);
+        let batches = stream::poll_fn(move |context| {
+            if running.is_none() {
+                return Poll::Ready(None);
+            }
+            let next = ready!(input.poll_next_unpin(context)).map(|caught| {
+                caught.unwrap_or_else(|_| Err(internal_datafusion_err!("a task has panicked")))
+            });
+            let next = snapshot.check_borrowed().map_err(to_datafusion).and(next.transpose());
+            running.take_if(|_| !matches!(next, Ok(Some(_))));
+            Poll::Ready(next.map_err(|error| for_coordinator(&error)).transpose())
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.meters.clone_inner())
+    }
+}

@@ -1,0 +1,71 @@
+//! For `#[serde(with)]`: what a process knows by its address goes to another process by its name.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+fn find<'de, D: Deserializer<'de>, T>(input: D, find: impl Fn(&str) -> Option<T>) -> Result<T, D::Error> {
+    let name = String::deserialize(input)?;
+    find(&name).ok_or_else(|| de::Error::custom(format!("\"{name}\" is not known")))
+}
+
+/// A built-in function, by `pg_proc.prosrc`.
+pub mod function {
+    use super::*;
+    use crate::{ScalarFn, builtin};
+
+    /// # Errors
+    /// For a function that is not built in.
+    pub fn serialize<S: Serializer>(function: &ScalarFn, output: S) -> Result<S::Ok, S::Error> {
+        let name = crate::registry::name_of(*function);
+        name.ok_or_else(|| ser::Error::custom("a function that is not built in"))?.serialize(output)
+    }
+
+    /// # Errors
+    /// For an unknown name.
+    pub fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<ScalarFn, D::Error> {
+        find(input, builtin)
+    }
+}
+
+pub(crate) mod zone {
+    use super::*;
+    use crate::timezone::Zone;
+    use std::sync::Arc;
+
+    pub(crate) fn serialize<S: Serializer>(zone: &Zone, output: S) -> Result<S::Ok, S::Error> {
+        zone.name().serialize(output)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Arc<Zone>, D::Error> {
+        find(input, Zone::load)
+    }
+}
+
+pub(crate) mod encoding {
+    use super::*;
+    use crate::Encoding;
+
+    pub(crate) fn serialize<S: Serializer>(encoding: &Encoding, output: S) -> Result<S::Ok, S::Error> {
+        encoding.name().serialize(output)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Encoding, D::Error> {
+        find(input, Encoding::named)
+    }
+}
+
+pub(crate) mod collator {
+    use super::*;
+    use crate::collation::{Collator, collator};
+
+    type Order = Option<&'static Collator>;
+
+    pub(crate) fn serialize<S: Serializer>(order: &Order, output: S) -> Result<S::Ok, S::Error> {
+        order.map(|collator| (&collator.locale, collator.deterministic)).serialize(output)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Order, D::Error> {
+        let named = Option::<(String, bool)>::deserialize(input)?;
+        let order = named.map(|(locale, deterministic)| collator(&locale, deterministic));
+        order.transpose().map_err(de::Error::custom)
+    }
+}
