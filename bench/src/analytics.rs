@@ -2,11 +2,11 @@
 
 use crate::peer::{Peer, PeerName, output_of};
 use crate::results::Results;
-use redoubt_conformance::Suite;
+use redoubt_conformance::{Suite, members};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 /// Seconds after which a query is given up.
 const LIMIT_SECONDS: u32 = 300;
@@ -14,6 +14,8 @@ const LIMIT_SECONDS: u32 = 300;
 const REFUSAL: &str = " in DataFusion is not supported yet";
 /// Times that each query is run on each peer.
 const ROUNDS: u32 = 3;
+/// Passes whose queries are divided among readers.
+const READERS: [&str; 3] = ["one reader", "two readers", "three readers"];
 
 type Generator = dyn Fn(&Path) -> std::io::Result<()>;
 
@@ -69,6 +71,7 @@ pub fn run(
     suite: &Suite,
     peers: &mut [Peer],
     workload: &Workload,
+    with_readers: bool,
     results: &mut Results,
 ) -> Result<(), String> {
     let takes_part =
@@ -85,6 +88,7 @@ pub fn run(
     let explain = |error: std::io::Error| format!("{}: {error}", dir.display());
     std::fs::create_dir_all(&dir).and_then(|()| (workload.generate)(&dir)).map_err(explain)?;
     all.iter().try_for_each(|peer| load(suite, peer, workload, &dir))?;
+    let home = first.home.with_file_name("readers");
     let mut passes = Passes { suite, workload, answers: HashMap::new(), all: Vec::new() };
     for peer in peers.iter_mut().filter(|peer| takes_part(peer)) {
         passes.pass(peer, None, ROUNDS);
@@ -96,6 +100,9 @@ pub fn run(
             passes.pass(peer, Some("restarted"), 1);
             workload.writes.iter().try_for_each(|script| passes.beside_writes(peer, script, &dir))?;
         }
+    }
+    if with_readers {
+        passes.over_readers(&home, &dir)?;
     }
     for (seconds, query) in crate::duckdb::measure(&dir, workload, ROUNDS)?.into_iter().zip(1..) {
         passes.all.push(Answered { peer: "duckdb".into(), query, seconds, ..Answered::default() });
@@ -134,6 +141,22 @@ impl Passes<'_> {
         }
     }
 
+    /// A cluster of its own, whose readers have one core each as far as there are cores.
+    fn over_readers(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
+        let settings = [format!("--readers={}", READERS.len()), "redoubt.metrics_address=".into()];
+        let peer = Peer::start(PeerName::Processes, self.suite, home, &settings)?;
+        load(self.suite, &peer, self.workload, dir)?;
+        peer.sql(self.suite, "SET synchronous_commit = remote_apply; CREATE TABLE loaded ()")?;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        for at in 0..READERS.len() {
+            let pid = members::pid(&home.join("data"), &format!("instance-{}", at + 2));
+            output_of(Command::new("taskset").args(["-apc", &(at % cores).to_string(), &pid]))?;
+        }
+        READERS.into_iter().for_each(|kind| self.pass(&peer, Some(kind), ROUNDS));
+        drop(peer);
+        std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
+    }
+
     fn beside_writes(&mut self, peer: &Peer, script: &str, dir: &Path) -> Result<(), String> {
         std::fs::write(dir.join("writes.sql"), script).map_err(|error| error.to_string())?;
         let mut pgbench = self.suite.program("pgbench");
@@ -166,10 +189,14 @@ impl Passes<'_> {
         if let Some(executor @ ("row" | "datafusion")) = answered.executor.as_deref() {
             settings.push_str(&format!("SET redoubt.executor = '{executor}'"));
         }
+        let readers = READERS.iter().position(|kind| answered.executor.as_deref() == Some(kind));
+        settings.extend(readers.map(|at| format!("SET redoubt.max_readers_per_query = {}", at + 1)));
         let (mut psql, Query { text, check }) =
             (self.suite.program("psql"), &self.workload.queries[answered.query as usize - 1]);
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-c", &settings, "-c", "\\timing", "-c", text])
-            .args(peer.address());
+            .args(peer.address())
+            // The first reader's own port.
+            .args(readers.map(|_| format!("-p{}", peer.port() + 3)));
         let mut rows: Vec<String> = output_of(&mut psql)?.lines().map(str::to_string).collect();
         let time_ms: Option<f64> = rows.pop().and_then(|line| line.split(' ').nth(1)?.parse().ok());
         answered.seconds.push(time_ms.ok_or("psql has told no time")? / 1000.0);

@@ -69,6 +69,9 @@ struct Arguments {
     /// A checkout of ClickBench, whose queries are run over a million generated rows.
     #[arg(long, value_name = "DIRECTORY")]
     clickbench: Option<PathBuf>,
+    /// Also run the analytic queries over one, two and three readers.
+    #[arg(long)]
+    readers: bool,
     /// Also run each server alone: TPC-B for so many seconds after a warm-up, kill -9, reads with a tenth cached.
     #[arg(long, value_name = "SECONDS")]
     sustained: Option<u32>,
@@ -151,7 +154,9 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
             results.note_recovery(peer.name, *seconds, ready)?;
         }
     }
-    workloads.iter().try_for_each(|workload| analytics::run(&suite, &mut peers, workload, &mut results))?;
+    workloads.iter().try_for_each(|workload| {
+        analytics::run(&suite, &mut peers, workload, arguments.readers, &mut results)
+    })?;
     println!("{}", report::table(&results));
     results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
     results.write_charts()?;
