@@ -130,6 +130,10 @@ impl Truth {
                 assert!(!is_dead, "recovery {epoch} voids {lsn}, acknowledged by epoch {writer}");
             }
         }
+        for (pg, tail) in (0_u32..).map(PgId::new).zip(&decision.tails) {
+            let expected = self.tail_at(&decision.history, pg, decision.vdl);
+            assert_eq!(*tail, expected, "recovery {epoch}: tail of group {pg} at {}", decision.vdl);
+        }
         let at_cpl = decision.vdl == Lsn::ZERO || self.cpls.contains_key(&decision.vdl);
         assert!(at_cpl, "recovery {epoch} found VDL {} inside a mini-transaction", decision.vdl);
         let Some((opened, (_, before))) = self.opened.range(..epoch).next_back() else { return };

@@ -462,6 +462,7 @@ impl World {
             _ => false,
         };
         if is_damage {
+            assert!(self.places[host].is_damaged, "host {host} has a sound disk, and says {message:?}");
             self.coverage.hit("segment found damaged");
         }
         let to = Party::of(to);

@@ -5,7 +5,7 @@ use std::ops::Range;
 use redoubt_protocol::Planted;
 use redoubt_sim::{FlushBug, Options, Script, Trace, Wrong, run, run_leases, run_readers};
 
-/// The seeds that `tests/clean.rs` finds nothing in.
+/// The first of the seeds that `tests/clean.rs` finds nothing in.
 const SEEDS: Range<u64> = 0..40;
 /// Those of every script that `tests/scripts.rs` finds nothing in.
 const SCRIPT_SEEDS: Range<u64> = 0..20;
@@ -35,6 +35,8 @@ fn wrong_machines_are_caught() {
         (Planted::AckAtReadQuorum, Script::ThreeAndThree),
         (Planted::ReportBeforeSeal, Script::SealedWhileSlow),
         (Planted::EpochCheckedOnlyAtReceipt, Script::SealedWhileSlow),
+        (Planted::JoinerCountsEarly, Script::WipedWhileTwoLag),
+        (Planted::ImagesCountInPart, Script::WipedWhileTwoLag),
         (Planted::JoinPointPassed, Script::ReplacedWhileOnePauses),
         (Planted::TrailersLeftOut, Script::LeadersFallSilent),
         (Planted::ShedForOne, Script::FullSegmentsAway),
