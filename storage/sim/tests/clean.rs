@@ -1,15 +1,22 @@
 //! Seeds in which nothing is wrong on purpose: nothing may be found, and every fault must really have happened.
 
+use std::ops::Range;
+
 use redoubt_sim::{Coverage, MUST_HAPPEN, Options, Script, Trace, run};
 
-/// Seeds above the first forty that found something once, with the shapes that seeds had then: a page of an older
-/// version, logs that stood still, and an SCL that may fall because a history was taken back.
-const FOUND_SOMETHING_ONCE: [u64; 4] = [40, 54, 96, 142];
+#[test]
+fn the_first_250_seeds_find_nothing() {
+    check_seeds(0..250);
+}
 
 #[test]
-fn forty_seeds_and_more_find_nothing_and_have_every_fault() {
+fn the_next_250_seeds_find_nothing() {
+    check_seeds(250..500);
+}
+
+fn check_seeds(seeds: Range<u64>) {
     let mut total = Coverage::default();
-    for seed in (0..40).chain(FOUND_SOMETHING_ONCE) {
+    for seed in seeds {
         let outcome = run(seed, &Options::default(), Trace::Off);
         assert!(outcome.failure.is_none(), "make sim SEED={seed}: {}", outcome.failure.unwrap_or_default());
         total.merge(&outcome.coverage);

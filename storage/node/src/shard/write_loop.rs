@@ -223,7 +223,9 @@ impl<S: Storage> Shard<S> {
 
     /// Writes everything that is pending, as far as there is space for it.
     async fn persist(&self) -> Result<(), ShardError> {
-        let may_go_on = !self.starved.get() || self.pending.borrow().has_promises();
+        // A chunk that was begun from the reserve takes records as soon as the reserve is whole again.
+        let is_reserve_whole = self.log.free_chunks() >= RESERVED_CHUNKS;
+        let may_go_on = !self.starved.get() || is_reserve_whole || self.pending.borrow().has_promises();
         if !may_go_on && !self.make_room(false).await? {
             return Ok(());
         }
