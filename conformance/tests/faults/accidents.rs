@@ -1,7 +1,7 @@
 //! Every kind of accident under load, once; with `FAULT_MINUTES` (`make faults`) at random for so long. Nothing acknowledged
 //! may be missing, and the cluster must become whole again by itself.
 
-use crate::{Disk, NOISE, wait_until};
+use crate::{Disk, NOISE, PATIENCE, wait_until};
 use redoubt_conformance::members::{Member, is_complete, kill_9, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, Noted, NotingClients, check_noted};
 use redoubt_conformance::{Server, unused_port};
@@ -137,8 +137,11 @@ impl Cluster {
 
     fn wait_until_whole(&self) {
         wait_until("commits go on", || self.server.try_psql("TRUNCATE ballast").is_ok());
+        let deadline = Instant::now() + PATIENCE;
         for id in 1..=6 {
-            wait_until(&format!("node {id} is complete"), || is_complete(&status(&self.disk.0), id));
+            while !is_complete(&status(&self.disk.0), id) {
+                assert!(Instant::now() < deadline, "node {id} stays incomplete: {}", status(&self.disk.0));
+            }
         }
     }
 }

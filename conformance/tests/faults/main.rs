@@ -65,8 +65,11 @@ impl Disk {
     }
 }
 
+/// How long anything may take that must happen.
+const PATIENCE: Duration = Duration::from_secs(120);
+
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + PATIENCE;
     while !is_so() {
         assert!(Instant::now() < deadline, "never: {what}");
     }

@@ -50,7 +50,8 @@ struct Imaging {
 
 impl<S: Storage> Shard<S> {
     /// Brings the images of these pages up to their limits on every node, and says in the same switch what is
-    /// contained in them. After `most_images` it keeps those, and leaves the rest for another time.
+    /// contained in them. After `most_images` it keeps those, and leaves the rest for another time. It goes on past
+    /// pages that cannot be made, so that one pass finds all damage and the next has only those pages to make.
     pub(super) async fn make_images(
         &self,
         pages: BTreeMap<PageId, Wanted>,
@@ -65,7 +66,7 @@ impl<S: Storage> Shard<S> {
             images: Vec::with_capacity(STAGE_PAGES),
             since_flush: 0,
         };
-        let mut outcome = Outcome::All;
+        let (mut outcome, mut any_unmakable) = (Outcome::All, false);
         for (count, (page, wanted)) in pages.into_iter().enumerate() {
             match self.image_for_all(page, wanted).await? {
                 Image::Newer(image) => {
@@ -74,9 +75,9 @@ impl<S: Storage> Shard<S> {
                     most_images -= 1;
                 }
                 Image::Same => {}
-                Image::Unmakable => outcome = Outcome::NotAll,
+                Image::Unmakable => any_unmakable = true,
             }
-            if outcome == Outcome::All && imaging.images.len() == STAGE_PAGES {
+            if imaging.images.len() == STAGE_PAGES {
                 outcome = self.stage(&mut imaging).await?;
             }
             if outcome == Outcome::NotAll || most_images == 0 {
@@ -95,7 +96,7 @@ impl<S: Storage> Shard<S> {
             }
             return Ok(outcome);
         }
-        if most_images == 0 {
+        if most_images == 0 || any_unmakable {
             return self.switch(imaging.staged, &BTreeMap::new()).await.map(|_| Outcome::NotAll);
         }
         self.switch(imaging.staged, &applied).await

@@ -24,19 +24,57 @@ fn go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
         // Were it left behind, it would be given all pages anyway.
         eventually("it keeps up", || {
             let groups = volume.status().groups;
-            let mut segments = groups.iter().flat_map(|group| &group.segments);
-            segments.all(|segment| segment.view.scl.get() + 100 > last.get() || round < 60)
+            groups.iter().all(|g| g.segments.iter().all(|s| s.view.scl.get() + 100 > g.tail.get()))
+                || round < 60
         });
         recycled() >= wanted
     });
 }
 
-#[test]
-fn images_and_blocks_are_replaced_by_pages_of_peers() {
+/// Nodes with small logs, which keep next to nothing in memory.
+fn start() -> Nodes {
     let small =
         ShardOptions { log_bytes: 24 << 20, chunk_bytes: 1 << 20, lazy_chunks: 2, ..ShardOptions::default() };
-    let mut nodes =
-        Nodes::start_with(ShardOptions { cached_pages: 1, cached_blocks: 1, fresh_bytes: 1024, ..small });
+    Nodes::start_with(ShardOptions { cached_pages: 1, cached_blocks: 1, fresh_bytes: 1024, ..small })
+}
+
+/// Whether a slot holds the image of a page whose number is a multiple of `every`.
+fn is_image(slot: &[u8], every: u64) -> bool {
+    Page::from_slice(slot)
+        .is_ok_and(|page| page.verify(page.page_id()).is_ok() && page.page_id().get().is_multiple_of(every))
+}
+
+#[test]
+fn each_damaged_page_costs_no_pass_of_its_own() {
+    const PAGES: u64 = 256;
+    let nodes = start();
+    let (volume, mut model) = (nodes.create(), Model::default());
+    let change_all = |model: &mut Model| {
+        for page in (0..PAGES).map(PageId::new) {
+            model.put(&volume, &[page], b"changed");
+        }
+    };
+    change_all(&mut model);
+    go_round(&mut model, &volume, &nodes, 4);
+    let storage = nodes.storages[&SICK].clone();
+    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("pages/")) {
+        let bytes = storage.durable(name).expect("it was flushed");
+        let slots = (0..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES));
+        slots.filter(|(_, slot)| is_image(slot, 8)).for_each(|(at, _)| storage.spoil(name, at));
+    }
+    let before = nodes.shard(SICK).counters().images_written;
+    change_all(&mut model);
+    eventually("all are repaired", || {
+        go_round(&mut model, &volume, &nodes, 1);
+        nodes.shard(SICK).counters().damage_repaired >= PAGES / 8
+    });
+    let counters = nodes.shard(SICK).counters();
+    assert!(counters.images_written - before < 8 * PAGES, "{before} images, and then {counters:?}");
+}
+
+#[test]
+fn images_and_blocks_are_replaced_by_pages_of_peers() {
+    let mut nodes = start();
     let (volume, mut model) = (nodes.create(), Model::default());
     go_round(&mut model, &volume, &nodes, 2);
     let storage = nodes.storages[&SICK].clone();
@@ -48,9 +86,7 @@ fn images_and_blocks_are_replaced_by_pages_of_peers() {
                 storage.damage(&name, at + 100, &[0x77; 8192]);
                 storage.spoil(&name, 2 * at + 100);
                 blocks += 1;
-            } else if Page::from_slice(slot)
-                .is_ok_and(|page| page.verify(page.page_id()).is_ok() && page.page_id().get() % 8 == 0)
-            {
+            } else if is_image(slot, 8) {
                 storage.spoil(&name, at);
                 images += 1;
             }
