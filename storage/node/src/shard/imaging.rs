@@ -19,7 +19,7 @@ use crate::signal::step_back;
 const STAGE_PAGES: usize = 32;
 /// Images after which the stores are flushed although the chunk is not done, so that a device is never asked
 /// to take very much at once while a commit waits for it.
-const FLUSH_PAGES: usize = 512;
+pub(super) const FLUSH_PAGES: usize = 512;
 
 /// How making images ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Taking pages that a peer gives in the place of records.
 //!
-//! They are looked into and staged in the page store by the background loop, a message at a time, flushed; one switch
+//! They are looked into and staged in the page store by the background loop, a message at a time; one switch
 //! makes all of them current together with the segment's new position. Before that nobody sees them, and a process
 //! that ends has none: the next one asks for them anew, group by group.
 
@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::Shard;
+use super::imaging::FLUSH_PAGES;
 use crate::error::ShardError;
 use crate::pages::error::StoreError;
 use crate::pages::switch::Staged;
@@ -55,9 +56,10 @@ impl<S: Storage> Shard<S> {
         self.background_wanted.set();
     }
 
-    /// Carries out what has arrived.
+    /// Carries out what has arrived so far. What comes meanwhile lets the background's other work go first.
     pub(super) async fn take_images(&self) -> Result<(), ShardError> {
-        loop {
+        let count = self.arrivals.borrow().len();
+        for _ in 0..count {
             let Some(arrival) = self.arrivals.borrow_mut().pop_front() else { break };
             match arrival {
                 Arrival::Stage { slot, segment, is_first, pages, upto, images } => {
@@ -92,7 +94,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Puts pages aside, durably. Nothing when they are damaged.
+    /// Puts pages aside. Nothing when they are damaged.
     async fn stage_taken(
         &self,
         slot: usize,
@@ -107,8 +109,10 @@ impl<S: Storage> Shard<S> {
             return self.abandon_images(slot, segment, Some(staged));
         };
         let store = Rc::clone(&self.nodes[slot].store.borrow());
+        let is_flush_due = staged.len() % FLUSH_PAGES + sealed.len() >= FLUSH_PAGES;
         match store.stage(&mut staged, &sealed).await {
-            Ok(()) => store.flush().await?,
+            Ok(()) if is_flush_due => store.flush().await?,
+            Ok(()) => {}
             Err(StoreError::Full) => return self.abandon_images(slot, segment, Some(staged)),
             Err(error) => return Err(error.into()),
         }

@@ -13,6 +13,8 @@ use redoubt_page::{PAGE_BYTES, PageId};
 
 /// How many questions in a row may stay unanswered before another source is looked for.
 const PATIENCE: u32 = 4;
+/// The most messages that are asked for or in memory. One is made and sent while the other is put aside.
+const MESSAGES_AT_ONCE: u32 = 2;
 
 /// Images on their way.
 #[derive(Clone, Copy, Debug)]
@@ -26,8 +28,8 @@ pub(super) struct Receiving {
     above: Lsn,
     /// Everything below this page has come.
     next_page: PageId,
-    /// What came last is not put aside yet: nothing more is asked for.
-    is_staging: bool,
+    /// Messages that have come and are not put aside yet.
+    staging: u32,
     /// All have come and are being committed.
     committing: Option<ControlToken>,
     is_committed: bool,
@@ -138,23 +140,29 @@ impl SegmentCore {
         let pages = message.first_page.get()..message.next_page.map_or(self.durable.pages().end, PageId::get);
         let (upto, images) = (message.pg_tail, message.images);
         self.outputs.push_back(Output::StageImages { is_first, pages, upto, images });
-        let receiving = Receiving { unanswered: 0, is_staging: true, from, ..receiving };
+        let receiving = Receiving { unanswered: 0, staging: receiving.staging + 1, from, ..receiving };
         let in_part = self.bugs.has(Planted::ImagesCountInPart);
         self.receiving = Some(match message.next_page.filter(|_| !in_part) {
             Some(next_page) => Receiving { next_page, ..receiving },
             None => self.commit_images(receiving),
         });
+        self.ask_for_next_images();
         self.check_order();
     }
 
-    /// The images of the last `StageImages` are put aside: the next ones are asked for. What a segment has in memory
-    /// of images is therefore never more than one message.
+    /// The images of the oldest `StageImages` are put aside.
     pub fn on_images_staged(&mut self) {
-        let Some(receiving) = self.receiving.as_mut().filter(|r| r.is_staging) else { return };
-        receiving.is_staging = false;
-        let from = receiving.from;
-        if let Some(question) = self.next_images() {
-            self.send(from, Message::AskImages(question));
+        let Some(receiving) = self.receiving.as_mut().filter(|r| r.staging > 0) else { return };
+        receiving.staging -= 1;
+        // With fewer, the next were asked for when the last came.
+        if receiving.staging + 1 == MESSAGES_AT_ONCE {
+            self.ask_for_next_images();
+        }
+    }
+
+    fn ask_for_next_images(&mut self) {
+        if let Some((receiving, question)) = self.receiving.zip(self.next_images()) {
+            self.send(receiving.from, Message::AskImages(question));
         }
     }
 
@@ -246,7 +254,7 @@ impl SegmentCore {
     }
 
     fn next_images(&self) -> Option<AskImages> {
-        let receiving = self.receiving.filter(|r| r.committing.is_none() && !r.is_staging)?;
+        let receiving = self.receiving.filter(|r| r.committing.is_none() && r.staging < MESSAGES_AT_ONCE)?;
         let Receiving { at, pg_tail, above, .. } = receiving;
         let to = Address { pg: self.durable.address.pg, segment: receiving.source };
         let (from, source) = (self.durable.address.segment, receiving.behalf);
@@ -298,7 +306,7 @@ impl Receiving {
             pg_tail: message.pg_tail,
             above: message.above,
             next_page: message.first_page,
-            is_staging: false,
+            staging: 0,
             committing: None,
             is_committed: false,
             unanswered: 0,

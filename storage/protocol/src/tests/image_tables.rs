@@ -28,14 +28,17 @@ fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
 }
 
 #[test]
-fn images_come_one_message_at_a_time_and_count_all_at_once() {
+fn images_come_two_messages_at_a_time_and_count_all_at_once() {
     let mut core = segment();
-    core.on_message(OTHER, images_of(0, Some(2)));
-    check(&mut core, "stage anew 8192");
-    assert_eq!(core.image_question(), None, "nothing is asked for while that is put aside");
+    core.on_message(OTHER, images_of(0, Some(1)));
+    check(&mut core, "stage anew 8192, ask@2 0..1 at 40");
+    core.on_message(OTHER, images_of(1, Some(2)));
+    check(&mut core, "stage 8192");
+    assert_eq!(core.image_question(), None, "nothing is asked for while two are put aside");
     core.on_images_staged();
     check(&mut core, "ask@2 0..2 at 40");
-    core.on_message(OTHER, images_of(0, Some(2)));
+    core.on_images_staged();
+    core.on_message(OTHER, images_of(0, Some(1)));
     check(&mut core, "");
     // What would only wait for the images is not taken, what links is.
     append(&mut core, 30, 31, 33);
@@ -83,7 +86,7 @@ fn a_part_of_the_images_is_not_all_of_them() {
         core.on_message(OTHER, images_of(0, Some(2)));
         said(&mut core)
     };
-    assert_eq!(said_by(Planted::None), "stage anew 8192");
+    assert_eq!(said_by(Planted::None), "stage anew 8192, ask@2 0..2 at 40");
     assert_eq!(said_by(Planted::ImagesCountInPart), "stage anew 8192, commit 1: 30 at 40");
 }
 
