@@ -37,6 +37,12 @@ pub fn query(number: u32, scale_factor: f64) -> Result<String, String> {
     let fraction = format!("{:.10}", 0.0001 / scale_factor);
     // A precision of days, and a stream's number in the name of a view, are not PostgreSQL's syntax.
     let mut filled = text.replace(" day (3)", " day").replace("revenue:s", "revenue_0");
+    // Q15's variant with a common table expression, which a reader can run too.
+    if let Some((view, query)) =
+        filled.strip_suffix("drop view revenue_0;").and_then(|two| two.split_once(';'))
+    {
+        filled = format!("{}){query}", view.replacen("create view", "with", 1).replacen(") as", ") as (", 1));
+    }
     // The highest first: `:1` is the beginning of `:10`.
     for (index, value) in parameters.iter().enumerate().rev() {
         let value = if value.is_empty() { &fraction } else { *value };
@@ -55,6 +61,7 @@ mod tests {
             let text = query(number, 0.1).expect("a query");
             assert!(!text.contains(':'), "query {number}: {text}");
         }
+        assert!(!query(15, 1.0).expect("a query").contains("view"));
         assert!(query(23, 1.0).is_err());
         assert!(query(11, 0.1).expect("a query").contains("* 0.0010000000"));
         assert!(query(16, 1.0).expect("a query").contains("in (49, 14, 23, 45, 19, 3, 36, 9)"));
