@@ -19,6 +19,7 @@ mod postgres;
 mod processes;
 mod recovery;
 mod redoubt;
+mod repair;
 mod report;
 mod results;
 mod sustained;
@@ -75,6 +76,9 @@ struct Arguments {
     /// Also run each server alone: TPC-B for so many seconds after a warm-up, kill -9, reads with a tenth cached.
     #[arg(long, value_name = "SECONDS")]
     sustained: Option<u32>,
+    /// Also time the repair of a lost segment of this size under load.
+    #[arg(long, value_name = "MIB")]
+    repair: Option<u32>,
     /// Where results go.
     #[arg(long, default_value = "bench/results")]
     results: PathBuf,
@@ -110,7 +114,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         .chain(arguments.clickbench.as_deref().map(clickbench::workload))
         .collect::<Result<_, _>>()?;
     let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && workloads.is_empty());
-    if !has_rounds && arguments.sustained.is_none() {
+    if !has_rounds && arguments.sustained.is_none() && arguments.repair.is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
     }
     let suite = Suite::fetch()?;
@@ -122,6 +126,9 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         let course =
             sustained::Course { suite: &suite, home: &home.0.join("alone"), scale: plan.scale, seconds };
         measure_alone(&course, &names, &mut results)?;
+    }
+    if let Some(mib) = arguments.repair {
+        measure_repair(&suite, &home.0.join("repair"), mib, &mut results)?;
     }
     if !has_rounds {
         return Ok(0);
@@ -176,6 +183,14 @@ fn measure_alone(
     }
     println!("{}", sustained::table(&results.sustained(course.seconds)));
     Ok(())
+}
+
+fn measure_repair(suite: &Suite, home: &Path, mib: u32, results: &mut Results) -> Result<(), String> {
+    eprintln!("loading {mib} MiB for a repair");
+    let repair = repair::measure(suite, home, mib)?;
+    println!("{repair}");
+    results.note_repair(repair)?;
+    std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
 }
 
 /// sysbench, if a cell is its own. Where it cannot be had those cells are skipped, and the results say so.

@@ -35,7 +35,8 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Run,
     Ok(run)
 }
 
-fn connection(peer: &Peer) -> Vec<String> {
+/// The arguments by which pgbench finds a peer.
+pub fn connection(peer: &Peer) -> Vec<String> {
     ["-h", "127.0.0.1", "-p", &peer.port().to_string(), "-U", "postgres", "postgres"]
         .map(str::to_string)
         .to_vec()

@@ -6,6 +6,7 @@ use crate::chart;
 use crate::figures::Spread;
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName};
+use crate::repair::Repair;
 use crate::sustained::Sustained;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -32,6 +33,8 @@ struct Content {
     /// By seconds of a cell: what each server did alone.
     #[serde(default)]
     sustained: Vec<(u32, Sustained)>,
+    #[serde(default)]
+    repairs: Vec<Repair>,
     /// What could not be run here, and why.
     #[serde(default)]
     skipped: Vec<String>,
@@ -137,6 +140,12 @@ impl Results {
     /// What servers did alone in cells of so many seconds.
     pub fn sustained(&self, seconds: u32) -> Vec<Sustained> {
         self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
+    }
+
+    /// Keeps how long a repair took.
+    pub fn note_repair(&mut self, repair: Repair) -> Result<(), String> {
+        self.content.repairs.push(repair);
+        self.save()
     }
 
     /// Keeps that something could not be run, and why.

@@ -1,0 +1,127 @@
+//! How fast a lost segment is made anew under load, beside a copy of its file under the same load.
+
+use crate::peer::{Peer, PeerName, output_of};
+use crate::pgbench;
+use crate::processes::{Owned, ending_with_us};
+use redoubt_conformance::Suite;
+use redoubt_conformance::members::{Member, groups, is_complete, kill_9, status};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// What one unit of pgbench's scale takes.
+const SCALE_MIB: u32 = 15;
+/// The load: TPC-B at a rate that leaves room on two cores.
+const TRANSACTIONS_PER_SECOND: u32 = 500;
+/// The node that loses its directory. Its segments are full ones.
+const NODE: u64 = 1;
+/// The chunks of 16 MiB that a node keeps under the lazy size below, and two.
+const LITTLE_CHUNKS: u64 = 6;
+/// Asking more often would take the repair's processor.
+const LOOK: Duration = Duration::from_millis(100);
+const PATIENCE: Duration = Duration::from_secs(900);
+
+/// One repair.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Repair {
+    /// The size of the lost file of page images.
+    mib: f64,
+    /// A copy of that file past the kernel's cache, with its flush.
+    copy_seconds: f64,
+    /// From the start of the empty node until its new segments count in quorums.
+    repair_seconds: f64,
+    /// Commits a second meanwhile.
+    tps: f64,
+}
+
+impl fmt::Display for Repair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Repair { mib, copy_seconds, repair_seconds, tps } = self;
+        writeln!(f, "a lost segment of {mib:.0} MiB, with {TRANSACTIONS_PER_SECOND} tps offered")?;
+        writeln!(f, "  copy of its file  {copy_seconds:6.1} s  {:4.0} MiB/s", mib / copy_seconds)?;
+        write!(f, "  repair            {repair_seconds:6.1} s  {:4.0} MiB/s", mib / repair_seconds)?;
+        write!(f, "  ({:.2} of the copy's rate, {tps:.0} tps meanwhile)", copy_seconds / repair_seconds)
+    }
+}
+
+/// Fills a cluster of processes below `home` with so many MiB, and has one node lose them.
+pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
+    // With little log kept, nearly everything is in page images, as in a segment that has grown over time.
+    let lazy = "redoubt.log_lazy_size=64MB";
+    let peer = Peer::start(PeerName::Processes, suite, home, &[lazy.to_string()])?;
+    let dir = home.join("data");
+    pgbench::load(suite, &peer, mib.div_ceil(SCALE_MIB))?;
+    wait_for(&dir, |status| (1..=6).all(|node| is_complete(status, node)) && has_little_log(status))?;
+    let mut load = ending_with_us();
+    suite.clean_environment(load.arg(suite.program("pgbench").get_program()));
+    load.args(["-n", "-M", "prepared", "-c", "8", "-T", "86400", "-R", &TRANSACTIONS_PER_SECOND.to_string()]);
+    // What the copy has held up is not made up for during the repair.
+    load.arg("--latency-limit=1000").args(pgbench::connection(&peer));
+    let _load = Owned::start(load, &home.join("load.log"))?;
+
+    let name = format!("node-{NODE}");
+    let (images, bytes) = largest_file(&dir.join(&name))?;
+    let copy_seconds = copy(&images, &home.join("copy"))?;
+    let lost = segments(&status(&dir));
+    kill_9(&dir, &name);
+    std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
+    output_of(&mut Command::new("sync"))?;
+    let commits = || -> Result<f64, String> {
+        let count = peer.sql(suite, "SELECT count(*) FROM pgbench_history")?;
+        count.parse().map_err(|_| format!("not a count: {count}"))
+    };
+    let (before, started) = (commits()?, Instant::now());
+    let _node = Member::start(&dir, &["--node", &NODE.to_string(), "-c", lazy]);
+    wait_for(&dir, |status| is_complete(status, NODE) && segments(status).iter().all(|s| !lost.contains(s)))?;
+    let repair_seconds = started.elapsed().as_secs_f64();
+    let tps = (commits()? - before) / repair_seconds;
+    Ok(Repair { mib: bytes as f64 / f64::from(1 << 20), copy_seconds, repair_seconds, tps })
+}
+
+fn wait_for(dir: &Path, is_so: impl Fn(&Value) -> bool) -> Result<(), String> {
+    let started = Instant::now();
+    loop {
+        let now = status(dir);
+        if is_so(&now) {
+            return Ok(());
+        }
+        if started.elapsed() > PATIENCE {
+            return Err(format!("the segments do not become complete: {now:#}"));
+        }
+        std::thread::park_timeout(LOOK);
+    }
+}
+
+/// Until then the nodes' work on what was loaded would slow down copy and repair alike.
+fn has_little_log(status: &Value) -> bool {
+    let mut nodes = status["nodes"].as_array().into_iter().flatten();
+    nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= LITTLE_CHUNKS))
+}
+
+/// The segments that the writer has on the node.
+fn segments(status: &Value) -> Vec<u64> {
+    let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
+    all.filter(|segment| segment["node"] == NODE).filter_map(|segment| segment["segment"].as_u64()).collect()
+}
+
+fn largest_file(dir: &Path) -> Result<(PathBuf, u64), String> {
+    let found = output_of(Command::new("find").arg(dir).args(["-type", "f", "-printf", "%s %p\n"]))?;
+    let files = found.lines().filter_map(|line| {
+        let (bytes, path) = line.split_once(' ')?;
+        Some((PathBuf::from(path), bytes.parse().ok()?))
+    });
+    files.max_by_key(|(_, bytes)| *bytes).ok_or_else(|| format!("{} is empty", dir.display()))
+}
+
+fn copy(from: &Path, to: &Path) -> Result<f64, String> {
+    let mut dd = Command::new("dd");
+    dd.args([format!("if={}", from.display()), format!("of={}", to.display())]);
+    let started = Instant::now();
+    output_of(dd.args(["bs=1M", "iflag=direct", "oflag=direct", "conv=fsync"]))?;
+    let seconds = started.elapsed().as_secs_f64();
+    std::fs::remove_file(to).map_err(|error| format!("{}: {error}", to.display()))?;
+    Ok(seconds)
+}
