@@ -128,7 +128,7 @@ impl SegmentCore {
         let is_first = message.first_page.get() == self.durable.pages().start;
         let known = self.receiving.filter(|r| r.goes_on_with(&message));
         let receiving = match known {
-            Some(receiving) if receiving.next_page == message.first_page => receiving,
+            Some(r) if r.next_page == message.first_page && r.committing.is_none() => r,
             // It was sent twice.
             Some(_) => return,
             None if is_first && self.wants(&message) => Receiving::beginning(&message, from),

@@ -48,6 +48,9 @@ fn images_come_two_messages_at_a_time_and_count_all_at_once() {
     core.on_message(OTHER, images_of(2, None));
     core.on_images_staged();
     check(&mut core, "stage 8192, commit 1: 30 at 40");
+    // The last message may come twice as well.
+    core.on_message(OTHER, images_of(2, None));
+    check(&mut core, "");
     assert_eq!(
         (core.scl(), core.status(REQUEST).coalesced),
         (Lsn::ZERO, Lsn::ZERO),
