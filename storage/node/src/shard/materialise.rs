@@ -28,8 +28,8 @@ const SINGLE_BLOCKS: usize = 8;
 pub(super) enum MakeError {
     /// The node's image is damaged.
     DamagedImage,
-    /// It is newer than the read point: the read is late, or the node has forgotten its floor.
-    NewerImage,
+    /// It is as of this LSN, above the read point: the read is late, or the node has forgotten its floor.
+    NewerImage(Lsn),
     /// The node's copy of a block is damaged.
     DamagedBlock(Box<Found>),
     /// A record is missing, or cannot be applied.
@@ -116,7 +116,7 @@ impl<S: Storage> Shard<S> {
         let image = self.stored_image(slot, page).await?;
         let above = image.lsn();
         if above > upto {
-            return Err(MakeError::NewerImage);
+            return Err(MakeError::NewerImage(above));
         }
         self.apply_records(slot, pg, image, above, upto).await
     }

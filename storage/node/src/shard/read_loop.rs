@@ -177,7 +177,11 @@ impl<S: Storage> Shard<S> {
         read: ReadPage,
         error: MakeError,
     ) -> Result<(), ShardError> {
-        let reason = if matches!(error, MakeError::Shed) { Refusal::NoPages } else { Refusal::Damaged };
+        let reason = match error {
+            MakeError::Shed => Refusal::NoPages,
+            MakeError::NewerImage(floor) => Refusal::BelowReadFloor { floor },
+            _ => Refusal::Damaged,
+        };
         match error {
             // The device may fail to read one place and not another: the asker goes elsewhere.
             MakeError::Shard(ShardError::Log(LogError::Unreadable(_))) => {}

@@ -57,7 +57,7 @@ impl<S: Storage> Shard<S> {
                 }
                 !known
             }
-            MakeError::NewerImage | MakeError::Shed => false,
+            MakeError::NewerImage(_) | MakeError::Shed => false,
             // It was counted when it was lost.
             MakeError::LostStore | MakeError::Shard(_) => false,
         };
