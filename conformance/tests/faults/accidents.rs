@@ -163,7 +163,11 @@ fn acknowledged_rows_survive() {
     for round in (0..).take_while(|round| *round < kinds || Instant::now() < end) {
         let (name, accident) = ACCIDENTS[if round < kinds { round } else { cluster.below(kinds) } as usize];
         let first = cluster.below(6);
-        let nodes = [first + 1, (first + 1 + cluster.below(5)) % 6 + 1];
+        let nodes = match [first + 1, (first + 1 + cluster.below(5)) % 6 + 1] {
+            // That would leave one full segment, on the node whose bytes are flipped.
+            [3, 5] | [5, 3] => [first + 1, 1],
+            nodes => nodes,
+        };
         eprintln!("round {round}: {name}, {nodes:?}; {} transactions so far", noted.len());
         let clients = NotingClients::start(&cluster.server, 2, round * 100_000);
         clients.wait_for(20, &cluster.server);
