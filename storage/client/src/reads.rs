@@ -290,9 +290,7 @@ pub(crate) trait Source {
     fn has_hope(&self, asking: &mut Asking) -> Result<bool, VolumeError> {
         let mut state = asking.pending.state.lock();
         let again: Vec<_> = state.refusers.drain(..).filter(|(_, reason)| Self::will_pass(*reason)).collect();
-        let is_final =
-            |reason: &Refusal| matches!(reason, Refusal::Fenced { .. } | Refusal::BelowReadFloor { .. });
-        if again.is_empty() || state.refusals.iter().any(is_final) {
+        if again.is_empty() || state.refusals.iter().any(|reason| matches!(reason, Refusal::Fenced { .. })) {
             return Ok(state.refusals.len() < asking.requests.len());
         }
         asking.pending.answered.wait_for(&mut state, Duration::from_millis(asking.requests.len() as u64));
@@ -386,3 +384,6 @@ fn why_not(refusals: &[Refusal], page: PageId, at: Lsn) -> VolumeError {
         reasons => format!("no segment can serve page {page}: {}", reasons.join("; ")),
     })
 }
+
+#[cfg(test)]
+mod tests;
