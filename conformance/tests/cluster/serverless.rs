@@ -78,6 +78,8 @@ fn the_pool_grows_with_its_load_and_shrinks_again() {
     let mut client = cluster.writer().after(
         "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 3000)",
     );
+    // The column cache would answer without a page.
+    client.run("SET redoubt.executor = row");
     wait("it is at its most", || {
         client.check("SELECT count(*) FROM t", "3000");
         matches!(size(), [0.02, 2000.0..2700.0])
