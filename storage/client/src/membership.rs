@@ -158,12 +158,26 @@ impl Core {
     /// Those on nodes that are to hold none.
     fn drained_segments(&self) -> Vec<Address> {
         let Some(active) = self.changes.active.lock().clone() else { return Vec::new() };
+        self.segments_outside(&active).into_iter().map(|(address, _)| address).collect()
+    }
+
+    pub(crate) fn follow_placement(&self) -> Result<(), VolumeError> {
+        let (record, _) = read_volume(&*self.metadata)?;
+        self.check_newest(&record)?;
+        let leaving = self.segments_outside(&record.nodes).into_iter().map(|(_, node)| node).collect();
+        Placement::set_leaving(&*self.metadata, &leaving)?;
+        *self.changes.active.lock() = Some(record.nodes);
+        Ok(())
+    }
+
+    /// By the memberships that are in force.
+    fn segments_outside(&self, active: &[(NodeId, Zone)]) -> Vec<(Address, NodeId)> {
         let writer = &self.writing.lock().writer;
         let mut drained = Vec::new();
         for pg in (0..writer.group_count() as u32).map(PgId::new) {
             let members = writer.membership(pg).into_iter().flat_map(|membership| membership.members());
             let members = members.filter(|member| !active.contains(&(member.node, member.zone)));
-            drained.extend(members.map(|member| Address { pg, segment: member.segment }));
+            drained.extend(members.map(|member| (Address { pg, segment: member.segment }, member.node)));
         }
         drained
     }

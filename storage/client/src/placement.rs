@@ -1,6 +1,6 @@
 //! Which nodes are to hold segments. The volume's record lists them; the writer moves segments off all others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use redoubt_protocol::{NodeId, Zone};
 
@@ -11,12 +11,16 @@ use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 /// Segments of a protection group in each zone.
 pub const SEGMENTS_PER_ZONE: usize = 2;
 
+/// The drained nodes that the writer still counts in a quorum, two bytes each. A membership is named in the metadata store
+/// before it is in force, so the groups' keys alone would let a node go too early.
+const LEAVING_KEY: &str = "leaving";
+
 /// Where segments are, and where they may go.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// The nodes that get segments.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// How many each node holds that holds any.
+    /// How many each node holds that is needed. Zero: the change that takes its last one away is not in force yet.
     pub segments: BTreeMap<NodeId, usize>,
 }
 
@@ -41,7 +45,25 @@ impl Placement {
         for member in read_groups(metadata, record.groups)?.iter().flat_map(|group| group.members()) {
             *segments.entry(member.node).or_default() += 1;
         }
+        // After the groups: a node is entered there before its first segment moves.
+        let leaving = metadata.read(LEAVING_KEY)?.map(|stored| stored.value).unwrap_or_default();
+        for node in leaving.as_chunks().0 {
+            segments.entry(NodeId::new(u16::from_le_bytes(*node))).or_default();
+        }
         Ok(Self { nodes: record.nodes, segments })
+    }
+
+    /// The writer says which drained nodes it still needs.
+    pub(crate) fn set_leaving(
+        metadata: &dyn MetadataStore,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Result<(), MetadataError> {
+        let value: Vec<u8> = nodes.iter().flat_map(|node| node.get().to_le_bytes()).collect();
+        let stored = metadata.read(LEAVING_KEY)?;
+        if stored.as_ref().map_or(&[][..], |stored| &stored.value) != value {
+            metadata.compare_and_set(LEAVING_KEY, stored.map(|stored| stored.revision), &value)?;
+        }
+        Ok(())
     }
 
     /// Lets a node get segments.

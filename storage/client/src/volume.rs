@@ -314,8 +314,7 @@ impl Volume {
     /// # Errors
     /// When the metadata store fails.
     pub fn follow_placement(&self) -> Result<(), VolumeError> {
-        *self.core.changes.active.lock() = Some(crate::growth::read_volume(&*self.core.metadata)?.0.nodes);
-        Ok(())
+        self.core.follow_placement()
     }
 
     /// The writer's incarnation.

@@ -1,5 +1,6 @@
 //! A volume on six nodes that are reached over QUIC, each with a shard, a storage and a socket of its own.
 
+mod draining;
 mod failures;
 mod gossip;
 #[allow(dead_code)] // Shared with the tests of another crate, which use more of it.

@@ -48,6 +48,13 @@ pub fn all() -> Vec<NodeId> {
     (1..=6).map(NodeId::new).collect()
 }
 
+/// A seventh node, which runs only when a test makes it.
+pub const SPARE: NodeId = NodeId::new(7);
+
+fn with_spare() -> Vec<NodeId> {
+    [all(), vec![SPARE]].concat()
+}
+
 /// Pages in each segment of the volume.
 pub const SEGMENT_PAGES: u64 = 16;
 
@@ -65,7 +72,7 @@ impl Nodes {
     pub fn start_with(options: ShardOptions) -> Self {
         let tls = tempfile::tempdir().expect("a temporary directory");
         let mut members = vec![MemberName::Writer];
-        members.extend(all().into_iter().map(MemberName::Node));
+        members.extend(with_spare().into_iter().map(MemberName::Node));
         tls::issue(tls.path(), &members).expect("certificates");
         let mut nodes = Self {
             tls,
@@ -95,7 +102,7 @@ impl Nodes {
     pub fn restart(&mut self, node: NodeId) {
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let (identity, addresses) = (self.identity(MemberName::Node(node)), Arc::new(self.listening.clone()));
-        let mut server = NodeServer::new(identity, listen, &all(), addresses).expect("a thread");
+        let mut server = NodeServer::new(identity, listen, &with_spare(), addresses).expect("a thread");
         let plan =
             ShardPlan { nodes: vec![node], executors: self.shards, is_pinned: false, options: self.options };
         let connect = |shard| Ok(server.add_shard(shard).expect("a socket"));
@@ -124,7 +131,8 @@ impl Nodes {
         let receiver = Receiver::new();
         let identity = self.identity(MemberName::Writer);
         let addresses = Arc::new(self.listening.clone());
-        let transport = QuicTransport::start(&identity, &all(), addresses, &receiver).expect("sockets");
+        let transport =
+            QuicTransport::start(&identity, &with_spare(), addresses, &receiver).expect("sockets");
         (receiver, transport)
     }
 
