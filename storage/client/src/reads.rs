@@ -26,6 +26,8 @@ const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
 pub(crate) const STRIPE_PAGES: u64 = 4096;
 /// Stripes are shorter where a segment would have fewer than these.
 const LEAST_STRIPES: u64 = 64;
+/// All are asked once more after so long a silence: a request is lost with its connection.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// When nobody has answered for so long, the volume is not available.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
@@ -260,7 +262,7 @@ pub(crate) trait Source {
         mut asked_at: Instant,
         check: Check<'_, T>,
     ) -> Result<T, VolumeError> {
-        let mut give_up_at = None;
+        let (mut give_up_at, mut repeat_at) = (None, None);
         while !asking.requests.is_empty() {
             // Who ends the reads may have done so before this one was entered.
             if let Some(error) = self.ended() {
@@ -270,11 +272,16 @@ pub(crate) trait Source {
                 return Ok(answer);
             }
             asked_at = Instant::now();
-            if asking.requests.len() == asking.question.targets.len()
-                && (asked_at >= *give_up_at.get_or_insert(asked_at + Self::PATIENCE)
-                    || !self.has_hope(asking)?)
-            {
-                break;
+            if asking.requests.len() == asking.question.targets.len() {
+                if asked_at >= *give_up_at.get_or_insert(asked_at + Self::PATIENCE)
+                    || !self.has_hope(asking)?
+                {
+                    break;
+                }
+                if asked_at >= *repeat_at.get_or_insert(asked_at + REPEAT_AFTER) {
+                    repeat_at = None;
+                    asking.question.targets.extend(self.question(asking.page, asking.at, 0)?.targets);
+                }
             }
             if self.ask_next(asking) && asking.requests.len() == 2 {
                 self.reads().hedged.fetch_add(1, Ordering::Relaxed);

@@ -7,6 +7,8 @@ use super::*;
 
 const BEHIND: Refusal = Refusal::Behind { scl: Lsn::ZERO };
 const TOO_OLD: Refusal = Refusal::BelowReadFloor { floor: Lsn::MAX };
+/// Stands for a request that is lost.
+const SILENCE: Refusal = Refusal::LogDead;
 
 /// Each segment serves the page once it has used up its refusals.
 struct Segments {
@@ -20,6 +22,7 @@ impl Transport for Segments {
         let mut image = Page::absent(page);
         image.seal(page);
         let answer = match self.refusals.lock()[usize::from(node.get())].pop() {
+            Some(SILENCE) => return,
             Some(reason) => Message::Refused(Refused { from, request, reason }),
             None => Message::PageReply(PageReply { from, request, image: image.bytes().to_vec().into() }),
         };
@@ -58,7 +61,7 @@ impl Source for Segments {
 }
 
 #[test]
-fn a_segment_that_is_behind_is_waited_for() {
+fn segments_that_are_behind_or_silent_are_asked_again() {
     let (page, at) = (PageId::new(1), Lsn::ZERO);
     let check = |refusals: &[&[Refusal]], expect: Result<(), VolumeError>| {
         let lists = refusals.iter().map(|list| list.iter().rev().copied().collect()).collect();
@@ -67,6 +70,7 @@ fn a_segment_that_is_behind_is_waited_for() {
     };
     let by = VolumeEpoch::new(9);
     check(&[&[BEHIND, BEHIND], &[Refusal::NoPages]], Ok(()));
+    check(&[&[SILENCE], &[Refusal::NoPages], &[SILENCE]], Ok(()));
     // A node's images may be newer than the read point although the floor is not.
     check(&[&[TOO_OLD], &[BEHIND, BEHIND]], Ok(()));
     check(&[&[TOO_OLD], &[BEHIND, TOO_OLD]], Err(VolumeError::ReadPointTooOld { page, at, floor: Lsn::MAX }));
