@@ -3,9 +3,11 @@
 //! ```text
 //! DIR/ca.pem, ca.key           the authority; its key is needed only to admit further members
 //! DIR/NAME.pem, NAME.key       one member's certificate and key; its name is the certificate's only name
+//! DIR/NAME.copy                ca.pem, NAME.pem and NAME.key once more, with form feeds between them
 //! ```
 //!
-//! A member trusts that authority and nobody else. Keys are readable by their owner alone.
+//! A member trusts that authority and nobody else. Keys are readable by their owner alone. Signatures show damage;
+//! the three files and their copy are written again from each other.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -19,14 +21,16 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use redoubt_protocol::NodeId;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 
 use crate::error::QuicError;
 
 /// What is spoken; agreed upon while connecting. Members of different versions do not connect.
 const ALPN: &[u8] = b"redoubt-storage/3";
 const AUTHORITY: &str = "ca";
+const SEPARATOR: &str = "\x0c";
 
 /// A member of a cluster, as its certificate names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -128,23 +132,63 @@ fn file(directory: &Path, name: &str, kind: &str) -> PathBuf {
     directory.join(format!("{name}.{kind}"))
 }
 
+/// Puts a text in the place of another. A failure is only logged: the other place still has it.
+fn replace(path: &Path, text: &str) {
+    let draft = path.with_added_extension(format!("{:x}", std::process::id()));
+    let _left_by_a_crash = fs::remove_file(&draft);
+    let rename =
+        |()| fs::rename(&draft, path).map_err(|source| QuicError::File { path: path.into(), source });
+    if let Err(error) = write_file(draft.clone(), text, 0o600).and_then(rename) {
+        tracing::warn!(%error, "certificates are without a second copy");
+    }
+}
+
 impl Identity {
     /// Reads a member's certificate and key, and the authority's certificate.
     ///
     /// # Errors
-    /// When one of them is missing or is something else.
+    /// When one of them is missing or damaged, and so is their copy.
     pub fn load(directory: &Path, name: MemberName) -> Result<Self, QuicError> {
-        let text = name.to_string();
-        let failure = |path: &Path, error: rustls::pki_types::pem::Error| {
-            QuicError::Certificates(format!("\"{}\": {error}", path.display()))
+        let own = |kind| file(directory, &name.to_string(), kind);
+        let read = |path: &PathBuf| fs::read_to_string(path).unwrap_or_default();
+        let (paths, copy_path) = ([file(directory, AUTHORITY, "pem"), own("pem"), own("key")], own("copy"));
+        let (texts, copy) = (paths.each_ref().map(read), read(&copy_path));
+        let joined = texts.join(SEPARATOR);
+        let error = match Self::parse(&joined, name) {
+            Ok(identity) if joined == copy => return Ok(identity),
+            Ok(identity) => {
+                replace(&copy_path, &joined);
+                return Ok(identity);
+            }
+            Err(error) => {
+                format!("those of {name} in \"{}\" are missing or damaged: {error}", directory.display())
+            }
         };
-        let certificate = |of: &str| {
-            let path = file(directory, of, "pem");
-            CertificateDer::from_pem_file(&path).map_err(|error| failure(&path, error))
-        };
-        let path = file(directory, &text, "key");
-        let key = PrivateKeyDer::from_pem_file(&path).map_err(|error| failure(&path, error))?;
-        Ok(Self { name, authority: certificate(AUTHORITY)?, certificate: certificate(&text)?, key })
+        let identity = Self::parse(&copy, name).map_err(|_| QuicError::Certificates(error))?;
+        for ((path, text), sound) in paths.iter().zip(texts).zip(copy.split(SEPARATOR)) {
+            if text != sound {
+                tracing::warn!(file = %path.display(), "a damaged file is written again from its copy");
+                replace(path, sound);
+            }
+        }
+        Ok(identity)
+    }
+
+    /// Only if the authority has signed the certificate for this member, and the key belongs to it.
+    fn parse(joined: &str, name: MemberName) -> Result<Self, Box<dyn std::error::Error>> {
+        let mut texts = joined.split(SEPARATOR);
+        let mut next = || texts.next().unwrap_or_default().as_bytes();
+        let (authority, certificate) =
+            (PemObject::from_pem_slice(next())?, PemObject::from_pem_slice(next())?);
+        let identity = Self { name, authority, certificate, key: PemObject::from_pem_slice(next())? };
+        identity.verifier()?.verify_client_cert(&identity.certificate, &[], UnixTime::now())?;
+        identity.tls_client_config()?;
+        let is_its_own = names(std::slice::from_ref(&identity.certificate), name);
+        is_its_own.then_some(identity).ok_or_else(|| "the certificate is another member's".into())
+    }
+
+    fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, QuicError> {
+        WebPkiClientVerifier::builder_with_provider(self.roots()?, provider()).build().map_err(certificates)
     }
 
     /// Whose it is.
@@ -188,13 +232,10 @@ impl Identity {
     /// # Errors
     /// When its certificate or key does not serve.
     pub fn tls_server_config(&self) -> Result<rustls::ServerConfig, QuicError> {
-        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider())
-            .build()
-            .map_err(certificates)?;
         let mut config = rustls::ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(certificates)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificates)?;
         config.alpn_protocols = vec![ALPN.to_vec()];
@@ -234,6 +275,30 @@ fn certificates(error: impl fmt::Display) -> QuicError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn certificates_and_their_copy_are_written_again_from_each_other() {
+        let home = tempfile::tempdir().expect("a directory");
+        issue(home.path(), &[MemberName::Writer]).expect("issued");
+        let load = || Identity::load(home.path(), MemberName::Writer).map(drop);
+        let read = |name: &str| fs::read(home.path().join(name)).expect(name);
+        // In a key or a signature, and still Base64.
+        let damage = |name: &str, at: usize| {
+            let mut bytes = read(name);
+            bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
+            fs::write(home.path().join(name), bytes).expect("written");
+        };
+        load().expect("sound");
+        for (name, at) in [("ca.pem", 300), ("writer.pem", 440), ("writer.key", 100), ("writer.copy", 300)] {
+            let sound = read(name);
+            damage(name, at);
+            assert_eq!(load().map(|()| read(name)).expect(name), sound, "{name} is damaged");
+            fs::remove_file(home.path().join(name)).expect("removed");
+            assert_eq!(load().map(|()| read(name)).expect(name), sound, "{name} is missing");
+        }
+        ["ca.pem", "writer.copy"].into_iter().for_each(|name| damage(name, 300));
+        assert!(load().is_err_and(|error| error.to_string().contains("are missing or damaged")));
+    }
 
     #[test]
     fn names_are_read_as_they_are_written() {
