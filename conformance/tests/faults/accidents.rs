@@ -2,9 +2,10 @@
 //! may be missing, and the cluster must become whole again by itself.
 
 use crate::{Disk, NOISE, PATIENCE, wait_until};
-use redoubt_conformance::members::{Member, is_complete, kill_9, signal, status};
+use redoubt_conformance::members::{Member, groups, is_complete, kill_9, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, Noted, NotingClients, check_noted};
 use redoubt_conformance::{Server, unused_port};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -19,13 +20,16 @@ const SETTINGS: [&str; 10] = [
 
 type Accident = fn(&mut Cluster, &NotingClients, [u64; 2]);
 
-const ACCIDENTS: [(&str, Accident); 8] = [
+const ACCIDENTS: [(&str, Accident); 11] = [
     ("two nodes are killed", Cluster::kill_nodes),
     ("two nodes pause", Cluster::pause_nodes),
     ("two nodes are cut off", Cluster::cut_off_nodes),
     ("the disk is full", Cluster::fill_disk),
     ("the writer is killed", Cluster::kill_writer),
+    ("the writer pauses", Cluster::pause_writer),
+    ("the writer is cut off", Cluster::cut_off_writer),
     ("bytes of a node are flipped", Cluster::flip_bytes),
+    ("a node's page index is damaged", Cluster::damage_index),
     ("a node's directory is deleted", Cluster::delete_node),
     ("everybody is killed", Cluster::kill_all),
 ];
@@ -72,20 +76,44 @@ impl Cluster {
         nodes.iter().for_each(|id| signal(&self.disk.0, &node(*id), "-CONT"));
     }
 
-    /// One hears nothing, the other is not heard.
-    fn cut_off_nodes(&mut self, clients: &NotingClients, nodes: [u64; 2]) {
+    /// Drops the packets to (`dport`) or from (`sport`) each of these nodes for a while.
+    fn while_cut_off(&self, ends: &[(u64, &str)], meanwhile: impl FnOnce()) {
         let status = status(&self.disk.0);
         let rules = |verb| {
-            for (id, end) in nodes.into_iter().zip(["dport", "sport"]) {
-                let listen = status["nodes"][id as usize - 1]["listen"].as_str().expect("it runs");
+            for (id, end) in ends {
+                let listen = status["nodes"][*id as usize - 1]["listen"].as_str().expect("it runs");
                 let port = listen.rsplit(':').next().expect("a port");
                 let rule = ["rule", verb, "pref", "10", "ipproto", "udp", end, port, "blackhole"];
                 assert!(Command::new("ip").args(rule).status().expect("ip runs").success());
             }
         };
         rules("add");
-        self.work(clients);
+        meanwhile();
         rules("del");
+    }
+
+    /// One hears nothing, the other is not heard.
+    fn cut_off_nodes(&mut self, clients: &NotingClients, [deaf, mute]: [u64; 2]) {
+        self.while_cut_off(&[(deaf, "dport"), (mute, "sport")], || self.work(clients));
+    }
+
+    /// Sometimes longer than connections last without a packet.
+    fn outage(&mut self) -> Duration {
+        Duration::from_millis(self.below(6000))
+    }
+
+    fn pause_writer(&mut self, clients: &NotingClients, _: [u64; 2]) {
+        signal(&self.disk.0, "writer", "-STOP");
+        std::thread::park_timeout(self.outage());
+        signal(&self.disk.0, "writer", "-CONT");
+        self.work(clients);
+    }
+
+    /// Half of the nodes do not hear it, and it does not hear the others.
+    fn cut_off_writer(&mut self, clients: &NotingClients, _: [u64; 2]) {
+        let (ends, outage) = ((1..=6).zip(["dport", "sport"].repeat(3)).collect::<Vec<_>>(), self.outage());
+        self.while_cut_off(&ends, || std::thread::park_timeout(outage));
+        self.work(clients);
     }
 
     fn fill_disk(&mut self, _: &NotingClients, _: [u64; 2]) {
@@ -103,7 +131,7 @@ impl Cluster {
         self.restart("writer");
     }
 
-    /// In its log and page images. A damaged index of images needs the operator.
+    /// In its log and page images. Damage to the index might be found much later, as a third loss.
     fn flip_bytes(&mut self, clients: &NotingClients, _: [u64; 2]) {
         signal(&self.disk.0, "node-1", "-STOP");
         let folders = ["pages", "log"].map(|folder| self.disk.0.join("node-1/data").join(folder));
@@ -120,6 +148,20 @@ impl Cluster {
         }
         signal(&self.disk.0, "node-1", "-CONT");
         self.work(clients);
+    }
+
+    fn damage_index(&mut self, clients: &NotingClients, [id, _]: [u64; 2]) {
+        let segments = |cluster: &Self| segments_of(&status(&cluster.disk.0), id);
+        let before = segments(self);
+        kill_9(&self.disk.0, &node(id));
+        for entry in fs::read_dir(self.disk.0.join(node(id)).join("data/pages")).expect("a folder").flatten()
+        {
+            let file = File::options().write(true).open(entry.path()).expect("a file");
+            file.write_all_at(&[0x77; 2 * 8192], 0).expect("its superblocks are overwritten");
+        }
+        self.restart(&node(id));
+        self.work(clients);
+        wait_until("its segments are replaced", || segments(self).iter().all(|name| !before.contains(name)));
     }
 
     fn delete_node(&mut self, clients: &NotingClients, [id, _]: [u64; 2]) {
@@ -148,6 +190,12 @@ impl Cluster {
 
 fn node(id: u64) -> String {
     format!("node-{id}")
+}
+
+/// The numbers of a node's segments, as the writer knows them.
+fn segments_of(status: &Value, node: u64) -> Vec<Value> {
+    let segments = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
+    segments.filter(|segment| segment["node"] == node).map(|segment| segment["segment"].clone()).collect()
 }
 
 #[test]

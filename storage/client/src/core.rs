@@ -94,6 +94,8 @@ pub(crate) struct Writing {
     ticked: (Lsn, Lsn),
     /// Segments that cannot serve, and why.
     pub(crate) failed: Vec<(Address, Refusal)>,
+    /// The group whose segments the last tick asked whether they are there.
+    probed: u32,
     /// Nodes to which there is no connection.
     pub(crate) unreachable: Unreachable,
     pub(crate) tail: Tail,
@@ -205,6 +207,7 @@ impl Core {
             announced: 0,
             ticked: (vdl, floor),
             failed: Vec::new(),
+            probed: 0,
             unreachable: Unreachable::new(),
             tail: Tail::default(),
             disk_full: DiskFull::default(),
@@ -344,14 +347,12 @@ impl Core {
             writing.announce = true;
         }
         // A newer writer has sealed a read quorum of every group, and a write quorum of the first.
-        let (first, request) = (PgId::new(0), self.confirmation.request());
-        let segments: Vec<_> = writing.writer.segments(first).collect();
-        let questions = segments.iter().filter_map(|view| {
-            let to = Address { pg: first, segment: view.segment };
-            let question = AskStatus { to, request };
-            Some((*writing.nodes.get(&view.segment)?, Message::AskStatus(question)))
-        });
-        let questions: Vec<_> = questions.collect();
+        let mut questions = writing.status_questions(PgId::new(0), self.confirmation.request());
+        // The others take turns: a node that stays connected may lose a segment that nobody writes to.
+        writing.probed = (writing.probed + 1) % writing.writer.group_count().max(1) as u32;
+        if writing.probed > 0 {
+            questions.extend(writing.status_questions(PgId::new(writing.probed), RequestId::new(0)));
+        }
         drop(writing);
         questions.into_iter().for_each(|(node, question)| self.transport.send(node, question));
         self.ring();
@@ -501,6 +502,12 @@ impl Writing {
             let from = message.address();
             self.failed.retain(|(known, _)| *known != from);
         }
+    }
+
+    fn status_questions(&self, pg: PgId, request: RequestId) -> Vec<(NodeId, Message)> {
+        let ask = |segment| Message::AskStatus(AskStatus { to: Address { pg, segment }, request });
+        let views = self.writer.segments(pg);
+        views.filter_map(|view| Some((*self.nodes.get(&view.segment)?, ask(view.segment)))).collect()
     }
 
     fn note_failed(&mut self, address: Address, reason: Refusal) {

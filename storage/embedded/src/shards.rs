@@ -172,7 +172,7 @@ async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
     match try_join_all(shards.into_iter().map(open)).await {
         Ok(shards) => {
             let _ = started.send(Ok(own_statistics()));
-            try_join_all(shards.iter().map(Shard::run)).await.map(drop)
+            try_join_all(shards.into_iter().map(Shard::run)).await.map(drop)
         }
         Err(error) => {
             let _ = started.send(Err(error));

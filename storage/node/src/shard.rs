@@ -22,13 +22,16 @@ mod read_loop;
 mod repair;
 mod scrub;
 mod shedding;
+mod starting_over;
 mod taking;
 mod write_loop;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::rc::Rc;
 
+use futures_util::future::{Either, select};
 use redoubt_crypto::Cipher;
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, Page, PageId, PgId};
@@ -141,6 +144,9 @@ pub struct Shard<S: Storage> {
     cache: RefCell<Lru<PageId, Rc<CachedPage>>>,
     damage: RefCell<repair::Damage>,
     mending: RefCell<mending::Mending>,
+    sound_peers: RefCell<starting_over::SoundPeers>,
+    /// The page store is lost, and every group can do without this shard.
+    start_over_wanted: Signal,
     scrub: Cell<scrub::Scrub>,
     /// Pages with many records above their images.
     chains: RefCell<chains::Chains>,
@@ -196,14 +202,25 @@ impl<S: Storage> Shard<S> {
     ///
     /// # Errors
     /// When the log or a page store failed: what is durable is known only from media from then on.
-    pub async fn run(&self) -> Result<(), ShardError> {
+    pub async fn run(mut self) -> Result<(), ShardError> {
+        loop {
+            if let Either::Left((ended, _)) =
+                select(pin!(self.run_loops()), pin!(self.start_over_wanted.wait())).await
+            {
+                return ended;
+            }
+            self = self.start_over().await?;
+        }
+    }
+
+    async fn run_loops(&self) -> Result<(), ShardError> {
         self.is_running.set(true);
         self.count_lost_stores();
         let write = self.write_loop();
         let read = self.read_loop();
         let background = self.background_loop();
         futures_util::pin_mut!(write, read, background);
-        let mut loops = std::pin::pin!(futures_util::future::try_join3(write, read, background));
+        let mut loops = pin!(futures_util::future::try_join3(write, read, background));
         let turn = |context: &mut std::task::Context<'_>| {
             self.outbound.before_turn(context);
             let polled = loops.as_mut().poll(context);

@@ -220,7 +220,7 @@ impl Host {
                     Poll::Ready(Ok(shard)) => {
                         #[cfg(feature = "planted-bugs")]
                         shard.plant(self.planted);
-                        self.process = Process::Running(Box::pin(async move { shard.run().await }));
+                        self.process = Process::Running(Box::pin(shard.run()));
                         self.woken.0.store(true, Ordering::Relaxed);
                     }
                     Poll::Ready(Err(error)) => {

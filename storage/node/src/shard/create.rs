@@ -16,7 +16,7 @@ use crate::log::ring::{Log, LogShape, MIN_CHUNK_BYTES};
 use crate::lru::Lru;
 use crate::pages::store::PageStore;
 
-const IDENTITY_NAME: &str = "shard";
+pub(super) const IDENTITY_NAME: &str = "shard";
 const MAGIC: u32 = u32::from_le_bytes(*b"RdSh");
 /// Version 1 has no count of stores behind its nodes: each has its own.
 const VERSION: u32 = 2;
@@ -178,6 +178,8 @@ impl<S: Storage> Shard<S> {
             cache: Lru::new(options.cached_pages).into(),
             damage: Default::default(),
             mending: Default::default(),
+            sound_peers: Default::default(),
+            start_over_wanted: Default::default(),
             scrub: Default::default(),
             chains: Default::default(),
             reads_waiting: Default::default(),

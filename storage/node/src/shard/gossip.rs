@@ -55,6 +55,7 @@ impl<S: Storage> Shard<S> {
             self.gossip_round.set(round + 1);
             self.publish_statuses();
             self.ask_for_pages(round);
+            self.consider_starting_over();
         }
         for node in &self.nodes {
             for core in node.segments.borrow_mut().values_mut() {

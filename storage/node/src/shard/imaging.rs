@@ -298,7 +298,7 @@ impl<S: Storage> Shard<S> {
         let remedy = if self.nodes.len() > 1 {
             "it is made anew"
         } else {
-            "empty this node's directory and start it again"
+            "its segments are replaced once the other nodes can do without them"
         };
         tracing::error!(node = node.id.get(), file, "the index of a page store is damaged; {remedy}");
         // After a start, `settle_lost_stores` has yet to decide.

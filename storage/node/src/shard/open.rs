@@ -276,7 +276,8 @@ struct Restoring {
 /// A restore point that takes into account that the images may be newer than the lap's beginning.
 fn with_images(point: RestorePoint, applied: Lsn) -> RestorePoint {
     if applied <= point.linked {
-        return RestorePoint { coalesced: applied, ..point };
+        // Only a store that was lost contains less than was collected.
+        return RestorePoint { coalesced: applied, collected: point.collected.min(applied), ..point };
     }
     RestorePoint {
         linked: applied,

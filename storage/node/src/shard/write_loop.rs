@@ -97,7 +97,10 @@ impl<S: Storage> Shard<S> {
             return match message {
                 Message::CreateSegment(create) => self.create_segment(from, *create),
                 Message::PageReply(reply) => self.take_page(&reply),
-                Message::Status(status) => self.take_peer_status(&status),
+                Message::Status(status) => {
+                    self.note_sound_peer(&status);
+                    self.take_peer_status(&status);
+                }
                 // It is asked again. A refusal would have the segment replaced, for which it leaves no room once it exists.
                 _ if self.creating.borrow().iter().any(|creation| creation.create.to == to) => {}
                 message if message.is_to_segment() => self.refuse_unknown(from, to),

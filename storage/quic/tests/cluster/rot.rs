@@ -8,6 +8,7 @@ use redoubt_protocol::NodeId;
 
 use crate::model::Model;
 use crate::nodes::{Nodes, all, eventually};
+use crate::wiped::{is_whole, names_on, write};
 
 const SICK: NodeId = NodeId::new(3);
 
@@ -105,4 +106,33 @@ fn images_and_blocks_are_replaced_by_pages_of_peers() {
     });
     all().into_iter().filter(|node| *node != SICK).for_each(|node| nodes.kill(node));
     model.check_all(&volume, volume.vdl());
+}
+
+#[test]
+fn a_lost_page_store_is_replaced_once_the_others_can_do_without_it() {
+    let mut nodes = start();
+    let (volume, mut model) = (nodes.create(), Model::default());
+    go_round(&mut model, &volume, &nodes, 2);
+    write(&mut model, &volume, 0..10);
+    let (before, away) = (names_on(&volume, SICK), [5, 6].map(NodeId::new));
+    away.into_iter().chain([SICK]).for_each(|node| nodes.kill(node));
+    let storage = nodes.storages[&SICK].clone();
+    for name in block_on(storage.names()).expect("names").iter().filter(|name| name.starts_with("pages/")) {
+        storage.damage(name, 0, &[0x77; 2 * PAGE_BYTES]);
+    }
+    nodes.restart(SICK);
+    // It is one of the last four, for many looks at its peers.
+    let (begun, mut last) = (std::time::Instant::now(), volume.vdl());
+    while begun.elapsed().as_secs() < 2 {
+        last = write(&mut model, &volume, 0..1);
+        eventually("records are durable", || volume.status().vdl >= last);
+    }
+    assert_eq!(nodes.shard(SICK).counters().stores_lost, 1);
+    away.into_iter().for_each(|node| nodes.restart(node));
+    eventually("its segments are replaced", || {
+        names_on(&volume, SICK).iter().all(|name| !before.contains(name)) && is_whole(&volume, SICK, last)
+    });
+    assert_eq!(nodes.shard(SICK).counters().stores_lost, 0);
+    all().into_iter().filter(|node| *node != SICK).for_each(|node| nodes.kill(node));
+    model.check_all(&volume, last);
 }

@@ -51,7 +51,7 @@ fn on(group: &GroupStatus, node: NodeId) -> SegmentStatus {
     segments.rfind(|segment| segment.node == node).expect("a segment on every node").clone()
 }
 
-fn names_on(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
+pub fn names_on(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
     volume.status().groups.iter().map(|group| on(group, node).view.segment).collect()
 }
 

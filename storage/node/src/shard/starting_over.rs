@@ -1,0 +1,72 @@
+//! A shard whose only page store is lost empties itself, and the writer replaces its segments as after the loss of a disk.
+//!
+//! Until then it still takes records. So it waits until every group has a write quorum without it.
+
+use std::collections::BTreeSet;
+
+use redoubt_io::Storage;
+use redoubt_protocol::{Address, AskStatus, Message, RequestId, SegmentCore, SegmentId, Status};
+
+use super::Shard;
+use super::create::IDENTITY_NAME;
+use crate::error::ShardError;
+
+/// Peers that have said since the last look that they are undamaged.
+pub(super) type SoundPeers = BTreeSet<SegmentId>;
+
+impl<S: Storage> Shard<S> {
+    fn has_lost_all_pages(&self) -> bool {
+        matches!(self.nodes.as_slice(), [node] if node.needs_rebuild.get())
+    }
+
+    pub(super) fn note_sound_peer(&self, status: &Status) {
+        if status.clean && self.has_lost_all_pages() {
+            self.sound_peers.borrow_mut().insert(status.from.segment);
+        }
+    }
+
+    /// At every look: weighs the answers to the last one, and asks again.
+    pub(super) fn consider_starting_over(&self) {
+        if !self.has_lost_all_pages() {
+            return;
+        }
+        let (sound, segments) = (self.sound_peers.take(), self.nodes[0].segments.borrow());
+        let is_spared =
+            |core: &SegmentCore| core.control().membership.write().is_met(|peer| sound.contains(&peer));
+        if segments.values().all(is_spared) {
+            return self.start_over_wanted.set();
+        }
+        for control in segments.values().map(SegmentCore::control) {
+            let Address { pg, segment: own } = control.address;
+            for peer in control.membership.members().iter().filter(|member| member.segment != own) {
+                let Some(origin) = self.outbound.peer(peer.node, pg) else { continue };
+                let ask = AskStatus { to: Address { pg, segment: peer.segment }, request: RequestId::new(0) };
+                self.outgoing.borrow_mut().push(origin, Message::AskStatus(ask));
+            }
+        }
+    }
+
+    /// An empty shard in the place of this one. A crash leaves this one with its store lost, or none.
+    pub(super) async fn start_over(self) -> Result<Self, ShardError> {
+        let Self { storage, identity, options, handle, outbound, log, nodes, .. } = self;
+        drop((log, nodes));
+        let mut identity = identity.into_inner();
+        tracing::warn!(
+            node = identity.nodes[0].0.get(),
+            "a shard without pages is emptied; its segments are replaced"
+        );
+        let names = storage.names().await?;
+        let within = |folder| names.iter().map(String::as_str).filter(move |name| name.starts_with(folder));
+        for name in within("pages/").chain([IDENTITY_NAME]).chain(within("log/")) {
+            storage.remove(name).await?;
+        }
+        identity.log_id = identity.log_id.wrapping_add(1);
+        identity.nodes[0].1 = identity.nodes[0].1.wrapping_add(1);
+        let shard = Self::create(storage, identity, options, handle, outbound).await?;
+        #[cfg(feature = "planted-bugs")]
+        shard.plant(self.planted.get());
+        shard.count(|counters| counters.damage_repaired += 1);
+        shard.publish_statuses();
+        Ok(shard)
+    }
+}
