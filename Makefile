@@ -133,7 +133,8 @@ FAILOVERS ?= 100
 failover: build
 	@tools/install-client
 	@tools/install-test-tools
-	REDOUBT_FAILOVERS=$(FAILOVERS) cargo test --release --package redoubt-conformance --test cluster -- --nocapture histories machines
+	REDOUBT_FAILOVERS=$(FAILOVERS) REDOUBT_CHART=$(CARGO_TARGET_DIR)/failover.svg \
+	    cargo test --release --package redoubt-conformance --test cluster -- --nocapture --test-threads=1 histories machines pgbench
 	REDOUBT_BIN=$(BIN) tools/bench-readers
 
 MOMENTS ?= 50

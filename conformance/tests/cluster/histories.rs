@@ -131,6 +131,36 @@ impl History {
         println!("{} commits, {} snapshots", self.acknowledged().iter().sum::<u64>(), seen.len());
     }
 
+    /// Records and checks a history of a writer and two readers. Returns each accident's times without a commit, sorted.
+    pub fn suffer(&self, cluster: &Cluster, accidents: &[Accident]) -> Vec<(&'static str, Vec<Duration>)> {
+        let (rounds, port) = (rounds(), cluster.server.port);
+        let mut silences: Vec<_> = accidents.iter().map(|(name, _)| (*name, Vec::new())).collect();
+        self.record(&[local(port)], || {
+            for at in (0..rounds).flat_map(|_| 0..accidents.len()) {
+                wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
+                self.wait_for_progress();
+                self.take_silence();
+                accidents[at].1(cluster);
+                self.wait_for_progress();
+                silences[at].1.push(self.take_silence());
+                cluster.wait_until_whole();
+            }
+        });
+        self.check(&[2, 3, 4].map(|own| local(port + own)));
+        println!("The longest time without a commit:");
+        for (accident, times) in &mut silences {
+            times.sort_unstable();
+            let [p50, p99, most] =
+                [50, 99, 100].map(|percent| times[(times.len() * percent).div_ceil(100) - 1].as_millis());
+            println!("{accident:<14} {rounds} times: p50 {p50} ms, p99 {p99} ms, at most {most} ms");
+        }
+        silences
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.is_over.load(SeqCst)
+    }
+
     pub fn wait_for_progress(&self) {
         self.wait_for_lists(LISTS);
     }
@@ -160,9 +190,9 @@ fn is_prefix(earlier: &Lengths, later: &Lengths) -> bool {
     earlier.iter().zip(later).all(|(earlier, later)| earlier <= later)
 }
 
-type Accident = (&'static str, fn(&Cluster));
+pub type Accident = (&'static str, fn(&Cluster));
 
-const ACCIDENTS: [Accident; 4] = [
+pub const ACCIDENTS: [Accident; 4] = [
     ("writer killed", |cluster| cluster.kill("writer")),
     ("switchover", |cluster| wait("a switchover", || cluster.run("ctl failover").contains("the writer"))),
     ("reader killed", |cluster| cluster.kill(&format!("instance-{}", cluster.with_role("reader")[0]["id"]))),
@@ -175,30 +205,9 @@ const ACCIDENTS: [Accident; 4] = [
 
 #[test]
 fn everybody_sees_one_history() {
-    let rounds = rounds();
     let defaults = ["redoubt.writer_lease_ms=1500", "redoubt.switchover_wait_ms=250"];
     let cluster =
         Cluster::start(2, &[&defaults[..], &["shared_buffers=1MB", "redoubt.file_cache_size=1MB"]].concat());
-    let (history, port) = (&History::default(), cluster.server.port);
     cluster.writer().after("SET synchronous_commit = remote_apply").run(SCHEMA);
-    let mut silences = ACCIDENTS.map(|_| Vec::new());
-    history.record(&[local(port)], || {
-        for at in (0..rounds).flat_map(|_| 0..ACCIDENTS.len()) {
-            wait("vacuum", || cluster.server.try_psql("VACUUM lists, register").is_ok());
-            history.wait_for_progress();
-            history.take_silence();
-            ACCIDENTS[at].1(&cluster);
-            history.wait_for_progress();
-            silences[at].push(history.take_silence());
-            cluster.wait_until_whole();
-        }
-    });
-    history.check(&[2, 3, 4].map(|own| local(port + own)));
-    println!("The longest time without a commit:");
-    for ((accident, _), mut times) in ACCIDENTS.into_iter().zip(silences) {
-        times.sort_unstable();
-        let [p50, p99, most] =
-            [50, 99, 100].map(|percent| times[(times.len() * percent).div_ceil(100) - 1].as_millis());
-        println!("{accident:<14} {rounds} times: p50 {p50} ms, p99 {p99} ms, at most {most} ms");
-    }
+    History::default().suffer(&cluster, &ACCIDENTS);
 }

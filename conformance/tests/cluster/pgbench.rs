@@ -1,0 +1,79 @@
+//! Kills and switchovers under TPC-B, with the default settings: nothing acknowledged is missing, and all instances agree.
+//!
+//! `REDOUBT_CHART` names a file for the distribution of the times without a commit (`make failover`).
+
+use crate::Cluster;
+use crate::histories::{ACCIDENTS, History, SCHEMA};
+use std::fmt::Write;
+use std::process::Command;
+use std::time::Duration;
+
+const SUMS: &str = "SELECT count(*), sum(delta), (SELECT sum(abalance) FROM pgbench_accounts),
+                    (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches)
+                    FROM pgbench_history";
+
+/// How many transactions were acknowledged. A kill ends the run early.
+fn pgbench(port: u16, words: &str) -> i64 {
+    let mut command = Command::new(redoubt_conformance::pgbench());
+    command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port.to_string()]).args(words.split(' '));
+    let output = command.arg("postgres").output().expect("pgbench starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let count =
+        text.lines().find_map(|line| line.strip_prefix("number of transactions actually processed: "));
+    count.map_or(0, |count| count.parse().expect("a number"))
+}
+
+/// For each accident, the share of its rounds that took up to a time.
+fn chart(silences: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> {
+    let most_ms = silences.iter().flat_map(|(_, times)| times).max().map_or(1, Duration::as_millis);
+    let step_ms = most_ms.div_ceil(500) * 100;
+    let x = |ms: u128| 60 + ms * 100 / step_ms;
+    let mut svg = String::from(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='600' height='290' font-family='sans-serif' font-size='12'>
+<rect width='100%' height='100%' fill='white'/>
+<text x='60' y='22' font-size='14'>Share of rounds by their longest time without a commit</text>\n",
+    );
+    for step in 0..=5 {
+        let (x, y, ms) = (x(step * step_ms), 250 - step * 40, step * step_ms);
+        writeln!(svg, "<path d='M{x} 50V250M60 {y}H560' stroke='#ddd'/>")?;
+        writeln!(svg, "<text x='{x}' y='270' text-anchor='middle'>{ms} ms</text>")?;
+        writeln!(svg, "<text x='52' y='{}' text-anchor='end'>{} %</text>", y + 4, step * 20)?;
+    }
+    for ((name, times), (colour, y)) in silences.iter().zip([("#b4452f", 222), ("#2f6f8f", 240)]) {
+        let stair = |(time, rank): (&Duration, usize)| {
+            format!("H{}V{}", x(time.as_millis()), 250 - 200 * rank / times.len())
+        };
+        let stairs: String = times.iter().zip(1..).map(stair).collect();
+        writeln!(svg, "<path d='M60 250{stairs}' fill='none' stroke='{colour}' stroke-width='2'/>")?;
+        writeln!(
+            svg,
+            "<text x='554' y='{y}' text-anchor='end' fill='{colour}'>{name}, {} times</text>",
+            times.len()
+        )?;
+    }
+    Ok(svg + "</svg>\n")
+}
+
+#[test]
+fn sums_agree_after_kills_and_switchovers() {
+    let cluster = Cluster::start(2, &["redoubt.switchover_wait_ms=250"]);
+    let (history, port) = (&History::default(), cluster.server.port);
+    pgbench(port, "-i -q -s 4");
+    cluster.writer().after("SET synchronous_commit = remote_apply").run(SCHEMA);
+    let (silences, acknowledged) = std::thread::scope(|scope| {
+        let run = move || (!history.is_over()).then(|| pgbench(port, "-n -M prepared -c 4 -T 2"));
+        let load = scope.spawn(move || std::iter::from_fn(run).sum::<i64>());
+        (history.suffer(&cluster, &ACCIDENTS[..2]), load.join().expect("no panic"))
+    });
+    let sums = cluster.writer().run(SUMS);
+    let numbers: Vec<i64> = sums.split('|').map(|number| number.parse().expect("a number")).collect();
+    assert!((1..=numbers[0]).contains(&acknowledged), "{acknowledged} were acknowledged: {sums}");
+    assert_eq!(numbers[2..], [numbers[1]; 3]);
+    for id in 1..=3 {
+        cluster.instance(id).after("SET redoubt.read_consistency = session").check(SUMS, &sums);
+    }
+    println!("{acknowledged} transactions of pgbench");
+    if let Some(path) = std::env::var_os("REDOUBT_CHART") {
+        std::fs::write(path, chart(&silences).expect("a string")).expect("written");
+    }
+}
