@@ -201,8 +201,12 @@ where
         drop(self.session);
     }
 
-    fn has_to_move(&self) -> bool {
-        self.ticket.is_called() && !self.skip_to_sync && self.session.is_between_transactions()
+    /// Not before a Sync that has arrived: libpq blocks for its answer, and the client's other connections wait with it.
+    fn has_to_move(&mut self) -> bool {
+        self.ticket.is_called()
+            && !self.skip_to_sync
+            && self.session.is_between_transactions()
+            && self.output.input().bytes.first() != Some(&b'S')
     }
 
     /// Leaves for the next writer, or tells the client that it cannot.

@@ -2,7 +2,7 @@
 
 use crate::{Cluster, WHO, wait};
 use redoubt_conformance::members;
-use redoubt_conformance::raw_client::packet;
+use redoubt_conformance::raw_client::{message, packet};
 
 #[test]
 fn a_reader_takes_over_with_its_sessions() {
@@ -75,12 +75,17 @@ fn sessions_move_in_a_switchover() {
         ["CREATE TEMP TABLE t ()", "SELECT pg_advisory_lock(1)", "DECLARE c CURSOR WITH HOLD FOR SELECT 1"];
     let tied = ties.map(|tie| cluster.writer().after(tie));
     let mut busy = cluster.writer().after("BEGIN; NOTIFY news, 'before'");
+    let mut extended = cluster.writer().after("BEGIN");
     std::thread::scope(|scope| {
         let switchover = scope.spawn(|| cluster.run("ctl failover"));
         for mut client in tied {
             assert_eq!(client.answer(), Err("57P01 terminating connection due to switchover".into()));
         }
         assert_eq!(cluster.run("ctl failover"), "redoubt: a failover is under way");
+        let commit: [(u8, &[u8]); 4] =
+            [(b'P', b"\0COMMIT\0\0\0"), (b'B', &[0; 8]), (b'E', &[0; 5]), (b'S', &[])];
+        extended.raw.send_bytes(&commit.map(|(kind, body)| message(kind, body)).concat());
+        assert_eq!(extended.answer(), Ok(String::new()), "its Sync is answered while another is waited for");
         busy.check(&format!("{WHO}; COMMIT"), "instance-1|f");
         busy.check(&format!("{WHO}; NOTIFY news, 'after'"), "instance-2|f");
         assert_eq!(switchover.join().expect("no panic"), "instance-2 is the writer");
