@@ -12,7 +12,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments bench-archive bench-serverless package test-install test-console advisories
+.PHONY: help run test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments bench-archive bench-costs bench-serverless package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -28,6 +28,7 @@ help:
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
 	@echo "make bench-serverless  the first answer after a pause; throughput and memory around a step of load"
+	@echo "make bench-costs    what insights and encryption cost TPC-B and select-only"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
@@ -146,6 +147,10 @@ moments: build
 bench-archive: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) tools/bench-archive $(ARCHIVE)
+
+bench-costs: build
+	@tools/install-client
+	@REDOUBT_BIN=$(BIN) tools/bench-costs
 
 bench-serverless: build
 	@tools/install-client
