@@ -91,28 +91,62 @@ pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
 
 /// Up to `len` bytes out of pglz; with `whole`, exactly so many out of all the input. Nothing if it is damaged.
 pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(len.min(input.len() * MAX_RATIO));
+    /// A short copy moves this many bytes whatever its length, which takes no call.
+    const WIDE: usize = 16;
+    let most = len.min(input.len() * MAX_RATIO);
+    let (mut out, mut at) = (vec![0; most + WIDE], 0);
     let mut input = input.iter().map(|byte| usize::from(*byte));
-    while out.len() < len
+    while at < most
         && let Some(flags) = input.next()
     {
         for bit in 0..8 {
-            if out.len() == len {
+            if at == most {
                 break;
             }
             let Some(first) = input.next() else { break };
             if flags & (1 << bit) == 0 {
-                out.push(first as u8);
+                out[at] = first as u8;
+                at += 1;
                 continue;
             }
             let distance = (first >> 4 << 8) | input.next()?;
             let short = (first & 0xf) + MIN_COPY;
-            let end = len.min(out.len() + short + if short == LONG_COPY { input.next()? } else { 0 });
-            let from = out.len().checked_sub(distance).filter(|_| distance > 0)?;
-            while out.len() < end {
-                out.extend_from_within(from..out.len().min(from + end - out.len()));
+            let end = most.min(at + short + if short == LONG_COPY { input.next()? } else { 0 });
+            let from = at.checked_sub(distance).filter(|_| distance > 0)?;
+            if end - at <= WIDE.min(distance) {
+                out.copy_within(from..from + WIDE, at);
+                at = end;
+            }
+            while at < end {
+                let count = (end - at).min(at - from);
+                out.copy_within(from..from + count, at);
+                at += count;
             }
         }
     }
+    out.truncate(at);
     (!whole || out.len() == len && input.next().is_none()).then_some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pglz_gives_back_copies_of_every_distance_and_length() {
+        for (distance, length) in
+            (1..40).flat_map(|distance| [3, 15, 16, 17, 18, 300].map(|length| (distance, length)))
+        {
+            let copy = |mark: u8| (0..distance).cycle().take(usize::from(distance) + length).chain([mark]);
+            let value: Vec<u8> = (100..140).flat_map(copy).collect();
+            let packed = pglz_compress(&value).expect("it repeats itself");
+            assert_eq!(
+                pglz_decompress(&packed, value.len(), true).as_ref(),
+                Some(&value),
+                "{distance}, {length}"
+            );
+            assert_eq!(pglz_decompress(&packed, 101, false).as_deref(), Some(&value[..101]));
+            assert_eq!(pglz_decompress(&packed, value.len() + 1, true), None);
+        }
+    }
 }

@@ -193,6 +193,9 @@ fn grant_on_relation(
         let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
         ddl.set_relation_acl(relation.oid, Some(new))?;
     }
+    if change.is_grant && wanted.columns.is_empty() {
+        return Ok(());
+    }
     let system = scope.catalog().system_columns(relation.oid)?;
     for column in system.iter().chain(&relation.attributes).filter(|column| !column.attisdropped) {
         let mut on_column = Privileges::NONE;

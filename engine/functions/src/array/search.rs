@@ -66,14 +66,35 @@ fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 
 /// Every element of `b` occurs in `a`; NULLs match nothing.
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
+    let occurs = occurs_in(ctx, a, b)?;
+    crate::interrupts::all(&b.elems, |wanted| Ok(occurs(wanted)))
+}
+
+/// Tells whether an element of `b` is in `a`.
+fn occurs_in<'a>(
+    ctx: &CallContext<'_>,
+    a: &'a ArrayValue,
+    b: &ArrayValue,
+) -> PgResult<impl Fn(&Datum) -> bool + use<'a>> {
+    /// So many look-ups in so many elements repay sorting them; more elements than the most would delay a cancel.
+    const SORTED_ELEMENTS: std::ops::Range<usize> = 32..100_000;
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
     let equality = ctx.equality(a.elem_type)?;
-    crate::interrupts::all(&b.elems, |wanted| Ok(occurs(equality, a, wanted)))
-}
-
-fn occurs(equality: ValueOrder, array: &ArrayValue, wanted: &Datum) -> bool {
-    !wanted.is_null() && array.elems.iter().any(|elem| same(equality, elem, wanted))
+    let is_flat = |elem: &Datum| !matches!(elem, Datum::Record(_) | Datum::Array(_));
+    let is_long = SORTED_ELEMENTS.contains(&a.elems.len()) && b.elems.len() >= SORTED_ELEMENTS.start;
+    let is_sortable =
+        is_long && a.elems.iter().all(is_flat) && compare::check_ordered(a.elem_type, ctx.env).is_ok();
+    let sorted = is_sortable.then(|| {
+        let mut sorted: Vec<&Datum> = a.elems.iter().filter(|elem| !elem.is_null()).collect();
+        sorted.sort_unstable_by(|x, y| equality.compare(x, y));
+        sorted
+    });
+    Ok(move |wanted: &Datum| match &sorted {
+        _ if wanted.is_null() => false,
+        Some(sorted) => sorted.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok(),
+        None => a.elems.iter().any(|elem| same(equality, elem, wanted)),
+    })
 }
 
 fn contains(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
@@ -85,10 +106,8 @@ fn contained(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<
 }
 
 fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
-    check_same_type(a, b, "cannot compare arrays of different element types")?;
-    compare::check_equality(a.elem_type, ctx.env)?;
-    let equality = ctx.equality(a.elem_type)?;
-    crate::interrupts::any(&b.elems, |wanted| Ok(occurs(equality, a, wanted)))
+    let occurs = occurs_in(ctx, a, b)?;
+    crate::interrupts::any(&b.elems, |wanted| Ok(occurs(wanted)))
 }
 
 /// Elements are equal, NULL to NULL too.

@@ -109,21 +109,29 @@ impl<'a> Stored<'a> {
         Some(Container { header, count, entries: entries.as_chunks().0, data })
     }
 
-    fn number(self) -> Option<Numeric> {
+    /// Weight, sign, scale and digits of a number.
+    #[inline]
+    fn fields(self) -> Option<(i16, u16, u16, &'a [u8])> {
         let (header, digits) = self.bytes.split_first_chunk::<8>()?;
-        let [count, weight, sign, scale] =
-            [0, 2, 4, 6].map(|at| u16::from_be_bytes([header[at], header[at + 1]]));
-        if digits.len() != 2 * usize::from(count) {
-            return None;
-        }
-        Numeric::from_fields(weight.cast_signed(), sign, scale, digits).ok()
+        let field = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
+        (digits.len() == 2 * usize::from(field(0)))
+            .then(|| (field(2).cast_signed(), field(4), field(6), digits))
+    }
+
+    fn number(self) -> Option<Numeric> {
+        let (weight, sign, scale, digits) = self.fields()?;
+        Numeric::from_fields(weight, sign, scale, digits).ok()
     }
 
     /// Whether [`Stored::decode`] will succeed, and keys can be searched.
+    #[inline]
     fn check(self, depth: usize) -> Option<()> {
         let is_sound = match self.kind {
             ENTRY_STRING => self.bytes.is_ascii() || std::str::from_utf8(self.bytes).is_ok(),
-            ENTRY_NUMBER => self.number().is_some(),
+            ENTRY_NUMBER => {
+                let (_, sign, scale, digits) = self.fields()?;
+                Numeric::malformed_field(sign, scale, digits).is_none()
+            }
             ENTRY_FALSE | ENTRY_TRUE | ENTRY_NULL => true,
             _ => depth <= MAX_DEPTH && self.container()?.check(depth).is_some(),
         };
@@ -201,11 +209,11 @@ impl<'a> Container<'a> {
             part.check(depth + 1)?;
             bytes += part.bytes.len();
             if self.is_object() && at < self.count {
-                let key = Some((part.bytes.len(), part.bytes));
-                if part.kind != ENTRY_STRING || key <= last_key {
+                let key = (part.bytes.len(), part.bytes);
+                if part.kind != ENTRY_STRING || last_key.is_some_and(|last| key <= last) {
                     return None;
                 }
-                last_key = key;
+                last_key = Some(key);
             }
         }
         (bytes == self.data.len()).then_some(())

@@ -68,32 +68,32 @@ impl Numeric {
         self.digits.iter().for_each(|digit| out.extend_from_slice(&digit.to_be_bytes()));
     }
 
+    /// What [`Numeric::from_fields`] would object to.
+    #[inline]
+    pub(crate) fn malformed_field(sign: u16, dscale: u16, digits: &[u8]) -> Option<&'static str> {
+        if !matches!(sign, 0 | SIGN_NEGATIVE | SIGN_NAN | SIGN_POS_INF | SIGN_NEG_INF) {
+            return Some("sign");
+        }
+        if i32::from(dscale) > MAX_STORED_SCALE {
+            return Some("scale");
+        }
+        digits.as_chunks().0.iter().any(|digit| u16::from_be_bytes(*digit) >= BASE as u16).then_some("digit")
+    }
+
     /// The number that the fields stand for; digits beyond the display scale are cut off.
     ///
     /// # Errors
     /// `22P03` when a field is out of its range.
     pub fn from_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<Numeric> {
-        let malformed = |what: &str| {
+        if let Some(what) = Numeric::malformed_field(sign, dscale, digits) {
             let message = format!("invalid {what} in external \"numeric\" value");
-            Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message))
+            return Err(PgError::new(code::INVALID_BINARY_REPRESENTATION, message));
+        }
+        let digits = match sign {
+            SIGN_NAN => return Ok(Numeric::nan()),
+            SIGN_POS_INF | SIGN_NEG_INF => return Ok(Numeric::infinity(sign == SIGN_NEG_INF)),
+            _ => digits_of(digits),
         };
-        let special = match sign {
-            0 | SIGN_NEGATIVE => None,
-            SIGN_NAN => Some(Numeric::nan()),
-            SIGN_POS_INF => Some(Numeric::infinity(false)),
-            SIGN_NEG_INF => Some(Numeric::infinity(true)),
-            _ => return malformed("sign"),
-        };
-        if i32::from(dscale) > MAX_STORED_SCALE {
-            return malformed("scale");
-        }
-        let digits = digits_of(digits);
-        if digits.iter().any(|digit| !(0..BASE as i16).contains(digit)) {
-            return malformed("digit");
-        }
-        if let Some(special) = special {
-            return Ok(special);
-        }
         let (weight, dscale) = (i32::from(weight), i32::from(dscale));
         if is_in_form(&digits, weight, dscale) {
             let kind = if sign == SIGN_NEGATIVE { Kind::Negative } else { Kind::Positive };

@@ -1,0 +1,11 @@
+-- Containment and overlap of arrays that are long enough to be sorted.
+CREATE TABLE arrays (name text, a int[]);
+INSERT INTO arrays SELECT 'shuffled', array_agg(i * 37 % 101) FROM generate_series(1, 100) i;
+INSERT INTO arrays SELECT 'even', array_agg(i % 50 * 2 + 2) FROM generate_series(1, 200) i;
+INSERT INTO arrays SELECT 'odd and null', array_agg(i * 2 - 1) || NULL::int FROM generate_series(1, 50) i;
+INSERT INTO arrays SELECT 'nulls', array_fill(NULL::int, ARRAY[40]);
+SELECT x.name, y.name, x.a @> y.a AS contains, x.a <@ y.a AS contained, x.a && y.a AS overlaps,
+       x.a::text[] @> y.a::text[] AS as_text, x.a::numeric(9, 2)[] @> y.a::numeric[] AS as_numeric,
+       x.a::text::xid[] @> y.a::text::xid[] AS without_order
+FROM arrays x, arrays y ORDER BY 1, 2;
+SELECT a::float8[] || '{NaN,-0}' @> (a::float8[] || '{0,NaN}') FROM arrays WHERE name = 'even';
