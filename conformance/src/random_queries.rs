@@ -3,13 +3,15 @@
 //! can be held against each other. The same seed gives the same queries.
 
 mod conditions;
+mod documents;
 mod expressions;
 mod nesting;
 mod queries;
 mod repeated;
 
 /// Makes the tables that the queries read, in an empty database.
-pub const TABLES: &str = include_str!("random_queries/tables.sql");
+pub const TABLES: &str =
+    concat!(include_str!("random_queries/tables.sql"), include_str!("random_queries/documents.sql"));
 
 /// What an expression is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,6 +143,9 @@ impl Iterator for RandomQueries {
         }
         if let Some(statement) = self.pending.pop() {
             return Some(statement);
+        }
+        if self.dice.in_hundred(30) {
+            return Some(self.on_documents());
         }
         if self.dice.in_hundred(10) {
             return Some(self.join_chain());
