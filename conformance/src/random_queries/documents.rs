@@ -13,12 +13,14 @@ const GRAMMAR: &[(char, &str)] = &[
          $O SELECT count(*), count(DISTINCT folded), count(DISTINCT nick), max(german) FROM $T WHERE $C
          $O SELECT ARRAY(SELECT id FROM $T WHERE $A ORDER BY $K, id LIMIT 20)
          $O SELECT o.id, count(d.id) FROM documents o LEFT JOIN $T d ON $J WHERE o.id % 200 = $n GROUP BY 1
-         $O UPDATE $T SET n = (n + $n) % 40, tags = tags[2:] || $m WHERE $A AND id % 7 = $d RETURNING id
-         $O UPDATE documents SET ($U) = (SELECT $U FROM document(id, id + $n$n)) WHERE $A AND id % 7 = $d RETURNING id
-         $O WITH gone AS (DELETE FROM documents WHERE $A AND id % 7 = $d RETURNING id) \
+         $B UPDATE $T SET n = (n + $n) % 40, tags = tags[2:] || $m WHERE $A AND id % 7 = $d RETURNING id
+         $B UPDATE documents SET ($U) = (SELECT $U FROM document(id, id + $n$n)) WHERE $A AND id % 7 = $d RETURNING id
+         $B WITH gone AS (DELETE FROM documents WHERE $A AND id % 7 = $d RETURNING id) \
             INSERT INTO documents SELECT d.* FROM gone, document(id + 1000, id + $n) d RETURNING id
          $M",
     ),
+    // A change that only one server gave up would make all later answers differ.
+    ('B', "$O SET LOCAL statement_timeout = 0;"),
     ('M', "VACUUM documents\n ANALYZE documents"),
     ('U', "words, j, p, h, path, title, body, summary, span, host, nick, folded, german"),
     (
