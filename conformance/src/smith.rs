@@ -13,7 +13,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Both servers with the tables of the suite's first file, and sqlsmith.
+/// Both servers with the tables of the suite's first file and of the random queries, and sqlsmith.
 pub struct Smith {
     suite: Suite,
     /// Where sqlsmith is unpacked.
@@ -68,6 +68,7 @@ impl Smith {
             for first in suite.files()?.iter().take(1) {
                 run.file(first)?;
             }
+            run.sql(crate::TABLES)?;
             Ok(run)
         };
         let target = Target::postgres(&copy, &[], home.join("postgres"), unused_port());
