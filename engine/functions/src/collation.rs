@@ -322,6 +322,9 @@ impl ValueOrder {
                 }
                 Ok(live_fields(&of_a, a).count().cmp(&live_fields(&of_b, b).count()))
             }
+            (Datum::Array(a), Datum::Array(b)) if compare::are_unlike(a, b) => {
+                Err(PgError::new(code::DATATYPE_MISMATCH, "cannot compare arrays of different element types"))
+            }
             (Datum::Array(a), Datum::Array(b)) if self.type_oid != types::OIDVECTOR => {
                 for (x, y) in a.elems.iter().zip(&b.elems) {
                     let order =

@@ -65,6 +65,7 @@ fn cmp_other(type_oid: Oid, a: &Datum, b: &Datum) -> Ordering {
         (Datum::Array(a), Datum::Array(b)) if type_oid == types::OIDVECTOR => {
             a.elems.len().cmp(&b.elems.len()).then_with(|| cmp_elems(types::OID, &a.elems, &b.elems))
         }
+        (Datum::Array(a), Datum::Array(b)) if are_unlike(a, b) => a.elem_type.cmp(&b.elem_type),
         (Datum::Array(a), Datum::Array(b)) => {
             cmp_elems(a.elem_type, &a.elems, &b.elems).then_with(|| cmp_shapes(a, b))
         }
@@ -142,6 +143,16 @@ pub fn cmp_float(a: f64, b: f64) -> Ordering {
 
 pub(crate) fn cmp_enum(a: &crate::EnumValue, b: &crate::EnumValue) -> Ordering {
     if a.oid == b.oid { Ordering::Equal } else { a.sort.total_cmp(&b.sort).then(a.oid.cmp(&b.oid)) }
+}
+
+/// Whether the elements of one cannot be compared with those of the other, as in the `anyarray` columns of statistics.
+pub(crate) fn are_unlike(a: &crate::ArrayValue, b: &crate::ArrayValue) -> bool {
+    let have_one_form = || match [a, b].map(|array| array.elems.iter().find(|elem| !elem.is_null())) {
+        [Some(Datum::Record(_) | Datum::Array(_) | Datum::Range(_) | Datum::Multirange(_)), Some(_)] => false,
+        [Some(a), Some(b)] => std::mem::discriminant(a) == std::mem::discriminant(b),
+        _ => true,
+    };
+    a.elem_type != b.elem_type && !have_one_form()
 }
 
 /// What orders arrays of equal elements.
