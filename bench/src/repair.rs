@@ -4,7 +4,7 @@ use crate::peer::{Peer, PeerName, output_of};
 use crate::pgbench;
 use crate::processes::{Owned, ending_with_us};
 use redoubt_conformance::Suite;
-use redoubt_conformance::members::{Member, groups, is_complete, kill_9, status};
+use redoubt_conformance::members::{Member, is_complete, kill_9, segment_numbers, status};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt;
@@ -21,7 +21,7 @@ const NODE: u64 = 1;
 /// The chunks of 16 MiB that a node keeps under the lazy size below, and two.
 const LITTLE_CHUNKS: u64 = 6;
 /// Asking more often would take the repair's processor.
-const LOOK: Duration = Duration::from_millis(100);
+const LOOK: Duration = Duration::from_millis(300);
 const PATIENCE: Duration = Duration::from_secs(900);
 
 /// One repair.
@@ -65,7 +65,7 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     let name = format!("node-{NODE}");
     let (images, bytes) = largest_file(&dir.join(&name))?;
     let copy_seconds = copy(&images, &home.join("copy"))?;
-    let lost = segments(&status(&dir));
+    let lost = segment_numbers(&status(&dir), NODE);
     kill_9(&dir, &name);
     std::fs::remove_dir_all(dir.join(&name)).map_err(|error| format!("{name}: {error}"))?;
     output_of(&mut Command::new("sync"))?;
@@ -75,7 +75,9 @@ pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     };
     let (before, started) = (commits()?, Instant::now());
     let _node = Member::start(&dir, &["--node", &NODE.to_string(), "-c", lazy]);
-    wait_for(&dir, |status| is_complete(status, NODE) && segments(status).iter().all(|s| !lost.contains(s)))?;
+    wait_for(&dir, |status| {
+        is_complete(status, NODE) && segment_numbers(status, NODE).iter().all(|s| !lost.contains(s))
+    })?;
     let repair_seconds = started.elapsed().as_secs_f64();
     let tps = (commits()? - before) / repair_seconds;
     Ok(Repair { mib: bytes as f64 / f64::from(1 << 20), copy_seconds, repair_seconds, tps })
@@ -99,12 +101,6 @@ fn wait_for(dir: &Path, is_so: impl Fn(&Value) -> bool) -> Result<(), String> {
 fn has_little_log(status: &Value) -> bool {
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
     nodes.all(|node| node["chunks_in_use"].as_u64().is_some_and(|chunks| chunks <= LITTLE_CHUNKS))
-}
-
-/// The segments that the writer has on the node.
-fn segments(status: &Value) -> Vec<u64> {
-    let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
-    all.filter(|segment| segment["node"] == NODE).filter_map(|segment| segment["segment"].as_u64()).collect()
 }
 
 fn largest_file(dir: &Path) -> Result<(PathBuf, u64), String> {

@@ -89,6 +89,12 @@ pub fn groups(status: &Value) -> &[Value] {
     status["writer"]["groups"].as_array().map_or(&[], Vec::as_slice)
 }
 
+/// The numbers of the segments that the writer has on a node.
+pub fn segment_numbers(status: &Value, node: u64) -> Vec<u64> {
+    let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
+    all.filter(|segment| segment["node"] == node).filter_map(|segment| segment["segment"].as_u64()).collect()
+}
+
 /// Whether every segment of a node is one that the writer sends records to and that holds what its group had a moment
 /// ago, and says of itself that it counts.
 pub fn is_complete(status: &Value, node: u64) -> bool {

@@ -1,7 +1,7 @@
 //! A node whose directory was deleted, while two others lag: it returns under new segments' names, counts once they are
 //! complete, and nothing is lost.
 
-use redoubt_conformance::members::{Member, groups, is_complete, kill_9, signal, status};
+use redoubt_conformance::members::{Member, groups, is_complete, kill_9, segment_numbers, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use serde_json::Value;
@@ -46,16 +46,6 @@ fn eventually(what: &str, server: &Server, dir: &Path, mut is_so: impl FnMut(&Va
     }
 }
 
-/// The segments of a node, as the writer knows them.
-fn segments_of(status: &Value, node: u64) -> Vec<&Value> {
-    let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
-    all.filter(|segment| segment["node"] == node).collect()
-}
-
-fn names(status: &Value, node: u64) -> Vec<u64> {
-    segments_of(status, node).iter().filter_map(|segment| segment["segment"].as_u64()).collect()
-}
-
 #[test]
 fn a_node_whose_directory_was_deleted_while_two_lag() {
     let dir = scratch_dir("processes-wiped").join("data");
@@ -65,7 +55,7 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
     let mut tpcb = load(&server, &["-n", "-c", "4", "-T", "900"]).spawn().expect("pgbench starts");
     let clients = NotingClients::start(&server, 4, 0);
     clients.wait_for(AT_LEAST, &server);
-    let before = names(&status(&dir), 6);
+    let before = segment_numbers(&status(&dir), 6);
     assert!(before.len() > 1, "there are several groups");
 
     // Two of six fall behind: what is acknowledged from here on is on the other four.
@@ -92,7 +82,7 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
         eventually("the node is complete", &server, &dir, |status| is_complete(status, node));
     }
     let now = status(&dir);
-    let after = names(&now, 6);
+    let after = segment_numbers(&now, 6);
     assert!(
         before.iter().all(|name| !after.contains(name)),
         "the old segments are members: {before:?} {after:?}"

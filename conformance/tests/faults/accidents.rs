@@ -2,10 +2,9 @@
 //! may be missing, and the cluster must become whole again by itself.
 
 use crate::{Disk, NOISE, PATIENCE, wait_until};
-use redoubt_conformance::members::{Member, groups, is_complete, kill_9, signal, status};
+use redoubt_conformance::members::{Member, is_complete, kill_9, segment_numbers, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, Noted, NotingClients, check_noted};
 use redoubt_conformance::{Server, unused_port};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -151,7 +150,7 @@ impl Cluster {
     }
 
     fn damage_index(&mut self, clients: &NotingClients, [id, _]: [u64; 2]) {
-        let segments = |cluster: &Self| segments_of(&status(&cluster.disk.0), id);
+        let segments = |cluster: &Self| segment_numbers(&status(&cluster.disk.0), id);
         let before = segments(self);
         kill_9(&self.disk.0, &node(id));
         for entry in fs::read_dir(self.disk.0.join(node(id)).join("data/pages")).expect("a folder").flatten()
@@ -190,12 +189,6 @@ impl Cluster {
 
 fn node(id: u64) -> String {
     format!("node-{id}")
-}
-
-/// The numbers of a node's segments, as the writer knows them.
-fn segments_of(status: &Value, node: u64) -> Vec<Value> {
-    let segments = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
-    segments.filter(|segment| segment["node"] == node).map(|segment| segment["segment"].clone()).collect()
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! Giving pages to a peer that is further behind than this node's log reaches back.
 //!
 //! The machine decides what is given (`storage/protocol`, `segment/images.rs`); here the pages are made, a message
-//! at a time, in the read loop. For so long no durable image may pass the point as of which they are: the background
+//! at a time and one ahead, in the read loop. For so long no durable image may pass the point as of which they are: the background
 //! loop asks `pinned`. A peer that stops asking is forgotten after some looks, and so is everybody when records
 //! wait for space: whoever asks on begins anew then, as of a later point.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use redoubt_io::Storage;
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId, PgId};
 use redoubt_protocol::{Address, Epochs, Images, Message, Origin, SegmentCore, SegmentId, SharedBytes};
@@ -22,6 +23,8 @@ use crate::pages::error::StoreError;
 const MESSAGE_PAGES: usize = 128;
 /// The most of them that have to be made of records: that takes much longer than to read an image.
 const MADE_PAGES: usize = 32;
+/// So many are made side by side, since each waits for its image and its records.
+const MADE_AT_ONCE: usize = 16;
 /// The most stored pages that are looked at for one.
 const LOOK_PAGES: usize = 1024;
 /// A peer that has not asked for so many looks has gone. In a cluster of processes there are six in a second.
@@ -40,8 +43,12 @@ pub(super) struct Giving {
     above: Lsn,
     /// The look at which it asked last.
     asked_at: u64,
-    /// A message is being made: what is asked again meanwhile is answered by it.
+    /// A message is being made.
     is_making: bool,
+    /// What was asked last meanwhile.
+    waiting: Option<(Origin, Images)>,
+    /// The message after the one that was sent last.
+    ahead: Option<Images>,
     /// The pages with records in the log that are no part of the images, once that was looked up.
     in_log: Option<Rc<BTreeSet<PageId>>>,
 }
@@ -61,7 +68,9 @@ impl<S: Storage> Shard<S> {
             *giving = Giving { is_making: giving.is_making, ..Giving::to(&offer) };
         }
         giving.asked_at = looks;
-        if !std::mem::replace(&mut giving.is_making, true) {
+        if std::mem::replace(&mut giving.is_making, true) {
+            giving.waiting = Some((to, offer));
+        } else {
             drop(all);
             self.queue_read(Job::Images { slot, to, offer });
         }
@@ -89,23 +98,48 @@ impl<S: Storage> Shard<S> {
         above < coalesced && self.log.chunks_with(pg, above, coalesced).len() > RECORD_CHUNKS
     }
 
-    /// Makes a message and sends it.
+    /// Sends a message, and makes the next one while that is on its way.
     pub(super) async fn serve_images(
         &self,
         slot: usize,
         to: Origin,
         offer: Images,
     ) -> Result<(), ShardError> {
-        let made = self.collect_images(slot, &offer).await;
-        for giving in self.giving.borrow_mut().iter_mut() {
-            let is_it = (giving.segment, giving.asker) == (offer.from, offer.to.segment);
-            giving.is_making &= !is_it;
+        let ahead = self.with_giving(&offer, |giving| giving.ahead.take()).flatten();
+        let place = |message: &Images| (message.at, message.above, message.first_page);
+        let made = match ahead.filter(|ahead| place(ahead) == place(&offer)) {
+            Some(Images { images, next_page, .. }) => Some(Images { images, next_page, ..offer.clone() }),
+            None => self.make_message(slot, offer.clone()).await?,
+        };
+        // What was asked again meanwhile is answered by this.
+        self.with_giving(&offer, |giving| giving.waiting = None);
+        let mut ahead = None;
+        if let Some(message) = made.filter(|_| !self.is_bare(offer.to.pg)) {
+            let next_page = message.next_page;
+            self.outgoing.borrow_mut().push(to, Message::Images(message));
+            self.deliver();
+            if let Some(first_page) = next_page {
+                ahead = self.make_message(slot, Images { first_page, ..offer.clone() }).await?;
+            }
         }
-        if let Some((images, next_page)) = made?.filter(|_| !self.is_bare(offer.to.pg)) {
-            let images = SharedBytes::from(images);
-            self.outgoing.borrow_mut().push(to, Message::Images(Images { images, next_page, ..offer }));
+        let waiting = self.with_giving(&offer, |giving| {
+            (giving.ahead, giving.is_making) = (ahead, giving.waiting.is_some());
+            giving.waiting.take()
+        });
+        if let Some((to, offer)) = waiting.flatten() {
+            self.queue_read(Job::Images { slot, to, offer });
         }
         Ok(())
+    }
+
+    fn with_giving<T>(&self, offer: &Images, change: impl FnOnce(&mut Giving) -> T) -> Option<T> {
+        let is_it = |g: &&mut Giving| (g.segment, g.asker) == (offer.from, offer.to.segment);
+        self.giving.borrow_mut().iter_mut().find(is_it).map(change)
+    }
+
+    async fn make_message(&self, slot: usize, offer: Images) -> Result<Option<Images>, ShardError> {
+        let made = self.collect_images(slot, &offer).await?;
+        Ok(made.map(|(images, next_page)| Images { images: SharedBytes::from(images), next_page, ..offer }))
     }
 
     /// The images of one message, and where the next goes on. Nothing when they cannot be made any more as of the
@@ -133,11 +167,11 @@ impl<S: Storage> Shard<S> {
         let full = stored.last().filter(|_| stored.len() == LOOK_PAGES);
         let stop = full.map_or(end, |last| last.get() + 1);
         let mut pages: BTreeSet<PageId> = stored.into_iter().collect();
-        let logged = |page: &&PageId| (first..stop).contains(&page.get());
-        pages.extend(in_log.iter().filter(logged));
+        pages.extend(in_log.range(offer.first_page..).take_while(|page| page.get() < stop));
         let pages: Vec<PageId> = pages.into_iter().collect();
-        let (mut images, mut made_count, mut rest) = (Vec::new(), 0, &pages[..]);
         let most_pages = (self.options.cached_pages / 8).clamp(1, MESSAGE_PAGES);
+        let mut images = Vec::with_capacity(most_pages.min(pages.len()) * PAGE_BYTES);
+        let (mut made_count, mut rest) = (0, &pages[..]);
         while let Some(next) = rest.first() {
             let room = most_pages - images.len() / PAGE_BYTES;
             if room == 0 || made_count == MADE_PAGES {
@@ -192,17 +226,16 @@ impl<S: Storage> Shard<S> {
             }
             Err(error) => return Err((pages[0], MakeError::Shard(error.into()))),
         };
-        let (mut read, mut images) = (read.into_iter(), Vec::with_capacity(pages.len()));
-        for page in pages {
-            images.push(match in_log.contains(page) {
-                true => {
-                    let made = self.make_page(slot, pg, *page, at).await;
-                    made.map_err(|error| (*page, error))?
-                }
-                false => read.next().flatten().unwrap_or_else(|| Page::absent(*page)),
-            });
-        }
-        Ok(images)
+        let make =
+            async |page: &PageId| self.make_page(slot, pg, *page, at).await.map_err(|error| (*page, error));
+        let logged = stream::iter(pages.iter().filter(|page| in_log.contains(page)));
+        let made: Vec<Page> = logged.map(make).buffered(MADE_AT_ONCE).try_collect().await?;
+        let (mut read, mut made) = (read.into_iter(), made.into_iter());
+        let image = |page: &PageId| {
+            let found = if in_log.contains(page) { made.next() } else { read.next().flatten() };
+            found.unwrap_or_else(|| Page::absent(*page))
+        };
+        Ok(pages.iter().map(image).collect())
     }
 
     /// The pages with records in the log above the images and at or below the point; looked up once per peer and point.
@@ -271,6 +304,8 @@ impl Giving {
             above: offer.above,
             asked_at: 0,
             is_making: false,
+            waiting: None,
+            ahead: None,
             in_log: None,
         }
     }

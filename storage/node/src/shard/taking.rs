@@ -202,10 +202,9 @@ fn sealed_pages(images: &[u8], pages: Range<u64>, upto: Lsn) -> Option<Vec<Page>
     let checked = images.chunks(PAGE_BYTES).map(|image| {
         let sealed = Page::from_slice(image).ok()?;
         let number = sealed.page_id();
-        let mut content = sealed.clone();
         let is_sound = (lowest..pages.end).contains(&number.get())
-            && content.unseal(number).is_ok()
-            && content.lsn() <= upto;
+            && sealed.verify(number).is_ok()
+            && sealed.lsn() <= upto;
         lowest = number.get().saturating_add(1);
         is_sound.then_some(sealed)
     });

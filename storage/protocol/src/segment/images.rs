@@ -13,8 +13,8 @@ use redoubt_page::{PAGE_BYTES, PageId};
 
 /// How many questions in a row may stay unanswered before another source is looked for.
 const PATIENCE: u32 = 4;
-/// The most messages that are asked for or in memory. One is made and sent while the other is put aside.
-const MESSAGES_AT_ONCE: u32 = 2;
+/// The most messages that are asked for or in memory. More come while the first are put aside and flushed.
+const MESSAGES_AT_ONCE: u32 = 4;
 
 /// Images on their way.
 #[derive(Clone, Copy, Debug)]

@@ -28,16 +28,19 @@ fn images_of(first_page: u64, next_page: Option<u64>) -> Message {
 }
 
 #[test]
-fn images_come_two_messages_at_a_time_and_count_all_at_once() {
+fn images_come_four_messages_at_a_time_and_count_all_at_once() {
     let mut core = segment();
     core.on_message(OTHER, images_of(0, Some(1)));
     check(&mut core, "stage anew 8192, ask@2 0..1 at 40");
     core.on_message(OTHER, images_of(1, Some(2)));
+    core.on_message(OTHER, images_of(2, Some(3)));
+    check(&mut core, "stage 8192, ask@2 0..2 at 40, stage 8192, ask@2 0..3 at 40");
+    core.on_message(OTHER, images_of(3, Some(4)));
     check(&mut core, "stage 8192");
-    assert_eq!(core.image_question(), None, "nothing is asked for while two are put aside");
+    assert_eq!(core.image_question(), None, "nothing is asked for while four are put aside");
     core.on_images_staged();
-    check(&mut core, "ask@2 0..2 at 40");
-    core.on_images_staged();
+    check(&mut core, "ask@2 0..4 at 40");
+    (0..3).for_each(|_| core.on_images_staged());
     core.on_message(OTHER, images_of(0, Some(1)));
     check(&mut core, "");
     // What would only wait for the images is not taken, what links is.
@@ -45,11 +48,11 @@ fn images_come_two_messages_at_a_time_and_count_all_at_once() {
     check(&mut core, "no@1 TooManyGaps");
     append(&mut core, 0, 1, 5);
     check(&mut core, "log 1: 1..5");
-    core.on_message(OTHER, images_of(2, None));
+    core.on_message(OTHER, images_of(4, None));
     core.on_images_staged();
     check(&mut core, "stage 8192, commit 1: 30 at 40");
     // The last message may come twice as well.
-    core.on_message(OTHER, images_of(2, None));
+    core.on_message(OTHER, images_of(4, None));
     check(&mut core, "");
     assert_eq!(
         (core.scl(), core.status(REQUEST).coalesced),
