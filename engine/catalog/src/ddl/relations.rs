@@ -284,10 +284,9 @@ impl Ddl<'_> {
     /// # Errors
     /// `XX000` when there is no such relation; those of writing pages.
     pub fn set_relation_acl(&self, oid: Oid, acl: Option<Acl>) -> PgResult<()> {
-        let (_, old) = self.find_oid::<PgClass>(index::CLASS_OID, oid)?;
-        let roles = acl.as_ref().map(acl_roles).unwrap_or_default();
-        self.change_relation(oid, |row| row.relacl = acl)?;
-        self.record_acl_roles(ObjectAddress::relation(oid), old.relowner, &roles)
+        let (roles, mut owner) = (acl.as_ref().map(acl_roles).unwrap_or_default(), 0);
+        self.change_relation(oid, |row| (row.relacl, owner) = (acl, row.relowner))?;
+        self.record_acl_roles(ObjectAddress::relation(oid), owner, &roles)
     }
 
     /// Gives a relation new, empty storage in the place of the old, and returns where it is: for TRUNCATE

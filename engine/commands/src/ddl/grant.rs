@@ -7,12 +7,12 @@ use super::role::{denied, role_oid};
 use redoubt_catalog::Relation;
 use redoubt_catalog::acl::{Acl, AclItem, AclObject, Privileges};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
+use redoubt_catalog::rows::{PgClass, PgProc};
 use redoubt_error::{PgError, PgResult, Severity, SqlState, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{DropBehavior, Grant, GrantTarget, Ident, ObjectRef, ObjectType, RoleSpec};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use std::sync::Arc;
 
 /// What a statement gives or takes, names resolved.
 struct Change {
@@ -67,8 +67,8 @@ pub fn grant(tx: Transaction<'_>, grant: &Grant) -> PgResult<()> {
         let scope = StatementScope::current(tx)?;
         match address.class {
             class::RELATION => {
-                let relation = scope.relation_by_oid(address.object)?;
-                grant_on_relation(&scope, &relation, grant.object, &wanted, &change)?;
+                let row: PgClass = scope.catalog().row_by_oid(address.object)?;
+                grant_on_relation(&scope, row, grant.object, &wanted, &change)?;
             }
             _ => grant_on_object(&scope, address, &wanted, &change)?,
         }
@@ -123,7 +123,6 @@ fn all_in_schemas(
     object: ObjectType,
     schemas: &[Ident],
 ) -> PgResult<Vec<ObjectAddress>> {
-    use redoubt_catalog::rows::{PgClass, PgProc};
     let mut found = Vec::new();
     for schema in schemas {
         let schema = scope.schema_named(schema.as_str())?;
@@ -163,18 +162,18 @@ fn all_in_schemas(
 
 fn grant_on_relation(
     scope: &StatementScope<'_>,
-    relation: &Arc<Relation>,
+    row: PgClass,
     said: ObjectType,
     wanted: &Wanted,
     change: &Change,
 ) -> PgResult<()> {
-    let is_sequence = relation.kind == 'S';
+    let is_sequence = row.relkind == 'S';
     let kind = if is_sequence { AclObject::Sequence } else { AclObject::Table };
     let mut privileges = if wanted.all { kind.all() } else { wanted.privileges };
     if said == ObjectType::Table && !wanted.all {
         if is_sequence && !kind.all().contains(privileges) {
             let message =
-                format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", relation.name);
+                format!("sequence \"{}\" only supports USAGE, SELECT, and UPDATE privileges", row.relname);
             warn_of_privileges(scope.tx, code::INVALID_GRANT_OPERATION, message);
             privileges = privileges.intersection(kind.all());
         } else if !is_sequence && !kind.all().contains(privileges) {
@@ -182,20 +181,16 @@ fn grant_on_relation(
             return Err(PgError::new(code::INVALID_GRANT_OPERATION, message));
         }
     }
-    let target = Target {
-        name: relation.name.to_string(),
-        kind,
-        owner: relation.owner,
-        acl: relation.class.relacl.clone(),
-    };
+    let target = Target { name: row.relname.to_string(), kind, owner: row.relowner, acl: row.relacl };
     let ddl = Ddl::new(scope.store(), &scope.path);
     if !privileges.is_empty() {
         let new = changed_list(scope, &target, None, privileges, wanted.all, change)?;
-        ddl.set_relation_acl(relation.oid, Some(new))?;
+        ddl.set_relation_acl(row.oid, Some(new))?;
     }
     if change.is_grant && wanted.columns.is_empty() {
         return Ok(());
     }
+    let relation = scope.relation_by_oid(row.oid)?;
     let system = scope.catalog().system_columns(relation.oid)?;
     for column in system.iter().chain(&relation.attributes).filter(|column| !column.attisdropped) {
         let mut on_column = Privileges::NONE;
@@ -220,7 +215,7 @@ fn grant_on_relation(
         let new = changed_list(scope, &own, Some(&target), on_column, wanted.all, change)?;
         ddl.set_column_acl(relation.oid, column.attnum, (!new.0.is_empty()).then_some(new))?;
     }
-    check_columns_exist(relation, &system, wanted)
+    check_columns_exist(&relation, &system, wanted)
 }
 
 fn grant_on_object(
