@@ -472,7 +472,7 @@ FROM (SELECT k.conrelid, n.nspname, k.conname,
       UNION ALL
       SELECT c.oid, n.nspname, concat_ws('_', n.oid, c.oid, a.attnum, 'not_null'), 'CHECK', false, false, NULL
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid
-      WHERE a.attnotnull AND a.attnum > 0 AND NOT a.attisdropped
+      WHERE c.relkind IN ('r', 'p') AND a.attnotnull AND a.attnum > 0 AND NOT a.attisdropped
      ) x(relation, schema, name, type, may_wait, waits, nulls_equal)
      JOIN pg_class c ON c.oid = x.relation JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p') AND NOT pg_is_other_temp_schema(n.oid)
