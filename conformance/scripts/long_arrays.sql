@@ -25,3 +25,6 @@ SELECT fails(format(query, $$pg_stats WHERE tablename = 'mixed'$$)) FROM (VALUES
     ('SELECT 1 FROM %s ORDER BY most_common_vals'),
     ('SELECT count(*) OVER (PARTITION BY most_common_vals) FROM %s'),
     ('SELECT 1 FROM %s ORDER BY ROW(1, most_common_vals)')) AS queries (query);
+-- More elements than are sorted at a time.
+SELECT a @> b AS contains, a @> (b || 0) AS with_one_more
+FROM (SELECT ARRAY(SELECT generate_series(250000, 1, -1)) AS a, ARRAY(SELECT generate_series(1, 250000, 4999)) AS b) s;

@@ -76,23 +76,27 @@ fn occurs_in<'a>(
     a: &'a ArrayValue,
     b: &ArrayValue,
 ) -> PgResult<impl Fn(&Datum) -> bool + use<'a>> {
-    /// So many look-ups in so many elements repay sorting them; more elements than the most would delay a cancel.
-    const SORTED_ELEMENTS: std::ops::Range<usize> = 32..100_000;
+    /// So many look-ups in so many elements repay sorting them.
+    const SORTED_ELEMENTS: usize = 32;
+    /// Sorting more at a time would delay a cancel.
+    const RUN_ELEMENTS: usize = 100_000;
     check_same_type(a, b, "cannot compare arrays of different element types")?;
     compare::check_equality(a.elem_type, ctx.env)?;
     let equality = ctx.equality(a.elem_type)?;
     let is_flat = |elem: &Datum| !matches!(elem, Datum::Record(_) | Datum::Array(_));
-    let is_long = SORTED_ELEMENTS.contains(&a.elems.len()) && b.elems.len() >= SORTED_ELEMENTS.start;
+    let is_long = a.elems.len().min(b.elems.len()) >= SORTED_ELEMENTS;
     let is_sortable =
         is_long && a.elems.iter().all(is_flat) && compare::check_ordered(a.elem_type, ctx.env).is_ok();
-    let sorted = is_sortable.then(|| {
-        let mut sorted: Vec<&Datum> = a.elems.iter().filter(|elem| !elem.is_null()).collect();
-        sorted.sort_unstable_by(|x, y| equality.compare(x, y));
-        sorted
-    });
+    let mut sorted = is_sortable.then(|| Vec::from_iter(a.elems.iter().filter(|elem| !elem.is_null())));
+    for run in sorted.iter_mut().flat_map(|all| all.chunks_mut(RUN_ELEMENTS)) {
+        crate::interrupts::check()?;
+        run.sort_unstable_by(|x, y| equality.compare(x, y));
+    }
     Ok(move |wanted: &Datum| match &sorted {
         _ if wanted.is_null() => false,
-        Some(sorted) => sorted.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok(),
+        Some(sorted) => sorted
+            .chunks(RUN_ELEMENTS)
+            .any(|run| run.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok()),
         None => a.elems.iter().any(|elem| same(equality, elem, wanted)),
     })
 }
