@@ -64,6 +64,10 @@ create foreign table sheet (k int, gone int, word text options (force_not_null '
   options (filename :'file', format 'csv', header 'on');
 alter foreign table sheet drop gone;
 select sheet, word is null from sheet;
+begin;
+alter foreign table sheet options (set format 'text');
+select * from sheet;
+rollback;
 insert into sheet values (1);
 alter table parts add word text;
 alter table parts attach partition sheet default;

@@ -53,6 +53,15 @@ pub fn read_foreign_table(
         )));
     }
     let (name, options) = table_options(&foreign.ftoptions.unwrap_or_default())?;
+    for (_, column) in columns_of(&table).filter(|_| options.format != CopyFormat::Csv) {
+        if column.force_not_null || column.force_null {
+            let what = if column.force_not_null { "force not null" } else { "force null" };
+            return Err(PgError::new(
+                code::FEATURE_NOT_SUPPORTED,
+                format!("COPY {what} available only in CSV mode"),
+            ));
+        }
+    }
     let file =
         std::fs::File::open(&name).map_err(|error| super::files::could_not_open(&name, "reading", &error))?;
     let mut input = Input::new(Source::File(file));
