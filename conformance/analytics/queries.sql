@@ -97,3 +97,11 @@ SELECT sum(running), sum(moving), sum(low), sum(counted) FROM (SELECT sum(price)
 SELECT n, lag(t) OVER w, lead(num, 2, 0) OVER w, first_value(d) OVER w, last_value(f8) OVER w, nth_value(c, 2) OVER w, max(iv) OVER (PARTITION BY bo ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING) FROM special WINDOW w AS (ORDER BY n DESC) ORDER BY n;
 SELECT n, rank() OVER (ORDER BY num NULLS FIRST), count(*) OVER (ORDER BY f8 GROUPS BETWEEN 1 PRECEDING AND CURRENT ROW), sum(i8) FILTER (WHERE bo) OVER (ORDER BY n ROWS BETWEEN 2 FOLLOWING AND UNBOUNDED FOLLOWING) FROM special ORDER BY n;
 SELECT a, row_number() OVER (), sum(c) OVER (ORDER BY a) FROM empty;
+-- Correlated aggregates, and a WITH query that is read twice.
+SELECT count(*), sum(grp) FROM dims d WHERE weight > (SELECT 0.5 * avg(weight) FROM dims e WHERE e.maybe = d.maybe AND e.grp < 900);
+SELECT n, (SELECT count(*) FROM special o WHERE o.num = s.num), (SELECT count(i2) + 1 FROM special o WHERE s.c = o.c AND o.i8 = s.i4), (SELECT max(n) FROM special o WHERE o.f8 = s.f8 AND n <> 5) FROM special s ORDER BY n;
+SELECT n FROM special s WHERE (SELECT count(*) FROM dims WHERE grp = s.i2) = 0 OR (SELECT min(a) FROM empty WHERE b = s.t) IS NOT NULL ORDER BY n;
+SELECT region, sum((SELECT count(*) FILTER (WHERE bo) FROM special WHERE i4 = d.maybe)) FROM dims d GROUP BY region ORDER BY region;
+SELECT s.n, d.grp, (SELECT coalesce(sum(e.big), s.n) FROM dims e JOIN special o ON o.n = e.maybe WHERE e.region = d.region) FROM special s LEFT JOIN dims d ON d.grp = s.i4 ORDER BY s.n;
+SELECT count(*) FROM special s WHERE n IN (SELECT maybe FROM dims d WHERE big BETWEEN 3 AND (SELECT sum(n) * 9 FROM special o WHERE o.i4 = d.maybe));
+WITH sums AS (SELECT region, sum(weight) AS total FROM dims GROUP BY region) SELECT region, total FROM sums JOIN (SELECT max(total) AS total FROM sums) m USING (total) ORDER BY region;

@@ -89,6 +89,13 @@ fn a_million_rows_in_both_executors() {
     let small = "SELECT region, count(*) FROM dims GROUP BY region";
     assert!(!server.psql(&format!("EXPLAIN {small}")).contains("DataFusion"));
 
+    // By rows this would read the facts 2,000 times.
+    let correlated = "SELECT sum((SELECT count(*) FROM facts f WHERE f.grp = d.grp)) FROM dims d";
+    assert!(!server.psql(&format!("EXPLAIN {correlated}")).contains("SubPlan"));
+    assert_eq!(server.psql(correlated), "1000000");
+    let failing = "SELECT (SELECT sum(1 / grp) FROM facts f WHERE f.grp = d.grp) FROM dims d WHERE maybe = 1 AND grp < 20";
+    assert_eq!(server.psql(&format!("{failing} ORDER BY grp")), "1000\n0", "no other group is computed");
+
     let expected = text("errors.out");
     assert_same(
         &run(&server, &["redoubt.executor=row"], "errors.sql"),

@@ -6,8 +6,9 @@ use crate::translate::{Refusal, Translator, builds_outer, depends_on_order, is_i
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
 use redoubt_plan::aggregate::AggStrategy;
+use redoubt_plan::program::{Program, Step};
 use redoubt_plan::subplan::{SubPlan, SubPlanKind};
-use redoubt_plan::{NodeId, NodeKind, Plan, children};
+use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, children};
 use std::sync::Arc;
 
 /// The name that EXPLAIN shows.
@@ -86,6 +87,34 @@ pub fn total_cost(plan: &Plan) -> f64 {
 /// Whether a plan runs no subquery again and again. One that does needs its indexes.
 pub fn runs_subqueries_once(plan: &Plan) -> bool {
     plan.subplans.iter().all(|subplan| is_kept(subplan) && is_independent(plan, subplan.root))
+}
+
+/// The least that it costs to run, for row after row, the subqueries that no index serves. Estimates leave that out.
+pub fn rescans_cost(plan: &Plan) -> f64 {
+    let rescans = |(at, subplan): (usize, &SubPlan)| {
+        if !matches!(subplan.kind, SubPlanKind::Scalar) || subplan.init || has_index(plan, subplan.root) {
+            return 0.0;
+        }
+        let calls = |program: &Program| {
+            program.steps.iter().any(|step| matches!(step, Step::SubPlan { id, .. } if id.index() == at))
+        };
+        let has_its_rows = |node: &&PlanNode| {
+            let feeds = subplan
+                .external
+                .iter()
+                .any(|slot| node.live.contains(&slot) && !node.external.contains(slot));
+            feeds || calls(&node.project) || node.filter.as_ref().is_some_and(|filter| calls(&filter.program))
+        };
+        let rows = plan.nodes.iter().filter(has_its_rows).map(|node| node.estimate.rows).reduce(f64::min);
+        rows.unwrap_or(1.0) * plan.nodes[subplan.root.index()].estimate.total
+    };
+    plan.subplans.iter().enumerate().map(rescans).sum()
+}
+
+fn has_index(plan: &Plan, node: NodeId) -> bool {
+    let kind = &plan.nodes[node.index()].kind;
+    matches!(kind, NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_))
+        || children(kind).into_iter().any(|child| has_index(plan, child))
 }
 
 /// The plan again, when nobody else has it any more.

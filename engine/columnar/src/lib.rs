@@ -41,7 +41,7 @@ mod window;
 
 pub use cache::{CachedTable, cached_tables};
 pub use cache_file::cache_columns_in_file;
-pub use choose::{NAME, offload_all, offload_parts, runs_subqueries_once, total_cost};
+pub use choose::{NAME, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost};
 pub use distributed::{Peers, Readers, Sharing};
 pub use run::DataFusion;
 pub use stretches::prewarm;

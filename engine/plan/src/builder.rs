@@ -47,6 +47,8 @@ pub(crate) struct Builder<'a> {
     pub call_sites: Vec<CallSite>,
     /// Subqueries in expressions.
     pub subplans: Vec<SubPlan>,
+    /// The FROM lists of those that have become joins with their groups.
+    pub grouped_subqueries: Vec<Vec<redoubt_analyze::query::FromItem>>,
     /// WITH queries that are stored: filled in when their query is planned.
     pub ctes: Vec<CteState>,
     /// Array caches given out.
@@ -154,6 +156,7 @@ impl<'a> Builder<'a> {
             nodes: Vec::new(),
             call_sites: Vec::new(),
             subplans: Vec::new(),
+            grouped_subqueries: Vec::new(),
             ctes: Vec::new(),
             array_caches: 0,
             permissions: Vec::new(),

@@ -215,7 +215,7 @@ impl Builder<'_> {
     }
 
     fn flatten_cte(&mut self, mut cte: Cte, outer: &mut Vec<Level>) -> PgResult<CteUse> {
-        if may_inline(&cte)? {
+        if may_inline(&mut cte, self.ctx.settings.inlines_shared_ctes)? {
             return Ok(CteUse::Inline(cte.query));
         }
         let number = self.ctes.len();
@@ -282,11 +282,11 @@ impl Builder<'_> {
 }
 
 /// PostgreSQL's conditions for replacing the references to a WITH query by the query.
-fn may_inline(cte: &Cte) -> PgResult<bool> {
+fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     let wanted = match cte.materialized {
         Some(true) => false,
         Some(false) => cte.references > 0,
-        None => cte.references == 1,
+        None => cte.references == 1 || (inlines_shared && cte.references > 1 && !reads_ctes(&mut cte.query)),
     };
     // Volatile calls must run exactly once.
     let volatile = visit::any_in_query(
@@ -303,6 +303,15 @@ fn may_inline(cte: &Cte) -> PgResult<bool> {
         return Err(PgError::unsupported("an aggregate of an outer query in a WITH query that is kept"));
     }
     Ok(simple && (wanted || computed_outside))
+}
+
+/// Copies of copies would grow as a power of their depth.
+fn reads_ctes(query: &mut Query) -> bool {
+    let mut found = false;
+    visit::each_query(query, 0, &mut |query, _| {
+        found |= query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. }));
+    });
+    found
 }
 
 /// How many levels up an aggregate or GROUPING belongs.

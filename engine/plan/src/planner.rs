@@ -21,6 +21,7 @@ mod expand;
 mod extremes;
 mod finish;
 mod fold;
+mod grouped_subquery;
 mod grouping;
 mod hashed_exists;
 pub(crate) mod implied;

@@ -4,7 +4,7 @@ use crate::facts::Shared;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
-    DataFusion, Peers, Sharing, offload_all, offload_parts, runs_subqueries_once, total_cost,
+    DataFusion, Peers, Sharing, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost,
 };
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
@@ -87,31 +87,33 @@ impl Transaction<'_> {
         replan: impl FnOnce(&PlannerSettings) -> PgResult<Plan>,
     ) -> PgResult<Plan> {
         if self.datafusion_only() {
-            return offload_all(replan(&self.columnar_settings())?);
+            return offload_all(replan(&PlannerSettings {
+                inlines_shared_ctes: true,
+                ..self.columnar_settings()
+            })?);
         }
         let min_cost = self.settings.real(Parameter::RedoubtDatafusionAboveCost);
         let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row";
         // Who fetches a part of the rows may never ask for the rest, and batches are computed whole.
         let in_part = fraction > 0.0;
-        if by_rows || in_part || !plan.read_only || min_cost < 0.0 || total_cost(&plan) < min_cost {
+        if by_rows || in_part || !plan.read_only || min_cost < 0.0 {
             return Ok(plan);
         }
+        let rescans = rescans_cost(&plan);
         // It reads tables from end to end only.
-        if !self.planner_settings().enable_seqscan {
+        if total_cost(&plan) + rescans < min_cost || !self.planner_settings().enable_seqscan {
             return Ok(plan);
         }
         let executor = self.datafusion();
         let (plan, saved) = offload_parts(plan, min_cost, &executor);
-        if !runs_subqueries_once(&plan) {
+        if !runs_subqueries_once(&plan) && rescans == 0.0 {
             return Ok(plan);
         }
         // Only a costly statement is planned twice.
         let (other, other_saved) = offload_parts(replan(&self.columnar_settings())?, min_cost, &executor);
-        Ok(if other_saved > 0.0 && total_cost(&other) - other_saved < total_cost(&plan) - saved {
-            other
-        } else {
-            plan
-        })
+        let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
+        let is_cheaper = total_cost(&other) - other_saved < total_cost(&plan) + rescans - saved;
+        Ok(if is_another && is_cheaper { other } else { plan })
     }
 
     /// The size of the column cache.
@@ -134,6 +136,7 @@ impl Transaction<'_> {
             enable_hashjoin: true,
             enable_hashagg: true,
             enable_sort: true,
+            groups_subqueries: true,
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             ..self.planner_settings()
         }

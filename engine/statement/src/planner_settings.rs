@@ -75,6 +75,8 @@ impl<'s> Transaction<'s> {
                 "off" => ConstraintExclusion::Off,
                 _ => ConstraintExclusion::Partition,
             },
+            groups_subqueries: false,
+            inlines_shared_ctes: false,
         }
     }
 

@@ -37,6 +37,10 @@ pub struct PlannerSettings {
     /// Partitions without wanted rows are left out.
     pub enable_partition_pruning: bool,
     pub constraint_exclusion: ConstraintExclusion,
+    /// Correlated aggregates become joins with their groups, where they can.
+    pub groups_subqueries: bool,
+    /// A WITH query over tables is computed again for each reference, unless it says MATERIALIZED.
+    pub inlines_shared_ctes: bool,
 }
 
 /// Whose constraints are compared with a query's conditions, to spare reading the table.
@@ -80,6 +84,8 @@ impl Default for PlannerSettings {
             enable_hashjoin: true,
             enable_partition_pruning: true,
             constraint_exclusion: ConstraintExclusion::Partition,
+            groups_subqueries: false,
+            inlines_shared_ctes: false,
         }
     }
 }

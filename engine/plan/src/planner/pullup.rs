@@ -199,7 +199,7 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Makes a subquery a range-table entry of this level.
-    fn add_subquery(&mut self, query: Query, columns: &[ColumnType], alias: &str) -> usize {
+    pub(super) fn add_subquery(&mut self, query: Query, columns: &[ColumnType], alias: &str) -> usize {
         let range = self.builder.ranges.len();
         let names: Vec<std::sync::Arc<str>> =
             query.target_list.iter().filter(|entry| !entry.junk).map(|entry| entry.name.clone()).collect();

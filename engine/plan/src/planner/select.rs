@@ -187,6 +187,9 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         let jointree = std::mem::take(&mut self.query.jointree);
         let tree = prepare::join_tree(jointree);
         let mut tree = self.pull_up(tree)?;
+        if self.builder.ctx.settings.groups_subqueries {
+            self.join_grouped_subqueries(&mut tree)?;
+        }
         self.remove_useless_joins(&mut tree)?;
         self.locals = tree.relids();
         self.find_extreme(&mut tree)?;
