@@ -1,4 +1,4 @@
-//! `pg_stat_statements`: calls, time and rows of the statements that clients send.
+//! `pg_stat_statements`: calls, time and rows of statements.
 //!
 //! The server owns the counters, so the session crate has the code of the three functions.
 
@@ -86,6 +86,8 @@ pub struct StatementRun {
     pub used: [u64; 6],
     /// False if the client has more rows to fetch.
     pub is_complete: bool,
+    /// False in a routine.
+    pub is_top_level: bool,
 }
 
 /// The counters of one server.
@@ -94,10 +96,12 @@ pub struct StatementStatistics {
     state: Mutex<State>,
 }
 
+/// User, database, query id, and whether a client has sent it.
+type Key = (Oid, Oid, i64, bool);
+
 #[derive(Clone, Default)]
 struct State {
-    /// By user, database and query id.
-    entries: FxHashMap<(Oid, Oid, i64), Entry>,
+    entries: FxHashMap<Key, Entry>,
     evictions: i64,
     reset_us: i64,
 }
@@ -132,7 +136,7 @@ impl StatementStatistics {
         let Some(print) = Fingerprint::of(text).filter(|print| with_utility || !print.is_utility) else {
             return;
         };
-        let (key, mut state) = ((run.user, run.database, print.id), self.state.lock());
+        let (key, mut state) = ((run.user, run.database, print.id, run.is_top_level), self.state.lock());
         if state.entries.len() >= self.max_entries && !state.entries.contains_key(&key) {
             state.evict();
         }
@@ -175,11 +179,11 @@ impl StatementStatistics {
         };
         let desc = TupleDesc::new(Vec::from_iter(columns().map(attribute)));
         let entries = self.state.lock().entries.clone();
-        let row = |((user, database, id), entry): ((Oid, Oid, i64), Entry)| {
+        let row = |((user, database, id, is_top_level), entry): (Key, Entry)| {
             let fields = desc.attrs.iter().map(|column| match &*column.name {
                 "userid" => Datum::Oid(user),
                 "dbid" => Datum::Oid(database),
-                "toplevel" => Datum::Bool(true),
+                "toplevel" => Datum::Bool(is_top_level),
                 "queryid" if may_read(user) => Datum::Int8(id),
                 "query" if with_text && may_read(user) => Datum::Text(entry.query.clone()),
                 "query" if with_text => Datum::text("<insufficient privilege>"),

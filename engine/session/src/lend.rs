@@ -2,6 +2,7 @@
 
 use crate::functions::{self, check_may_signal};
 use crate::session::Session;
+use crate::statement_statistics::Run;
 use redoubt_analyze::query::{Call, Query};
 use redoubt_commands::ddl::OtherSessions;
 use redoubt_commands::postgres_fdw;
@@ -14,6 +15,7 @@ use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::host::{Connection, Functions, Host};
+use redoubt_statement::nested::Spent;
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -51,6 +53,14 @@ impl Host for Session {}
 impl Connection for Session {
     fn notice(&self, report: PgError) {
         Session::notice(self, report);
+    }
+
+    fn counts_nested(&self) -> bool {
+        self.tracks(|level| level == "all")
+    }
+
+    fn count_nested(&self, text: &str, rows: u64, spent: &Spent) {
+        self.count_run(text, rows, spent, Run::Nested);
     }
 
     fn apply_timeouts(&self) {

@@ -3,6 +3,7 @@
 use crate::session::Session;
 use redoubt_buffer::Usage;
 use redoubt_extensions::{StatementRun, StatementStatistics};
+use redoubt_statement::nested::Spent;
 use redoubt_statement::settings::{Parameter, Settings};
 use std::time::Instant;
 
@@ -15,9 +16,12 @@ pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
 impl Session {
     /// The time and the counters, if the statement that begins now is to be counted.
     pub(crate) fn begin_counting(&self) -> Option<(Instant, Usage)> {
-        self.instance.statement_statistics.as_ref()?;
-        (&*self.settings.text(Parameter::PgStatStatementsTrack) != "none")
-            .then(|| (Instant::now(), Usage::so_far()))
+        self.tracks(|level| level != "none").then(|| (Instant::now(), Usage::so_far()))
+    }
+
+    pub(crate) fn tracks(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
+        self.instance.statement_statistics.is_some()
+            && is_enough(&self.settings.text(Parameter::PgStatStatementsTrack))
     }
 
     /// Counts a statement that has ended with a command tag.
@@ -36,15 +40,35 @@ impl Session {
         rows: u64,
         is_complete: bool,
     ) {
-        let Some(((began, before), statistics)) = began.zip(self.instance.statement_statistics.as_ref())
-        else {
-            return;
+        if let Some((began, before)) = began {
+            let spent = Spent { time: began.elapsed(), used: Usage::so_far() - before };
+            self.count_run(text, rows, &spent, if is_complete { Run::Whole } else { Run::Part });
+        }
+    }
+
+    pub(crate) fn count_run(&self, text: &str, rows: u64, spent: &Spent, run: Run) {
+        let Some(statistics) = &self.instance.statement_statistics else { return };
+        let used = redoubt_exec::shown_usage(spent.used);
+        let run = StatementRun {
+            used: [used.hit, used.read, used.temp_read, used.temp_written, used.wal_records, used.wal_bytes],
+            user: self.facts.user_oid(),
+            database: self.facts.database,
+            time_ms: spent.time.as_secs_f64() * 1000.0,
+            rows: rows.cast_signed(),
+            is_complete: run != Run::Part,
+            is_top_level: run != Run::Nested,
         };
-        let (user, database, time_ms) =
-            (self.facts.user_oid(), self.facts.database, began.elapsed().as_secs_f64() * 1000.0);
-        let used = redoubt_exec::shown_usage(Usage::so_far() - before);
-        let used = [used.hit, used.read, used.temp_read, used.temp_written, used.wal_records, used.wal_bytes];
-        let run = StatementRun { used, user, database, time_ms, rows: rows.cast_signed(), is_complete };
         statistics.count(text, run, self.settings.bool(Parameter::PgStatStatementsTrackUtility));
     }
+}
+
+/// What is counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Run {
+    /// A client's statement, or its last fetch.
+    Whole,
+    /// An earlier fetch.
+    Part,
+    /// A routine's statement.
+    Nested,
 }

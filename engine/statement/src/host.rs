@@ -26,6 +26,10 @@ pub trait Connection {
     fn subscription_changes(&self, subscription: Oid, stops_worker: bool);
     /// Whether a cursor or a portal has rows of a relation still to give.
     fn has_portal_on(&self, relation: Oid) -> bool;
+    /// Whether `pg_stat_statements` counts the statements of routines.
+    fn counts_nested(&self) -> bool;
+    /// Counts one that has returned or changed so many rows.
+    fn count_nested(&self, text: &str, rows: u64, spent: &crate::nested::Spent);
 }
 
 /// Functions of every crate.

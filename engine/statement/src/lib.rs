@@ -14,6 +14,7 @@ pub mod host;
 mod inline;
 mod internal_plan;
 mod measures;
+pub mod nested;
 pub mod object_names;
 pub mod plan_cache;
 mod plan_catalog;

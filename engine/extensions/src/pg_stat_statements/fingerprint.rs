@@ -4,7 +4,8 @@ use redoubt_sql::lexer::{byte_range, lex};
 use sha2::{Digest, Sha256};
 use std::ops::Range;
 
-const PLANNED: [&str; 9] = ["select", "insert", "update", "delete", "merge", "with", "values", "table", "("];
+const PLANNED: [&str; 10] =
+    ["return", "select", "insert", "update", "delete", "merge", "with", "values", "table", "("];
 
 pub(super) struct Fingerprint<'a> {
     pub id: i64,

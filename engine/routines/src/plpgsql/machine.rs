@@ -1,5 +1,6 @@
 //! A function that runs: its variables, and what its statements need of the session.
 
+use super::expression::Form;
 use super::expression::{Columns, Expression, Origin, Value};
 use super::program::{Function, Slot, VariableType};
 use crate::caller::Caller;
@@ -8,6 +9,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Oid, TupleDesc, types};
 use redoubt_plan::Plan;
+use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
@@ -209,7 +211,7 @@ impl<'s> Machine<'s> {
         }
         let scope = self.new_access()?;
         let execution = Execution::new(plan, values);
-        Ok(Running { scope, execution, columns, origin })
+        Ok(Running { scope, execution, columns, origin, meter: NestedMeter::new(self.caller.tx), fetched: 0 })
     }
 }
 
@@ -219,6 +221,8 @@ pub(super) struct Running<'s> {
     pub execution: Execution,
     pub columns: Columns,
     pub origin: Origin,
+    meter: NestedMeter,
+    fetched: u64,
 }
 
 impl Running<'_> {
@@ -227,7 +231,10 @@ impl Running<'_> {
         let env = self.scope.env();
         let storage = machine.storage(&self.scope);
         let context = ExecContext { env: &env, storage: &storage };
-        self.execution.next(&context).map_err(|error| self.origin.blame(error))
+        let next = self.meter.around(|| self.execution.next(&context));
+        let has_row = next.map_err(|error| self.origin.blame(error))?;
+        self.fetched += u64::from(has_row);
+        Ok(has_row)
     }
 
     pub fn row(&self) -> &[Datum] {
@@ -236,6 +243,17 @@ impl Running<'_> {
 
     /// What follows sees what it has done.
     pub fn finish(self, machine: &mut Machine<'_>) {
+        let (plan, Origin { text, form }) = (self.execution.plan(), &self.origin);
+        // An expression that reads no table is no statement.
+        if matches!(form, Form::Statement | Form::Perform) || !plan.ranges.is_empty() {
+            let rows =
+                if plan.command == CommandType::Select { self.fetched } else { self.execution.processed() };
+            self.meter.finish(machine.caller.tx, rows, || match form {
+                Form::Statement => text.to_string(),
+                Form::Assignment(value_at) => format!("SELECT {}", text[*value_at..].trim_start()),
+                Form::Value | Form::Perform => format!("SELECT {}", text.trim_start()),
+            });
+        }
         machine.forget_scope();
     }
 }

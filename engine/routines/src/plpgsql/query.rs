@@ -13,6 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
+use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::run::Planned;
 use std::sync::Arc;
 
@@ -369,12 +370,14 @@ impl<'s> Machine<'s> {
         }
         self.begin_statement()?;
         let mut client = Captured::default();
-        let tag = self.caller.host.run_utility(utility, &origin.text, &mut client);
+        let mut meter = NestedMeter::new(self.caller.tx);
+        let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, &mut client));
         self.forget_scope();
         let tag = tag.map_err(|error| origin.blame(error))?;
         // The tag of what copies or makes rows ends in their number.
         let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
         let processed = counted.unwrap_or(client.rows.len() as u64);
+        meter.finish(self.caller.tx, processed, || origin.text.to_string());
         self.row_count = processed;
         let column = |column: &redoubt_statement::client::OutputColumn| {
             let ty = ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 };
@@ -454,6 +457,7 @@ impl<'s> Machine<'s> {
                 break;
             }
         }
+        rows.finish(self, 0);
         if !found {
             self.assign_row(targets, None, &columns)?;
         }

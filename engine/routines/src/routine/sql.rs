@@ -22,6 +22,7 @@ use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
@@ -45,6 +46,7 @@ pub(crate) struct SqlFunction {
 pub(crate) struct BodyStatement {
     /// What it says.
     pub action: Action,
+    text: String,
     /// Its plan, and the names and types of its columns.
     ready: Mutex<Option<(Arc<CachedPlan>, Columns)>>,
 }
@@ -62,18 +64,22 @@ type Columns = Arc<[(Arc<str>, Oid)]>;
 /// # Errors
 /// Those of syntax; `0A000` for what is no query.
 pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
-    let statements = match &row.prosqlbody {
-        None => redoubt_sql::parse(&row.prosrc)?,
-        Some(body) => redoubt_analyze::RoutineBody::parse(body)?.statements,
+    let (statements, source, begins) = match &row.prosqlbody {
+        None => (redoubt_sql::parse(&row.prosrc)?, &*row.prosrc, 0),
+        Some(stored) => {
+            let body = redoubt_analyze::RoutineBody::parse(stored)?;
+            (body.statements, &**stored, body.range.start)
+        }
     };
     let read = |statement: redoubt_sql::tree::Statement| {
-        let tag = statement.kind.tag();
+        let (tag, range) = (statement.kind.tag(), &statement.text_range);
+        let text = source.get(range.start.saturating_sub(begins)..range.end.saturating_sub(begins));
         let action = match (statement.kind.as_dml(), statement.kind) {
             (Some(dml), _) => Action::Query(dml.into()),
             (None, StatementKind::Utility(utility)) => Action::Utility(utility),
             _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
         };
-        Ok(BodyStatement { action, ready: Mutex::new(None) })
+        Ok(BodyStatement { action, text: text.unwrap_or(source).into(), ready: Mutex::new(None) })
     };
     statements.into_iter().map(read).collect()
 }
@@ -325,7 +331,11 @@ fn run(
                 Action::Utility(_) if at == last && !matches!(function.shape, Shape::Void) => {
                     Err(no_rows(&function.declared))
                 }
-                Action::Utility(utility) => run_utility(caller, function, utility, args),
+                Action::Utility(utility) => {
+                    let mut meter = NestedMeter::new(env.tx);
+                    let done = meter.around(|| run_utility(caller, function, utility, args));
+                    done.map(|()| meter.finish(env.tx, 0, || statement.text.clone()))
+                }
             };
             done.map_err(|error| {
                 let line = format!("SQL function \"{}\" statement {}", function.row.proname, at + 1);
@@ -401,7 +411,9 @@ fn run_statement(
     let mut execution = Execution::new(plan.clone(), args);
     let gives = is_last && !matches!(function.shape, Shape::Void);
     let mut wants_more = gives;
-    while execution.next(&context)? {
+    let (mut meter, mut fetched) = (NestedMeter::new(tx), 0);
+    while meter.around(|| execution.next(&context))? {
+        fetched += 1;
         if !wants_more {
             continue;
         }
@@ -411,6 +423,8 @@ fn run_statement(
             break;
         }
     }
+    let rows = if plan.command == CommandType::Select { fetched } else { execution.processed() };
+    meter.finish(tx, rows, || statement.1.text.clone());
     Ok(())
 }
 

@@ -273,7 +273,7 @@ parameters! {
     ParallelTupleCost "parallel_tuple_cost" Kind::Real(0.0, f64::MAX, Unit::None), "0.1", User, [Explain Inert], "Query Tuning / Planner Cost Constants", NO_WORKERS;
     PasswordEncryption "password_encryption" Kind::Enum(&["md5", "scram-sha-256"]), "scram-sha-256", User, [], "Connections and Authentication / Authentication", "How passwords are stored.";
     PgStatStatementsMax "pg_stat_statements.max" Kind::Int(100, MAX_INT / 2, Unit::None), "5000", Postmaster, [], "Customized Options", "Most statements that pg_stat_statements keeps.";
-    PgStatStatementsTrack "pg_stat_statements.track" Kind::Only(&Kind::Enum(&["none", "top", "all"]), &["none", "top"]), "top", Superuser, [], "Customized Options", "Which statements pg_stat_statements counts.";
+    PgStatStatementsTrack "pg_stat_statements.track" Kind::Enum(&["none", "top", "all"]), "top", Superuser, [], "Customized Options", "Which statements pg_stat_statements counts.";
     PgStatStatementsTrackUtility "pg_stat_statements.track_utility" Kind::Bool, "on", Superuser, [], "Customized Options", "Whether pg_stat_statements counts utility statements.";
     PgTrgmSimilarityThreshold "pg_trgm.similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.3", User, [], "Customized Options", "Least similarity for the operator %.";
     PgTrgmStrictWordSimilarityThreshold "pg_trgm.strict_word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.5", User, [], "Customized Options", "Least similarity for the operator <<%.";
