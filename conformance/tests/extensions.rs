@@ -194,3 +194,56 @@ fn statements_are_counted_without_their_constants() {
     server.psql("SELECT pg_stat_statements_reset()");
     assert_eq!(server.psql(summary), "t|1|f");
 }
+
+#[test]
+fn statements_of_routines_are_counted_apart() {
+    let settings = ["-c", "shared_preload_libraries=pg_stat_statements"];
+    let server = Server::start_with(&scratch_dir("extensions-nested").join("data"), unused_port(), &settings);
+    server.psql(
+        "CREATE EXTENSION pg_stat_statements; CREATE TABLE t (a int);
+         CREATE FUNCTION two() RETURNS int8 LANGUAGE sql AS 'INSERT INTO t VALUES (1), (2); SELECT count(*) FROM t';
+         CREATE FUNCTION atomic() RETURNS int LANGUAGE sql BEGIN ATOMIC SELECT 1; SELECT min(a) FROM t; END;
+         CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ DECLARE n int; BEGIN
+             FOR n IN SELECT a FROM t LOOP UPDATE t SET a = n + 1; END LOOP;
+             n := (SELECT max(a) FROM t); n := n + 1; PERFORM two(); EXECUTE 'ANALYZE t';
+         END $$",
+    );
+    let nested =
+        "SELECT query, calls, rows FROM pg_stat_statements WHERE NOT toplevel ORDER BY query COLLATE \"C\"";
+    server.psql("SELECT two()");
+    assert_eq!(server.psql(nested), "");
+    server.psql(
+        "SET pg_stat_statements.track = 'all'; CALL p(); SELECT two(), atomic(); SELECT count(*) FROM t",
+    );
+    let expected = [
+        "ANALYZE t|1|0",
+        "INSERT INTO t VALUES ($1), ($2)|2|4",
+        "SELECT $1|1|1",
+        "SELECT (SELECT max(a) FROM t)|1|1",
+        "SELECT a FROM t|1|2",
+        "SELECT count(*) FROM t|2|2",
+        "SELECT min(t.a) AS min\n    FROM public.t|1|1",
+        "SELECT two()|1|1",
+        "UPDATE t SET a = n + $1|2|4",
+    ];
+    assert_eq!(server.psql(nested), expected.join("\n"));
+}
+
+/// PostgreSQL's index misses both: it compares distances as `float8`, and loses NaN.
+#[test]
+fn an_order_by_distance_is_that_of_a_sort() {
+    let server = Server::start(&scratch_dir("extensions-distance").join("data"));
+    server.psql(
+        "CREATE EXTENSION btree_gist;
+         CREATE TABLE t AS SELECT 4000000000000000000 + i * 7919 % 10007 AS big, i * 0.25::float8 AS f FROM generate_series(1, 5000) i;
+         INSERT INTO t (f) VALUES ('NaN'), ('infinity'), ('-infinity'), (NULL);
+         CREATE INDEX ON t USING gist (big); CREATE INDEX ON t USING gist (f)",
+    );
+    for distance in ["big <-> '1'", "big <-> '4000000000000005000'", "f <-> '600.1'"] {
+        let query = format!("SELECT {distance} FROM t ORDER BY 1");
+        let plan = server.psql(&format!("SET enable_sort = off; EXPLAIN {query}"));
+        assert!(plan.contains("Order By"), "{plan}");
+        let sorted = server.psql(&format!("SET enable_indexscan = off; {query}"));
+        assert!(server.psql(&format!("SET enable_sort = off; {query}")) == sorted, "{query}");
+    }
+}

@@ -157,8 +157,9 @@ pub(crate) fn decode_entry(
     }
     if columns > in_key {
         let mut stored = Values::new(entry.payload);
-        for at in in_key..columns {
-            if stored.is_empty() {
+        // A GiST entry from before its class kept values has fewer, which shows only at its end.
+        for at in in_key..if index.is_ordered() { columns } else { index.columns.len() } {
+            if index.returns(at) && stored.is_empty() {
                 return Ok(false);
             }
             values.push(if index.returns(at) { stored.read()? } else { Datum::Null });

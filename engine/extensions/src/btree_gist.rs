@@ -5,7 +5,9 @@ use crate::calls::{call, scalar};
 use crate::definition::{COMPARISONS, Definition};
 use crate::index::bounds::{Bounds, Search};
 use redoubt_error::PgResult;
-use redoubt_functions::{CallContext, Datum, Interval, Oid, ScalarFn, compare, key, types};
+use redoubt_functions::{
+    CallContext, DISTANCE_STRATEGY, Datum, Interval, Oid, ScalarFn, compare, key, types,
+};
 
 pub(crate) const EXTENSION: Extension = Extension {
     name: "btree_gist",
@@ -24,8 +26,17 @@ pub(crate) const ORDERED_TYPES: &[&str] = &[
 ];
 
 // Only `bpchar` has an order that its datums do not tell. `<>` looks at every entry.
-static PLAIN: Bounds =
-    Bounds { ordered: |value| ordered(0, value), search: |_, _| Ok((Search::AtLeast, Vec::new())) };
+static PLAIN: Bounds = Bounds {
+    ordered: |value| ordered(0, value),
+    search: |value, strategy| {
+        Ok((Search::AtLeast, if strategy == DISTANCE_STRATEGY { ordered(0, value)? } else { Vec::new() }))
+    },
+    keeps_values: true,
+    apart: None,
+    terms: None,
+};
+static COUNTED: Bounds = Bounds { apart: Some(counts_apart), ..PLAIN };
+static FLOATING: Bounds = Bounds { apart: Some(floats_apart), ..PLAIN };
 static PADDED: Bounds = Bounds { ordered: |value| ordered(types::BPCHAR, value), ..PLAIN };
 
 fn define(x: &mut Definition) {
@@ -36,8 +47,14 @@ fn define(x: &mut Definition) {
             "varbit" => "vbit",
             other => other,
         };
-        let class =
-            x.gist_class(&format!("gist_{short}_ops"), name, if name == "bpchar" { &PADDED } else { &PLAIN });
+        let code = match name {
+            "bpchar" => &PADDED,
+            "float4" | "float8" => &FLOATING,
+            "date" | "int2" | "int4" | "int8" | "interval" | "money" | "oid" => &COUNTED,
+            "time" | "timestamp" | "timestamptz" => &COUNTED,
+            _ => &PLAIN,
+        };
+        let class = x.gist_class(&format!("gist_{short}_ops"), name, code);
         let left = if name == "cidr" { "inet" } else { name };
         class.left = left;
         class.numbered(&COMPARISONS).with(&[(6, "<>", left)]);
@@ -63,6 +80,25 @@ pub(crate) fn ordered(type_oid: Oid, value: &Datum) -> PgResult<Vec<u8>> {
     let mut bytes = Vec::new();
     key::encode(type_oid, value, false, false, &mut bytes)?;
     Ok(bytes)
+}
+
+/// The big-endian number behind a key's marker.
+fn number(key: &[u8]) -> u128 {
+    key.iter().skip(1).fold(0, |number, byte| number << 8 | u128::from(*byte))
+}
+
+/// Less by more than rounding can add: distances that round alike are all found before one is returned.
+fn counts_apart(low: &[u8], high: &[u8]) -> f64 {
+    number(high).saturating_sub(number(low)) as f64 * (1.0 - 4.0 * f64::EPSILON)
+}
+
+/// Less by what single precision may round away. Beside NaN nothing is known.
+fn floats_apart(low: &[u8], high: &[u8]) -> f64 {
+    let float = |key| match number(key) as u64 {
+        bits if bits >> 63 == 1 => f64::from_bits(bits ^ (1 << 63)),
+        bits => f64::from_bits(!bits),
+    };
+    ((float(high) - float(low)) * (1.0 - f64::from(f32::EPSILON))).max(0.0)
 }
 
 /// The greater less the smaller.

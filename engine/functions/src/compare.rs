@@ -197,7 +197,7 @@ impl crate::TimeTz {
 
 impl Interval {
     /// The whole span in microseconds, months counted as 30 days.
-    pub(crate) fn sort_key(&self) -> i128 {
+    pub fn sort_key(&self) -> i128 {
         let days = i128::from(self.months) * 30 + i128::from(self.days);
         days * 86_400_000_000 + i128::from(self.usecs)
     }

@@ -8,6 +8,7 @@
 pub mod bounds;
 pub(crate) mod boxes;
 pub(crate) mod ranges;
+mod signed;
 pub mod terms;
 mod text_search;
 

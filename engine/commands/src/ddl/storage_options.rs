@@ -263,11 +263,8 @@ pub(super) fn class_options(
 ) -> PgResult<Option<Vec<Arc<str>>>> {
     let known: &[_] = match class.opcmethod {
         _ if options.is_empty() => &[],
-        GIST if &*class.opcname == "gist__int_ops"
-            && options.iter().any(|option| &*option.name.name == "numranges") =>
-        {
-            return Err(PgError::unsupported("numranges in this operator class"));
-        }
+        GIST if &*class.opcname == "gist__int_ops" => &[("numranges", Kind::Int(1, 252))],
+        GIST if &*class.opcname == "gist_ltree_ops" => &[("siglen", Kind::Int(4, 2024))],
         GIST => &[("siglen", Kind::Int(1, 2024))],
         BRIN if class.opcname.ends_with("_multi_ops") => &[("values_per_range", Kind::Int(8, 256))],
         BRIN if class.opcname.ends_with("_bloom_ops") => &[
@@ -281,5 +278,12 @@ pub(super) fn class_options(
             ));
         }
     };
-    merged(None, options, known)
+    let all = merged(None, options, known)?;
+    let is_odd = |option: &DefElem| {
+        option.string().and_then(|text| text.parse::<u32>().ok()).is_some_and(|bytes| bytes % 4 != 0)
+    };
+    if &*class.opcname == "gist_ltree_ops" && options.iter().any(is_odd) {
+        return Err(PgError::new(code::INVALID_PARAMETER_VALUE, "siglen value must be a multiple of 4"));
+    }
+    Ok(all)
 }

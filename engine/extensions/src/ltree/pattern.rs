@@ -95,6 +95,10 @@ impl<'a> Scanner<'a> {
 
     fn level(&mut self) -> PgResult<Level<'a>> {
         let negated = self.eat('!');
+        if negated && (self.rest.is_empty() || self.rest.starts_with('.')) {
+            let message = format!("lquery syntax error at character {}", self.position());
+            return Err(syntax_error(message).detail("Empty labels are not allowed."));
+        }
         let words = if !negated && self.eat('*') { Vec::new() } else { self.separated('|', Self::word)? };
         Ok(Level { negated, words, repeat: self.eat('{').then(|| self.repeat()).transpose()? })
     }

@@ -16,7 +16,13 @@ const PATTERN: i16 = 12;
 const WORDS: i16 = 14;
 const ANY_PATTERN: i16 = 16;
 
-static PATHS: Bounds = Bounds { ordered: |path| text_of(path).map(Vec::from), search };
+static PATHS: Bounds = Bounds {
+    ordered: |path| text_of(path).map(Vec::from),
+    search,
+    keeps_values: false,
+    apart: None,
+    terms: Some(&LABELS),
+};
 static LABELS: Terms = Terms { of_value, of_query };
 
 pub(super) fn define(x: &mut Definition) {
@@ -140,6 +146,7 @@ fn of_query(query: &Datum, strategy: i16, _: &dyn Env) -> PgResult<Need> {
         ))
     };
     Ok(match strategy {
+        ..=ANCESTOR => Need::all(Vec::new()),
         DESCENDANT => Need::all(of_value(query)?),
         WORDS => TextQuery::from_datum(query)?.need(|word| word.exact().map(Term::from)),
         _ => Need::either(elements(query)?.iter().map(of_pattern).collect::<PgResult<_>>()?),

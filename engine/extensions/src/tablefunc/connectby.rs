@@ -4,7 +4,7 @@ use super::{result_columns, result_row, select, wrong_result};
 use crate::calls::rows;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::extension::arg;
-use redoubt_functions::{CallContext, Datum, Rows, TupleDesc, quote_literal, types};
+use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, quote_literal, types};
 
 /// Takes the table, its key, its parent key, perhaps an order, the first key, the greatest depth or 0, and perhaps a
 /// delimiter of paths. The names are pieces of SQL, as in PostgreSQL, and run with the caller's privileges.
@@ -32,9 +32,7 @@ pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
                 "SELECT {key}, {parent} FROM {table} WHERE {parent} = {own} AND {key} <> {parent} {order}"
             );
             let (types, children) = select(ctx, &query)?;
-            if types != [desc.attrs[0].type_oid; 2] {
-                return Err(wrong_result("The key fields do not have the type of the first two columns."));
-            }
+            check_keys(ctx, desc.attrs[0].type_oid, &types)?;
             waiting.extend(children.into_iter().rev().map(|child| (depth + 1, child)));
         }
         path.push(own);
@@ -46,12 +44,29 @@ pub(super) fn connectby(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows>
     rows(found)
 }
 
+fn check_keys(ctx: &CallContext<'_>, declared: Oid, found: &[Oid]) -> PgResult<()> {
+    if found.len() != 2 {
+        return Err(wrong_result("Query must return at least two columns."));
+    }
+    match ["key", "parent key"].into_iter().zip(found).find(|(_, found)| **found != declared) {
+        Some((field, found)) => Err(wrong_result(format!(
+            "SQL {field} field type {} does not match return {field} field type {}.",
+            ctx.env.format_type(declared, None)?,
+            ctx.env.format_type(*found, None)?
+        ))),
+        None => Ok(()),
+    }
+}
+
 fn check_columns(desc: &TupleDesc, has_path: bool, is_ordered: bool) -> PgResult<()> {
     let key = desc.attrs.first().map(|column| column.type_oid);
     let expected =
         [key, key, Some(types::INT4), has_path.then_some(types::TEXT), is_ordered.then_some(types::INT4)];
     if desc.len() != expected.iter().flatten().count() {
         return Err(wrong_result("Query-specified return tuple has wrong number of columns."));
+    }
+    if desc.attrs.get(1).map(|column| column.type_oid) != key {
+        return Err(wrong_result("First two columns must be the same type."));
     }
     match desc.attrs.iter().zip(expected.into_iter().flatten()).find(|(column, oid)| column.type_oid != *oid)
     {

@@ -2,6 +2,8 @@
 //!
 //! Stored as the length of the lower bound in one byte, then both bounds; a single value leaves out the upper.
 
+use super::signed::Signed;
+use super::terms::Terms;
 use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
 
@@ -20,6 +22,9 @@ pub(super) static TEXTS: Bounds = Bounds {
         };
         Ok((search, value.as_str()?.into()))
     },
+    keeps_values: true,
+    apart: None,
+    terms: None,
 };
 
 /// Such a class.
@@ -29,7 +34,16 @@ pub struct Bounds {
     pub ordered: fn(&Datum) -> PgResult<Vec<u8>>,
     /// What to look for with strategies above the five of B-trees.
     pub search: fn(&Datum, i16) -> PgResult<Sought>,
+    /// See [`GistClass::keeps_values`].
+    pub keeps_values: bool,
+    /// How far apart values are, for searches by distance.
+    pub apart: Option<Apart>,
+    /// What the option `siglen` adds a signature of.
+    pub terms: Option<&'static Terms>,
 }
+
+/// Somewhat less than the distance between the values of a lower and a higher string.
+pub type Apart = fn(&[u8], &[u8]) -> f64;
 
 type Sought = (Search, Vec<u8>);
 
@@ -81,8 +95,24 @@ impl GistClass for Networks {
 }
 
 impl GistClass for Bounds {
-    fn keeps_values(&self, class_type: crate::Oid) -> bool {
-        class_type == crate::types::TEXT
+    fn keeps_values(&self, _: crate::Oid) -> bool {
+        self.keeps_values
+    }
+
+    fn with_signature(&'static self, bytes: usize) -> Option<&'static dyn GistClass> {
+        Signed::class(self, self.terms?, bytes)
+    }
+
+    fn has_distance(&self) -> bool {
+        self.apart.is_some()
+    }
+
+    fn least_distance(&self, key: &[u8], query: &[u8]) -> f64 {
+        match (self.apart, bounds(key), &query[1..]) {
+            (Some(apart), (low, _), given) if given < low => apart(given, low),
+            (Some(apart), (_, high), given) if high < given => apart(high, given),
+            _ => 0.0,
+        }
     }
 
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()> {

@@ -16,10 +16,7 @@ const MAX_ROWS_PER_PAGE: f64 = 291.0;
 impl CatalogFacts<'_> {
     /// By GiST's `consistent`, SP-GiST's `config`.
     pub(super) fn searched_form(&self, index: &Index) -> PgResult<IndexForm> {
-        let sized = |(class, column): (&&'static dyn GistClass, &IndexColumn)| match option(
-            &column.options,
-            "siglen=",
-        ) {
+        let sized = |(class, column): (&&'static dyn GistClass, &IndexColumn)| match signature_bytes(column) {
             Some(bytes) => class
                 .with_signature(bytes)
                 .ok_or_else(|| PgError::unsupported("siglen in this operator class")),
@@ -46,6 +43,13 @@ impl CatalogFacts<'_> {
             BrinLayout { pages_per_range, classes: classes.collect::<PgResult<_>>()? }.into(),
         ))
     }
+}
+
+/// intarray's `numranges` gives a signature the bytes that so many ranges would take.
+fn signature_bytes(column: &IndexColumn) -> Option<usize> {
+    let of_ranges =
+        || option(&column.options, "numranges=").map(|ranges: usize| ranges * size_of::<[i32; 2]>());
+    option(&column.options, "siglen=").or_else(of_ranges)
 }
 
 fn brin_class(symbol: &str, column: &IndexColumn, pages_per_range: u32) -> Option<BrinClass> {

@@ -82,7 +82,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The wanted order, if it is by the distance between a point and a shape, or two texts, of a GiST index.
+    /// The wanted order, if it is by the distance that a GiST index knows.
     pub(super) fn searched_distance(&self, range: usize, index: &IndexFacts) -> Option<ByDistance> {
         let (IndexForm::Searched(classes), [key]) = (&index.form, &self.wanted_order[..]) else {
             return None;
@@ -90,16 +90,19 @@ impl LevelPlanner<'_, '_> {
         self.classes[key.class].members.iter().filter(|_| !key.descending && !key.nulls_first).find_map(
             |member| {
                 let (call, _) = operator_of(&member.expr).filter(|(call, _)| call.function.is_some())?;
-                let sides = match &*call.name {
-                    "point_distance" | "similarity_dist" => 0..2,
-                    "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
-                    "word_similarity_dist_commutator_op" | "strict_word_similarity_dist_commutator_op" => {
-                        0..1
-                    }
-                    "dist_bp" | "dist_polyp" | "dist_cpoint" => 0..1,
-                    "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
-                    _ => return None,
-                };
+                let sides =
+                    match &*call.name {
+                        "point_distance" | "similarity_dist" => 0..2,
+                        "cash_dist" | "date_dist" | "float4_dist" | "float8_dist" | "int2_dist"
+                        | "int4_dist" | "int8_dist" | "interval_dist" | "oid_dist" | "time_dist"
+                        | "ts_dist" | "tstz_dist" => 0..2,
+                        "word_similarity_dist_op" | "strict_word_similarity_dist_op" => 1..2,
+                        "word_similarity_dist_commutator_op"
+                        | "strict_word_similarity_dist_commutator_op" => 0..1,
+                        "dist_bp" | "dist_polyp" | "dist_cpoint" => 0..1,
+                        "dist_pb" | "dist_ppoly" | "dist_pc" => 1..2,
+                        _ => return None,
+                    };
                 sides.into_iter().find_map(|side| {
                     let column = index.columns[..index.key_columns].iter().zip(classes.iter()).position(
                         |(column, class)| {

@@ -42,11 +42,28 @@ pub(in crate::nodes) fn search_conditions<'a>(
     Ok(Some(found))
 }
 
+/// A distance's rank, and the distance if it is a whole number: large ones share ranks.
+type Exact = (u64, i128);
+
+fn exact(distance: &Datum) -> Exact {
+    let whole = match distance {
+        Datum::Float8(distance) => return (gist_distance_rank(Some(*distance)), 0),
+        Datum::Float4(distance) => return (gist_distance_rank(Some(f64::from(*distance))), 0),
+        Datum::Int2(distance) => i128::from(*distance),
+        Datum::Int4(distance) => i128::from(*distance),
+        Datum::Int8(distance) => i128::from(*distance),
+        Datum::Oid(distance) => i128::from(*distance),
+        Datum::Interval(distance) => distance.sort_key(),
+        _ => return (gist_distance_rank(None), 0),
+    };
+    (gist_distance_rank(Some(whole as f64)), whole)
+}
+
 /// A search under way.
 pub(super) struct Searching {
     search: GistSearch,
     /// In an order by distance: rows by their exact rank, which wait until nothing nearer can come.
-    held: BinaryHeap<Reverse<GistEntry>>,
+    held: BinaryHeap<Reverse<(Exact, GistEntry)>>,
     /// No row that the search has yet to find is nearer.
     reached: u64,
     is_ordered: bool,
@@ -66,9 +83,12 @@ impl IndexScanState {
         }
         while let Some(state) = &mut self.search {
             x.ctx.check_for_interrupts()?;
-            let is_held = state.held.peek().is_some_and(|first| first.0.rank <= state.reached);
-            let next =
-                if is_held { state.held.pop().map(|first| first.0) } else { state.search.next_entry()? };
+            let is_held = state.held.peek().is_some_and(|Reverse((_, first))| first.rank <= state.reached);
+            let next = if is_held {
+                state.held.pop().map(|Reverse((_, first))| first)
+            } else {
+                state.search.next_entry()?
+            };
             let Some(entry) = next else {
                 state.reached = u64::MAX;
                 self.search.take_if(|state| state.held.is_empty());
@@ -81,13 +101,9 @@ impl IndexScanState {
                 continue;
             }
             let (Some(distance), Some(state)) = (distance, &mut self.search) else { return Ok(true) };
-            let exact = match x.value(&distance.exact)? {
-                Datum::Float8(exact) => Some(*exact),
-                Datum::Float4(exact) => Some(f64::from(*exact)),
-                _ => None,
-            };
-            redoubt_functions::memory::keep(size_of::<GistEntry>() + entry.payload.len())?;
-            state.held.push(Reverse(GistEntry { rank: gist_distance_rank(exact), ..entry }));
+            let exact = exact(x.value(&distance.exact)?);
+            redoubt_functions::memory::keep(size_of::<(Exact, GistEntry)>() + entry.payload.len())?;
+            state.held.push(Reverse((exact, GistEntry { rank: exact.0, ..entry })));
         }
         self.note(x);
         Ok(false)
