@@ -231,6 +231,11 @@ impl Written {
 }
 
 impl Chunk {
+    /// Whether its index is on the device.
+    pub fn is_sealed(&self) -> bool {
+        matches!(&*self.index.borrow(), ChunkIndex::Sealed(_))
+    }
+
     /// The lowest and highest record of a group in the chunk.
     pub fn range_of(&self, pg: PgId) -> Option<(Lsn, Lsn)> {
         match &*self.index.borrow() {

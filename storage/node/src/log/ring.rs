@@ -424,8 +424,7 @@ impl<S: Storage> Log<S> {
     pub fn unsealed_chunks(&self) -> usize {
         let ring = self.ring.borrow();
         let full = ring.chunks.len() - usize::from(ring.writable);
-        let open = |chunk: &&Rc<Chunk>| matches!(&*chunk.index.borrow(), ChunkIndex::Open(_));
-        ring.chunks.iter().take(full).filter(open).count()
+        ring.chunks.iter().take(full).filter(|chunk| !chunk.is_sealed()).count()
     }
 
     /// Full chunks, oldest first.

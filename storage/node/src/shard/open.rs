@@ -122,21 +122,21 @@ pub(crate) async fn remember<S: Storage>(
     node: NodeId,
     slot: usize,
 ) -> Result<Remembered, ShardError> {
-    let mut has_rot = false;
+    let (mut has_rot, mut chunks) = (false, log.chunks());
+    // A chunk gets its index while the next lap begins, so the newest state may be in one that was not scanned.
     let since = loop {
-        let whole = |chunk: &Scanned| chunk.scan.state_of(&chunk.bytes, node).is_some();
-        if let Some(since) = scanned.iter().rposition(whole) {
-            break since;
-        }
-        // The state was lost with the beginning of every lap scanned so far. Further back, then.
-        has_rot = true;
-        let oldest = scanned.first().map(|chunk| chunk.lap);
-        let chunks = log.chunks();
-        let older = chunks.iter().rev().find(|chunk| oldest.is_none_or(|oldest| chunk.lap < oldest));
-        let Some(older) = older else {
-            return Ok(Remembered { state: NodeState::default(), has_rot, since: None });
+        let Some(chunk) = chunks.pop() else {
+            return Ok(Remembered { state: NodeState::default(), has_rot: true, since: None });
         };
-        scanned.insert(0, log.rescan(older).await?);
+        let at = scanned.partition_point(|other| other.lap < chunk.lap);
+        if scanned.get(at).is_none_or(|other| other.lap != chunk.lap) {
+            scanned.insert(at, log.rescan(&chunk).await?);
+        }
+        if scanned[at].scan.state_of(&scanned[at].bytes, node).is_some() {
+            break at;
+        }
+        // The beginning of any other lap may have been torn.
+        has_rot |= chunk.is_sealed();
     };
     let mut state = NodeState::default();
     for at in since..scanned.len() {

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use redoubt_io::forgetting::ForgettingStorage;
+use redoubt_node::log::position::LogId;
+use redoubt_node::log::ring::{Log, LogShape};
 use redoubt_node::{Counters, Outbound, Shard, ShardError, ShardHandle, ShardIdentity, ShardOptions};
 use redoubt_page::{
     Lsn, MembershipEpoch, Op, OpsBuf, Page, PageId, PageKind, PgId, RecordFlags, RecordHeader, VolumeEpoch,
@@ -20,7 +22,7 @@ use redoubt_protocol::{
     WriteHistory, Zone,
 };
 
-use crate::poll::step;
+use crate::poll::{now, step};
 
 /// How many nodes there are.
 pub const NODES: u16 = 6;
@@ -323,4 +325,29 @@ fn a_segment_that_is_being_made_is_not_called_unknown() {
     nodes.handle.send(WRITER, Message::CreateSegment(Box::new(create)));
     nodes.tell(Message::AskStatus(AskStatus { to, request }));
     assert!(matches!(nodes.heard[..], [Message::Status(_)]), "{:?}", nodes.heard);
+}
+
+#[test]
+fn a_newest_chunk_that_has_its_index_is_no_damage() {
+    let mut nodes = Nodes::new(6);
+    nodes.put(1, 100, &all(), false);
+    nodes.promise(3, &all());
+    // As if the kill came after this index and before the beginning of the next lap.
+    let shape = LogShape {
+        cipher: None,
+        log_id: LogId::new(5),
+        chunk_bytes: nodes.options.chunk_bytes,
+        max_chunks: 6,
+        nodes: (0..NODES).map(NodeId::new).collect(),
+        cached_blocks: 0,
+        fresh_bytes: 0,
+    };
+    let (log, _) = now(Log::open(Rc::new(nodes.storage.clone()), shape)).expect("opened");
+    assert!(now(log.seal_one()).expect("sealed").is_some());
+    nodes.restart(0);
+    for node in all() {
+        nodes.tell(Message::AskStatus(AskStatus { to: address(node), request: RequestId::new(0) }));
+        let [Message::Status(status)] = &nodes.heard[..] else { panic!("{:?}", nodes.heard) };
+        assert_eq!((status.clean, status.volume_epoch, status.scl), (true, VolumeEpoch::new(3), nodes.last));
+    }
 }
