@@ -54,8 +54,9 @@ impl History {
             });
             if let Err(error) = session {
                 std::thread::park_timeout(Duration::from_millis(2));
+                // A conflict: vacuum has truncated a table, and a failover does not wait for its readers.
                 assert!(
-                    ["closed", "57P0", "72000", "57014 this reader"]
+                    ["closed", "57P0", "72000", "57014 this reader", "40001 terminating connection"]
                         .iter()
                         .any(|accident| error.starts_with(accident)),
                     "{error}"
