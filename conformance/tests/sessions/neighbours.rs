@@ -70,7 +70,8 @@ fn a_timeout_reaches_into_functions() {
     for call in [
         "repeat('a', 2000000) LIKE '%' || repeat('a_', 100000) || 'b'",
         "repeat('a', 1000000) ~ 'a(?=a*b)'",
-        "array_fill(1, '{500000}') && array_fill(2, '{500000}')",
+        // A type without an order, whose elements are compared pair by pair.
+        "array_fill('1'::xid, '{500000}') && array_fill('2'::xid, '{500000}')",
         "to_jsonb(array_fill(1, '{200000}') || 2) @> to_jsonb(array_fill(2, '{200000}'))",
     ] {
         assert_eq!(ask(client, &format!("SELECT {call}")), "57014", "{call}");
