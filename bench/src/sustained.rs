@@ -17,6 +17,8 @@ const AMPLE_KB: u32 = 512 * 1024 / 20;
 const SCARCE_KB: u32 = 32 * 1024 / 20;
 const SCANS: usize = 5;
 const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
+/// The scan is to read pages.
+const NO_COLUMN_CACHE: &str = "redoubt.column_cache=0";
 const PORTABLE: &str = "redoubt.io_method=portable";
 
 /// What one server did.
@@ -89,6 +91,9 @@ impl Course<'_> {
             self.take(peer, Load::Tpcb, Protocol::Prepared, 1, self.seconds / 6)?.tps,
         );
         peer.set(format!("shared_buffers={}kB", SCARCE_KB * self.scale));
+        if peer.name.is_redoubt() {
+            peer.set(NO_COLUMN_CACHE.into());
+        }
         sustained.note("ready after kill -9, s", recovery::measure(self.suite, peer, 1, CLIENTS)?);
         let used = output_of(Command::new("du").arg("-sk").arg(self.home))?;
         let used_kb = used.split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
