@@ -89,8 +89,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
     let nodes = Nodes::dial(&cluster)?;
     let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
     let server = run.take_first_role(front, &found, assignments)?;
-    if run.serve(server, arguments.owned)?.is_none() {
-        return Ok(());
+    match run.serve(server, arguments.owned)? {
+        None => return Ok(()),
+        // The router appoints the next writer now, and not when the kernel has taken this program's memory apart.
+        Some(End::StepDown) => run.state.link.close(),
+        Some(End::Failed(_)) => {}
     }
     let mut again = std::process::Command::new(binary);
     again.args(std::env::args_os().skip(1)).args(arguments.id.is_none().then(|| format!("--id={}", own.id)));

@@ -179,6 +179,11 @@ impl Link {
         Ok(())
     }
 
+    /// The other end still gets what was sent before.
+    pub(super) fn close(&self) {
+        let _closed_already = net::shutdown(&self.0, net::Shutdown::Write);
+    }
+
     /// Fails with `BrokenPipe` when, and only when, the other end has closed the link.
     pub(super) fn receive<T: DeserializeOwned>(&self) -> io::Result<(T, Vec<OwnedFd>)> {
         let mut bytes = [0; MAX_PACKET_BYTES];
