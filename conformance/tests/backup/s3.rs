@@ -1,17 +1,21 @@
 //! The archive in a bucket of a real S3 server. Every location here has a loopback endpoint, and every process has keys.
 
+mod region;
 mod store;
 
 pub(crate) use store::give_keys;
 
-use crate::regions::{OFTEN, catch_up, standby_of};
+use crate::moments::load;
+use crate::regions::{OFTEN, standby_of};
 use crate::{
     Home, ask_cloned, ask_restored, count, folder, list, redoubt, refusal, start, verify, wait_until,
 };
 use redoubt_conformance::members::status;
 use redoubt_conformance::{Server, redoubt_binary};
+use region::Region;
 use serde_json::Value;
 use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use store::{Link, Store};
@@ -27,7 +31,9 @@ fn archived_at(url: &Path) -> String {
 fn with_seaweedfs() {
     let Some(store) = &Store::start() else { return };
     std::thread::scope(|scope| {
-        for test in [every_use, a_failing_store_stops_no_write_and_loses_none, a_region_is_lost] {
+        for test in
+            [every_use, a_failing_store_stops_no_write_and_loses_none, a_region_is_lost, a_region_takes_over]
+        {
             scope.spawn(move || test(store));
         }
     });
@@ -100,13 +106,17 @@ fn a_failing_store_stops_no_write_and_loses_none(store: &Store) {
     }
 }
 
+fn listener() -> TcpListener {
+    TcpListener::bind("127.0.0.1:0").expect("a port")
+}
+
 fn a_region_is_lost(store: &Store) {
-    let (home, (near, _link), (far, link)) =
-        (Home::new("lost"), store.location("lost"), store.location("lost"));
+    let (home, region, (near, _link)) = (Home::new("lost"), Region::new("lost"), store.location("lost"));
+    let (far, link) = store.location_at(region.run(listener), "lost");
     let primary = start(&home.0, &[&archived_at(&near), OFTEN, "autovacuum=off"]);
     primary.psql("CREATE TABLE t (at timestamptz); SELECT pg_switch_wal()");
     link(Link::Far);
-    let (there, standby) = standby_of(&far, &[]);
+    let (there, standby) = region.run(|| standby_of(&far, &[]));
     let insert = || primary.psql("INSERT INTO t VALUES (now()) RETURNING at");
     let cut_off = || {
         link(Link::Away);
@@ -115,19 +125,49 @@ fn a_region_is_lost(store: &Store) {
     cut_off();
     let kept = insert();
     link(Link::Far);
-    let lsn = catch_up(&primary, &standby);
+    let lsn = primary.psql("SELECT pg_switch_wal()");
+    region.run(|| standby.psql(&format!("WAIT FOR LSN '{lsn}' TIMEOUT 60000")));
     wait_until("it is well", || status(&there.0)["standby"]["error"].is_null());
     cut_off();
     let lost = insert();
     primary.kill();
-    let standby = start(&standby.kill(), &[]);
-    assert_eq!(standby.psql(ROWS), "1");
-    assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("in doubt").contains("--allow-data-loss"));
-    link(Link::Silent);
-    let said = redoubt(&["ctl", "promote", "--allow-data-loss", "--json"], &there.0).expect("promoted");
-    let said: Value = serde_json::from_str(&said).expect("JSON");
-    assert!(said["complete"] == false && said["lsn"] == lsn, "{said}");
-    let last = said["last_commit"].as_str().expect("a time");
-    let check = format!("DELETE FROM t RETURNING at, '{last}'::timestamptz BETWEEN at AND '{lost}'");
-    assert_eq!(standby.psql(&check), format!("{kept}|t"));
+    region.run(|| {
+        let standby = start(&standby.kill(), &[]);
+        assert_eq!(standby.psql(ROWS), "1");
+        assert!(redoubt(&["ctl", "promote"], &there.0).expect_err("in doubt").contains("--allow-data-loss"));
+        link(Link::Silent);
+        let said = redoubt(&["ctl", "promote", "--allow-data-loss", "--json"], &there.0).expect("promoted");
+        let said: Value = serde_json::from_str(&said).expect("JSON");
+        assert!(said["complete"] == false && said["lsn"] == lsn, "{said}");
+        let last = said["last_commit"].as_str().expect("a time");
+        let check = format!("DELETE FROM t RETURNING at, '{last}'::timestamptz BETWEEN at AND '{lost}'");
+        assert_eq!(standby.psql(&check), format!("{kept}|t"));
+    });
+}
+
+/// The standby is cut off for the last commits, and fetches them when it is promoted.
+fn a_region_takes_over(store: &Store) {
+    let (home, region, (near, _link)) =
+        (Home::new("planned"), Region::new("planned"), store.location("planned"));
+    let (far, link) = store.location_at(region.run(listener), "planned");
+    let primary = start(&home.0, &[&archived_at(&near), "redoubt.archive_interval_ms=200"]);
+    primary.psql("CREATE TABLE t (); SELECT pg_switch_wal()");
+    link(Link::Far);
+    let (there, standby) = region.run(|| standby_of(&far, &[]));
+    let script = home.0.with_extension("sql");
+    fs::write(&script, "INSERT INTO t DEFAULT VALUES").expect("written");
+    let write = || {
+        let mut clients = load(&primary, &["-n", "-c2", "-t100", "-f", script.to_str().expect("UTF-8")]);
+        assert!(clients.status().expect("pgbench runs").success());
+    };
+    write();
+    wait_until("it follows", || region.run(|| standby.psql(ROWS)) == "200");
+    link(Link::Away);
+    write();
+    assert_eq!(primary.stop(), Some(0));
+    link(Link::Far);
+    region.run(|| {
+        assert!(redoubt(&["ctl", "promote"], &there.0).expect("promoted").contains("nothing is lost"));
+        assert_eq!(standby.psql(&format!("INSERT INTO t DEFAULT VALUES; {ROWS}")), "401");
+    });
 }

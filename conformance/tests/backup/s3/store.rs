@@ -99,8 +99,16 @@ impl Store {
 
     /// The URL of a prefix, by way of a link of its own.
     pub(super) fn location(&self, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
-        let (listener, link) =
-            (TcpListener::bind("127.0.0.1:0").expect("a port"), Arc::new(Mutex::new(Link::Sound)));
+        self.location_at(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
+    }
+
+    /// The same for a link that begins at this socket.
+    pub(super) fn location_at(
+        &self,
+        listener: TcpListener,
+        prefix: &str,
+    ) -> (PathBuf, impl Fn(Link) + use<>) {
+        let link = Arc::new(Mutex::new(Link::Sound));
         let url =
             format!("s3://backups/{prefix}?endpoint=http://{}", listener.local_addr().expect("an address"));
         let (shared, port) = (link.clone(), self.s3_port);
