@@ -96,7 +96,6 @@ impl Analyzer<'_> {
         right: Oid,
         position: Option<usize>,
     ) -> PgResult<Arc<PgOperator>> {
-        let candidates = self.visible_operators(name, left.is_some())?;
         // An unknown literal is first taken to be of the other operand's type.
         let (exact_left, exact_right) = match left {
             Some(types::UNKNOWN) if right != types::UNKNOWN => (right, right),
@@ -104,21 +103,24 @@ impl Analyzer<'_> {
             Some(left) => (left, right),
             None => (0, right),
         };
-        let exact = |l: Oid, r: Oid| candidates.iter().find(|c| c.oprleft == l && c.oprright == r).cloned();
-        if let Some(found) = exact(exact_left, exact_right) {
+        let exact = |l: Oid, r: Oid| {
+            self.visible_operators(name, |o| (o.oprleft, o.oprright) == (l, r)).map(|mut found| found.pop())
+        };
+        if let Some(found) = exact(exact_left, exact_right)? {
             return Ok(found);
         }
         if left.is_some() {
             let (l, r) =
                 (self.catalog.base_type(exact_left, -1)?.0, self.catalog.base_type(exact_right, -1)?.0);
             if (l, r) != (exact_left, exact_right)
-                && let Some(found) = exact(l, r)
+                && let Some(found) = exact(l, r)?
             {
                 return Ok(found);
             }
         }
         let actual: Vec<Oid> = left.into_iter().chain([right]).collect();
-        let candidates = candidates
+        let candidates = self
+            .visible_operators(name, |o| (o.oprleft != 0) == left.is_some())?
             .into_iter()
             .map(|operator| Candidate {
                 args: if left.is_some() {
@@ -209,23 +211,24 @@ impl Analyzer<'_> {
 
     /// Operators of this name along the search path; of several with the same operand types the
     /// first in the path stands.
-    fn visible_operators(&self, name: &OpName, binary: bool) -> PgResult<Vec<Arc<PgOperator>>> {
-        let path = match name.schema.last() {
-            Some(schema) => vec![self.explicit_namespace(&schema.name, schema.pos)?],
-            None => self.path.to_vec(),
-        };
+    fn visible_operators(
+        &self,
+        name: &OpName,
+        is_wanted: impl Fn(&PgOperator) -> bool,
+    ) -> PgResult<Vec<Arc<PgOperator>>> {
+        let named =
+            name.schema.last().map(|schema| self.explicit_namespace(&schema.name, schema.pos)).transpose()?;
+        let path = if named.is_some() { named.as_slice() } else { self.path };
         let all = self.catalog.operators_by_name(&name.symbol)?;
-        let mut found: Vec<Arc<PgOperator>> = Vec::with_capacity(all.len());
-        for schema in &path {
-            if name.schema.is_empty()
-                && all.iter().any(|operator| operator.oprnamespace == *schema)
-                && self.is_temporary(*schema)?
-            {
+        let mut found: Vec<Arc<PgOperator>> = Vec::new();
+        for schema in path {
+            let mut own = all.iter().filter(|o| o.oprnamespace == *schema && is_wanted(o)).peekable();
+            if own.peek().is_none() || named.is_none() && self.is_temporary(*schema)? {
                 continue;
             }
             // Only those of earlier schemas can hide one.
             let earlier = found.len();
-            for operator in all.iter().filter(|o| o.oprnamespace == *schema && (o.oprleft != 0) == binary) {
+            for operator in own {
                 if !found[..earlier]
                     .iter()
                     .any(|f| f.oprleft == operator.oprleft && f.oprright == operator.oprright)
