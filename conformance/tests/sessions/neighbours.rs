@@ -81,3 +81,23 @@ fn a_timeout_reaches_into_functions() {
         format!("SELECT btrim(t, {set}), translate(t, {set}, 'u') FROM concat(repeat('é', 300000), 'aü') t");
     assert_eq!(server.psql(&sql), "a|au");
 }
+
+/// The scan is counted in blocks, not timed: it must end before its last one.
+#[test]
+fn a_timeout_reaches_into_a_scan_of_dead_rows() {
+    let settings = ["-cshared_buffers=1MB", "-credoubt.file_cache_size=0", "-cautovacuum=off"];
+    let server = start("dead-rows", &settings);
+    server.psql("CREATE TABLE t (n int, filler text) WITH (fillfactor = 10)");
+    server.psql("BEGIN; INSERT INTO t SELECT n, repeat('x', 900) FROM generate_series(1, 8000) n; ROLLBACK");
+    let client = &mut RawClient::session(server.port);
+    let blocks = |client: &mut RawClient| {
+        ask(client, "SELECT pg_stat_force_next_flush()");
+        let sql = "SELECT heap_blks_read + heap_blks_hit FROM pg_statio_user_tables";
+        ask(client, sql).parse::<u32>().expect("a number")
+    };
+    wait_until("a scan ends half way", || {
+        let before = blocks(client);
+        ask(client, "SET LOCAL redoubt.executor = row; SET LOCAL statement_timeout = 5; SELECT FROM t");
+        (1..8000).contains(&(blocks(client) - before))
+    });
+}

@@ -17,6 +17,8 @@ use crate::heap::page::{Item, item};
 use crate::heap::pushdown::{Pushdown, Window};
 use crate::tuple::{Tid, TupleRef, mask};
 
+const PAGES_PER_INTERRUPT_CHECK: u32 = 16;
+
 /// Which way to go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
@@ -137,7 +139,13 @@ impl HeapScan {
     pub fn next(&mut self, direction: Direction) -> PgResult<Option<(Tid, TupleRef<'_>)>> {
         let step = if direction == Direction::Forward { 1 } else { -1 };
         self.at += step;
+        let mut pages = 0;
         while self.current_slot().is_none() {
+            // The caller looks for interrupts between rows, of which there may be none for long.
+            pages += 1;
+            if pages % PAGES_PER_INTERRUPT_CHECK == 0 {
+                redoubt_functions::interrupts::check()?;
+            }
             if !self.next_page(direction)? {
                 return Ok(None);
             }
