@@ -43,8 +43,9 @@ enum Found {
 impl Analyzer<'_> {
     /// Analyzes WITH; its queries become visible one after the other.
     pub(crate) fn with_clause(&mut self, with: &ast::With) -> PgResult<()> {
-        for (index, cte) in with.ctes.iter().enumerate() {
-            if with.ctes[..index].iter().any(|other| other.name == cte.name) {
+        let mut names = std::collections::HashSet::new();
+        for cte in &with.ctes {
+            if !names.insert(&cte.name.name) {
                 let message = format!("WITH query name \"{}\" specified more than once", cte.name.name);
                 return Err(PgError::new(code::DUPLICATE_ALIAS, message).at(Some(cte.pos)));
             }
@@ -56,13 +57,12 @@ impl Analyzer<'_> {
             }
             return Ok(());
         }
-        for (index, cte) in with.ctes.iter().enumerate() {
-            let later = with.ctes[index..].iter();
-            self.level().scope.future_ctes = later.map(|cte| cte.name.name.clone()).collect();
+        self.level().scope.future_ctes = with.ctes.iter().rev().map(|cte| cte.name.name.clone()).collect();
+        for cte in &with.ctes {
             let analyzed = self.with_query(cte, false)?;
             self.level().ctes.push(analyzed);
+            self.level().scope.future_ctes.pop();
         }
-        self.level().scope.future_ctes.clear();
         Ok(())
     }
 
