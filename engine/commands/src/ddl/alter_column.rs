@@ -59,6 +59,8 @@ pub(crate) fn add_table_column(
         }
     }
     check_no_member_of_itself(&scope, &relation, new.type_oid)?;
+    let may_need_toast =
+        relation.class.reltoastrelid == 0 && scope.catalog().type_info_must(new.type_oid)?.len < 0;
     let attnum = super::reshape::reshaping(tx, &[table], || {
         Ddl::new(scope.store(), &scope.path).add_column(table, &new)
     })?;
@@ -78,7 +80,7 @@ pub(crate) fn add_table_column(
     for key in &constraints.foreign_keys {
         add_foreign_key(tx, table, key, true)?;
     }
-    Ok(())
+    if may_need_toast { super::toast::settle(tx, table, &[], false) } else { Ok(()) }
 }
 
 /// Gives a new column its values in the rows that are there, each row its own.

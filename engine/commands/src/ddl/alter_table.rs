@@ -76,7 +76,9 @@ pub fn alter_table(tx: Transaction<'_>, alter: &AlterTable) -> PgResult<()> {
     drops.iter().try_for_each(run)?;
     types.carry_out(tx)?;
     rest.iter().try_for_each(run)?;
-    if mode == LockMode::AccessExclusive {
+    // ADD COLUMN sees to that itself.
+    let only_adds = alter.commands.iter().all(|command| pass_of(command) == Pass::AddColumn);
+    if mode == LockMode::AccessExclusive && !only_adds {
         super::toast::settle(tx, relation.oid, &[], false)
     } else {
         Ok(())

@@ -95,7 +95,6 @@ fn inherit_column(
     }
     let children = locked_children(tx, table)?;
     add_table_column(tx, table, definition, false)?;
-    super::toast::settle(tx, table, &[], false)?;
     let attnum = current(tx, table)?.attributes.len() as i16;
     let scope = StatementScope::current(tx)?;
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |own| {

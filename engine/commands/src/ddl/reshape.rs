@@ -26,13 +26,13 @@ pub(super) fn reshaping<T>(
     let texts = DependentTexts::shaped_by(tx, &before)?;
     let result = change()?;
     texts.write_reshaped(&StatementScope::current(tx)?, &before)?;
-    relations.iter().try_for_each(|oid| conform_tables(tx, &*current(tx, *oid)?))?;
+    before.iter().try_for_each(|relation| conform_tables(tx, relation))?;
     Ok(result)
 }
 
-fn conform_tables(tx: Transaction<'_>, shape: &Relation) -> PgResult<()> {
+fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
     let (scope, mut tables) = (StatementScope::current(tx)?, BTreeSet::new());
-    for (table, attnum) in stored_columns(&scope, shape)? {
+    for (table, attnum) in stored_columns(&scope, before)? {
         tx.lock_relation(&scope, table.oid, LockMode::AccessExclusive)?;
         super::truncate::check_not_in_use(tx, &table, "ALTER TABLE")?;
         let scope = StatementScope::current(tx)?;
@@ -40,7 +40,7 @@ fn conform_tables(tx: Transaction<'_>, shape: &Relation) -> PgResult<()> {
         tables.insert(table.oid);
     }
     for table in tables {
-        let desc = current(tx, table)?.desc.clone();
+        let (desc, shape) = (current(tx, table)?.desc.clone(), &*current(tx, before.oid)?);
         rewrite_rows(tx, table, [&desc, &desc], |row| {
             row.iter_mut().for_each(|value| conform(value, shape));
             Ok(())
