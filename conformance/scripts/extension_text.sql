@@ -17,6 +17,10 @@ select md5(string_agg(similarity(a, b)::text, ' ' order by i)), md5(string_agg(w
 select sum(levenshtein(a, b)), sum(levenshtein(b, a, 2, 3, 4)), sum(least(levenshtein_less_equal(a, w, 4), 5)), sum(difference('x' || a, 'x' || w)) from texts;
 select md5(string_agg(soundex(w), ' ' order by i)), md5(string_agg(metaphone(w, 5), ' ' order by i)) from texts;
 select w, soundex(w), metaphone(w, 10) from unnest('{Knight,Thompson,Ashcraft,school,"",laughed,Wright,thumb}'::text[]) w;
+select w, dmetaphone(w), dmetaphone_alt(w) from unnest('{Javier,Schmidt,Filipowicz,"San Jacinto",cabrillo,"",Çelik,raj}'::text[]) w;
+select md5(string_agg(dmetaphone(a || b || c) || '/' || dmetaphone_alt(a || b || c), ' ' order by i, j, k))
+from string_to_array('a,e,i,o,u,y,ch,sch,cc,c,g,gh,gn,j,jose,ll,m,umb,ph,s,sh,sc,sz,t,th,w,wicz,x,z,d,van ,ier,r,h,ñ', ',') parts,
+  unnest(parts) with ordinality x(a, i), unnest(parts) with ordinality y(b, j), unnest(parts) with ordinality z(c, k);
 select levenshtein(repeat('a', 256), 'b');
 select metaphone('a', 0);
 select unaccent('Crème brûlée, Straße, Łódź, Œuvre ½ “ё” 東京'), unaccent('unaccent', U&'e\0301');

@@ -1,5 +1,6 @@
 //! `fuzzystrmatch`: edit distances and phonetic codes.
 
+mod double_metaphone;
 mod metaphone;
 
 use crate::Extension;
@@ -38,8 +39,8 @@ fn define(x: &mut Definition) {
         scalar!(|a: &str, b: &str| difference(&soundex(a), &soundex(b))),
     );
     x.function("metaphone(text, int4) text", scalar!(|text: &str, len: i32| metaphone::metaphone(text, len)));
-    x.not_built("dmetaphone(text) text");
-    x.not_built("dmetaphone_alt(text) text");
+    x.function("dmetaphone(text) text", scalar!(|text: &str| double_metaphone::codes(text).0));
+    x.function("dmetaphone_alt(text) text", scalar!(|text: &str| double_metaphone::codes(text).1));
 }
 
 /// The cheapest insertions, deletions and substitutions that make `to` of `from`. Any cost above a `most` that is not
