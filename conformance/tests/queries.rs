@@ -34,3 +34,14 @@ fn a_subquery_is_null_where_it_is_not_grouped_by() {
     let groups = format!("SELECT {key} + 1 FROM generate_series(1, 2) a GROUP BY ROLLUP ({key}) ORDER BY 1");
     assert_eq!(server.psql(&format!("SELECT array({groups})")).trim(), "{2,3,NULL}");
 }
+
+#[test]
+fn a_long_list_of_rows_is_joined() {
+    let server = Server::start(&scratch_dir("row-list").join("data"));
+    server.psql("CREATE TABLE t (a int, b text)");
+    for (count, is_joined) in [(3, false), (100, true)] {
+        let rows = Vec::from_iter((0..count).map(|n| format!("({n}, 'x{n}')"))).join(", ");
+        let plan = server.psql(&format!("EXPLAIN SELECT FROM t WHERE (a, b) IN ({rows})"));
+        assert_eq!(plan.contains("Values Scan"), is_joined, "{plan}");
+    }
+}

@@ -102,7 +102,7 @@ impl Analyzer<'_> {
         tests: Vec<SubLinkTest>,
         ty: ColumnType,
     ) -> PgResult<Expr> {
-        Ok(Expr::SubLink(Box::new(SubLink { kind, query, tests, ty })))
+        Ok(Expr::SubLink(Box::new(SubLink { kind, query, tests, ty, assignment: None })))
     }
 
     fn only_column(&self, query: &Query, position: usize) -> PgResult<ColumnType> {

@@ -441,6 +441,8 @@ pub struct SubLink {
     pub tests: Vec<SubLinkTest>,
     /// Result type: bool, or the scalar's, or the array's.
     pub ty: ColumnType,
+    /// In `SET (a, b) = (SELECT ...)` each column has a copy, and they run as one. This tells which belong together.
+    pub assignment: Option<usize>,
 }
 
 /// One column comparison of `x op ANY (SELECT ...)`.

@@ -10,7 +10,6 @@ use crate::query::{
 use crate::scope::var;
 use crate::store::merge;
 use crate::target::Targets;
-use crate::visit;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, types};
@@ -138,21 +137,12 @@ impl Analyzer<'_> {
             let message = "number of columns does not match number of values";
             return Err(PgError::new(code::SYNTAX_ERROR, message).at(Some(position)));
         }
-        let mut volatile = false;
-        visit::visit_query(&query, 0, &mut |node, _| {
-            volatile |= matches!(node, Expr::Call(call) if call.volatility == 'v');
-            true
-        });
-        if volatile {
-            // It is run once for each column.
-            let what = "assigning several columns from one subquery with volatile functions";
-            return Err(PgError::unsupported(what).at(Some(position)));
-        }
         let ty = self.plain_type(types::RECORD)?;
         query.target_list.truncate(1);
         query.target_list[0].expr = Expr::Row { fields: columns.clone(), ty, names: Vec::new() };
         query.target_list[0].name = "row".into();
-        let link = SubLink { kind: SubLinkKind::Expr, query, tests: Vec::new(), ty };
+        let link =
+            SubLink { kind: SubLinkKind::Expr, query, tests: Vec::new(), ty, assignment: Some(position) };
         let row = Expr::SubLink(Box::new(link));
         let field = |(index, column): (usize, &Expr)| {
             let arg = Box::new(row.clone());

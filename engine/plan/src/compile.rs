@@ -9,6 +9,7 @@ use crate::planner::collation::collated_call;
 use crate::program::CallSite;
 use crate::program::{ArrayCast, Program, Step, Value};
 use crate::slot::Slot;
+use crate::subplan::SubPlanId;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TypeRef;
@@ -20,6 +21,8 @@ pub(crate) struct Compiler<'b, 'a> {
     steps: Vec<Step>,
     /// Slots of the values under test in the CASEs and casts around the current expression.
     tests: Vec<Slot>,
+    /// The subqueries of multiple assignments that have been run, and where their rows are.
+    assigned_rows: Vec<(usize, SubPlanId, Slot)>,
 }
 
 impl<'a> Builder<'a> {
@@ -76,7 +79,7 @@ impl<'a> Builder<'a> {
 
 impl<'b, 'a> Compiler<'b, 'a> {
     pub(crate) fn new(builder: &'b mut Builder<'a>) -> Self {
-        Compiler { builder, steps: Vec::new(), tests: Vec::new() }
+        Compiler { builder, steps: Vec::new(), tests: Vec::new(), assigned_rows: Vec::new() }
     }
 
     pub(crate) fn finish(self) -> Program {
@@ -138,15 +141,27 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 let (arg, field) = (self.value(arg, None)?, *field);
                 self.unary(target, |out| Step::Field { arg, field, out })
             }
-            Expr::SubLink(link) => {
-                if let Some(hashed) = self.builder.hashed_exists(link)? {
-                    return self.value(&hashed, target);
-                }
-                let id = self.builder.plan_sublink(link)?;
-                self.unary(target, |out| Step::SubPlan { id, out })
-            }
+            Expr::SubLink(link) => self.sublink(link, target),
             _ => self.uncommon(expr, target),
         }
+    }
+
+    fn sublink(&mut self, link: &SubLink, target: Option<Slot>) -> PgResult<Slot> {
+        if let Some(hashed) = self.builder.hashed_exists(link)? {
+            return self.value(&hashed, target);
+        }
+        // No jump passes over an assigned value, so the first copy has run by then.
+        if let Some(&(_, id, row)) = self.assigned_rows.iter().find(|(of, ..)| Some(*of) == link.assignment) {
+            self.builder.trails.last_mut().expect("there is always a level").push(id);
+            return Ok(self.deliver(row, target));
+        }
+        let id = self.builder.plan_sublink(link)?;
+        let Some(assignment) = link.assignment else {
+            return self.unary(target, |out| Step::SubPlan { id, out });
+        };
+        let row = self.unary(None, |out| Step::SubPlan { id, out })?;
+        self.assigned_rows.push((assignment, id, row));
+        Ok(self.deliver(row, target))
     }
 
     fn uncommon(&mut self, expr: &Expr, target: Option<Slot>) -> PgResult<Slot> {

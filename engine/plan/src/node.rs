@@ -66,6 +66,8 @@ pub struct Plan {
     pub permissions: Vec<Permission>,
     /// Whether the statement changes anything or locks rows.
     pub read_only: bool,
+    /// When it was planned, until `pg_stat_statements` takes that for its first execution.
+    pub planning: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
     /// How many partitions the values of parameters would choose among, if they were known.
     pub prunable_partitions: usize,
     /// The other plans that rules have made of the statement.

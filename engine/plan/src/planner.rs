@@ -54,6 +54,7 @@ mod pushdown;
 pub(crate) mod relset;
 mod routing;
 mod row_bounds;
+mod row_lists;
 mod row_security;
 mod run_condition;
 mod select;
@@ -83,6 +84,7 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
         return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
     }
     expand::expand_sql_calls(&mut query, ctx)?;
+    row_lists::make_subqueries(&mut query);
     let mut builder = Builder::new(ctx);
     builder.flatten_statement(&mut query)?;
     let command = query.command;
@@ -179,6 +181,7 @@ impl<'a> Builder<'a> {
             array_caches: self.array_caches,
             permissions: self.permissions,
             read_only: !self.writes,
+            planning: None.into(),
             prunable_partitions: self.prunable_partitions.get(),
             rewritten: None,
         };

@@ -80,6 +80,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         array_caches: builder.array_caches,
         permissions: Vec::new(),
         read_only: true,
+        planning: None.into(),
         prunable_partitions: 0,
         rewritten: None,
     };

@@ -54,7 +54,13 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
             query.limit_count = Some(Expr::Const { value: Datum::Int8(1), ty });
         }
         visit::rewrite_query(&mut query, 1, &mut |node, depth| put_argument(node, depth, &call.args));
-        Expr::SubLink(Box::new(SubLink { kind: SubLinkKind::Expr, query, tests: Vec::new(), ty: call.ty }))
+        Expr::SubLink(Box::new(SubLink {
+            kind: SubLinkKind::Expr,
+            query,
+            tests: Vec::new(),
+            ty: call.ty,
+            assignment: None,
+        }))
     };
     let mut value = value.labelled(call.ty);
     // The function itself reports what is wrong with constants, and says where.

@@ -68,7 +68,13 @@ impl Builder<'_> {
         {
             return Ok(None);
         }
-        let any = Expr::SubLink(Box::new(SubLink { kind: SubLinkKind::Any, query, tests, ty: BOOL_TYPE }));
+        let any = Expr::SubLink(Box::new(SubLink {
+            kind: SubLinkKind::Any,
+            query,
+            tests,
+            ty: BOOL_TYPE,
+            assignment: None,
+        }));
         Ok(Some(Expr::BooleanTest { arg: Box::new(any), value: Some(true), negated: false }))
     }
 

@@ -145,7 +145,7 @@ impl Builder<'_> {
                 true => node.assigned.clone(),
                 false => step.assigned.iter().map(|(attno, _)| (*attno, self.new_slot())).collect(),
             };
-            let mut set = Program::default();
+            let mut pairs = Vec::with_capacity(assigned.len());
             for (attno, slot) in &assigned {
                 let value = step.assigned.iter().find(|(of, _)| of == attno);
                 let expr = match value {
@@ -155,9 +155,9 @@ impl Builder<'_> {
                         crate::builder::column_var(target.range, *attno, ty)
                     }
                 };
-                let program = self.compile_into(&expr, *slot)?;
-                set.append(program);
+                pairs.push((expr, *slot));
             }
+            let set = self.compile_all_into(pairs.iter().map(|(expr, slot)| (expr, *slot)))?;
             if is_update {
                 assigned.clear();
             }
@@ -418,15 +418,12 @@ impl Builder<'_> {
                 self.filter(&conjuncts)?
             }
         };
-        let mut assigned = Vec::new();
-        let mut set = Program::default();
+        let (mut assigned, mut values) = (Vec::new(), Vec::new());
         for entry in &conflict.set {
-            let expr = rewrite(self, entry.expr.clone())?;
-            let slot = self.new_slot();
-            let program = self.compile_into(&expr, slot)?;
-            set.append(program);
-            assigned.push((entry.target_attno, slot));
+            values.push(rewrite(self, entry.expr.clone())?);
+            assigned.push((entry.target_attno, self.new_slot()));
         }
+        let set = self.compile_all_into(values.iter().zip(assigned.iter().map(|(_, slot)| *slot)))?;
         let system = self.system_columns(old_range);
         Ok(Conflict { arbiters, update: Some(ConflictUpdate { excluded, system, condition, set, assigned }) })
     }

@@ -19,6 +19,7 @@ use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
+use std::sync::Arc;
 
 impl LevelPlanner<'_, '_> {
     /// Pulls up what can be joined directly instead of being run as a subquery.
@@ -212,25 +213,7 @@ impl LevelPlanner<'_, '_> {
             parent: None,
         });
         self.builder.local_index.push(self.query.rtable.len());
-        self.query.rtable.push(RangeTblEntry {
-            kind: RteKind::Subquery(Box::new(query)),
-            alias: alias.into(),
-            column_names: names,
-            columns: columns.to_vec(),
-            lateral: false,
-            security_barrier: false,
-            security_quals: Vec::new(),
-            in_from_clause: false,
-            required_perms: Perms(0),
-            selected_columns: Vec::new(),
-            modified_columns: Vec::new(),
-            also_updated: Vec::new(),
-            perms_relid: 0,
-            check_as_user: 0,
-            for_invoker: false,
-            sample: None,
-            only: false,
-        });
+        self.query.rtable.push(own_entry(RteKind::Subquery(Box::new(query)), alias, names, columns));
         range
     }
 
@@ -544,5 +527,33 @@ fn lone_value(entry: &RangeTblEntry) -> Option<&Expr> {
         Some(&only.call)
     } else {
         None
+    }
+}
+
+/// A range-table entry that the planner adds.
+pub(super) fn own_entry(
+    kind: RteKind,
+    alias: &str,
+    column_names: Vec<Arc<str>>,
+    columns: &[ColumnType],
+) -> RangeTblEntry {
+    RangeTblEntry {
+        kind,
+        alias: alias.into(),
+        column_names,
+        columns: columns.to_vec(),
+        lateral: false,
+        security_barrier: false,
+        security_quals: Vec::new(),
+        in_from_clause: false,
+        required_perms: Perms(0),
+        selected_columns: Vec::new(),
+        modified_columns: Vec::new(),
+        also_updated: Vec::new(),
+        perms_relid: 0,
+        check_as_user: 0,
+        for_invoker: false,
+        sample: None,
+        only: false,
     }
 }
