@@ -247,3 +247,25 @@ fn an_order_by_distance_is_that_of_a_sort() {
         assert!(server.psql(&format!("SET enable_sort = off; {query}")) == sorted, "{query}");
     }
 }
+
+#[test]
+fn plans_are_counted_once_and_execute_as_what_it_runs() {
+    let settings = ["-c", "shared_preload_libraries=pg_stat_statements"];
+    let server = Server::start_with(&scratch_dir("extensions-plans").join("data"), unused_port(), &settings);
+    server.psql("CREATE EXTENSION pg_stat_statements; CREATE TABLE t AS SELECT 1 AS a");
+    server.psql("SELECT a - 1 FROM t WHERE a > -5");
+    server.psql("SELECT a - 2 FROM t WHERE a > 5");
+    server.psql(
+        "SET pg_stat_statements.track_planning = on; SET pg_stat_statements.track = 'all';
+         PREPARE p AS SELECT max(a) FROM t; EXECUTE p; EXECUTE p; DEALLOCATE p;
+         DO 'BEGIN FOR i IN 1..3 LOOP DELETE FROM t WHERE a = 7; END LOOP; END'",
+    );
+    let counted = "SELECT query, plans, calls, min_plan_time > 0 FROM pg_stat_statements
+                   WHERE query ~ '^(SELECT [am]|DEL|DEA|PRE|EXE)' ORDER BY query COLLATE \"C\"";
+    let expected = [
+        "DELETE FROM t WHERE a = $1|1|3|t",
+        "SELECT a - $1 FROM t WHERE a > $2|0|2|f",
+        "SELECT max(a) FROM t|1|2|t",
+    ];
+    assert_eq!(server.psql(counted), expected.join("\n"));
+}

@@ -80,6 +80,8 @@ pub struct StatementRun {
     pub database: Oid,
     /// How long it took.
     pub time_ms: f64,
+    /// How long its planning took, if it was planned and that is tracked.
+    pub planning_ms: Option<f64>,
     /// Rows returned or changed.
     pub rows: i64,
     /// Blocks hit and read, temporary blocks read and written, records and bytes of redo.
@@ -109,17 +111,23 @@ struct State {
 #[derive(Clone, Default)]
 struct Entry {
     query: Arc<str>,
-    calls: i64,
+    plans: Times,
+    calls: Times,
     used: [i64; 6],
     rows: i64,
     /// Time of fetches whose statement has not ended yet.
     pending_ms: f64,
+    /// Runs, less a hundredth at each eviction: statements of the past make room in the end.
+    usage: u64,
+}
+
+#[derive(Clone, Default)]
+struct Times {
+    count: i64,
     total_ms: f64,
     total_squared_ms: f64,
     min_ms: f64,
     max_ms: f64,
-    /// Runs, less a hundredth at each eviction: statements of the past make room in the end.
-    usage: u64,
 }
 
 impl StatementStatistics {
@@ -142,11 +150,7 @@ impl StatementStatistics {
         }
         let new = || {
             let query = print.query();
-            Entry {
-                query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(),
-                min_ms: f64::INFINITY,
-                ..Entry::default()
-            }
+            Entry { query: query[..query.floor_char_boundary(MAX_QUERY_BYTES)].into(), ..Entry::default() }
         };
         state.entries.entry(key).or_insert_with(new).add(run);
     }
@@ -191,7 +195,7 @@ impl StatementStatistics {
             });
             record(types::RECORD, &desc, fields.collect())
         };
-        entries.into_iter().filter(|(_, entry)| entry.calls > 0).map(row).collect()
+        entries.into_iter().filter(|(_, entry)| entry.calls.count > 0).map(row).collect()
     }
 }
 
@@ -214,19 +218,18 @@ impl Entry {
         self.rows += run.rows;
         self.used.iter_mut().zip(run.used).for_each(|(total, more)| *total += more.cast_signed());
         self.pending_ms += run.time_ms;
+        if let Some(time_ms) = run.planning_ms {
+            self.plans.add(time_ms);
+        }
         if run.is_complete {
-            let time_ms = std::mem::take(&mut self.pending_ms);
-            self.calls += 1;
-            self.total_ms += time_ms;
-            self.total_squared_ms += time_ms * time_ms;
-            (self.min_ms, self.max_ms) = (self.min_ms.min(time_ms), self.max_ms.max(time_ms));
+            self.calls.add(std::mem::take(&mut self.pending_ms));
         }
     }
 
     fn counter(&self, column: &Attribute) -> Datum {
-        let mean = |total: f64| total / self.calls as f64;
         match &*column.name {
-            "calls" => Datum::Int8(self.calls),
+            "plans" => Datum::Int8(self.plans.count),
+            "calls" => Datum::Int8(self.calls.count),
             "rows" => Datum::Int8(self.rows),
             "shared_blks_hit" => Datum::Int8(self.used[0]),
             "shared_blks_read" => Datum::Int8(self.used[1]),
@@ -234,18 +237,35 @@ impl Entry {
             "temp_blks_written" => Datum::Int8(self.used[3]),
             "wal_records" => Datum::Int8(self.used[4]),
             "wal_bytes" => Datum::numeric(self.used[5].into()),
-            "total_exec_time" => Datum::Float8(self.total_ms),
-            "min_exec_time" => Datum::Float8(self.min_ms),
-            "max_exec_time" => Datum::Float8(self.max_ms),
-            "mean_exec_time" => Datum::Float8(mean(self.total_ms)),
-            "stddev_exec_time" => {
-                Datum::Float8((mean(self.total_squared_ms) - mean(self.total_ms).powi(2)).max(0.0).sqrt())
-            }
-            // Zero, as in PostgreSQL without `track_planning`, `track_io_timing` and `jit`.
+            name if name.ends_with("_plan_time") => Datum::Float8(self.plans.figure_ms(name)),
+            name if name.ends_with("_exec_time") => Datum::Float8(self.calls.figure_ms(name)),
+            // Zero, as in PostgreSQL without `track_io_timing` and `jit`.
             name if name.ends_with("_time") => Datum::Float8(0.0),
             "query" | "queryid" => Datum::Null,
             // No block is ever dirty, written or local, and the log has no full page images.
             _ => Datum::Int8(0),
+        }
+    }
+}
+
+impl Times {
+    fn add(&mut self, time_ms: f64) {
+        self.min_ms = if self.count == 0 { time_ms } else { self.min_ms.min(time_ms) };
+        self.max_ms = self.max_ms.max(time_ms);
+        self.count += 1;
+        self.total_ms += time_ms;
+        self.total_squared_ms += time_ms * time_ms;
+    }
+
+    /// What the first word of a column's name asks for.
+    fn figure_ms(&self, column: &str) -> f64 {
+        let mean = |total: f64| total / self.count.max(1) as f64;
+        match column.split('_').next() {
+            Some("min") => self.min_ms,
+            Some("max") => self.max_ms,
+            Some("mean") => mean(self.total_ms),
+            Some("stddev") => (mean(self.total_squared_ms) - mean(self.total_ms).powi(2)).max(0.0).sqrt(),
+            _ => self.total_ms,
         }
     }
 }

@@ -247,7 +247,10 @@ impl Session {
     /// Execute of a cursor: sends up to `limit` rows and says how many.
     pub(crate) fn execute_cursor(&self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<u64> {
         let direction = FetchDirection::Forward(limit.try_into().unwrap_or(i64::MAX));
-        self.with_cursor(name, |cursor| self.send_from(cursor, direction, &cursor.columns.clone(), client))
+        self.with_cursor(name, |cursor| {
+            self.count_plan(&cursor.planned.plan);
+            self.send_from(cursor, direction, &cursor.columns.clone(), client)
+        })
     }
 
     /// Whether a cursor or a portal has rows of a relation still to give.

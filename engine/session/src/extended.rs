@@ -440,7 +440,7 @@ impl Session {
             let tag = self.run_client_utility(utility, &text, portal.bound(), receiver);
             self.portal_formats = None;
             let tag = tag?;
-            self.count_statement(began, &text, &tag);
+            self.count_parsed(began, statement, &text, &tag);
             portal.finished = true;
             if is_limited {
                 return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
@@ -457,6 +457,7 @@ impl Session {
             return Ok(());
         }
         self.report_plan(&planned.plan);
+        self.count_plan(&planned.plan);
         let (mut execution, snapshot) = match portal.running.take() {
             Some(running) => running,
             None => {

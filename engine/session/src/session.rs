@@ -73,6 +73,8 @@ pub struct Session {
     pub(crate) unnamed: RefCell<Remembered<Arc<Prepared>>>,
     /// Messages that only begin and end transactions, parsed.
     pub(crate) frames: RefCell<Remembered<Arc<[Statement]>>>,
+    /// When the running statement was planned, if that is still to be counted.
+    pub(crate) planning: Cell<Option<std::ops::Range<std::time::Instant>>>,
     pub(crate) notices: crate::notices::Notices,
     pub(crate) sequences: RefCell<redoubt_commands::sequence::UsedSequences>,
     /// What the client has sent, when it is longer than what others see of it.
@@ -183,6 +185,7 @@ impl Session {
             portal_formats: None,
             unnamed: RefCell::default(),
             frames: RefCell::default(),
+            planning: Cell::default(),
             notices: crate::notices::Notices::beginning_with(warnings),
             sequences: RefCell::default(),
             large_objects: RefCell::default(),

@@ -141,7 +141,7 @@ impl Session {
             let may_be_cached = several && statement.notices.is_empty() && !own.contains('\\');
             let cached = if may_be_cached { self.run_from_cache(own, client)? } else { None };
             let tag = cached.map_or_else(|| self.run_statement(statement, text, client), Ok)?;
-            self.count_statement(began, own, &tag);
+            self.count_parsed(began, statement, text, &tag);
             // Outside a block the last statement's success is the transaction's.
             if index == last || !several {
                 self.finish_implicit(client)?;
@@ -199,6 +199,7 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         self.report_plan(&planned.plan);
+        self.count_plan(&planned.plan);
         let columns = planned.columns.clone();
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.row_description(&columns);

@@ -3,7 +3,9 @@
 use crate::session::Session;
 use redoubt_buffer::Usage;
 use redoubt_extensions::{StatementRun, StatementStatistics};
-use redoubt_statement::nested::Spent;
+use redoubt_plan::Plan;
+use redoubt_sql::tree::{Statement, StatementKind, UtilityStatement};
+use redoubt_statement::nested::{Spent, take_planning};
 use redoubt_statement::settings::{Parameter, Settings};
 use std::time::Instant;
 
@@ -16,7 +18,40 @@ pub(crate) fn if_loaded(settings: &Settings) -> Option<StatementStatistics> {
 impl Session {
     /// The time and the counters, if the statement that begins now is to be counted.
     pub(crate) fn begin_counting(&self) -> Option<(Instant, Usage)> {
+        self.planning.set(None);
         self.tracks(|level| level != "none").then(|| (Instant::now(), Usage::so_far()))
+    }
+
+    /// The statement that is being counted runs by this plan.
+    pub(crate) fn count_plan(&self, plan: &Plan) {
+        if self.instance.statement_statistics.is_some() {
+            self.planning.set(take_planning(plan));
+        }
+    }
+
+    /// Counts a statement that was parsed from `text`. EXECUTE counts as what it runs, PREPARE and DEALLOCATE not at all.
+    pub(crate) fn count_parsed(
+        &self,
+        began: Option<(Instant, Usage)>,
+        statement: &Statement,
+        text: &str,
+        tag: &str,
+    ) {
+        let utility = match &statement.kind {
+            StatementKind::Utility(utility) if began.is_some() => Some(&**utility),
+            _ => None,
+        };
+        match utility {
+            Some(UtilityStatement::Prepare { .. } | UtilityStatement::Deallocate { .. }) => {}
+            Some(UtilityStatement::Execute(execute)) => {
+                if let Ok(prepared) = self.find_prepared(execute.name.as_str())
+                    && let Some(statement) = &prepared.statement
+                {
+                    self.count_statement(began, &prepared.text[statement.text_range.clone()], tag);
+                }
+            }
+            _ => self.count_statement(began, &text[statement.text_range.clone()], tag),
+        }
     }
 
     pub(crate) fn tracks(&self, is_enough: impl FnOnce(&str) -> bool) -> bool {
@@ -41,7 +76,13 @@ impl Session {
         is_complete: bool,
     ) {
         if let Some((began, before)) = began {
-            let spent = Spent { time: began.elapsed(), used: Usage::so_far() - before };
+            let span = self.planning.take();
+            let planned_since = span.as_ref().map(|span| span.end.saturating_duration_since(began));
+            let spent = Spent {
+                time: began.elapsed().saturating_sub(planned_since.unwrap_or_default()),
+                used: Usage::so_far() - before,
+                planning: span.map(|span| span.end - span.start),
+            };
             self.count_run(text, rows, &spent, if is_complete { Run::Whole } else { Run::Part });
         }
     }
@@ -54,6 +95,10 @@ impl Session {
             user: self.facts.user_oid(),
             database: self.facts.database,
             time_ms: spent.time.as_secs_f64() * 1000.0,
+            planning_ms: (spent
+                .planning
+                .filter(|_| self.settings.bool(Parameter::PgStatStatementsTrackPlanning)))
+            .map(|time| time.as_secs_f64() * 1000.0),
             rows: rows.cast_signed(),
             is_complete: run != Run::Part,
             is_top_level: run != Run::Nested,

@@ -2,6 +2,8 @@
 
 use crate::transaction::Transaction;
 use redoubt_buffer::Usage;
+use redoubt_plan::Plan;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// What one statement has taken.
@@ -11,6 +13,13 @@ pub struct Spent {
     pub time: Duration,
     /// Blocks and redo.
     pub used: Usage,
+    /// Time in the planner, if its plan is new.
+    pub planning: Option<Duration>,
+}
+
+/// When a plan was made. Only the first caller is told, so that a kept plan counts once.
+pub fn take_planning(plan: &Plan) -> Option<Range<Instant>> {
+    plan.planning.lock().ok()?.take()
 }
 
 /// Measures a statement, if the session counts nested ones.
@@ -18,8 +27,11 @@ pub struct NestedMeter(Option<Box<Spent>>);
 
 impl NestedMeter {
     /// For a statement that begins.
-    pub fn new(tx: Transaction<'_>) -> NestedMeter {
-        NestedMeter(tx.host.counts_nested().then(Box::default))
+    pub fn new(tx: Transaction<'_>, plan: Option<&Plan>) -> NestedMeter {
+        NestedMeter(tx.host.counts_nested().then(|| {
+            let planning = plan.and_then(take_planning).map(|span| span.end - span.start);
+            Box::new(Spent { planning, ..Spent::default() })
+        }))
     }
 
     /// Runs a part of the statement. What the routine does between two parts is not counted.

@@ -19,6 +19,7 @@ use redoubt_plan::range::RangeKind;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// A statement analyzed and planned, with the state of the catalogs it is good for.
 #[derive(Clone)]
@@ -157,6 +158,7 @@ impl<'s> Transaction<'s> {
         fraction: f64,
         again: impl FnOnce() -> PgResult<Query>,
     ) -> PgResult<Planned> {
+        let began = Instant::now();
         inline_calls(&scope.env(), &mut query)?;
         let RowSecurity { depends_on_user, applied, .. } = scope.env().apply_policies(&mut query)?;
         let only_for = depends_on_user.then(|| self.facts.user_oid());
@@ -179,7 +181,7 @@ impl<'s> Transaction<'s> {
             }
             true => by_rows,
         };
-        Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions)? })
+        Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions, began)? })
     }
 
     /// Plans an analyzed statement of a routine's, for the row executor.
@@ -197,19 +199,21 @@ impl<'s> Transaction<'s> {
     /// The same without row security: constraints hold for all rows, whoever may see them.
     fn plan_as_it_is(self, scope: &StatementScope<'_>, query: Query, params: &Params) -> PgResult<Planned> {
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
-        let settings = self.planner_settings();
+        let (settings, began) = (self.planner_settings(), Instant::now());
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
-        self.described(scope, plan, params, guarded_functions)
+        self.described(scope, plan, params, guarded_functions, began)
     }
 
     /// A plan with what is told of it to clients.
     fn described(
         self,
         scope: &StatementScope<'_>,
-        plan: Plan,
+        mut plan: Plan,
         params: &Params,
         guarded_functions: Arc<[Oid]>,
+        began: Instant,
     ) -> PgResult<Planned> {
+        plan.planning = Some(began..Instant::now()).into();
         let mut columns = Vec::with_capacity(plan.columns.len());
         for column in &plan.columns {
             // Clients are told of the type under a domain.

@@ -28,10 +28,19 @@ impl<'a> Fingerprint<'a> {
         let (mut hashed, mut constants, mut parameters) = (Vec::with_capacity(text.len()), Vec::new(), 0);
         // Numbers directly after ORDER BY and GROUP BY name columns.
         let (mut before, mut in_positions) = ("", false);
-        for range in tokens {
+        let mut tokens = tokens.into_iter().peekable();
+        while let Some(mut range) = tokens.next() {
+            if !is_utility
+                && &text[range.clone()] == "-"
+                && expects_operand(before)
+                && let Some(number) = tokens.next_if(|next| is_number(&text[next.clone()]))
+            {
+                range.end = number.end;
+            }
             let token = &text[range.clone()];
             let is = |word: &str| token.eq_ignore_ascii_case(word);
-            let is_number = token.trim_start_matches('.').starts_with(|c: char| c.is_ascii_digit());
+            let is_number =
+                is_number(token) || (token.starts_with('-') && token.ends_with(|c: char| c.is_ascii_digit()));
             let is_string = token.ends_with('\'') || (token.starts_with('$') && token.ends_with('$'));
             in_positions = is("by") || (in_positions && (is_number || is(",") || is("asc") || is("desc")));
             if (is_string || (is_number && !in_positions))
@@ -61,4 +70,14 @@ impl<'a> Fingerprint<'a> {
         }
         query + &self.text[from..self.whole.end]
     }
+}
+
+fn is_number(token: &str) -> bool {
+    token.trim_start_matches('.').starts_with(|c: char| c.is_ascii_digit())
+}
+
+/// Whether a minus after this token is a sign.
+fn expects_operand(token: &str) -> bool {
+    const WORDS: [&str; 7] = ["select", "and", "or", "between", "when", "then", "else"];
+    token.ends_with(|c| "([,=<>+-*/".contains(c)) || WORDS.iter().any(|word| word.eq_ignore_ascii_case(token))
 }

@@ -210,8 +210,9 @@ impl<'s> Machine<'s> {
             self.check_volatile(tag).map_err(|error| origin.blame(error))?;
         }
         let scope = self.new_access()?;
+        let meter = NestedMeter::new(self.caller.tx, Some(&plan));
         let execution = Execution::new(plan, values);
-        Ok(Running { scope, execution, columns, origin, meter: NestedMeter::new(self.caller.tx), fetched: 0 })
+        Ok(Running { scope, execution, columns, origin, meter, fetched: 0 })
     }
 }
 

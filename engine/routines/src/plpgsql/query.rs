@@ -370,7 +370,7 @@ impl<'s> Machine<'s> {
         }
         self.begin_statement()?;
         let mut client = Captured::default();
-        let mut meter = NestedMeter::new(self.caller.tx);
+        let mut meter = NestedMeter::new(self.caller.tx, None);
         let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, &mut client));
         self.forget_scope();
         let tag = tag.map_err(|error| origin.blame(error))?;

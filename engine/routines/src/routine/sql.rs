@@ -332,7 +332,7 @@ fn run(
                     Err(no_rows(&function.declared))
                 }
                 Action::Utility(utility) => {
-                    let mut meter = NestedMeter::new(env.tx);
+                    let mut meter = NestedMeter::new(env.tx, None);
                     let done = meter.around(|| run_utility(caller, function, utility, args));
                     done.map(|()| meter.finish(env.tx, 0, || statement.text.clone()))
                 }
@@ -411,7 +411,7 @@ fn run_statement(
     let mut execution = Execution::new(plan.clone(), args);
     let gives = is_last && !matches!(function.shape, Shape::Void);
     let mut wants_more = gives;
-    let (mut meter, mut fetched) = (NestedMeter::new(tx), 0);
+    let (mut meter, mut fetched) = (NestedMeter::new(tx, Some(plan)), 0);
     while meter.around(|| execution.next(&context))? {
         fetched += 1;
         if !wants_more {

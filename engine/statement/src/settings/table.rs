@@ -274,6 +274,7 @@ parameters! {
     PasswordEncryption "password_encryption" Kind::Enum(&["md5", "scram-sha-256"]), "scram-sha-256", User, [], "Connections and Authentication / Authentication", "How passwords are stored.";
     PgStatStatementsMax "pg_stat_statements.max" Kind::Int(100, MAX_INT / 2, Unit::None), "5000", Postmaster, [], "Customized Options", "Most statements that pg_stat_statements keeps.";
     PgStatStatementsTrack "pg_stat_statements.track" Kind::Enum(&["none", "top", "all"]), "top", Superuser, [], "Customized Options", "Which statements pg_stat_statements counts.";
+    PgStatStatementsTrackPlanning "pg_stat_statements.track_planning" Kind::Bool, "off", Superuser, [], "Customized Options", "Whether pg_stat_statements counts and times planning.";
     PgStatStatementsTrackUtility "pg_stat_statements.track_utility" Kind::Bool, "on", Superuser, [], "Customized Options", "Whether pg_stat_statements counts utility statements.";
     PgTrgmSimilarityThreshold "pg_trgm.similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.3", User, [], "Customized Options", "Least similarity for the operator %.";
     PgTrgmStrictWordSimilarityThreshold "pg_trgm.strict_word_similarity_threshold" Kind::Real(0.0, 1.0, Unit::None), "0.5", User, [], "Customized Options", "Least similarity for the operator <<%.";
@@ -306,6 +307,7 @@ parameters! {
     RecoveryTargetXid "recovery_target_xid" Kind::Only(&Kind::Text, &[""]), "", Postmaster, [], "Write-Ahead Log / Recovery Target", "Where recovery stops; it always goes to the end.";
     RecursiveWorktableFactor "recursive_worktable_factor" Kind::Real(0.001, 1000000.0, Unit::None), "10", User, [Explain Inert], "Query Tuning / Other Planner Options", NO_PLAN;
     ArchiveBuffers "redoubt.archive_buffers" Kind::Int(8192, MAX_INT, Unit::KB), "65536", Postmaster, [], "Write-Ahead Log / Archiving", "Memory for records that wait to be archived; older ones are fetched from storage nodes.";
+    ArchiveHeadLag "redoubt.archive_head_lag" Kind::Int(0, MAX_INT, Unit::KB), "32768", Sighup, [], "Write-Ahead Log / Archiving", "Log after which the archive sorts it for clones; 0 is never.";
     ArchiveInterval "redoubt.archive_interval_ms" Kind::Int(10, MAX_INT, Unit::Ms), "1000", Sighup, [], "Write-Ahead Log / Archiving", "How long a commit may wait to be archived, unless archive_timeout is set.";
     ArchiveLocation "redoubt.archive_location" Kind::Text, "archive", Postmaster, [], "Write-Ahead Log / Archiving", "Directory of the archive, absolute or within the data directory, or an s3:// URL.";
     ArchiveRetention "redoubt.archive_retention" Kind::Int(1, MAX_INT, Unit::S), "86400", Sighup, [], "Write-Ahead Log / Archiving", "How far back the archive reaches.";
