@@ -3,7 +3,9 @@
 use crate::requests::{self, Call};
 use crate::{config, directory};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
-use redoubt_archive::{Archive, Archiver, Files, Host, Limits, Location, Position, Request, Time};
+use redoubt_archive::{
+    Archive, Archiver, CommitTime, Files, Host, Limits, Location, Position, Request, Time,
+};
 use redoubt_client::Volume;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page};
@@ -180,7 +182,12 @@ impl Host for Server {
             },
             retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
             size_bytes: number(Parameter::ArchiveSize) << 20,
+            head_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
         }
+    }
+
+    fn commit_time(&self) -> CommitTime {
+        crate::restore::commit_time
     }
 
     fn files(&self) -> Files {

@@ -1,6 +1,6 @@
 //! Clones: what they share, what they do not, and that they need nobody.
 
-use crate::{Home, ask_cloned, ask_restored, clone, folder, redoubt, start, verify};
+use crate::{Home, ask_cloned, ask_restored, clone, folder, redoubt, start, verify, wait_until};
 use redoubt_conformance::{Server, unused_port};
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -118,4 +118,43 @@ fn a_damaged_origin_gives_no_wrong_answer() {
     assert!(redoubt(&["ctl", "detach"], &child.0).expect_err("no pages").contains("is damaged"));
     fs::rename(&away, object).expect("moved");
     assert_eq!(server.psql(rows), "6000");
+}
+
+#[test]
+fn a_clone_reads_only_the_log_after_the_head() {
+    let home = Home::new("head");
+    let parent = start(&home.0, &["redoubt.archive_head_lag=1MB", "archive_timeout=1h", "autovacuum=off"]);
+    parent.psql(&format!("{TABLE}; COMMIT; SELECT pg_switch_wal()"));
+    let head = folder(&home.0).join("head");
+    let add = |range: &str| {
+        parent.psql(&format!("{}; COMMIT; SELECT pg_switch_wal()", insert(range)));
+        folder(&home.0).join(parent.psql("SELECT last_archived_wal FROM pg_stat_archiver"))
+    };
+    let first = add("1, 100");
+    let moment = parent.psql("SELECT now(), pg_current_wal_lsn()");
+    let (time, lsn) = moment.split_once('|').expect("two values");
+    add("101, 1000");
+    let files = |kind| fs::read_dir(head.join(kind)).into_iter().flatten().flatten().map(|file| file.path());
+    wait_until("there is a head", || files("index").count() == 1);
+    add("1001, 1010");
+    for target in [["--time", time], ["--lsn", lsn]] {
+        assert_eq!(ask_cloned(&home.0, &target, ROWS), "100\n100", "{target:?}");
+    }
+    let sound = fs::read(&first).expect("an object");
+    fs::write(&first, "unreadable").expect("written");
+    let child = clone(&home.0, &[]);
+    fs::write(&first, sound).expect("written");
+
+    let changes = files("changes").next().expect("an object");
+    fs::remove_file(&changes).and_then(|()| fs::write(&changes, "damaged")).expect("written");
+    assert!(
+        verify(&home.0)
+            .expect_err("damage")
+            .contains(&*changes.file_name().expect("a name").to_string_lossy())
+    );
+    fs::remove_file(&changes).expect("removed");
+    assert_eq!(ask_cloned(&home.0, &[], ROWS), "1010\n1010");
+    redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
+    wait_until("the head is gone", || !head.exists());
+    assert_eq!(Server::start(&child.0).psql(ROWS), "1010\n1010");
 }

@@ -17,6 +17,7 @@ use crate::error::{ArchiveError, Result};
 use crate::location::Location;
 use crate::moment::{Moment, Time};
 use crate::name::Name;
+use crate::restore::CommitTime;
 use crate::retention::Limits;
 use shift::Shift;
 
@@ -37,6 +38,8 @@ pub trait Host: Send + 'static {
     fn format_version(&self) -> u32;
     /// How many pages a volume has used, by its first page.
     fn pages_in_use(&self, first: &Page) -> u64;
+    /// How commits are recognised in the log.
+    fn commit_time(&self) -> CommitTime;
     /// The volume is archived in this folder of the location.
     fn note_folder(&self, folder: &str);
 }

@@ -1,6 +1,7 @@
 //! One moment of another volume, in a directory, in a form from which any page can be read without a restore: the objects of a
 //! base backup, and the records since then, sorted into the same parts. A clone's stays as it is; a standby's moves on.
 
+pub(crate) mod head;
 mod saving;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,9 +38,21 @@ pub struct Origin {
 #[derive(Clone, Serialize, Deserialize)]
 struct Index {
     manifest: Manifest,
+    /// The base backup that it began with.
+    #[serde(default)]
+    base: Option<Name>,
     last_commit_us: Option<i64>,
     /// The objects of each part: its images, if it has any, then its changes in their order.
     parts: BTreeMap<u64, Vec<Name>>,
+}
+
+impl Index {
+    /// With the position that it is of.
+    fn newest(store: &Store) -> Result<(Index, Lsn)> {
+        let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
+        let name = newest.ok_or_else(|| store.location.failed("its index is missing"))?;
+        Ok((store.get_json(&name)?, name.upto))
+    }
 }
 
 struct State {
@@ -64,28 +77,54 @@ impl Origin {
         directory: &Path,
         progress: Progress<'_>,
     ) -> Result<Self> {
-        let (store, base) = (Store::create(directory.to_owned().into())?, plan.bases[plan.bases.len() - 1]);
+        let base = plan.base();
+        let must_encrypt = redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)?;
+        let shared = if must_encrypt { None } else { Self::on_head(archive, plan, directory) };
+        let origin = shared.map_or_else(|| Self::on_base(archive, base, must_encrypt, directory), Ok)?;
+        origin.read_log(archive, plan, commit_time, progress)?;
+        Ok(origin)
+    }
+
+    fn on_base(archive: &Archive, base: Name, must_encrypt: bool, directory: &Path) -> Result<Self> {
+        let store = Store::create(directory.to_owned().into())?;
         let images: Vec<_> = (0..base.part).map(|part| base.images(part)).collect();
-        if redoubt_crypto::is_on() && !archive.store.is_encrypted(&base)? {
+        if must_encrypt {
             ahead(&images, |name| store.put(name, &archive.store.get(name)?).map(drop))
                 .collect::<Result<()>>()?;
         } else {
             archive.store.share(&images, &store)?;
         }
         let parts = images.iter().map(|name| (name.part, vec![*name])).collect();
-        let index = Index { manifest: archive.store.get_json(&base)?, last_commit_us: None, parts };
-        let (origin, log) = (Self::at(store, index, base.after, directory)?, archive.log_of(plan, &base));
+        let manifest = archive.store.get_json(&base)?;
+        Self::at(
+            store,
+            Index { manifest, base: Some(base), last_commit_us: None, parts },
+            base.after,
+            directory,
+        )
+    }
+
+    /// Moves on to a plan's target, and saves.
+    fn read_log(
+        &self,
+        archive: &Archive,
+        plan: &Plan,
+        commit_time: CommitTime,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let (base, lsn) = (plan.base(), self.lsn());
+        let mut log = archive.log_of(plan, &base);
+        log.retain(|name| name.upto > lsn);
         for (done, content) in ahead(&log, |name| archive.store.get(name)).enumerate() {
-            if origin.take(&log[done], &content?, commit_time, base.upto, plan.upto, plan.until)?.is_break() {
+            if self.take(&log[done], &content?, commit_time, base.upto, plan.upto, plan.until)?.is_break() {
                 break;
             }
-            if origin.is_save_due() {
-                origin.save()?;
+            if self.is_save_due() {
+                self.save()?;
             }
             progress(done as u64, log.len() as u64);
         }
-        origin.save()?;
-        Ok(origin)
+        self.save()
     }
 
     /// Opens one as it was last saved.
@@ -94,10 +133,8 @@ impl Origin {
     /// When there is none, or its index is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
         let store = Store::open(directory.to_owned().into())?;
-        let newest = store.list_from(Kind::Index, Lsn::ZERO)?.names().last().copied();
-        let name = newest.ok_or_else(|| store.location.failed("its index is missing"))?;
-        let index = store.get_json(&name)?;
-        Self::at(store, index, name.upto, directory)
+        let (index, lsn) = Index::newest(&store)?;
+        Self::at(store, index, lsn, directory)
     }
 
     /// The consistency point that its pages are of.

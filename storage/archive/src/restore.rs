@@ -59,6 +59,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The best base backup.
+    pub(crate) fn base(&self) -> Name {
+        self.bases[self.bases.len() - 1]
+    }
+
     /// For a backtrack: only those parts of the base backup are read that hold a page which is wanted.
     pub fn sparse(self) -> Self {
         Self { is_sparse: true, ..self }

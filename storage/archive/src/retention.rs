@@ -15,6 +15,8 @@ pub struct Limits {
     pub retention: Duration,
     /// unless that takes more than this.
     pub size_bytes: u64,
+    /// After so much log the head is moved on; 0 is never.
+    pub head_lag_bytes: u64,
 }
 
 impl Limits {

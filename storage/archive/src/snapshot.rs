@@ -23,7 +23,7 @@ impl Archive {
             return Err(ArchiveError::Refused(format!("snapshot \"{name}\" already exists")));
         }
         let plan = self.plan(&Target::Lsn(lsn))?;
-        let base = plan.bases[plan.bases.len() - 1];
+        let base = plan.base();
         let mut names: Vec<_> = (0..base.part).map(|part| base.images(part)).collect();
         names.extend(self.files_name(&plan));
         names.extend(self.catalog.log_from(base.after).filter(|log| log.upto <= lsn));

@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::error::{ArchiveError, Result};
 use crate::moment::Position;
 use crate::name::Kind;
+use crate::origin::head;
 use crate::parallel::ahead;
 use crate::restore::{Archive, Plan, Progress, Target};
 
@@ -53,6 +54,7 @@ impl Archive {
                 _ => problems.insert(error.to_string()),
             };
         }
+        problems.extend(head::verify(self.location())?.iter().map(|error| format!("in \"head\": {error}")));
         Ok(problems)
     }
 }

@@ -14,6 +14,7 @@ use crate::claim::claim;
 use crate::error::{ArchiveError, Result};
 use crate::moment::{Moment, Position, Time};
 use crate::name::{Kind, Name};
+use crate::origin::head::{self, HeadKeeper};
 use crate::retention::{Limits, orphans};
 use crate::store::Store;
 
@@ -31,6 +32,7 @@ pub(super) struct Shift<'a> {
     from: Option<Moment>,
     copying: Option<Copying>,
     files: Option<Files>,
+    head: HeadKeeper,
     /// When the log was last looked at, and the catalog, which had this size then.
     flushed: Instant,
     reviewed: (Instant, u64),
@@ -48,6 +50,7 @@ impl<'a> Shift<'a> {
         let (from, now) = (window.map(|window| window.from), Instant::now());
         let mut shift = Self {
             worker,
+            head: HeadKeeper::new(store.location.clone(), worker.host.commit_time()),
             store,
             catalog,
             end,
@@ -59,6 +62,9 @@ impl<'a> Shift<'a> {
         };
         shift.delete(&orphans(&shift.catalog))?;
         // First, as the store may be full.
+        if worker.status.lock().error.is_some() {
+            head::remove(&shift.store.location);
+        }
         shift.review(&worker.host.limits())?;
         shift.flush()?;
         tracing::info!(archive = %shift.store.location, up_to = %Position(shift.end.lsn), "archiving");
@@ -80,6 +86,7 @@ impl<'a> Shift<'a> {
             self.begin_base()?;
         }
         self.copy_part(&limits)?;
+        self.head.turn(limits.head_lag_bytes, self.from.and(self.catalog.of(Kind::Base).next_back()));
         self.publish();
         self.answer(asked)?;
         Ok(match (&self.copying, self.from) {
@@ -145,6 +152,7 @@ impl<'a> Shift<'a> {
             let name = Name { upto: stretch.upto, time, ..self.name(Kind::Log) };
             self.put(name, &stretch.records)?;
             self.end = name.end();
+            self.head.on_log(stretch.records.len());
             self.worker.follower.forget(name.upto);
             let mut status = self.worker.status.lock();
             status.archived_count += 1;
@@ -206,6 +214,7 @@ impl<'a> Shift<'a> {
             &Manifest { format_version, segment_pages: self.worker.follower.segment_pages() },
         )?;
         self.from.get_or_insert(name.end());
+        self.head.on_base();
         self.review(limits)?;
         let (bytes, from) = (self.catalog.base_bytes(&name), self.from.unwrap_or_default());
         tracing::info!(bytes, restorable_from = %from, "a base backup is done");
