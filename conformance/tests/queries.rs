@@ -43,5 +43,8 @@ fn a_long_list_of_rows_is_joined() {
         let rows = Vec::from_iter((0..count).map(|n| format!("({n}, 'x{n}')"))).join(", ");
         let plan = server.psql(&format!("EXPLAIN SELECT FROM t WHERE (a, b) IN ({rows})"));
         assert_eq!(plan.contains("Values Scan"), is_joined, "{plan}");
+        let forced =
+            format!("SET redoubt.executor = datafusion; SELECT count(*) FROM t WHERE (a, b) IN ({rows})");
+        assert_eq!(server.psql(&forced), "0");
     }
 }

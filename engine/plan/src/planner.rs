@@ -84,7 +84,9 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
         return Ok(Plan { command, read_only: false, rewritten, ..plan(query, ctx)? });
     }
     expand::expand_sql_calls(&mut query, ctx)?;
-    row_lists::make_subqueries(&mut query);
+    if ctx.settings.joins_row_lists {
+        row_lists::make_subqueries(&mut query);
+    }
     let mut builder = Builder::new(ctx);
     builder.flatten_statement(&mut query)?;
     let command = query.command;

@@ -46,8 +46,9 @@ impl Session {
             Some(UtilityStatement::Execute(execute)) => {
                 if let Ok(prepared) = self.find_prepared(execute.name.as_str())
                     && let Some(statement) = &prepared.statement
+                    && let Some(own) = prepared.text.get(statement.text_range.clone())
                 {
-                    self.count_statement(began, &prepared.text[statement.text_range.clone()], tag);
+                    self.count_statement(began, own, tag);
                 }
             }
             _ => self.count_statement(began, &text[statement.text_range.clone()], tag),

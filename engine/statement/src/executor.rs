@@ -137,6 +137,7 @@ impl Transaction<'_> {
             enable_hashagg: true,
             enable_sort: true,
             groups_subqueries: true,
+            joins_row_lists: false,
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             ..self.planner_settings()
         }
