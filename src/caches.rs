@@ -17,7 +17,7 @@ const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// The first connections have storage to themselves for so long.
 const WARM_AFTER: Duration = Duration::from_millis(500);
 const SAVE_EVERY: Duration = Duration::from_secs(30);
-const PAGES_TOGETHER: usize = 64;
+pub(crate) const PAGES_TOGETHER: usize = 64;
 
 /// Warms the caches, then keeps the list of their pages up to date, for the last time when it is dropped.
 pub(crate) struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
@@ -136,13 +136,13 @@ impl Warmer {
     }
 }
 
-fn encode(pages: &[PageId]) -> String {
+pub(crate) fn encode(pages: &[PageId]) -> String {
     let runs = pages.chunk_by(|a, b| a.get() + 1 == b.get());
     runs.map(|run| format!("{} {}\n", run[0].get(), run.len())).collect()
 }
 
 /// Up to `most` pages, as far as the text makes sense.
-fn decode(text: &str, most: usize) -> Vec<PageId> {
+pub(crate) fn decode(text: &str, most: usize) -> Vec<PageId> {
     let run = |line: &str| {
         let (first, count) = line.split_once(' ')?;
         let first: u64 = first.parse().ok()?;

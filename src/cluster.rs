@@ -12,6 +12,7 @@ pub(crate) mod scaling;
 mod state;
 mod stream;
 mod volume;
+mod warming;
 
 pub(crate) use addresses::CustomEndpoint;
 pub(crate) use instance::{Arguments as ReaderArguments, run as run_instance};
@@ -44,7 +45,8 @@ pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
 
 /// Makes a reader the writer. Returns the new writer when it serves.
 pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member, String> {
-    match Link::ask(directory, &Request::Failover { to })?.1 {
+    let warmed = warming::ask(directory, to).ok();
+    match Link::ask(directory, &Request::Failover { to: to.or(warmed) })?.1 {
         Order::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
         Order::Promoted(writer) => Err(format!("{} has become the writer instead", writer.name())),
         _ => Err("the router gave an unexpected answer".into()),

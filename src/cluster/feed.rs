@@ -162,7 +162,12 @@ impl Feed {
             Event::Durable => {}
             Event::Connected(reader, socket) => self.listen_to(reader, Arc::new(socket)),
             Event::Said(reader, ToWriter::Hello { applied }) => self.greet(reader, applied.map(Lsn::new))?,
-            Event::Said(reader, ToWriter::Report { applied, read_point, snapshot, xmin }) => {
+            Event::Said(reader, ToWriter::Report { applied, read_point, snapshot, xmin, wants_pages }) => {
+                if let Some(outlet) = self.outlets.get(&reader).filter(|_| wants_pages) {
+                    let list = super::warming::list(self.txns.space().pool());
+                    let _reader_has_gone =
+                        outlet.queue.send(Arc::new(stream::encode(&ToReader::Pages, list.as_bytes())));
+                }
                 let floors = Floors { read_point: Lsn::new(read_point), snapshot: Lsn::new(snapshot), xmin };
                 self.roster.on_report(reader, floors, self.state.now_ms());
                 let report = |sender: &mut Sender| {

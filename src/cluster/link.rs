@@ -51,6 +51,10 @@ pub(super) enum Request {
     Tasks {
         reader: u64,
     },
+    /// With a socket for the reader that a switchover is about to choose.
+    Warm {
+        reader: Option<u16>,
+    },
     Failover {
         to: Option<u16>,
     },
@@ -89,6 +93,8 @@ pub(super) enum Order {
     },
     /// With the socket of [`Request::Tasks`].
     Tasks,
+    /// With the socket of [`Request::Warm`].
+    Warm,
     StepDown,
     /// There are clients. They are handed over only after the answer, so that an instance that hangs gets none.
     Offer,
@@ -154,10 +160,13 @@ impl Link {
         Ok(socket)
     }
 
+    pub(super) fn connect(directory: &Path) -> io::Result<Self> {
+        with_socket(directory, |socket, address| net::connect(socket, address)).map(Self)
+    }
+
     /// Connects to the router and waits for its answer to a request.
     pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order), String> {
-        let link = with_socket(directory, |socket, address| net::connect(socket, address)).map(Self);
-        let link = link.map_err(|error| {
+        let link = Self::connect(directory).map_err(|error| {
             format!("no cluster started with --readers is running in \"{}\": {error}", directory.display())
         })?;
         match link.send(request, &[]).and_then(|()| link.receive()) {

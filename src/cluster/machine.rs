@@ -117,7 +117,9 @@ impl MachineRouter {
     /// Answers `redoubt ctl`, or attends to the instance until it ends.
     fn attend(self: &Arc<Self>, link: Arc<Link>) -> io::Result<()> {
         set_socket_timeout(&link.0, Timeout::Send, Some(SEND_PATIENCE))?;
-        let answer = match link.receive()?.0 {
+        let (request, files) = link.receive()?;
+        let answer = match request {
+            Request::Warm { reader } => return self.runtime.block_on(self.carry_warming(reader, files)),
             Request::Status => Order::Members(self.members()),
             Request::Failover { to } => {
                 self.failover(to).map_or_else(|error| Order::Refused(error.to_string()), Order::Promoted)
@@ -162,7 +164,9 @@ impl MachineRouter {
             match link.receive() {
                 Ok((Request::Session, files)) => sessions.push(files),
                 Ok((Request::Tasks { reader }, files)) => {
-                    drop(self.runtime.spawn(self.clone().carry_tasks(reader, files)))
+                    let router = self.clone();
+                    self.runtime
+                        .spawn(async move { router.carry_to(reader, Call::Tasks { reader }, files).await });
                 }
                 Ok((request, _)) => self.handle(request),
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
@@ -210,7 +214,8 @@ impl MachineRouter {
             | Request::Restart { .. }
             | Request::Session
             | Request::Status
-            | Request::Tasks { .. } => {}
+            | Request::Tasks { .. }
+            | Request::Warm { .. } => {}
         }
     }
 

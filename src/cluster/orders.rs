@@ -54,7 +54,7 @@ pub(super) fn obey(state: &Arc<State>) -> mpsc::Receiver<Assignment> {
 }
 
 fn listen(
-    state: &State,
+    state: &Arc<State>,
     assign: &mpsc::Sender<Assignment>,
     admit: &mpsc::Sender<(Vec<OwnedFd>, Option<Ends>)>,
 ) -> Result<(), String> {
@@ -85,6 +85,7 @@ fn listen(
                 .zip(stream().ok())
                 .into_iter()
                 .for_each(|(instance, socket)| instance.run_tasks(socket)),
+            Order::Warm => stream().into_iter().for_each(|asker| super::warming::obey(state, asker)),
             Order::StepDown => state.finish(End::StepDown),
             Order::Offer => state.tell_router(&Request::Ready),
             Order::Client { ends } => drop(admit.send((files, ends))),

@@ -77,6 +77,7 @@ impl Replay {
                     drop(locks);
                     self.report();
                 }
+                ToReader::Pages => state.warming.on_list(self.engine.pool(), &records),
                 ToReader::Answer(question) => {
                     state.answered.fetch_max(question, Ordering::AcqRel);
                     state.update(|_| ());
@@ -152,6 +153,7 @@ impl Replay {
             read_point: self.volume.read_floor.load(Ordering::Acquire).min(applied),
             snapshot: horizon.lsn().get(),
             xmin: horizon.xmin().get(),
+            wants_pages: self.state.warming.take_wish(),
         })
     }
 }

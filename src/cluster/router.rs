@@ -184,6 +184,10 @@ impl Router {
             }
             Request::Evict { .. } | Request::Session | Request::Tasks { .. } => return,
             Request::Cancel { pid, secret } => return self.tell_all(&Order::Cancel { pid, secret }),
+            Request::Warm { reader } => {
+                let _told = self.successor(reader).map(|(key, _)| self.tell(key, &Order::Warm, &files));
+                return;
+            }
             Request::Failover { to } => match self.begin_failover(key, to) {
                 Ok(()) => return,
                 Err(reason) => Order::Refused(reason),
@@ -229,13 +233,17 @@ impl Router {
         }
     }
 
-    fn begin_failover(&mut self, key: u64, to: Option<u16>) -> Result<(), String> {
-        let (writer, _) = self.serving_writer().ok_or("a failover is under way")?;
+    /// The run and the number of the reader that a switchover goes to.
+    fn successor(&self, to: Option<u16>) -> Result<(u64, u16), String> {
         let to =
             to.or_else(|| self.lease.next_writer(self.now_ms)).ok_or("there is no reader to fail over to")?;
-        if !self.serving().any(|(_, member)| member.id == to && member.role == Role::Reader) {
-            return Err(format!("instance-{to} is not a running reader"));
-        }
+        let reader = self.serving().find(|(_, member)| member.id == to && member.role == Role::Reader);
+        reader.map(|(key, _)| (key, to)).ok_or(format!("instance-{to} is not a running reader"))
+    }
+
+    fn begin_failover(&mut self, key: u64, to: Option<u16>) -> Result<(), String> {
+        let (writer, _) = self.serving_writer().ok_or("a failover is under way")?;
+        let (_, to) = self.successor(to)?;
         if !self.tell(writer, &Order::StepDown, &[]) {
             return Err("the writer does not answer".into());
         }

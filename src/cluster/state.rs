@@ -3,6 +3,7 @@
 use super::addresses::MAX_LAG_US;
 use super::link::{Admission, Link, Request};
 use super::stream::{self, ToWriter};
+use super::warming::Warming;
 use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -35,6 +36,7 @@ pub(super) enum End {
 
 /// See the module.
 pub(super) struct State {
+    itself: Weak<State>,
     pub(super) admission: Admission,
     pub(super) link: Link,
     started: Instant,
@@ -52,6 +54,7 @@ pub(super) struct State {
     /// The last question to the writer.
     pub(super) asked: AtomicU64,
     pub(super) answered: AtomicU64,
+    pub(super) warming: Warming,
     status: Mutex<ClusterStatus>,
     changed: Condvar,
     /// By run: the time of a member's last heartbeat on its clock, and when that was first heard here.
@@ -63,7 +66,8 @@ impl State {
     pub(super) fn new(link: Link, admission: Admission) -> Arc<Self> {
         let (id, port) = (admission.id, admission.port);
         let own = Member { id, run: admission.run, pid: std::process::id(), port, ..Member::default() };
-        Arc::new(Self {
+        Arc::new_cyclic(|itself| Self {
+            itself: itself.clone(),
             admission,
             link,
             started: Instant::now(),
@@ -75,6 +79,7 @@ impl State {
             writing: Mutex::default(),
             asked: AtomicU64::default(),
             answered: AtomicU64::default(),
+            warming: Warming::default(),
             status: Mutex::new(ClusterStatus { own, ..ClusterStatus::default() }),
             changed: Condvar::new(),
             heard: Mutex::default(),
@@ -217,7 +222,12 @@ impl Cluster for State {
     }
 
     fn ask_for_promotion(&self) {
-        self.tell_router(&Request::Failover { to: Some(self.admission.id) });
+        let Some(state) = self.itself.upgrade() else { return };
+        state.clone().spawn("redoubt-warming", move || {
+            state.warming.run();
+            state.tell_router(&Request::Failover { to: Some(state.admission.id) });
+            Ok(())
+        });
     }
 
     fn forward_cancel(&self, pid: i32, secret: i32) {

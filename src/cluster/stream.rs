@@ -21,6 +21,8 @@ pub(super) enum ToReader {
     },
     /// Every commit that was acknowledged before this question was asked has been sent.
     Answer(u64),
+    /// In the place of records, the list of the pages that the writer has in memory.
+    Pages,
 }
 
 /// From a reader.
@@ -35,6 +37,9 @@ pub(super) enum ToWriter {
         read_point: u64,
         snapshot: u64,
         xmin: u64,
+        /// Asks for [`ToReader::Pages`].
+        #[serde(default)]
+        wants_pages: bool,
     },
     Question(u64),
 }

@@ -62,6 +62,21 @@ fn a_deposed_writer_answers_nothing() {
 }
 
 #[test]
+fn the_next_writer_has_the_pages_of_the_last() {
+    let cluster = Cluster::start(1, &["redoubt.prewarm=off", "autovacuum=off"]);
+    let by_ctl = || assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
+    let by_sql = || cluster.reader().check("SELECT pg_promote()", "t");
+    for (table, switch) in [("a", &by_ctl as &dyn Fn()), ("b", &by_sql)] {
+        cluster.writer().run(&format!("CREATE TABLE {table} AS SELECT generate_series(1, 20000)"));
+        switch();
+        let plan = cluster.writer().run(&format!("EXPLAIN (ANALYZE, BUFFERS) SELECT * FROM {table}"));
+        let buffers = plan.lines().find(|line| line.contains("Buffers")).expect("it has used some");
+        assert!(!buffers.contains("read="), "{plan}");
+        cluster.wait_until_whole();
+    }
+}
+
+#[test]
 fn sessions_move_in_a_switchover() {
     let cluster = Cluster::start(1, &[]);
     let mut moving = cluster.writer().after(

@@ -45,11 +45,7 @@ fn change_roles(etcd: &Etcd, change: impl Fn(View) -> Result<Roles, String>) -> 
 pub(super) fn ask_for_switchover(etcd: &Etcd, to: Option<u16>) -> Result<u64, Box<dyn Error>> {
     let asked = change_roles(etcd, |view| {
         view.serving().find(|found| found.member.role == Role::Writer).ok_or("a failover is under way")?;
-        let to = to.or(view.next_writer().map(|next| next.id)).ok_or("there is no reader to fail over to")?;
-        if !view.serving().any(|found| found.member.id == to && found.member.role == Role::Reader) {
-            return Err(format!("instance-{to} is not a running reader"));
-        }
-        Ok(Roles { successor: Some(to), ..view.roles })
+        Ok(Roles { successor: Some(view.successor(to)?.id), ..view.roles })
     })?;
     Ok(asked.roles.writer.expect("it was serving"))
 }

@@ -50,6 +50,9 @@ pub(super) enum Call {
     Tasks {
         reader: u64,
     },
+    Warm {
+        reader: u64,
+    },
     /// With the description of its session, if it has one.
     Client {
         run: u64,
@@ -210,7 +213,7 @@ impl MachineRouter {
             Call::Feed { writer, reader } => {
                 self.order(|local| local.own.run == writer, &Order::Feed { reader }, &[theirs.into()])
             }
-            Call::Tasks { reader } => self.give_tasks(reader, theirs.into()),
+            Call::Tasks { reader } | Call::Warm { reader } => self.give_socket(reader, &call, theirs.into()),
             Call::Client { run, ends } => self.give_client(run, theirs.into(), ends, &session)?,
         };
         if !is_taken {
@@ -229,20 +232,26 @@ impl MachineRouter {
         Ok(self.order(fits, &Order::Client { ends }, &files))
     }
 
-    fn give_tasks(&self, reader: u64, socket: OwnedFd) -> bool {
-        self.order(|local| local.own.run == reader, &Order::Tasks, &[socket])
+    fn give_socket(&self, reader: u64, call: &Call, socket: OwnedFd) -> bool {
+        let order = if matches!(call, Call::Warm { .. }) { Order::Warm } else { Order::Tasks };
+        self.order(|local| local.own.run == reader, &order, &[socket])
     }
 
-    /// Joins a socket of the instance to a reader. It is closed if that cannot be reached.
-    pub(super) async fn carry_tasks(self: Arc<Self>, reader: u64, mut files: Vec<OwnedFd>) -> io::Result<()> {
+    pub(super) async fn carry_warming(&self, reader: Option<u16>, files: Vec<OwnedFd>) -> io::Result<()> {
+        let reader = self.view().successor(reader).map_err(io::Error::other)?.run;
+        self.carry_to(reader, Call::Warm { reader }, files).await
+    }
+
+    /// Joins a socket to a reader. It is closed if that cannot be reached.
+    pub(super) async fn carry_to(&self, reader: u64, call: Call, mut files: Vec<OwnedFd>) -> io::Result<()> {
         let other =
             self.view().present.iter().find(|found| found.member.run == reader).map(|found| found.router);
         let (socket, other) = files.pop().zip(other).ok_or(io::ErrorKind::NotFound)?;
         if other == self.peers.address {
-            self.give_tasks(reader, socket);
+            self.give_socket(reader, &call, socket);
             return Ok(());
         }
-        let (connection, _) = self.peers.call(other, Call::Tasks { reader }, &[]).await?;
+        let (connection, _) = self.peers.call(other, call, &[]).await?;
         self.peers.carry(socket, connection, other).await
     }
 

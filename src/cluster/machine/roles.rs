@@ -78,6 +78,14 @@ impl View {
             })
     }
 
+    /// The reader that a switchover goes to.
+    pub(super) fn successor(&self, to: Option<u16>) -> Result<&Member, String> {
+        let to = to.or(self.next_writer().map(|next| next.id)).ok_or("there is no reader to fail over to")?;
+        let mut serving = self.serving().map(|found| &found.member);
+        let reader = serving.find(|member| member.id == to && member.role == Role::Reader);
+        reader.ok_or(format!("instance-{to} is not a running reader"))
+    }
+
     /// The roles as the machine of `own` wants them.
     pub(super) fn wish(&self, own: &Own) -> Roles {
         let mut roles = self.roles.clone();
