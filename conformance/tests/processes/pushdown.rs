@@ -120,6 +120,47 @@ fn the_answers_are_the_same() {
     assert_eq!(pushed, plain);
 }
 
+#[test]
+fn nodes_aggregate_blocks_that_everybody_sees() {
+    let narrow = "CREATE TABLE narrow AS SELECT g % 3 AS k, (g % 250 * 1.01 - 50)::numeric(9, 2) AS price,
+        CASE g % 100 WHEN 0 THEN 9000000000000000000 WHEN 1 THEN 1000000000000 ELSE 0 END AS b FROM generate_series(1, 200000) g";
+    let changes = "UPDATE narrow SET price = 7, k = 5 WHERE price = 51 AND ctid < '(9,0)'; DELETE FROM t WHERE k = 1500";
+    let rows = [ROWS, narrow, "VACUUM ANALYZE t, narrow", changes];
+    let server = cold(&scratch_dir("pushdown-totals").join("data"), &rows, "-cshared_buffers=4MB");
+    let totals = "count(*), count(i), count(s), sum(i), avg(i), min(i), max(b), avg(b), sum(late), min(d), max(d), min(ts), max(ts)";
+    let folded = [
+        format!("SELECT {totals} FROM t"),
+        format!("SELECT yes, c, {totals} FROM t WHERE k > 100 AND (f < 5 OR n > 0) GROUP BY 1, 2 ORDER BY 1, 2"),
+        "SELECT count(n), sum(n), avg(n) FROM t WHERE n < 1e20 AND n > -1e20".into(),
+        "SELECT sum(n), avg(n) FROM t WHERE f > 0 AND i IS NOT NULL AND k IN (5, 15, 16, 17, 18, 19, 20, 35, 38)".into(),
+        "SELECT late, sum(i) FROM t WHERE i <> 3 AND late = 5 GROUP BY 1".into(),
+        "SELECT k, count(*), sum(price), min(price), max(price), sum(b), max(b) FROM narrow GROUP BY 1 ORDER BY 1".into(),
+    ];
+    let others =
+        ["count(DISTINCT i)", "sum(i * i)", "stddev(i)", "min(n)", "sum(f)", "sum(i) FILTER (WHERE i > 3)"];
+    let others = others.map(|call| format!("SELECT sum(i), {call} FROM t"));
+    let ask = |executor: &str, mode: &str, query: &str| {
+        server.psql(&format!(
+            "SET redoubt.executor = {executor}; SET redoubt.storage_pushdown = {mode}; {query}"
+        ))
+    };
+    let queries = folded.iter().chain(&others);
+    let pushed = Vec::from_iter(queries.clone().map(|query| {
+        let plan = ask("row", "on", &format!("EXPLAIN ANALYZE {query}"));
+        assert_eq!(plan.contains("aggregated="), folded.contains(query), "{plan}");
+        ["row", "datafusion"].map(|executor| ask(executor, "on", query))
+    }));
+    let sent = || counters(&server, "bytes_served").iter().sum::<u64>();
+    let [by_choice, read] = ["auto", "off"].map(|mode| {
+        let before = sent();
+        (ask("row", mode, "SELECT sum(price) FROM narrow"), sent() - before)
+    });
+    assert!(by_choice.0 == read.0 && by_choice.1 * 20 <= read.1, "{by_choice:?} {read:?}");
+    for (query, pushed) in queries.zip(pushed) {
+        assert_eq!(pushed, [(); 2].map(|()| ask("row", "off", query)), "{query}");
+    }
+}
+
 /// The columns, distributions and conditions of TPC-H's sixth query.
 #[test]
 fn a_selective_scan_moves_a_twentieth() {

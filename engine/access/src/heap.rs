@@ -16,6 +16,7 @@ mod page;
 mod prune;
 mod pushdown;
 mod scan;
+mod stand_ins;
 mod update;
 mod vacuum;
 mod versions;

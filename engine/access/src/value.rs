@@ -577,6 +577,6 @@ fn text(bytes: &[u8]) -> PgResult<Arc<str>> {
 }
 
 #[cold]
-fn damaged(what: &str) -> PgError {
+pub(crate) fn damaged(what: &str) -> PgError {
     PgError::new(code::DATA_CORRUPTED, format!("a stored value is damaged: {what}"))
 }

@@ -1,5 +1,7 @@
 //! What storage can do of a sequential scan's filter. The executor still applies all of it to the rows that come.
 
+mod roles;
+
 use redoubt_access::{Condition, Heap, Pushdown};
 use redoubt_analyze::query::{Call, Expr};
 use redoubt_functions::{Datum, Env, collation};
@@ -20,7 +22,7 @@ const DAY_US: i64 = 86_400_000_000;
 /// The values of `redoubt.storage_pushdown`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushdownMode {
-    /// For large tables, if rows can be left out.
+    /// For large tables, if rows can be left out or aggregated.
     Auto,
     /// Wherever it is possible.
     On,
@@ -60,18 +62,21 @@ pub fn pushdown_of(
     // A conjunct that may fail, or have effects, must still see the rows that later ones reject.
     let conjuncts = node.filter.iter().flat_map(|filter| &filter.exprs);
     let conditions: Vec<Condition> =
-        conjuncts.map_while(|expr| translator.condition(expr, false, 0)).collect();
+        conjuncts.clone().map_while(|expr| translator.condition(expr, false, 0)).collect();
+    let roles = translator.roles(id, scan).filter(|_| conditions.len() == conjuncts.count());
     let pushdown = match scan.whole_row {
-        Some(_) => Pushdown::new(&conditions, 0..redoubt_access::MAX_COLUMNS),
-        None => Pushdown::new(&conditions, scan.columns.iter().map(|(attno, _)| *attno as usize - 1)),
+        Some(_) => Pushdown::new(&conditions, 0..redoubt_access::MAX_COLUMNS, None),
+        None => Pushdown::new(&conditions, scan.columns.iter().map(|(attno, _)| *attno as usize - 1), roles),
     };
-    pushdown.filter(|pushdown| is_forced || pushdown.drops_rows())
+    pushdown
+        .filter(|pushdown| is_forced || pushdown.drops_rows() || pushdown.folds() && heap.seems_all_visible())
 }
 
 /// For EXPLAIN ANALYZE; nothing while storage has filtered no page.
 pub fn pushdown_detail(pushdown: &Pushdown) -> Option<NodeDetail> {
     let (pages, bytes) = (pushdown.filtering().pages(), pushdown.filtering().bytes());
-    (pages > 0).then(|| NodeDetail::Pushdown { pages, kib: bytes.div_ceil(1024) })
+    let aggregated = pushdown.filtering().folded_pages();
+    (pages > 0).then(|| NodeDetail::Pushdown { pages, aggregated, kib: bytes.div_ceil(1024) })
 }
 
 struct Translator<'a> {

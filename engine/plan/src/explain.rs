@@ -112,6 +112,8 @@ pub enum NodeDetail {
     Pushdown {
         /// Pages.
         pages: u64,
+        /// Those whose rows it has aggregated.
+        aggregated: u64,
         /// What was sent of them.
         kib: u64,
     },

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use redoubt_page::filter::RowFilter;
+use redoubt_page::filter::{Group, RowFilter};
 use redoubt_page::{Lsn, PAGE_BYTES, Page, PageId};
 
 use crate::error::VolumeError;
@@ -19,17 +19,23 @@ pub struct Filtering {
     filter: Arc<RowFilter>,
     pages: AtomicU64,
     bytes: AtomicU64,
+    folded_pages: AtomicU64,
 }
 
 impl Filtering {
     /// Nothing has been read yet.
     pub fn new(filter: RowFilter) -> Self {
-        Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into() }
+        Self { filter: Arc::new(filter), pages: 0.into(), bytes: 0.into(), folded_pages: 0.into() }
     }
 
     /// How many pages nodes have filtered.
     pub fn pages(&self) -> u64 {
         self.pages.load(Ordering::Relaxed)
+    }
+
+    /// How many of those they have aggregated.
+    pub fn folded_pages(&self) -> u64 {
+        self.folded_pages.load(Ordering::Relaxed)
     }
 
     /// How many bytes they have sent of those.
@@ -90,7 +96,9 @@ fn pages_of(range: &[PageId], mut parts: &[u8], filtering: Option<&Filtering>) -
         };
         filtering.pages.fetch_add(1, Ordering::Relaxed);
         filtering.bytes.fetch_add(2 + length as u64, Ordering::Relaxed);
-        filtering.filter.page_of(*id, part)
+        let page = filtering.filter.page_of(*id, part)?;
+        filtering.folded_pages.fetch_add(Group::are_on(&page).into(), Ordering::Relaxed);
+        Some(page)
     };
     range.iter().map(take).collect::<Option<_>>().filter(|_| parts.is_empty())
 }

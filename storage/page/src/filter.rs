@@ -10,8 +10,10 @@ use crate::{MAX_SPECIAL_BYTES, Op, Page, PageId, PageKind, SLOT_BYTES, apply_op}
 
 mod codec;
 mod compare;
+mod fold;
 
 pub use compare::Comparison;
+pub use fold::{Folding, Group, MAX_TOTALS, Role, Total};
 
 /// The most tests of a program.
 pub const MAX_TESTS: usize = 128;
@@ -71,6 +73,15 @@ pub struct RowFilter {
     tests: Vec<Test>,
     /// A bit for each field that is wanted.
     wanted: Vec<u8>,
+    folding: Option<Folding>,
+}
+
+/// What the tests say of a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Fails,
+    MayPass,
+    Passes,
 }
 
 impl RowLayout {
@@ -99,16 +110,27 @@ impl RowFilter {
             goes_on(test.on_pass) && goes_on(test.on_fail) && test.operand.len() <= MAX_OPERAND_BYTES
         };
         let fits = tests.len() <= MAX_TESTS && wanted.len() <= MAX_OPERAND_BYTES;
-        (fits && tests.iter().enumerate().all(is_sound)).then_some(Self { layout, tests, wanted })
+        (fits && tests.iter().enumerate().all(is_sound)).then_some(Self {
+            layout,
+            tests,
+            wanted,
+            folding: None,
+        })
     }
 
     /// Appends slot, length and bytes of the rows that pass, with NULL for the fields that are not wanted. That is less than a
     /// page. Returns false, and appends nothing, for a page that is not as the layout says, or would hardly shrink.
     pub fn run(&self, page: &Page, out: &mut Vec<u8>) -> bool {
         let start = out.len();
+        let has_flag =
+            |folding: &&Folding| page.special().first().is_some_and(|flags| flags & folding.flag != 0);
+        let mut put = || match self.folding.as_ref().filter(has_flag) {
+            Some(folding) => self.put_groups(&folding.roles, page, out),
+            None => self.put_rows(page, out),
+        };
         let is_done = page.is_initialised()
             && page.kind() == self.layout.kind
-            && self.put_rows(page, out).is_some()
+            && put().is_some()
             && out.len() - start + usize::from(page.slot_count()) * (SLOT_BYTES + 1) <= MAX_SPECIAL_BYTES;
         if !is_done {
             out.truncate(start);
@@ -119,7 +141,8 @@ impl RowFilter {
     /// A page with the rows that [`RowFilter::run`] gave in their slots, and a zero byte in those between.
     pub fn page_of(&self, id: PageId, mut rows: &[u8]) -> Option<Page> {
         let mut page = Page::absent(id);
-        apply_op(&mut page, &Op::Initialise { kind: self.layout.kind, special: &[] }).ok()?;
+        let special = if rows.starts_with(&fold::MARK) { rows.split_off(..fold::MARK.len())? } else { &[] };
+        apply_op(&mut page, &Op::Initialise { kind: self.layout.kind, special }).ok()?;
         while !rows.is_empty() {
             let (slot, length) = (codec::take_u16(&mut rows)?, codec::take_u16(&mut rows)?);
             for slot in page.slot_count()..slot {
@@ -134,44 +157,60 @@ impl RowFilter {
     fn put_rows(&self, page: &Page, out: &mut Vec<u8>) -> Option<()> {
         let mut seen = Vec::new();
         for (slot, item) in page.items() {
-            let Some((header, mut fields)) = item.split_at_checked(self.layout.header_bytes.into()) else {
+            let Some((header, fields)) = item.split_at_checked(self.layout.header_bytes.into()) else {
                 continue;
             };
-            seen.clear();
-            if !self.keeps(fields, &mut seen)? {
+            if self.judge(fields, &mut seen)? == Verdict::Fails {
                 continue;
             }
             out.extend(slot.to_le_bytes().into_iter().chain([0; 2]));
-            let (start, mut number) = (out.len(), 0);
+            let start = out.len();
             out.extend_from_slice(header);
-            while !fields.is_empty() {
-                let field = fields;
-                self.layout.take_field(&mut fields)?;
-                let is_wanted = self.wanted.get(number / 8).is_some_and(|bits| bits >> (number % 8) & 1 != 0);
-                out.extend_from_slice(if is_wanted { &field[..field.len() - fields.len()] } else { &[0] });
-                number += 1;
-            }
+            self.put_wanted(fields, out)?;
             let length = (out.len() - start) as u16;
             out[start - 2..start].copy_from_slice(&length.to_le_bytes());
         }
         Some(())
     }
 
+    fn wants(&self, field: usize) -> bool {
+        self.wanted.get(field / 8).is_some_and(|bits| bits >> (field % 8) & 1 != 0)
+    }
+
+    fn put_wanted(&self, mut fields: &[u8], out: &mut Vec<u8>) -> Option<()> {
+        let mut number = 0;
+        while !fields.is_empty() {
+            let field = fields;
+            self.layout.take_field(&mut fields)?;
+            out.extend_from_slice(if self.wants(number) {
+                &field[..field.len() - fields.len()]
+            } else {
+                &[0]
+            });
+            number += 1;
+        }
+        Some(())
+    }
+
     /// Fields are taken apart into `seen`, as far as the tests come.
-    fn keeps<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<bool> {
-        let mut next = 0;
+    fn judge<'a>(&self, mut fields: &'a [u8], seen: &mut Vec<(u8, &'a [u8])>) -> Option<Verdict> {
+        let (mut next, mut verdict) = (0, Verdict::Passes);
+        seen.clear();
         while let Some(test) = self.tests.get(usize::from(next)) {
             while seen.len() <= usize::from(test.field) && !fields.is_empty() {
                 seen.push(self.layout.take_field(&mut fields)?);
             }
             let outcome =
                 seen.get(usize::from(test.field)).and_then(|(tag, value)| test.outcome(*tag, value));
+            if outcome.is_none() {
+                verdict = Verdict::MayPass;
+            }
             next = if outcome.is_none_or(|outcome| outcome & test.passing != 0) {
                 test.on_pass
             } else {
                 test.on_fail
             };
         }
-        Some(next != DROP)
+        Some(if next == DROP { Verdict::Fails } else { verdict })
     }
 }

@@ -10,10 +10,11 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_page::Page;
 use redoubt_page::filter::{
-    Comparison, DROP, KEEP, MAX_OPERAND_BYTES, MAX_TESTS, RowFilter, RowLayout, Test,
+    Comparison, DROP, Folding, KEEP, MAX_OPERAND_BYTES, MAX_TESTS, Role, RowFilter, RowLayout, Test,
 };
 
 use crate::heap::Heap;
+use crate::heap::visibility_map::ALL_VISIBLE;
 use crate::tuple::HEADER_BYTES;
 use crate::value;
 
@@ -54,11 +55,32 @@ pub enum Condition {
 pub struct Pushdown {
     filtering: Arc<Filtering>,
     drops_rows: bool,
+    folds: bool,
+}
+
+impl Condition {
+    /// Adds the column of each comparison. Returns false if a part says nothing.
+    fn list_columns(&self, columns: &mut Vec<usize>) -> bool {
+        match self {
+            Condition::Compare { column, .. } => columns.push(usize::from(*column)),
+            Condition::All(terms) | Condition::Any(terms) => {
+                return !terms.is_empty() && terms.iter().all(|term| term.list_columns(columns));
+            }
+        }
+        true
+    }
 }
 
 impl Pushdown {
     /// Rows that fail one of the conditions may be left out, and columns other than these (from zero) may read as NULL.
-    pub fn new(conditions: &[Condition], columns: impl Iterator<Item = usize>) -> Option<Self> {
+    ///
+    /// `roles`, by column, are given if the conditions are all that there is and the rows are only aggregated. On blocks that everybody
+    /// sees, the scan may then give other rows with the same totals.
+    pub fn new(
+        conditions: &[Condition],
+        columns: impl Iterator<Item = usize>,
+        roles: Option<Vec<Role>>,
+    ) -> Option<Self> {
         let (mut tests, mut wanted) = (Vec::new(), Vec::new());
         emit_all(conditions, KEEP, DROP, &mut tests);
         tests.reverse();
@@ -73,7 +95,31 @@ impl Pushdown {
             wanted[column / 8] |= 1 << (column % 8);
         }
         let filter = RowFilter::new(LAYOUT.clone(), tests, wanted)?;
-        Some(Self { filtering: Arc::new(Filtering::new(filter)), drops_rows: count > 0 })
+        let mut tested = Vec::new();
+        let is_whole = conditions.iter().all(|term| term.list_columns(&mut tested))
+            && tested.len() == usize::from(count);
+        let folding = roles.filter(|_| is_whole).and_then(|mut roles| {
+            // The conditions are evaluated again, so what they look at must be a real row's.
+            for column in tested {
+                roles
+                    .get_mut(column)
+                    .filter(|role| **role != Role::Any)
+                    .into_iter()
+                    .for_each(|role| *role = Role::Key);
+            }
+            filter.clone().folding(Folding { flag: ALL_VISIBLE, roles })
+        });
+        let folds = folding.is_some();
+        Some(Self {
+            filtering: Arc::new(Filtering::new(folding.unwrap_or(filter))),
+            drops_rows: count > 0,
+            folds,
+        })
+    }
+
+    /// Whether storage can aggregate.
+    pub fn folds(&self) -> bool {
+        self.folds
     }
 
     /// Whether storage can test any of the conditions.
@@ -93,6 +139,13 @@ impl Heap {
         let blocks = self.nblocks();
         let fits = blocks as usize <= self.pool().capacity_pages();
         blocks >= WORTHWHILE_BLOCKS && (!fits || self.filtered_blocks.load(Ordering::Relaxed) < blocks / 2)
+    }
+
+    /// Whether everybody sees most of a few blocks, as far as that can be found out.
+    pub fn seems_all_visible(&self) -> bool {
+        const SAMPLES: u32 = 7;
+        let blocks = (0..SAMPLES).map(|sample| self.nblocks() / SAMPLES * sample);
+        blocks.filter(|block| self.is_all_visible(*block).unwrap_or(false)).count() as u32 > SAMPLES / 2
     }
 }
 

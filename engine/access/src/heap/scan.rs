@@ -15,6 +15,7 @@ use crate::heap::Heap;
 use crate::heap::ahead::ReadAhead;
 use crate::heap::page::{Item, item};
 use crate::heap::pushdown::{Pushdown, Window};
+use crate::heap::stand_ins::StandIns;
 use crate::tuple::{Tid, TupleRef, mask};
 
 const PAGES_PER_INTERRUPT_CHECK: u32 = 16;
@@ -47,6 +48,8 @@ pub struct HeapScan {
     at: isize,
     ahead: ReadAhead,
     filtered: Option<Window>,
+    /// If storage has folded the block: a row for each of `visible`.
+    stand_ins: StandIns,
     /// All rows have been handed out in this direction.
     done: Option<Direction>,
     cache: ViewCache,
@@ -103,6 +106,7 @@ impl HeapScan {
             at: 0,
             ahead,
             filtered: None,
+            stand_ins: StandIns::default(),
             done: None,
             cache: ViewCache::default(),
         }
@@ -153,6 +157,9 @@ impl HeapScan {
         let slot = self.current_slot().expect("the loop ends with one");
         let block = self.block.expect("a row is in a block");
         let Item::Tuple(mut tuple) = item(&self.page, slot) else { unreachable!("only rows are visible") };
+        if let Some(row) = self.stand_ins.get(self.at as usize).and_then(TupleRef::new) {
+            tuple = row;
+        }
         if tuple.has(mask::EXTERNAL) {
             self.whole.clear();
             self.whole.extend_from_slice(tuple.bytes());
@@ -239,6 +246,6 @@ impl HeapScan {
                 }
             }
         }
-        Ok(())
+        self.stand_ins.load(page, visible)
     }
 }

@@ -17,7 +17,7 @@ use crate::heap::modify::Stop;
 const MAP_BYTES: usize = 8000;
 const MAP_BLOCKS: u32 = MAP_BYTES as u32 * 8;
 
-const ALL_VISIBLE: u8 = 1;
+pub(super) const ALL_VISIBLE: u8 = 1;
 
 /// The map of one table; the fork is made by the first vacuum that has something to say.
 #[derive(Default)]

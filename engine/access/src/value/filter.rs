@@ -30,3 +30,16 @@ pub(crate) fn comparison(tag: u8) -> Option<(RangeInclusive<u8>, Comparison)> {
         _ => return None,
     })
 }
+
+/// Appends `units * 10^-scale` as a value of the same type as a stored one.
+pub(crate) fn put_like(stored: &[u8], units: i64, scale: u8, out: &mut Vec<u8>) -> PgResult<()> {
+    match *stored {
+        [NUMERIC, ..] => put_numeric_units(units.into(), scale.into(), out),
+        [tag @ (TIMESTAMP | TIMESTAMPTZ), ..] => put(out, tag, &units.to_le_bytes()),
+        [tag @ (INT2..=0x18 | DATE..=0x2c), ref bytes @ ..] => {
+            put_signed(out, tag - bytes.len() as u8, units)
+        }
+        _ => return Err(damaged("a total of what is no number")),
+    }
+    Ok(())
+}

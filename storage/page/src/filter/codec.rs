@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Comparison, RowFilter, RowLayout, Test};
+use super::{Comparison, Folding, Role, RowFilter, RowLayout, Test};
 use crate::PageKind;
 
 impl RowFilter {
@@ -18,6 +18,10 @@ impl RowFilter {
             out.extend([test.passing, test.on_pass, test.on_fail]);
             put_counted(out, &test.operand);
         }
+        if let Some(Folding { flag, roles }) = &self.folding {
+            out.push(*flag);
+            out.extend(roles.iter().map(|role| *role as u8));
+        }
     }
 
     /// Nothing when the bytes are anything but a sound program.
@@ -27,7 +31,10 @@ impl RowFilter {
         let layout = RowLayout { kind: PageKind::new(kind), header_bytes, lengths: take(bytes)? };
         let (wanted, [count]) = (take_counted(bytes)?, take(bytes)?);
         let tests = (0..count).map(|_| take_test(bytes)).collect::<Option<_>>()?;
-        Self::new(layout, tests, wanted).filter(|_| bytes.is_empty())
+        let filter = Self::new(layout, tests, wanted)?;
+        let Some((&flag, codes)) = bytes.split_first() else { return Some(filter) };
+        let roles = codes.iter().map(|code| Role::ALL.get(usize::from(*code)).copied());
+        filter.folding(Folding { flag, roles: roles.collect::<Option<_>>()? })
     }
 }
 
@@ -59,6 +66,6 @@ pub(super) fn take_u16(bytes: &mut &[u8]) -> Option<u16> {
     take(bytes).map(u16::from_le_bytes)
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+pub(super) fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     bytes.split_off(..N)?.try_into().ok()
 }

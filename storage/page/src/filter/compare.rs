@@ -52,7 +52,7 @@ impl Test {
     }
 }
 
-fn signed(bytes: &[u8]) -> Option<i64> {
+pub(super) fn signed(bytes: &[u8]) -> Option<i64> {
     let sign = bytes.last().map_or(0, |last| i64::from(last.cast_signed() >> 7));
     (bytes.len() <= 8).then(|| bytes.iter().rev().fold(sign, |value, byte| value << 8 | i64::from(*byte)))
 }
@@ -66,7 +66,7 @@ fn trimmed(bytes: &[u8], padding: u8) -> &[u8] {
 }
 
 /// Sign, weight and digits of a finite number in the short form.
-fn decimal(bytes: &[u8]) -> Option<(i8, i8, &[u8])> {
+pub(super) fn decimal(bytes: &[u8]) -> Option<(i8, i8, &[u8])> {
     let [head @ ..0xf8, weight, digits @ ..] = bytes else { return None };
     let sign = *[1, -1].get(usize::from(head & 7))?;
     match (weight.cast_signed(), trimmed(digits, 0)) {

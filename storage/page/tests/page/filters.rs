@@ -1,6 +1,8 @@
 //! Row filters: what they leave, and that no program or answer does harm.
 
-use redoubt_page::filter::{COUNTED, Comparison, DROP, KEEP, LESS, RowFilter, RowLayout, Test};
+use redoubt_page::filter::{
+    COUNTED, Comparison, DROP, Folding, Group, KEEP, LESS, Role, RowFilter, RowLayout, Test,
+};
 use redoubt_page::{Op, Page, PageId, PageKind, apply_op};
 
 use crate::seeded::Seeded;
@@ -23,8 +25,12 @@ fn below_five(on_pass: u8) -> Option<RowFilter> {
 }
 
 fn page(items: &[&[u8]]) -> Page {
+    page_with(&[], items)
+}
+
+fn page_with(special: &[u8], items: &[&[u8]]) -> Page {
     let mut page = Page::absent(PageId::new(1));
-    apply_op(&mut page, &Op::Initialise { kind: KIND, special: &[] }).expect("a page");
+    apply_op(&mut page, &Op::Initialise { kind: KIND, special }).expect("a page");
     for (slot, bytes) in (0..).zip(items) {
         apply_op(&mut page, &Op::InsertItem { slot, bytes, shift: false }).expect("it fits");
     }
@@ -62,5 +68,68 @@ fn damaged_programs_and_answers_never_panic() {
         assert!(filter.page_of(page.page_id(), &rows).is_some());
         rows.insert(seeded.below(rows.len()), seeded.next() as u8);
         filter.page_of(page.page_id(), &rows);
+    }
+}
+
+/// Folds rows of one field. Gives each group's stand-ins; a number that is not totalled shows as its tag.
+fn folded(role: Role, flags: u8, fields: &[&[u8]]) -> Option<Vec<Vec<i64>>> {
+    let layout = RowLayout {
+        kind: KIND,
+        header_bytes: 0,
+        lengths: std::array::from_fn(|tag| if tag < 9 { tag as u8 } else { COUNTED }),
+    };
+    let filter =
+        RowFilter::new(layout, Vec::new(), vec![1])?.folding(Folding { flag: 2, roles: vec![role] })?;
+    let (mut program, mut rows) = (Vec::new(), Vec::new());
+    filter.encode(&mut program);
+    assert!(RowFilter::decode(&program)?.run(&page_with(&[flags], fields), &mut rows));
+    let page = filter.page_of(PageId::new(1), &rows).filter(Group::are_on)?;
+    let stand_ins = |group: Group<&[u8]>| {
+        let value =
+            |at| group.totals.first().map_or(group.row[0].into(), |total| total.stand_in(at, group.count));
+        (0..group.count).map(value).collect()
+    };
+    page.items().map(|(_, item)| Group::of(item).map(stand_ins)).collect()
+}
+
+#[test]
+fn groups_keep_count_sum_minimum_and_maximum() {
+    let check = |role, fields: &[&[u8]], expect: &[&[i64]]| {
+        assert_eq!(folded(role, 3, fields).expect("folded"), expect);
+        assert_eq!(folded(role, 1, fields), None, "without the flag");
+    };
+    check(
+        Role::Signed,
+        &[&[1, 0xfd], &[0], &[1, 9], &[1, 0xfe], &[0], &[1, 0xff], &[1, 0xfe]],
+        &[&[-3, 9, -1, -2, -2], &[0, 0]],
+    );
+    check(Role::Signed, &[&[8, 0, 0, 0, 0, 0, 0, 0, 0x7f], &[1, 2], &[1, 1]], &[&[8], &[1, 2]]);
+    check(Role::Key, &[&[1, 7], &[1, 8], &[1, 7]], &[&[1, 1], &[1]]);
+    // 12.50, -0.01, 20000.00 and 0.00; then 1.0, and NaN.
+    let decimals: [&[u8]; 6] = [
+        &[9, 6, 0x10, 0, 0, 12, 0x13, 0x88],
+        &[9, 4, 0x11, 0xff, 0, 100],
+        &[9, 4, 0x10, 1, 0, 2],
+        &[9, 2, 0x10, 0],
+        &[9, 4, 0x08, 0, 0, 1],
+        &[9, 2, 2, 0],
+    ];
+    check(Role::Decimal, &decimals, &[&[-1, 2_000_000, 625, 625], &[9], &[9]]);
+}
+
+#[test]
+fn any_fields_fold_without_a_panic() {
+    let mut seeded = Seeded::new(2);
+    for _ in 0..20_000 {
+        let mut field = || {
+            let length = seeded.below(14);
+            let bytes = Vec::from_iter((0..length).map(|_| seeded.next() as u8 >> seeded.below(8)));
+            [if length < 9 { vec![length as u8] } else { vec![9, length as u8] }, bytes].concat()
+        };
+        let fields = [(); 4].map(|()| field());
+        for role in [Role::Signed, Role::Decimal] {
+            let groups = folded(role, 2, &fields.each_ref().map(Vec::as_slice)).expect("folded");
+            assert_eq!(groups.concat().len(), 4);
+        }
     }
 }

@@ -15,6 +15,15 @@ use std::cmp::Reverse;
 type Properties = Vec<(&'static str, Property)>;
 
 impl Explainer<'_> {
+    /// The file of a table of `file_fdw`.
+    fn foreign_file(&self, range: usize) -> PgResult<Option<String>> {
+        let RangeKind::Relation { relid, relkind: 'f', .. } = self.plan.ranges[range].kind else {
+            return Ok(None);
+        };
+        let options = self.context.catalog.foreign_table(relid)?.ftoptions;
+        Ok(options.iter().flatten().find_map(|option| option.strip_prefix("filename=").map(str::to_owned)))
+    }
+
     pub(super) fn details(&self, node: &PlanNode, stats: Option<NodeStats>) -> PgResult<Properties> {
         let mut list = Properties::new();
         match &node.kind {
@@ -48,7 +57,10 @@ impl Explainer<'_> {
                     }
                     list.push(("Sampling", Property::Text(text)));
                 }
-                self.filter(&mut list, node, self.own_prefix(scan.scan.range), stats)?
+                self.filter(&mut list, node, self.own_prefix(scan.scan.range), stats)?;
+                list.extend(
+                    self.foreign_file(scan.scan.range)?.map(|name| ("Foreign File", Property::Text(name))),
+                );
             }
             NodeKind::FunctionScan(scan) => {
                 list.extend(self.function_calls(scan)?);
@@ -278,8 +290,10 @@ fn measured(list: &mut Properties, detail: NodeDetail) {
             list.push(("Sort Space Used", Property::Part(kib)));
             list.push(("Sort Space Type", Property::Word(place)));
         }
-        NodeDetail::Pushdown { pages, kib } => {
-            list.push(("", Property::Line(format!("Storage Pushdown: pages={pages} sent={kib}kB"))));
+        NodeDetail::Pushdown { pages, aggregated, kib } => {
+            let folded = if aggregated > 0 { format!(" aggregated={aggregated}") } else { String::new() };
+            list.push(("", Property::Line(format!("Storage Pushdown: pages={pages} sent={kib}kB{folded}"))));
+            list.push(("Pushdown Aggregated Pages", Property::Part(aggregated)));
             list.extend([("Pushdown Pages", Property::Part(pages)), ("Pushdown Sent", Property::Part(kib))]);
         }
         NodeDetail::Hash { buckets, batches, kib } => {

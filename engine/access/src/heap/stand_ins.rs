@@ -1,0 +1,76 @@
+//! Rows in the place of those that storage has folded (decision 19). They have the same keys, count, sums, minima and maxima,
+//! so that the aggregates above the scan need not know.
+
+use std::ops::Range;
+
+use redoubt_error::PgResult;
+use redoubt_page::Page;
+use redoubt_page::filter::Group;
+
+use crate::tuple::HEADER_BYTES;
+use crate::value::{self, Values};
+
+/// Those of one page.
+#[derive(Default)]
+pub(super) struct StandIns {
+    bytes: Vec<u8>,
+    rows: Vec<Range<usize>>,
+}
+
+impl StandIns {
+    /// If the page has groups, makes the rows of those in `slots` (from 1), and repeats each slot as often.
+    pub(super) fn load(&mut self, page: &Page, slots: &mut Vec<u16>) -> PgResult<()> {
+        self.bytes.clear();
+        self.rows.clear();
+        if !Group::are_on(page) {
+            return Ok(());
+        }
+        for slot in std::mem::take(slots) {
+            let group =
+                page.item(slot - 1).and_then(Group::of).filter(|group| group.row.len() >= HEADER_BYTES);
+            let group = group.ok_or_else(|| value::damaged("a group of rows"))?;
+            self.add(&group)?;
+            slots.resize(self.rows.len(), slot);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn get(&self, at: usize) -> Option<&[u8]> {
+        self.rows.get(at).map(|row| &self.bytes[row.clone()])
+    }
+
+    fn add(&mut self, group: &Group<&[u8]>) -> PgResult<()> {
+        // For each total: what lies between the one before and its field, and that field.
+        let (mut parts, mut copied) = (Vec::new(), 0);
+        let (mut values, mut field, mut end) = (Values::new(&group.row[HEADER_BYTES..]), 0, HEADER_BYTES);
+        for total in &group.totals {
+            for _ in field..u32::from(total.field) {
+                end += values.raw()?.len();
+            }
+            let first = values.raw()?;
+            parts.push((&group.row[copied..end], first, total));
+            (field, end) = (u32::from(total.field) + 1, end + first.len());
+            copied = end;
+        }
+        let mut row = 0..0;
+        for at in 0..group.count {
+            if at == 0 || !parts.is_empty() {
+                let start = self.bytes.len();
+                for (before, first, total) in &parts {
+                    self.bytes.extend_from_slice(before);
+                    value::filter::put_like(
+                        first,
+                        total.stand_in(at, group.count),
+                        total.scale(),
+                        &mut self.bytes,
+                    )?;
+                }
+                self.bytes.extend_from_slice(&group.row[copied..]);
+                row = start..self.bytes.len();
+            }
+            self.rows.push(row.clone());
+        }
+        Ok(())
+    }
+}

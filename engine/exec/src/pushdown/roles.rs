@@ -1,0 +1,57 @@
+//! Aggregates that storage can begin.
+
+use super::Translator;
+use redoubt_analyze::query::Expr;
+use redoubt_functions::{Oid, types};
+use redoubt_page::filter::Role;
+use redoubt_plan::aggregate::AggStrategy;
+use redoubt_plan::scan::ScanColumns;
+use redoubt_plan::{NodeId, NodeKind};
+
+/// With more groups than these, few rows of a page are in the same.
+const MAX_GROUPS: f64 = 200.0;
+/// `count`, and `sum` and `avg` of exact numbers.
+const ADDING: [Oid; 10] = [2803, 2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
+/// `min` and `max` of integers, dates, timestamps and `numeric`.
+const EXTREMES: [Oid; 14] =
+    [2131, 2132, 2133, 2138, 2142, 2143, 2146, 2115, 2116, 2117, 2122, 2126, 2127, 2130];
+
+impl Translator<'_> {
+    /// What the node above a scan needs of each column, if it only groups by columns and totals columns, in any order.
+    pub(super) fn roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<Role>> {
+        let aggregation = self.plan.nodes.iter().find_map(|node| match &node.kind {
+            NodeKind::Aggregate(aggregation) if aggregation.child == id => Some(aggregation),
+            _ => None,
+        })?;
+        let is_plain = matches!(aggregation.strategy, AggStrategy::Plain | AggStrategy::Hashed)
+            && aggregation.groups <= MAX_GROUPS
+            && aggregation.carried.is_empty()
+            && self.plan.nodes[id.index()].project.steps.is_empty()
+            && scan.system.is_empty()
+            && scan.whole_row.is_none();
+        let width = scan.columns.iter().map(|(attno, _)| *attno as usize).max();
+        let mut roles = is_plain.then(|| vec![Role::Any; width.unwrap_or(0)])?;
+        for call in &aggregation.calls {
+            let Expr::Aggregate(call) = &call.expr else { return None };
+            let is_extreme = EXTREMES.contains(&call.proc_oid);
+            let is_known = is_extreme || ADDING.contains(&call.proc_oid);
+            if !is_known || call.distinct || call.filter.is_some() || !call.order_by.is_empty() {
+                return None;
+            }
+            for arg in &call.args {
+                *roles.get_mut(usize::from(self.column(arg)?))? = match arg.ty().type_oid {
+                    // Which of 1.0 and 1.00 is the least depends on their order.
+                    types::NUMERIC if is_extreme && arg.ty().typmod < 0 => return None,
+                    types::NUMERIC => Role::Decimal,
+                    types::INT2 | types::INT4 | types::INT8 => Role::Signed,
+                    types::DATE | types::TIMESTAMP | types::TIMESTAMPTZ => Role::Signed,
+                    _ => Role::Key,
+                };
+            }
+        }
+        for key in &aggregation.keys {
+            *roles.get_mut(usize::from(self.column(&key.expr)?))? = Role::Key;
+        }
+        Some(roles)
+    }
+}
