@@ -29,6 +29,19 @@ pub enum CommandType {
     Merge,
 }
 
+impl CommandType {
+    /// What it does to a table, as in "cannot insert into".
+    pub fn verb(self) -> &'static str {
+        match self {
+            Self::Select => "select from",
+            Self::Insert => "insert into",
+            Self::Update => "update",
+            Self::Delete => "delete from",
+            Self::Merge => "merge into",
+        }
+    }
+}
+
 /// One analyzed SELECT, INSERT, UPDATE or DELETE, or a subquery of one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Query {

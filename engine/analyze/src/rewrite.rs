@@ -203,14 +203,7 @@ impl Analyzer<'_> {
     /// The last step, once it is certain that this relation is the one to be changed.
     fn last_round(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
         if relation.kind == 'f' {
-            self.catalog.check_foreign_changes(
-                relation,
-                match query.command {
-                    CommandType::Insert => "insert into",
-                    CommandType::Update => "update",
-                    _ => "delete from",
-                },
-            )?;
+            self.catalog.check_foreign_changes(relation, query.command.verb())?;
         }
         if let Some(conflict) = &mut query.on_conflict {
             self.choose_arbiters(conflict, relation)?;

@@ -127,7 +127,7 @@ impl Target {
         let name = &self.relation.name;
         let what =
             match self.relation.kind {
-                'r' | 'p' | 'f' => return Ok(()),
+                'r' | 'p' => return Ok(()),
                 'v' if self.relation.triggers.iter().any(|trigger| {
                     trigger.is_row() && trigger.is_for(redoubt_catalog::TriggerEvent::Insert)
                 }) =>

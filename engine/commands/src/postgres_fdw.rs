@@ -52,13 +52,14 @@ pub fn read(
     let rows = table.query(&format!("FETCH {fetch_size} FROM {name}"))?.rows;
     let has_more = rows.len() == fetch_size;
     for mut texts in rows {
-        let place = if read.is_target { texts.pop().flatten().zip(texts.pop().flatten()) } else { None };
+        let place =
+            if read.target_of.is_some() { texts.pop().flatten().zip(texts.pop().flatten()) } else { None };
         let mut row = table.values(&columns, &texts)?;
         // Rows of different partitions may have the same ctid.
         row.extend(place.map(|(ctid, oid)| {
             Datum::text(format!("tableoid = {} AND ctid = {}", quote_literal(&oid), quote_literal(&ctid)))
         }));
-        if row.len() != table.relation.desc.len() + usize::from(read.is_target) {
+        if row.len() != table.relation.desc.len() + usize::from(read.target_of.is_some()) {
             return Err(violation());
         }
         take(&row)?;
@@ -72,6 +73,11 @@ pub fn read(
 /// Inserts, updates or deletes one row. Gives it as the other server has it if that is wanted, and nothing if no row has changed.
 pub fn change(scope: &StatementScope<'_>, change: &ForeignChange<'_>) -> PgResult<Option<Vec<Datum>>> {
     let table = Table::open(scope, change.relid, change.user)?;
+    scope.catalog().check_foreign_changes(&table.relation, change.operation.verb())?;
+    // The partition's own scan may come later, and would meet the row again.
+    if change.is_moving {
+        return Err(PgError::unsupported("moving a row into a foreign partition"));
+    }
     let (name, place) = (table.name()?, change.place);
     let written: Vec<usize> = table.columns().filter(|at| change.written[*at]).collect();
     let value = |at: &usize| match &table.relation.desc.attrs[*at] {
@@ -138,7 +144,6 @@ pub(crate) fn truncate(
 impl<'a> Table<'a> {
     fn open(scope: &'a StatementScope<'a>, oid: Oid, user: Oid) -> PgResult<Table<'a>> {
         let (catalog, relation) = (scope.catalog(), scope.relation(oid)?);
-        catalog.check_foreign_changes(&relation, "change or lock rows of")?;
         let foreign = catalog.foreign_table(oid)?;
         let server: PgForeignServer = catalog.row_by_oid(foreign.ftserver)?;
         let options =
@@ -190,7 +195,7 @@ impl<'a> Table<'a> {
 
     fn select(&self, read: &ForeignRead<'_>, columns: &[usize]) -> PgResult<String> {
         let mut list = self.list(columns);
-        list.extend(["tableoid", "ctid"].map(String::from).into_iter().filter(|_| read.is_target));
+        list.extend(["tableoid", "ctid"].map(String::from).into_iter().filter(|_| read.target_of.is_some()));
         let mut sql = format!("SELECT {} FROM {}", list.join(", "), self.name()?);
         for (at, condition) in
             read.conditions.iter().filter_map(|condition| conditions::text(self, read, condition)).enumerate()

@@ -22,7 +22,7 @@ pub struct ForeignRead<'a> {
     /// How rows are to be locked.
     pub lock: Option<(LockStrength, LockWait)>,
     /// Rows are updated or deleted. Each has one more value then, the text for [`ForeignChange::place`].
-    pub is_target: bool,
+    pub target_of: Option<CommandType>,
     /// The statement itself names the column `ctid`.
     pub shows_ctid: bool,
 }
@@ -43,6 +43,8 @@ pub struct ForeignChange<'a> {
     pub written: Vec<bool>,
     /// ON CONFLICT DO NOTHING.
     pub ignores_conflicts: bool,
+    /// The row comes from another partition.
+    pub is_moving: bool,
     /// The row is needed as it has been stored.
     pub returns: bool,
 }

@@ -128,6 +128,9 @@ impl Functions for Session {
         if scope.catalog().is_postgres_server(scope.catalog().foreign_table(read.relid)?.ftserver)? {
             return postgres_fdw::read(scope, read, cursor, take);
         }
+        if let Some(operation) = read.target_of {
+            scope.catalog().check_foreign_changes(&*scope.relation(read.relid)?, operation.verb())?;
+        }
         redoubt_commands::copy::read_foreign_table(scope, read.relid, take).map(|()| false)
     }
 

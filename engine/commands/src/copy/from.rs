@@ -42,7 +42,11 @@ pub(super) fn copy_from(
 ) -> PgResult<u64> {
     let scope = StatementScope::current(tx)?;
     let target = Target::find(tx, &scope, name, columns, LockMode::RowExclusive)?;
-    if let Err(refusal) = target.refuse_kinds_to_fill() {
+    let is_fillable = match target.relation.kind {
+        'f' => scope.catalog().check_foreign_changes(&target.relation, "insert into"),
+        _ => target.refuse_kinds_to_fill(),
+    };
+    if let Err(refusal) = is_fillable {
         // A script's data must still be taken for data, not for statements.
         if super::files::open_to_read(tx, copy)?.is_none() {
             client.copy_in(Format::Text, target.read_columns(&options)?.len())?;

@@ -32,7 +32,7 @@ impl ForeignScan {
     ) -> PgResult<bool> {
         if !self.has_all && self.rows.as_ref().is_none_or(|rows| self.at == rows.len()) {
             let (ctx, read) = (x.ctx, request(x, id, scan, desc));
-            let width = desc.len() + usize::from(read.is_target);
+            let width = desc.len() + usize::from(read.target_of.is_some());
             let rows = self.rows.get_or_insert_with(|| Box::new(TupleStore::new(&ctx.storage.work, width)));
             self.has_all = !ctx.storage.relations.read_foreign(&read, &mut self.cursor, &mut |row| {
                 ctx.check_for_interrupts()?;
@@ -74,10 +74,11 @@ fn request<'a>(x: &Exec<'a>, id: NodeId, scan: &ScanColumns, desc: &TupleDesc) -
     let is_item = |item| {
         std::iter::successors(Some(scan.range), |range| plan.ranges[*range].parent).any(|range| range == item)
     };
-    let is_target = plan
-        .nodes
-        .iter()
-        .any(|node| matches!(&node.kind, NodeKind::ModifyTable(node) if is_item(node.range)));
+    let target_of = plan.nodes.iter().find_map(|node| match &node.kind {
+        NodeKind::ModifyTable(node) if is_item(node.range) => Some(node.operation),
+        _ => None,
+    });
+    let is_target = target_of.is_some();
     let lock = plan.nodes.iter().find_map(|node| match &node.kind {
         NodeKind::LockRows(node) => {
             node.locks.iter().find(|lock| is_item(lock.range)).map(|lock| (lock.strength, lock.wait))
@@ -94,7 +95,7 @@ fn request<'a>(x: &Exec<'a>, id: NodeId, scan: &ScanColumns, desc: &TupleDesc) -
         range: scan.range,
         params: plan.params.iter().map(|slot| slot.map(|slot| x.get(slot).clone())).collect(),
         lock: if is_target { Some((LockStrength::Update, LockWait::Block)) } else { lock },
-        is_target,
+        target_of,
         shows_ctid: permission.is_some_and(|permission| permission.selected.contains(&CTID)),
     }
 }

@@ -24,10 +24,6 @@ pub(super) fn change_row<'a>(
     {
         return Err(PgError::unsupported("MERGE or ON CONFLICT DO UPDATE in a foreign table"));
     }
-    // The partition's own scan may come later, and would meet the row again.
-    if x.is_moving {
-        return Err(PgError::unsupported("moving a row into a foreign partition"));
-    }
     let (event, change, checked) = match operation {
         CommandType::Insert => {
             (TriggerEvent::Insert, Change::Inserted(Tid::INVALID), Some(CheckedRow::Inserted))
@@ -64,6 +60,7 @@ pub(super) fn change_row<'a>(
         row: &x.frame[slots.clone()],
         written,
         ignores_conflicts: node.conflict.is_some(),
+        is_moving: x.is_moving,
         returns,
     })?;
     let Some(stored) = stored else { return Ok(false) };
