@@ -174,12 +174,12 @@ pub(crate) fn with_sorted_keys<R>(
     let planner =
         PlannerContext { catalog: &facts, env: &env, settings: &settings, params: None, tuple_fraction: 0.0 };
     let storage = scope.storage();
-    scope.check_may_compute(redoubt_statement::privileges::index_expressions(&index_facts))?;
+    scope.check_may_compute(&index_facts.predicate)?;
     let mut maker = KeyMaker::new(index_facts.clone(), relation, &planner)?;
     let ctx = ExecContext { env: &env, storage: &storage };
     let limit = scope.tx.settings.int(Parameter::MaintenanceWorkMem) as usize * 1024;
     let mut pairs = ExternalSort::new(&storage.work, limit);
-    let counted = collect_keys(scope.tx, &ctx, rows, &mut maker, &mut pairs)?;
+    let counted = collect_keys(scope, &ctx, rows, &mut maker, &mut pairs)?;
     if ties_by_place {
         pairs.finish(&mut Pair::order)?;
     } else {
@@ -357,18 +357,21 @@ fn note_built(
 }
 
 fn collect_keys(
-    tx: Transaction<'_>,
+    scope: &StatementScope<'_>,
     ctx: &ExecContext<'_>,
     mut rows: RowVersions<'_>,
     maker: &mut KeyMaker,
     keys: &mut ExternalSort<Pair>,
 ) -> PgResult<Counted> {
-    let mut counted = Counted { live: 0, broken: false };
+    let (tx, mut counted) = (scope.tx, Counted { live: 0, broken: false });
     let (mut seen, progress) = (0_u64, &tx.facts.backend.progress);
     // Of a block range index: the summary of the range that is being read.
     let mut range: Option<Pair> = None;
     let (mut newest, mut older, mut payload) = (Vec::new(), Vec::new(), Vec::new());
     while let Some(row) = rows.next_row()? {
+        if seen == 0 {
+            scope.check_may_compute(redoubt_statement::privileges::index_expressions(&maker.index))?;
+        }
         seen += 1;
         if seen.is_multiple_of(ROWS_PER_CHECK) {
             tx.facts.backend.check_for_interrupts()?;
