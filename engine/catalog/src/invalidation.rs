@@ -90,6 +90,7 @@ impl Keys {
             }
             2224 => self.relation(PgSequence::from_datums(row)?.seqrelid),
             2618 => self.relation(PgRewrite::from_datums(row)?.ev_class),
+            2619 => self.relation(PgStatistic::from_datums(row)?.starelid),
             2620 => self.relation(PgTrigger::from_datums(row)?.tgrelid),
             3256 => self.relation(PgPolicy::from_datums(row)?.polrelid),
             3118 => self.relation(PgForeignTable::from_datums(row)?.ftrelid),

@@ -4,6 +4,7 @@
 //! expressions) are parsed and analyzed when they are asked for; plans keep the results.
 
 mod bodies;
+mod cache;
 mod classes;
 mod keys;
 mod partition_cache;
@@ -12,6 +13,7 @@ mod rules;
 mod statistics;
 mod tree;
 
+pub use cache::FactsCache;
 pub use partition_cache::PartitionCache;
 pub use partitions::Partitions;
 pub use statistics::SampledTable;
@@ -33,8 +35,8 @@ pub trait FactsHost {
     /// Those of reading pages.
     fn still_has_partition(&self, partition: Oid) -> PgResult<bool>;
 
-    /// The session's cache of partition bounds.
-    fn partition_cache(&self) -> std::cell::Ref<'_, PartitionCache>;
+    /// The session's cache.
+    fn cache(&self) -> std::cell::Ref<'_, FactsCache>;
 
     /// What stands in for the statistics of a table that was never analyzed.
     ///
@@ -408,19 +410,21 @@ match language.map(|row| (row.lanispl, row.oid)) { Some((true, _)) => "plpgsql",
     }
 
     fn operator(&self, oid: Oid) -> PgResult<Option<Arc<OperatorFacts>>> {
-        let Some(row) = self.view.operator_by_oid(oid)? else { return Ok(None) };
-        Ok(Some(Arc::new(OperatorFacts {
-            name: row.oprname.clone(),
-            left_type: row.oprleft,
-            right_type: row.oprright,
-            proc_oid: row.oprcode,
-            commutator: row.oprcom,
-            negator: row.oprnegate,
-            can_hash: row.oprcanhash,
-            can_merge: row.oprcanmerge,
-            restrict_estimator: self.estimator(row.oprrest)?,
-            join_estimator: self.estimator(row.oprjoin)?,
-        })))
+        self.host.cache().operators.get_or_read(self, oid, || {
+            let Some(row) = self.view.operator_by_oid(oid)? else { return Ok(None) };
+            Ok(Some(Arc::new(OperatorFacts {
+                name: row.oprname.clone(),
+                left_type: row.oprleft,
+                right_type: row.oprright,
+                proc_oid: row.oprcode,
+                commutator: row.oprcom,
+                negator: row.oprnegate,
+                can_hash: row.oprcanhash,
+                can_merge: row.oprcanmerge,
+                restrict_estimator: self.estimator(row.oprrest)?,
+                join_estimator: self.estimator(row.oprjoin)?,
+            })))
+        })
     }
 
     fn btree_members(&self, operator: Oid) -> PgResult<Vec<BtreeMember>> {

@@ -17,7 +17,7 @@ use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::CatalogState;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid, Settings as FormatSettings, io, types};
-use redoubt_plan::PartitionCache;
+use redoubt_plan::FactsCache;
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{Lifted, Normalised};
 use std::cell::RefCell;
@@ -81,7 +81,7 @@ impl CachedPlan {
 pub(crate) struct StatementCache {
     /// Statements that came as text, by their normalised form.
     texts: RefCell<Remembered<State>>,
-    pub(crate) partitions: PartitionCache,
+    pub(crate) facts: FactsCache,
 }
 
 impl Planned {
@@ -257,7 +257,7 @@ impl<'s> Transaction<'s> {
             )
             .ok()
         };
-        if !self.state.statements.borrow().partitions.is_empty() {
+        if !self.state.statements.borrow().facts.partitions.is_empty() {
             // A trial that gives up before it opens thousands of partitions for a plan that would not be kept.
             let (query, mut settings) = (analyzed(params.clone())?.0, self.planner_settings());
             settings.max_prunable_partitions = MAX_PARTITIONS;

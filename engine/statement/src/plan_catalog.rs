@@ -5,13 +5,13 @@ use redoubt_catalog::{Index, Relation};
 use redoubt_error::PgResult;
 use redoubt_exec::Relations;
 use redoubt_functions::{Oid, ScalarFn, SrfFn};
-use redoubt_plan::{FactsHost, PartitionCache, SampledTable};
+use redoubt_plan::{FactsCache, FactsHost, SampledTable};
 use std::cell::Ref;
 use std::sync::Arc;
 
 impl FactsHost for StatementScope<'_> {
-    fn partition_cache(&self) -> Ref<'_, PartitionCache> {
-        Ref::map(self.tx.state.statements.borrow(), |cache| &cache.partitions)
+    fn cache(&self) -> Ref<'_, FactsCache> {
+        Ref::map(self.tx.state.statements.borrow(), |cache| &cache.facts)
     }
 
     fn sampled(&self, relation: &Relation) -> PgResult<Option<Arc<SampledTable>>> {

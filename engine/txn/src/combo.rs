@@ -4,7 +4,7 @@
 //! number (PostgreSQL's `combocid.c`). Once the transaction is over, nobody asks any more, and the number is only
 //! what `cmin` and `cmax` show.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -29,8 +29,8 @@ impl From<CommandId> for RowCommand {
 /// The pairs of a connection's current transaction.
 #[derive(Default)]
 pub(crate) struct ComboCommands {
-    /// How many there are, so that the end of a transaction without any takes no lock.
-    count: AtomicU32,
+    /// Above the commands of all pairs; zero without any. Most questions need no more than that, and no lock.
+    bound: AtomicU64,
     known: Mutex<Known>,
 }
 
@@ -56,6 +56,12 @@ impl ComboCommands {
         if command.is_combo { self.pair(command.number).1 } else { CommandId::new(command.number) }
     }
 
+    /// Whether a version was both made and ended before `command`, as far as that is known without its pair.
+    #[inline]
+    pub(crate) fn is_past(&self, carried: RowCommand, command: CommandId) -> bool {
+        carried.is_combo && self.bound.load(Ordering::Relaxed) <= command.get().into()
+    }
+
     /// A number without a pair means that the transaction has ended between the look at its state and this one: a
     /// thread that still reads for a cancelled statement may see that, and nobody sees its answer.
     fn pair(&self, number: u32) -> Pair {
@@ -69,16 +75,16 @@ impl ComboCommands {
         let number = *known.numbers.entry((made, ended)).or_insert(next);
         if number == next {
             known.pairs.push((made, ended));
-            self.count.store(next + 1, Ordering::Relaxed);
+            self.bound.fetch_max(u64::from(made.max(ended).get()) + 1, Ordering::Relaxed);
         }
         RowCommand { number, is_combo: true }
     }
 
     /// Forgets them: the transaction is over.
     pub(crate) fn clear(&self) {
-        if self.count.load(Ordering::Relaxed) != 0 {
+        if self.bound.load(Ordering::Relaxed) != 0 {
             *self.known.lock() = Known::default();
-            self.count.store(0, Ordering::Relaxed);
+            self.bound.store(0, Ordering::Relaxed);
         }
     }
 }

@@ -174,9 +174,10 @@ impl Snapshot {
             *cache = ViewCache { xid: stamps.xmin, view };
             view
         };
+        let (combos, command) = (&self.shared.backend.combos, stamps.command);
         let is_made = match made {
             View::Committed => true,
-            View::Own => self.shared.backend.combos.made(stamps.command) < self.command,
+            View::Own => combos.is_past(command, self.command) || combos.made(command) < self.command,
             View::Invisible => false,
         };
         if !is_made || !stamps.xmax.is_valid() {
@@ -184,7 +185,7 @@ impl Snapshot {
         }
         Ok(match self.view(stamps.xmax)? {
             View::Committed => false,
-            View::Own => self.shared.backend.combos.ended(stamps.command) >= self.command,
+            View::Own => !combos.is_past(command, self.command) && combos.ended(command) >= self.command,
             View::Invisible => true,
         })
     }

@@ -203,20 +203,29 @@ impl<'a> Container<'a> {
     }
 
     fn check(&self, depth: usize) -> Option<()> {
-        let (mut last_key, mut bytes) = (None, 0);
-        for (at, part) in self.parts(0).enumerate() {
+        let keys = if self.is_object() { self.count } else { 0 };
+        let mut bytes = self.check_keys(keys)?;
+        for part in self.parts(keys) {
             let part = part?;
             part.check(depth + 1)?;
             bytes += part.bytes.len();
-            if self.is_object() && at < self.count {
-                let key = (part.bytes.len(), part.bytes);
-                if part.kind != ENTRY_STRING || last_key.is_some_and(|last| key <= last) {
-                    return None;
-                }
-                last_key = Some(key);
-            }
         }
         (bytes == self.data.len()).then_some(())
+    }
+
+    /// Returns their bytes. Keys are short, so they are checked as one text, and compared without a call.
+    fn check_keys(&self, count: usize) -> Option<usize> {
+        let (mut last, mut bytes): (Option<&[u8]>, _) = (None, 0);
+        for key in self.parts(0).take(count) {
+            let key = key.filter(|key| key.kind == ENTRY_STRING)?.bytes;
+            let is_next = |last: &[u8]| last.len().cmp(&key.len()).then_with(|| last.iter().cmp(key)).is_lt();
+            let splits_character = key.first().is_some_and(|byte| byte & 0xc0 == 0x80);
+            if splits_character || !last.is_none_or(is_next) {
+                return None;
+            }
+            (last, bytes) = (Some(key), bytes + key.len());
+        }
+        std::str::from_utf8(&self.data[..bytes]).is_ok().then_some(bytes)
     }
 
     fn decode(&self) -> Option<Jsonb> {
@@ -234,6 +243,20 @@ impl<'a> Container<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn damaged_keys_are_refused() {
+        let sound = Jsonb::from_text(r#"{"ab": null, "cd": null}"#).unwrap().to_bytes().unwrap();
+        let check = |keys: &[u8; 4], expect: bool| {
+            let bytes = [&sound[..sound.len() - keys.len()], keys].concat();
+            assert_eq!(JsonbValue::from_bytes(&bytes).is_some(), expect, "{keys:?}");
+        };
+        check(b"ab\xc3\xa4", true);
+        check(b"a\xc3\xa4b", false);
+        check(b"ab\xffb", false);
+        check(b"abab", false);
+        check(b"cdab", false);
+    }
 
     #[test]
     fn parts_are_found_without_decoding_the_whole() {

@@ -31,7 +31,7 @@ impl PartitionCache {
 
 impl CatalogFacts<'_> {
     pub(super) fn cached_partition_facts(&self, relid: Oid) -> PgResult<Arc<PartitionFacts>> {
-        let (tables, state) = (&self.host.partition_cache().tables, self.view.state());
+        let (tables, state) = (&self.host.cache().partitions.tables, self.view.state());
         if let Some((read_in, facts)) = tables.borrow().get(&relid)
             && Some(*read_in) == state
         {
@@ -66,7 +66,7 @@ impl CatalogFacts<'_> {
         key: &PartitionKey,
         partition: &Arc<Relation>,
     ) -> PgResult<PartitionBound> {
-        let bounds = &self.host.partition_cache().bounds;
+        let bounds = &self.host.cache().partitions.bounds;
         if let Some((of, bound)) = bounds.borrow().get(&partition.oid)
             && of.as_ptr() == Arc::as_ptr(partition)
         {

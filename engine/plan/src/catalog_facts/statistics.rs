@@ -37,8 +37,10 @@ impl CatalogFacts<'_> {
         inherited: bool,
     ) -> PgResult<Option<Arc<ColumnStats>>> {
         let key = [Datum::Oid(relid), Datum::Int2(attno), Datum::Bool(inherited)];
-        let rows = self.view.probe::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
-        Ok(rows.into_iter().next().map(Self::stats_in))
+        self.host.cache().statistics.get_or_read(self, (relid, attno, inherited), || {
+            let rows = self.view.probe::<PgStatistic>(index_oids::STATISTIC_RELID, &key)?;
+            Ok(rows.into_iter().next().map(Self::stats_in))
+        })
     }
 
     fn stats_in(row: PgStatistic) -> Arc<ColumnStats> {

@@ -245,10 +245,8 @@ impl LevelPlanner<'_, '_> {
 
     /// Relations that members of the set refer to laterally, outside of the set.
     pub(crate) fn lateral_of(&self, set: &RelSet) -> RelSet {
-        let all = set
-            .iter()
-            .filter_map(|range| self.bases.get(&range))
-            .fold(RelSet::new(), |all, base| all.union(&base.lateral));
+        let mut all = RelSet::new();
+        set.iter().filter_map(|range| self.bases.get(&range)).for_each(|base| all.add(&base.lateral));
         all.difference(set)
     }
 

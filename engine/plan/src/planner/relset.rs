@@ -5,8 +5,15 @@ use std::fmt;
 
 /// A set of statement-wide range-table numbers. Words beyond the last member are not kept, so
 /// equal sets are equal values.
-#[derive(Clone, PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
 pub(crate) struct RelSet(SmallVec<[u64; 2]>);
+
+/// A copy of the bytes: the derived one collects word by word, and the join search does little else.
+impl Clone for RelSet {
+    fn clone(&self) -> Self {
+        RelSet(SmallVec::from_slice(&self.0))
+    }
+}
 
 impl RelSet {
     pub(crate) fn new() -> Self {
