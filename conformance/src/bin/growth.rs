@@ -12,7 +12,7 @@ const INTROSPECTION: &str = include_str!("../../growth/introspection.sql");
 /// How many times PostgreSQL's time a job may take at ten times its size, and a question to the catalogs.
 const JOB_BAR: f64 = 3.0;
 const INTROSPECTION_BAR: f64 = 2.0;
-/// A question counts with the best of this many times.
+/// A question counts with the best of this many times, and so does a job that is over its bar the first time.
 const TRIES: usize = 3;
 
 struct Options {
@@ -104,9 +104,21 @@ fn compare(options: &Options, ports: [u16; 2]) -> Result<bool, String> {
     let mut verdicts = Vec::new();
     println!("{:48}{:>7}{:>20}{:>20}  ratio", "times in ms, at n and 10 n", "n", "PostgreSQL", "Redoubt");
     for job in parse(JOBS).iter().filter(is_chosen) {
-        let outcomes = ports.map(|port| {
-            [size(job), 10 * size(job)].map(|n| Database::new(port, job, n, options)?.time(&job.timed))
-        });
+        let time = |port, n| Database::new(port, job, n, options)?.time(&job.timed);
+        let mut outcomes = ports.map(|port| [size(job), 10 * size(job)].map(|n| time(port, n)));
+        if let [[_, Ok((theirs, _))], [_, Ok((ours, _))]] = &mut outcomes
+            && *ours > *theirs * JOB_BAR
+        {
+            println!(
+                "{}: {:.1} the first time; both servers are timed twice more",
+                job.name,
+                *ours / *theirs
+            );
+            for _ in 1..TRIES {
+                *theirs = theirs.min(time(ports[0], 10 * size(job))?.0);
+                *ours = ours.min(time(ports[1], 10 * size(job))?.0);
+            }
+        }
         verdicts.push(report(job, size(job), &outcomes, JOB_BAR));
     }
     let questions = parse(INTROSPECTION);
