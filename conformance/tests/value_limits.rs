@@ -100,3 +100,64 @@ fn long_chains_in_a_tsquery() {
         );
     }
 }
+
+/// Runs a statement of `n` parts, each of which knows its number, the one before and the one after.
+fn generated(head: &str, part: &str, n: u32, tail: &str) -> String {
+    let parts =
+        format!("SELECT string_agg(format('{part}', i, i - 1, i + 1), '') FROM generate_series(1, {n}) i");
+    format!("DO $$ BEGIN EXECUTE '{head}' || ({parts}) || '{tail}'; END $$")
+}
+
+#[test]
+fn nothing_deep_overflows_the_stack() {
+    const DEEP: &str = "stack depth";
+    const COMPLEX: &str = "too complex";
+    let server = Server::start(&scratch_dir("deep").join("data"));
+    let check = |statement: &str, expect: &str| {
+        let (Ok(answer) | Err(answer)) = server.try_psql(statement);
+        assert!(answer == expect || expect.len() > 8 && answer.contains(expect), "{statement}: {answer}");
+    };
+    check("SELECT regexp_match(repeat('ab', 200000) || 'c', '(.)*')", "{c}");
+    check(r"SELECT repeat('a', 200000) ~ '^(a)\1*$'", "t");
+    check("SELECT repeat('a', 200000) LIKE repeat('%a', 200000)", "t");
+    check("SELECT regexp_match('a', repeat('(?:', 999) || '(a)' || repeat(')?', 999))", "{a}");
+    check("SELECT 'a' ~ (repeat('(', 1000000) || 'a' || repeat(')', 1000000))", COMPLEX);
+    check(r"SELECT 'a' ~ ('(?b)' || repeat('\(', 1000000) || 'a' || repeat('\)', 1000000))", COMPLEX);
+    check("SELECT 'a' ~ (repeat('(', 40) || 'a' || repeat(')+', 40))", COMPLEX);
+    check(
+        r"SELECT 'a' ~ ('(a)' || string_agg(format('(\%s\%1$s)', i), '')) FROM generate_series(1, 40) i",
+        COMPLEX,
+    );
+    check("SELECT length(('$' || repeat('+1', 10000))::jsonpath::text)", "60001");
+    check("SELECT jsonb_path_query('0', ('$' || repeat('+1', 10000))::jsonpath)", "10000");
+    check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", DEEP);
+    check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", DEEP);
+    check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", DEEP);
+    check("DO 'DECLARE r record = row(1); BEGIN LOOP SELECT r AS f INTO r; END LOOP; END'", DEEP);
+    check(
+        "WITH RECURSIVE t (r) AS (SELECT row(1) UNION ALL SELECT row(r) FROM t) SELECT count(*) FROM t",
+        DEEP,
+    );
+    check(
+        "SET my.block = 'DO $$ BEGIN EXECUTE current_setting(''my.block''); END $$'; DO $$ BEGIN EXECUTE current_setting('my.block'); END $$",
+        DEEP,
+    );
+    for (n, expect) in [(1190, "DO"), (20_000, DEEP)] {
+        let last = format!(" TABLE c{n}");
+        check(&generated("WITH c0 AS (SELECT 1)", ", c%s AS MATERIALIZED (TABLE c%s)", n, &last), expect);
+        check(
+            &generated(
+                "WITH RECURSIVE ",
+                "c%s AS (TABLE c%3$s), ",
+                n,
+                &format!("c{} AS (SELECT 1) TABLE c1", n + 1),
+            ),
+            expect,
+        );
+    }
+    // From the top, so that no view is deep when it is made.
+    server.psql(&generated("", "CREATE VIEW v%s AS SELECT 1 AS a; ", 2501, ""));
+    server.psql(&generated("", "CREATE OR REPLACE VIEW v%s AS SELECT a FROM v%3$s OFFSET 0; ", 2500, ""));
+    check("TABLE v1310", "1");
+    check("TABLE v1", DEEP);
+}

@@ -4,6 +4,7 @@ use crate::params::Params;
 use crate::query::{Cte, RangeTblEntry, WindowClause};
 use crate::scope::Scope;
 use redoubt_catalog::CatalogView;
+use redoubt_error::PgResult;
 use redoubt_functions::{Env, Oid};
 
 /// Where an expression stands: some constructs are not allowed everywhere, and messages name the
@@ -93,6 +94,8 @@ pub(crate) struct Level {
     pub scope: Scope,
     /// WITH queries of this level.
     pub ctes: Vec<Cte>,
+    /// How many levels each of them has.
+    pub cte_levels: Vec<usize>,
     /// Named windows first, then the anonymous ones that OVER (...) adds.
     pub windows: Vec<WindowClause>,
     /// An aggregate of this level was seen.
@@ -118,4 +121,24 @@ pub struct Analyzer<'a> {
     pub(crate) views: Vec<Oid>,
     /// Whether the query will not be run, so that a view inside itself can do without its query.
     pub(crate) allows_circles: bool,
+    pub(crate) depth: Depth,
+}
+
+/// Query levels within each other, through views and WITH queries too. All that follows analysis recurses over them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Depth {
+    /// Of the level that is being analyzed.
+    pub now: usize,
+    pub deepest: usize,
+}
+
+impl Depth {
+    /// What a session's stack holds of the planner.
+    const MAX: usize = 1200;
+
+    /// Notes that there are so many levels below the current one.
+    pub(crate) fn reach(&mut self, levels: usize) -> PgResult<()> {
+        self.deepest = self.deepest.max(self.now + levels);
+        if self.now + levels > Self::MAX { Err(redoubt_sql::too_deep()) } else { Ok(()) }
+    }
 }

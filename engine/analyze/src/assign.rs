@@ -227,6 +227,7 @@ impl Analyzer<'_> {
             levels: Vec::new(),
             views: self.views.clone(),
             allows_circles: self.allows_circles,
+            depth: self.depth,
         }
     }
 }

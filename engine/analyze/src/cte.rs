@@ -89,6 +89,7 @@ impl Analyzer<'_> {
     fn with_query(&mut self, cte: &ast::Cte, recursive: bool) -> PgResult<Cte> {
         let mut references = 0;
         let mut expected = None;
+        let deepest = std::mem::replace(&mut self.depth.deepest, self.depth.now);
         let query = if recursive {
             self.level().scope.recursive.push(Recursion {
                 name: cte.name.name.clone(),
@@ -108,6 +109,9 @@ impl Analyzer<'_> {
         } else {
             self.with_body(cte, false)?
         };
+        let levels = self.depth.deepest - self.depth.now;
+        self.level().cte_levels.push(levels);
+        self.depth.deepest = self.depth.deepest.max(deepest);
         let is_recursive = references > 0;
         if query.command != CommandType::Select && !self.is_top_level() {
             let message = "WITH clause containing a data-modifying statement must be at the top level";
@@ -285,6 +289,7 @@ impl Analyzer<'_> {
         let at = self.levels.len() - 1 - up;
         let (index, names, columns, self_reference) = match found {
             Found::Done(index) => {
+                self.depth.reach(self.levels[at].cte_levels.get(index).copied().unwrap_or(0))?;
                 let cte = &mut self.levels[at].ctes[index];
                 if cte.query.command != CommandType::Select && cte.query.returning.is_empty() {
                     let message = format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);

@@ -28,6 +28,7 @@ impl Analyzer<'_> {
     pub(crate) fn range_list(&mut self, list: &[ast::TableRef]) -> PgResult<Vec<FromItem>> {
         let mut items = Vec::with_capacity(list.len());
         for raw in list {
+            self.env.check_interrupts()?;
             let Ranged { item, mut names, .. } = self.range_item(raw)?;
             Self::check_conflicts(&self.level().scope.items, &names)?;
             // What follows sees it in LATERAL items only.

@@ -25,9 +25,12 @@ impl Analyzer<'_> {
 
     /// Does something at a new innermost level.
     pub(crate) fn in_level<T>(&mut self, f: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
+        self.depth.reach(1)?;
+        self.depth.now += 1;
         self.levels.push(Level::default());
         let result = f(self);
         self.levels.pop();
+        self.depth.now -= 1;
         result
     }
 

@@ -33,6 +33,7 @@ impl<'a> AnalyzeContext<'a> {
             levels: Vec::new(),
             views: Vec::new(),
             allows_circles: false,
+            depth: Default::default(),
         }
     }
 }

@@ -68,7 +68,9 @@ impl Analyzer<'_> {
         let mut inner = self.detached(&path);
         inner.views.push(view.oid);
         // Positions in the view's text mean nothing in the statement's.
-        inner.analyze_subquery(raw, true).map_err(without_position)
+        let query = inner.analyze_subquery(raw, true).map_err(without_position);
+        self.depth = inner.depth;
+        query
     }
 }
 

@@ -46,6 +46,8 @@ pub(crate) const BATCH_ROWS: usize = 8192;
 const WAITING_BATCHES: usize = 2;
 /// How often a waiting session looks at its interrupts.
 const LOOK_AROUND: Duration = Duration::from_millis(20);
+/// Functions nest as deeply here as on a session's thread.
+const STACK_BYTES: usize = 16 << 20;
 
 /// The executor as a session uses it.
 #[derive(Clone)]
@@ -74,6 +76,7 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
         Builder::new_multi_thread()
             .worker_threads(threads())
             .thread_name("columnar")
+            .thread_stack_size(STACK_BYTES)
             .enable_all()
             // A task computes for long between two yields, and other instances' messages must not wait for many.
             .event_interval(2)

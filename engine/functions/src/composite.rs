@@ -149,6 +149,39 @@ pub(crate) fn size_limit() -> PgError {
     )
 }
 
+/// How deeply anonymous rows may nest.
+const MAX_ROW_NESTING: usize = 1000;
+
+impl Datum {
+    /// For whatever may put a row into itself again and again. Those of named types nest no deeper than their types.
+    ///
+    /// # Errors
+    /// `54001` when anonymous rows nest too deeply.
+    #[inline]
+    pub fn check_nesting(&self) -> PgResult<()> {
+        self.anonymous_parts().map_or(Ok(()), |parts| check_nesting(parts, 1))
+    }
+
+    #[inline]
+    fn anonymous_parts(&self) -> Option<&[Datum]> {
+        match self {
+            Datum::Record(record) if record.type_oid == crate::types::RECORD => Some(&record.fields),
+            Datum::Array(array) if array.elem_type == crate::types::RECORD => Some(&array.elems),
+            _ => None,
+        }
+    }
+}
+
+fn check_nesting(parts: &[Datum], depth: usize) -> PgResult<()> {
+    if depth > MAX_ROW_NESTING {
+        return Err(crate::json::parse::too_deep());
+    }
+    parts.iter().filter_map(Datum::anonymous_parts).try_for_each(|parts| {
+        crate::interrupts::check()?;
+        check_nesting(parts, depth + 1)
+    })
+}
+
 /// A row value: of a named composite type, or an anonymous `record`.
 #[derive(Clone, Debug)]
 pub struct RecordValue {

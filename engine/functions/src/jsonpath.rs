@@ -220,6 +220,7 @@ impl std::fmt::Display for JsonPath {
 }
 
 /// Writes an operand; parentheses are put around an operator if asked for.
+#[recursive::recursive]
 fn write_chain(chain: &Chain, parentheses: bool, out: &mut String) {
     for (at, step) in chain.0.iter().enumerate() {
         write_step(step, at > 0, at + 1 < chain.0.len(), parentheses || at > 0, out);

@@ -22,7 +22,7 @@ use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson;
 use regex_automata::util::prefilter::Prefilter;
 use regex_automata::{Anchored, Input, MatchKind, meta};
-use regex_syntax::hir::{Class, Hir, Repetition};
+use regex_syntax::hir::{Class, Hir, Look, Repetition};
 use rustc_hash::FxHashMap;
 use std::cell::RefCell;
 use std::ops::Range;
@@ -50,6 +50,8 @@ pub(crate) struct Regex {
     /// Finds whether and where a match starts; treats lookaround as satisfied.
     search: meta::Regex,
     is_regular: bool,
+    /// Every match ends where the text does.
+    is_anchored_at_end: bool,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
 
@@ -59,7 +61,7 @@ struct Automaton {
     cache: RefCell<Cache>,
 }
 
-fn too_complex() -> redoubt_error::PgError {
+pub(crate) fn too_complex() -> redoubt_error::PgError {
     invalid("regular expression is too complex")
 }
 
@@ -92,7 +94,8 @@ impl Regex {
         let search =
             meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex())?;
         let is_regular = tree.is_regular(tree.root);
-        Ok(Regex { tree, search, is_regular, automata: RefCell::default() })
+        let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
+        Ok(Regex { tree, search, is_regular, is_anchored_at_end, automata: RefCell::default() })
     }
 
     /// Number of capturing groups.
@@ -122,7 +125,11 @@ impl Regex {
             else {
                 return Ok(None);
             };
-            let mut ends = self.automaton(self.tree.root, 0)?.ends(text, start, text.len())?;
+            let mut ends = if self.is_anchored_at_end {
+                vec![text.len()]
+            } else {
+                self.automaton(self.tree.root, 0)?.ends(text, start, text.len())?
+            };
             if self.tree.preference(self.tree.root) != Preference::Short {
                 ends.reverse();
             }
@@ -192,6 +199,9 @@ impl Automaton {
         for (at, &byte) in text.as_bytes().iter().enumerate().skip(start) {
             // A match shows one byte late, so that conditions on what follows can be checked.
             state = self.dfa.next_state(cache, state, byte).map_err(|_| too_complex())?;
+            if !state.is_tagged() && at < limit {
+                continue;
+            }
             if state.is_match() {
                 ends.push(at);
             }
@@ -373,8 +383,12 @@ impl Division<'_> {
                     }
                 }
             };
-            if tree.has_groups(part) && !self.divide(part, start, middle)? {
-                return Ok(false);
+            match tree.nodes[part] {
+                Node::Group { node, index } if !tree.has_groups(node) => {
+                    self.groups[index - 1] = Some(start..middle)
+                }
+                _ if tree.has_groups(part) && !self.divide(part, start, middle)? => return Ok(false),
+                _ => {}
             }
             start = middle;
         }
@@ -383,6 +397,7 @@ impl Division<'_> {
 
     /// A sequence from its part `first` on: that part takes what it prefers and the rest can
     /// leave it.
+    #[recursive::recursive]
     fn divide_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
         let regex = self.regex;
         let Node::Concat(parts) = &regex.tree.nodes[id] else { return Ok(false) };
@@ -421,7 +436,7 @@ impl Division<'_> {
         let least = min.max(1) as usize;
         let most = max.map_or(usize::MAX, |max| max as usize).min(end - start).max(least);
         let before = self.groups.clone();
-        if max != Some(0) && self.rounds(node, (least, most), start, end, 1)? {
+        if max != Some(0) && self.rounds(node, (least, most), start, end)? {
             return Ok(true);
         }
         self.groups = before;
@@ -434,16 +449,24 @@ impl Division<'_> {
         (least, most): (usize, usize),
         start: usize,
         end: usize,
-        round: usize,
     ) -> PgResult<bool> {
-        let regex = self.regex;
-        let mut ends = regex.automaton(node, 0)?.ends(self.text, start, end)?;
-        if regex.tree.preference(node) != Preference::Short {
-            ends.reverse();
-        }
-        let before = self.groups.clone();
-        for round_end in ends {
-            let is_last = round_end == end;
+        let (tree, text, automaton) = (&self.regex.tree, self.text, self.regex.automaton(node, 0)?);
+        // Where a round begins, and its ends that have not been tried, the preferred one last.
+        let begin = |start| {
+            let mut ends = automaton.ends(text, start, end)?;
+            if tree.preference(node) == Preference::Short {
+                ends.reverse();
+            }
+            crate::memory::keep(size_of::<(usize, Vec<usize>)>() + size_of_val(ends.as_slice()))?;
+            PgResult::Ok((start, ends))
+        };
+        let mut begun = vec![begin(start)?];
+        while let Some((start, ends)) = begun.last_mut() {
+            let (start, Some(round_end)) = (*start, ends.pop()) else {
+                begun.pop();
+                continue;
+            };
+            let (round, is_last) = (begun.len(), round_end == end);
             let fits = if is_last { round >= least } else { round < most };
             let is_needless =
                 !is_last && round_end == start && (round >= least || least - round < end - round_end);
@@ -451,13 +474,12 @@ impl Division<'_> {
                 continue;
             }
             // Groups of earlier rounds do not show.
-            regex.tree.groups_in(node, &mut |group| self.groups[group - 1] = None);
-            if self.divide(node, start, round_end)?
-                && (is_last || self.rounds(node, (least, most), round_end, end, round + 1)?)
-            {
-                return Ok(true);
+            tree.groups_in(node, &mut |group| self.groups[group - 1] = None);
+            match self.divide(node, start, round_end)? {
+                true if is_last => return Ok(true),
+                true => begun.push(begin(round_end)?),
+                false => {}
             }
-            self.groups.clone_from(&before);
         }
         Ok(false)
     }

@@ -41,9 +41,8 @@ pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgRes
     row.ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
 }
 
-/// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
-pub(crate) fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-    let command = tx.txn().command();
+/// Runs a function's body or a DO block, within `max_stack_depth`.
+fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let depth = &tx.state.call_depth;
     let limit_kb = tx.settings.int(redoubt_statement::settings::Parameter::MaxStackDepth);
     if i64::from(depth.get()) * CALL_KB >= limit_kb {
@@ -52,14 +51,21 @@ pub(crate) fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() ->
              platform's stack depth limit is adequate.",
         )));
     }
-    let run = || tx.count_call(row, || stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run));
     depth.set(depth.get() + 1);
-    let result = match (row.prosecdef, &row.proconfig) {
+    let result = stacker::maybe_grow(STACK_LEFT_BYTES, STACK_GROWTH_BYTES, run);
+    depth.set(depth.get() - 1);
+    result
+}
+
+/// Runs a function's body one level deeper, as its owner and under its own settings where it says so.
+pub(crate) fn deeper<T>(tx: Transaction<'_>, row: &PgProc, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+    let command = tx.txn().command();
+    let run = || tx.count_call(row, run);
+    let result = on_stack(tx, || match (row.prosecdef, &row.proconfig) {
         (false, None) => run(),
         (false, Some(_)) => with_settings_of(tx, row, run),
         (true, _) => tx.as_owner(row.proowner, || with_settings_of(tx, row, run)),
-    };
-    depth.set(depth.get() - 1);
+    });
     // A procedure may have ended the transaction; then there is no command to go back to.
     if row.prokind != 'p' {
         tx.txn().resume_command(command);

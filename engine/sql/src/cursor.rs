@@ -38,6 +38,8 @@ pub(crate) struct Cursor<'t> {
     pub(crate) height: usize,
     /// The last run of parentheses that was measured, as token indexes.
     paren_run: Cell<(usize, usize)>,
+    /// The last byte whose line was asked for, and that line.
+    last_line: Cell<(usize, u32)>,
     /// What stopped the scanner; it stands at the end of the tokens.
     lexical_error: Option<PgError>,
 }
@@ -50,7 +52,16 @@ impl<'t> Cursor<'t> {
 
     pub(crate) fn from_lexed(text: &'t str, lexed: Lexed) -> Self {
         let (tokens, lexical_error) = (lexed.tokens, lexed.error);
-        Cursor { text, tokens, index: 0, depth: 0, height: 0, paren_run: Cell::new((0, 0)), lexical_error }
+        Cursor {
+            text,
+            tokens,
+            index: 0,
+            depth: 0,
+            height: 0,
+            paren_run: Cell::new((0, 0)),
+            last_line: Cell::new((0, 1)),
+            lexical_error,
+        }
     }
 
     /// The end of the text must be next, and the scanner must have reached it.
@@ -72,6 +83,15 @@ impl<'t> Cursor<'t> {
     }
 
     // Looking.
+
+    /// The line of a byte, from 1. It is counted from the last one that was asked for.
+    pub(crate) fn line_of(&self, at: usize) -> u32 {
+        let ((from, line), at) = (self.last_line.get(), at.min(self.text.len()));
+        let between = &self.text.as_bytes()[from.min(at)..from.max(at)];
+        let breaks = between.iter().filter(|byte| **byte == b'\n').count() as u32;
+        self.last_line.set((at, if at < from { line - breaks } else { line + breaks }));
+        self.last_line.get().1
+    }
 
     pub(crate) fn peek(&self) -> &Token {
         self.peek_nth(0)

@@ -16,7 +16,7 @@ mod normalise;
 mod tag;
 mod utility;
 
-pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN};
+pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, too_deep};
 pub use normalise::{Lifted, Normalised, normalise};
 pub use tree::{Statement, StatementKind, UtilityStatement};
 

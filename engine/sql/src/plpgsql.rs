@@ -26,7 +26,7 @@ pub fn parse_body(text: &str) -> Result<Body, (PgError, u32)> {
     let mut lexed = lex(text);
     let notices = std::mem::take(&mut lexed.notices);
     let mut cursor = Cursor::from_lexed(text, lexed);
-    read_body(&mut cursor, notices).map_err(|error| (error, line_of(text, cursor.pos())))
+    read_body(&mut cursor, notices).map_err(|error| (error, cursor.line_of(cursor.pos())))
 }
 
 fn read_body(cursor: &mut Cursor<'_>, notices: Vec<PgError>) -> PgResult<Body> {
@@ -35,11 +35,6 @@ fn read_body(cursor: &mut Cursor<'_>, notices: Vec<PgError>) -> PgResult<Body> {
     cursor.eat_token(&sqlparser::tokenizer::Token::SemiColon);
     cursor.expect_end()?;
     Ok(Body { options, block, notices })
-}
-
-/// The line of a byte in a body, from 1.
-pub fn line_of(text: &str, at: usize) -> u32 {
-    text.as_bytes()[..at.min(text.len())].iter().filter(|byte| **byte == b'\n').count() as u32 + 1
 }
 
 #[cfg(test)]

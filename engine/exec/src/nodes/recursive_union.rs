@@ -84,6 +84,7 @@ impl Node for RecursiveUnionState {
             x.ctx.check_for_interrupts()?;
             let source = if self.recursing { &mut self.step } else { &mut self.start };
             if source.next(x)? {
+                node.columns.iter().try_for_each(|slot| x.get(*slot).check_nesting())?;
                 if self.is_new(x, node)? {
                     self.next_table.push(x, &node.columns)?;
                     return Ok(true);

@@ -48,7 +48,12 @@ pub(crate) struct Evaluation<'a, 'c> {
     /// The length of the array whose subscript is evaluated, for `last`.
     array_len: Option<usize>,
     next_object_id: i64,
+    /// Steps under way.
+    depth: usize,
 }
+
+/// Each step runs within the one before.
+const MAX_DEPTH: usize = 25_000;
 
 /// Evaluates a path; `use_zone` lets dates and times with and without a zone be compared. Results go to `found`; without it the answer says whether there is any.
 ///
@@ -78,6 +83,7 @@ pub(crate) fn evaluate<'a, 'c>(
         root: root.clone(),
         array_len: None,
         next_object_id: if vars.is_some() { 2 } else { 1 },
+        depth: 0,
     };
     if !path.lax && found.is_none() {
         // In strict mode everything is looked at, since an error may come late.
@@ -90,7 +96,7 @@ pub(crate) fn evaluate<'a, 'c>(
 
 impl<'a> Evaluation<'a, '_> {
     pub(crate) fn execute(&mut self, steps: &[Step], item: &Item<'a>, found: Found<'_, 'a>) -> Outcome<bool> {
-        self.execute_unwrapping(steps, item, found, self.lax)
+        self.take_step(steps, item, found, self.lax)
     }
 
     /// Goes on behind the current step, or delivers the item when that was the last.
@@ -101,6 +107,24 @@ impl<'a> Evaluation<'a, '_> {
             (rest, found) => return self.execute(rest, &item, found),
         }
         Ok(true)
+    }
+
+    #[recursive::recursive]
+    fn take_step(
+        &mut self,
+        steps: &[Step],
+        item: &Item<'a>,
+        found: Found<'_, 'a>,
+        unwrap: bool,
+    ) -> Outcome<bool> {
+        self.depth += 1;
+        let outcome = if self.depth > MAX_DEPTH {
+            Err(crate::json::parse::too_deep().into())
+        } else {
+            self.execute_unwrapping(steps, item, found, unwrap)
+        };
+        self.depth -= 1;
+        outcome
     }
 
     /// Applies the first step to an item, or to its elements if it is an array and `unwrap` says so.
@@ -281,10 +305,10 @@ impl<'a> Evaluation<'a, '_> {
                     let inner = found.as_deref_mut();
                     any = if levels.ignore {
                         self.without_structural_errors(|this| {
-                            this.execute_unwrapping(steps, &part, inner, levels.unwrap)
+                            this.take_step(steps, &part, inner, levels.unwrap)
                         })?
                     } else {
-                        self.execute_unwrapping(steps, &part, inner, levels.unwrap)?
+                        self.take_step(steps, &part, inner, levels.unwrap)?
                     };
                     if any && found.is_none() {
                         break;

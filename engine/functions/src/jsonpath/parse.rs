@@ -8,6 +8,8 @@ use redoubt_error::{PgError, PgResult, code};
 
 /// How deeply parentheses, filters and subscripts may nest.
 const MAX_DEPTH: usize = 1000;
+/// A chain of operators is a tree as high as it is long.
+const MAX_OPERATORS: usize = 10_000;
 
 /// Reads a path.
 ///
@@ -18,6 +20,7 @@ pub(crate) fn parse(text: &str) -> PgResult<JsonPath> {
         lexer: Lexer::new(text),
         next: Lexeme { token: Token::End, shown: String::new() },
         depth: 0,
+        operators: 0,
     };
     parser.advance()?;
     let lax = match parser.keyword() {
@@ -60,6 +63,7 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     next: Lexeme,
     depth: usize,
+    operators: usize,
 }
 
 /// Words with a meaning; `true` for those that count in lower case only.
@@ -92,6 +96,11 @@ impl Parser<'_> {
     fn advance(&mut self) -> PgResult<Token> {
         let next = self.lexer.next()?;
         Ok(std::mem::replace(&mut self.next, next).token)
+    }
+
+    fn take_operator(&mut self) -> PgResult<Token> {
+        self.operators += 1;
+        if self.operators > MAX_OPERATORS { Err(too_deep()) } else { self.advance() }
     }
 
     fn unexpected(&self) -> PgError {
@@ -143,7 +152,7 @@ impl Parser<'_> {
         let mut left = self.conjunction()?;
         while self.is_symbol("||") {
             self.require(&left, true)?;
-            self.advance()?;
+            self.take_operator()?;
             let right = self.conjunction()?;
             self.require(&right, true)?;
             left = predicate(Step::Binary(Binary::Or, left.chain, right.chain));
@@ -156,7 +165,7 @@ impl Parser<'_> {
         let mut left = self.comparison()?;
         while self.is_symbol("&&") {
             self.require(&left, true)?;
-            self.advance()?;
+            self.take_operator()?;
             let right = self.comparison()?;
             self.require(&right, true)?;
             left = predicate(Step::Binary(Binary::And, left.chain, right.chain));
@@ -244,7 +253,7 @@ impl Parser<'_> {
                 _ => return Ok(left),
             };
             self.require(&left, false)?;
-            self.advance()?;
+            self.take_operator()?;
             let right = self.product()?;
             self.require(&right, false)?;
             left = value(Step::Binary(operator, left.chain, right.chain));
@@ -261,7 +270,7 @@ impl Parser<'_> {
                 _ => return Ok(left),
             };
             self.require(&left, false)?;
-            self.advance()?;
+            self.take_operator()?;
             let right = self.signed()?;
             self.require(&right, false)?;
             left = value(Step::Binary(operator, left.chain, right.chain));
@@ -464,6 +473,7 @@ impl Parser<'_> {
 }
 
 /// Refuses `@` outside of filters and `last` outside of subscripts.
+#[recursive::recursive]
 fn check(chain: &Chain, filters: usize, in_subscript: bool) -> PgResult<()> {
     let refuse = |message: &str| Err(PgError::new(code::SYNTAX_ERROR, message));
     for step in &chain.0 {

@@ -12,6 +12,7 @@ type Truth = Option<bool>;
 
 impl<'a> Evaluation<'a, '_> {
     /// The truth of a predicate for an item.
+    #[recursive::recursive]
     pub(crate) fn truth(&mut self, step: &Step, item: &Item<'a>) -> Outcome<Truth> {
         let truth_of = |this: &mut Self, chain: &Chain| this.truth(&chain.0[0], item);
         Ok(match step {

@@ -77,7 +77,7 @@ impl Parser {
                 self.at += 1;
                 match c {
                     '{' => return Err(invalid(BAD_QUANTIFIER)),
-                    '(' => self.capturing(|parser| parser.basic_branch(true))?,
+                    '(' => self.nested(|parser| parser.capturing(|parser| parser.basic_branch(true)))?,
                     '<' => return look(self, Look::WordStartAscii),
                     '>' => return look(self, Look::WordEndAscii),
                     '1'..='9' => {

@@ -8,6 +8,7 @@ use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, Look};
 
 /// The largest number in a repetition count.
 const MAX_REPEAT: u32 = 255;
+const MAX_NESTING: usize = 1000;
 
 /// How an expression is to be read and matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -89,6 +90,7 @@ pub(crate) struct Parser {
     /// Groups opened so far; a group that is still open cannot be referred to.
     opened: usize,
     closed: Vec<bool>,
+    depth: usize,
 }
 
 /// What an escape stands for.
@@ -111,6 +113,7 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
         tree: Tree::default(),
         opened: 0,
         closed: Vec::new(),
+        depth: 0,
     };
     parser.prefixes()?;
     match parser.flags.flavor {
@@ -119,6 +122,9 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
         Flavor::Advanced | Flavor::Extended => {
             parser.tree.root = parser.alternation(false, false)?;
         }
+    }
+    if !parser.tree.is_within_limits(parser.tree.root) {
+        return Err(super::too_complex());
     }
     if flags.letters == Letters::Unicode {
         parser.tree.widen_word_boundaries();
@@ -279,7 +285,7 @@ impl Parser {
             '{' if self.starts_bound() => return Err(invalid(BAD_QUANTIFIER)),
             '(' => {
                 let start = self.at;
-                match self.group(in_lookaround)? {
+                match self.nested(|parser| parser.group(in_lookaround))? {
                     GroupKind::Around(id) => return Ok(Some(id)),
                     GroupKind::Plain(id) => {
                         assert!(self.at > start);
@@ -338,6 +344,15 @@ impl Parser {
         let id = self.tree.push(Node::Group { node, index });
         self.tree.groups[index - 1] = id;
         Ok(id)
+    }
+
+    /// Reads what stands in parentheses.
+    pub(crate) fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
+        self.depth += 1;
+        let read = if self.depth <= MAX_NESTING { parse(self)? } else { return Err(super::too_complex()) };
+        self.depth -= 1;
+        let newest = self.tree.nodes.len() - 1;
+        if self.tree.is_within_limits(newest) { Ok(read) } else { Err(super::too_complex()) }
     }
 
     pub(crate) fn any_char(&self) -> ClassUnicode {

@@ -2,6 +2,9 @@
 
 use regex_syntax::hir::{ClassUnicode, Look};
 
+const MAX_NODES: usize = 2_000_000;
+const MAX_HEIGHT: usize = 2500;
+
 /// Index of a node in its tree.
 pub(crate) type NodeId = usize;
 
@@ -48,10 +51,23 @@ pub(crate) enum Node {
     },
 }
 
+/// What the division of each text asks of a node.
+#[derive(Clone, Copy, Debug)]
+struct Traits {
+    preference: Preference,
+    is_regular: bool,
+    has_groups: bool,
+    /// Nodes and levels, with each reference as large as its group.
+    size: usize,
+    height: usize,
+}
+
 /// A parsed expression.
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
     pub(crate) nodes: Vec<Node>,
+    /// By node.
+    traits: Vec<Traits>,
     pub(crate) root: NodeId,
     /// Node of each group, from group 1.
     pub(crate) groups: Vec<NodeId>,
@@ -60,6 +76,7 @@ pub(crate) struct Tree {
 impl Tree {
     /// Adds a node.
     pub(crate) fn push(&mut self, node: Node) -> NodeId {
+        self.traits.push(self.traits_of(&node));
         self.nodes.push(node);
         self.nodes.len() - 1
     }
@@ -75,33 +92,51 @@ impl Tree {
                 _ => continue,
             });
         }
+        for id in 0..self.nodes.len() {
+            self.traits[id] = self.traits_of(&self.nodes[id]);
+        }
     }
 
     /// Long or short: the first part of a sequence that has a preference decides, several
     /// branches always prefer long matches.
     pub(crate) fn preference(&self, id: NodeId) -> Preference {
-        match &self.nodes[id] {
-            Node::Group { node, .. } => self.preference(*node),
-            Node::Concat(parts) => parts
-                .iter()
-                .map(|part| self.preference(*part))
-                .find(|preference| *preference != Preference::None)
-                .unwrap_or(Preference::None),
-            Node::Alternation(branches) if branches.len() > 1 => Preference::Long,
-            Node::Alternation(branches) => branches.first().map_or(Preference::None, |b| self.preference(*b)),
-            Node::Repeat { node, preference: Preference::None, .. } => self.preference(*node),
-            Node::Repeat { preference, .. } => *preference,
-            _ => Preference::None,
-        }
+        self.traits[id].preference
     }
 
     /// True when a DFA decides exactly what the node matches: no lookaround, no back references.
     pub(crate) fn is_regular(&self, id: NodeId) -> bool {
-        match &self.nodes[id] {
-            Node::Around { .. } | Node::Boundary(_) | Node::BackReference(_) => false,
-            Node::Group { node, .. } | Node::Repeat { node, .. } => self.is_regular(*node),
-            Node::Concat(parts) | Node::Alternation(parts) => parts.iter().all(|part| self.is_regular(*part)),
-            _ => true,
+        self.traits[id].is_regular
+    }
+
+    /// Whether the node is small enough for the memory and the stack that it takes to compile.
+    pub(crate) fn is_within_limits(&self, id: NodeId) -> bool {
+        self.traits[id].size <= MAX_NODES && self.traits[id].height <= MAX_HEIGHT
+    }
+
+    /// From those of its parts, which come before it.
+    fn traits_of(&self, node: &Node) -> Traits {
+        let parts = match node {
+            Node::Group { node, .. } | Node::Repeat { node, .. } => std::slice::from_ref(node),
+            Node::Concat(parts) | Node::Alternation(parts) => parts,
+            _ => &[],
+        };
+        let parts = || parts.iter().map(|part| self.traits[*part]);
+        let preference = match node {
+            Node::Alternation(branches) if branches.len() > 1 => Some(Preference::Long),
+            Node::Repeat { preference, .. } if *preference != Preference::None => Some(*preference),
+            _ => parts().map(|part| part.preference).find(|preference| *preference != Preference::None),
+        };
+        let referred = match node {
+            Node::BackReference(group) => Some(self.traits[self.groups[group - 1]]),
+            _ => None,
+        };
+        Traits {
+            size: parts().chain(referred).fold(1, |size, part| size.saturating_add(part.size)),
+            height: 1 + parts().chain(referred).map(|part| part.height).max().unwrap_or(0),
+            preference: preference.unwrap_or(Preference::None),
+            is_regular: !matches!(node, Node::Around { .. } | Node::Boundary(_) | Node::BackReference(_))
+                && parts().all(|part| part.is_regular),
+            has_groups: matches!(node, Node::Group { .. }) || parts().any(|part| part.has_groups),
         }
     }
 
@@ -181,11 +216,6 @@ impl Tree {
 
     /// True when the node holds capturing groups.
     pub(crate) fn has_groups(&self, id: NodeId) -> bool {
-        match &self.nodes[id] {
-            Node::Group { .. } => true,
-            Node::Repeat { node, .. } => self.has_groups(*node),
-            Node::Concat(parts) | Node::Alternation(parts) => parts.iter().any(|part| self.has_groups(*part)),
-            _ => false,
-        }
+        self.traits[id].has_groups
     }
 }

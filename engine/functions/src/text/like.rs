@@ -9,8 +9,10 @@ use redoubt_error::{PgError, PgResult, code};
 const SHORT_PATTERN_BYTES: usize = 32;
 
 /// What matching a text against the rest of a pattern tells.
-enum Outcome {
+enum Outcome<'a> {
     Match,
+    /// Up to a `%`; these are the text and the pattern behind it. No later start can do better.
+    Percent(&'a [u8], &'a [u8]),
     /// This start of the text does not match; a later one may.
     Mismatch,
     /// The text ended too early: no later start can match either.
@@ -44,9 +46,8 @@ impl Rules {
         1 + text[1..].iter().take_while(|byte| (0x80..0xC0).contains(*byte)).count()
     }
 
-    /// Matches by bytes, which is right for UTF-8 because no character is part of another. The
-    /// recursion is as deep as the pattern has runs of `%`.
-    fn matches(self, mut text: &[u8], mut pattern: &[u8]) -> PgResult<Outcome> {
+    /// Matches by bytes, which is right for UTF-8 because no character is part of another.
+    fn matches<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<Outcome<'a>> {
         if pattern == b"%" {
             return Ok(Outcome::Match);
         }
@@ -59,7 +60,7 @@ impl Rules {
                     }
                     (text, pattern) = (&text[1..], &pattern[2..]);
                 }
-                b'%' => return self.matches_after_percent(text, &pattern[1..]),
+                b'%' => return Ok(Outcome::Percent(text, &pattern[1..])),
                 b'_' => (text, pattern) = (&text[self.char_len(text)..], &pattern[1..]),
                 literal => {
                     if self.fold(literal) != self.fold(text[0]) {
@@ -77,7 +78,7 @@ impl Rules {
     }
 
     /// `pattern` follows a `%`: tries every place where its next literal occurs.
-    fn matches_after_percent(self, mut text: &[u8], mut pattern: &[u8]) -> PgResult<Outcome> {
+    fn matches_after_percent<'a>(self, mut text: &'a [u8], mut pattern: &'a [u8]) -> PgResult<Outcome<'a>> {
         // Wildcards in a row: each underscore takes one character.
         while let Some(&wildcard) = pattern.first() {
             match wildcard {
@@ -105,7 +106,12 @@ impl Rules {
 }
 
 fn run(text: &[u8], pattern: &[u8], fold_case: bool, utf8: bool) -> PgResult<bool> {
-    Ok(matches!(Rules { fold_case, utf8 }.matches(text, pattern)?, Outcome::Match))
+    let rules = Rules { fold_case, utf8 };
+    let mut outcome = rules.matches(text, pattern)?;
+    while let Outcome::Percent(text, pattern) = outcome {
+        outcome = rules.matches_after_percent(text, pattern)?;
+    }
+    Ok(matches!(outcome, Outcome::Match))
 }
 
 /// `LIKE` on strings; a backslash escapes.

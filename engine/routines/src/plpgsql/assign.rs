@@ -48,6 +48,7 @@ impl Machine<'_> {
             Ok(new) => (new, Ok(())),
             Err((error, old)) => (old, Err(error)),
         };
+        value.check_nesting()?;
         self.values[target.slot] = value;
         result
     }
@@ -101,6 +102,7 @@ impl Machine<'_> {
                 format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", variable.name);
             return Err(PgError::new(code::NULL_VALUE_NOT_ALLOWED, message));
         }
+        new.check_nesting()?;
         self.values[slot] = new;
         Ok(())
     }
@@ -434,6 +436,7 @@ impl Machine<'_> {
                 self.set(slot, Value { datum, ty: *ty })
             }
             _ => {
+                record.fields.iter().try_for_each(Datum::check_nesting)?;
                 self.values[slot] = Datum::Record(Arc::new(record));
                 Ok(())
             }

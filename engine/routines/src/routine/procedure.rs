@@ -90,7 +90,7 @@ pub fn do_block(
         let message = format!("language \"{name}\" does not support inline code execution");
         return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
     }
-    run_inline(caller, body, atomic).map_err(|error| match begins {
+    super::on_stack(caller.tx, || run_inline(caller, body, atomic)).map_err(|error| match begins {
         Some(begins) => error.moved_by(begins),
         None if error.fields().position.is_some() => error.in_internal_query(body),
         None => error,

@@ -63,7 +63,7 @@ impl Cursor<'_> {
     /// A block behind its label, without the semicolon.
     pub(super) fn block(&mut self, label: Option<Ident>) -> PgResult<Block> {
         self.nested(|c| {
-            let line = super::line_of(c.text, c.pos());
+            let line = c.line_of(c.pos());
             let declarations = c.declarations()?;
             c.expect("begin")?;
             let body = c.statements()?;
@@ -112,7 +112,7 @@ impl Cursor<'_> {
     }
 
     fn declaration(&mut self) -> PgResult<Declaration> {
-        let line = super::line_of(self.text, self.pos());
+        let line = self.line_of(self.pos());
         let name = self.any_word()?;
         if self.eat("alias") {
             self.expect("for")?;

@@ -32,7 +32,7 @@ impl Cursor<'_> {
 
     fn plpgsql_statement(&mut self) -> PgResult<Statement> {
         let pos = self.pos();
-        let line = super::line_of(self.text, pos);
+        let line = self.line_of(pos);
         let kind = if self.at_assignment() { self.variable_assignment()? } else { self.plpgsql_kind()? };
         Ok(Statement { line, pos, kind })
     }
