@@ -407,8 +407,10 @@ impl Machine<'_> {
 
     fn assign_whole_row(&mut self, slot: Slot, row: Option<&[Datum]>, columns: &Columns) -> PgResult<()> {
         let function = self.function.clone();
-        // One column of a composite type is the row.
-        if let (Some([Datum::Record(record)]), [(_, ty)]) = (row, &columns[..]) {
+        // One column of a composite type is the row, unless the variable takes the columns as they are.
+        if let (Some([Datum::Record(record)]), [(_, ty)]) = (row, &columns[..])
+            && !matches!(function.variables[slot].ty, VariableType::Record)
+        {
             return self.set(slot, Value { datum: Datum::Record(record.clone()), ty: *ty });
         }
         let attribute = |(name, ty): &(Arc<str>, ColumnType)| Attribute {

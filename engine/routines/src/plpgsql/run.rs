@@ -363,6 +363,8 @@ impl Machine<'_> {
                     })
                     .unzip();
                 self.assign_row(target, Some(&fields), &columns.into())?;
+            } else if let (0, [only], [row @ Datum::Record(_)]) = (slice, target, part) {
+                self.assign(only, Value { datum: row.clone(), ty: columns[0].1 })?;
             } else if slice == 0 {
                 self.assign_row(target, Some(part), &columns)?;
             } else {
