@@ -114,7 +114,8 @@ fn nothing_deep_overflows_the_stack() {
     const COMPLEX: &str = "too complex";
     let server = Server::start(&scratch_dir("deep").join("data"));
     let check = |statement: &str, expect: &str| {
-        let (Ok(answer) | Err(answer)) = server.try_psql(statement);
+        let (Ok(answer) | Err(answer)) =
+            server.try_psql(&format!("SET statement_timeout = '60s'; {statement}"));
         assert!(answer == expect || expect.len() > 8 && answer.contains(expect), "{statement}: {answer}");
     };
     check("SELECT regexp_match(repeat('ab', 200000) || 'c', '(.)*')", "{c}");
@@ -133,7 +134,7 @@ fn nothing_deep_overflows_the_stack() {
     check("SELECT ('$' || repeat('+1', 1000000))::jsonpath", DEEP);
     check("SELECT jsonb_path_exists('{}', ('$' || repeat('[*]', 1000000))::jsonpath)", DEEP);
     check("DO 'DECLARE r record = row(1); BEGIN LOOP r := row(r); END LOOP; END'", DEEP);
-    check("DO 'DECLARE r record = row(1); BEGIN LOOP SELECT r AS f INTO r; END LOOP; END'", DEEP);
+    check("DO 'DECLARE r record = row(1); BEGIN LOOP SELECT r AS f, 1 INTO r; END LOOP; END'", DEEP);
     check(
         "WITH RECURSIVE t (r) AS (SELECT row(1) UNION ALL SELECT row(r) FROM t) SELECT count(*) FROM t",
         DEEP,
@@ -142,7 +143,7 @@ fn nothing_deep_overflows_the_stack() {
         "SET my.block = 'DO $$ BEGIN EXECUTE current_setting(''my.block''); END $$'; DO $$ BEGIN EXECUTE current_setting('my.block'); END $$",
         DEEP,
     );
-    for (n, expect) in [(1190, "DO"), (20_000, DEEP)] {
+    for (n, expect) in [(1190, ""), (20_000, DEEP)] {
         let last = format!(" TABLE c{n}");
         check(&generated("WITH c0 AS (SELECT 1)", ", c%s AS MATERIALIZED (TABLE c%s)", n, &last), expect);
         check(

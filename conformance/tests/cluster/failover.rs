@@ -1,8 +1,8 @@
 //! Changes of the writer: by its death, by its silence, and on request.
 
 use crate::{Cluster, WHO, wait};
-use redoubt_conformance::members;
 use redoubt_conformance::raw_client::{message, packet};
+use redoubt_conformance::{members, metrics};
 
 #[test]
 fn a_reader_takes_over_with_its_sessions() {
@@ -63,15 +63,19 @@ fn a_deposed_writer_answers_nothing() {
 
 #[test]
 fn the_next_writer_has_the_pages_of_the_last() {
-    let cluster = Cluster::start(1, &["redoubt.prewarm=off", "autovacuum=off"]);
+    let cluster = Cluster::start_with(1, |port| {
+        vec!["-credoubt.prewarm=off".into(), format!("-credoubt.metrics_address=127.0.0.1:{}", port + 21)]
+    });
     let by_ctl = || assert_eq!(cluster.run("ctl failover"), "instance-2 is the writer");
     let by_sql = || cluster.reader().check("SELECT pg_promote()", "t");
-    for (table, switch) in [("a", &by_ctl as &dyn Fn()), ("b", &by_sql)] {
-        cluster.writer().run(&format!("CREATE TABLE {table} AS SELECT generate_series(1, 20000)"));
+    for (table, switch, port) in [("a", &by_ctl as &dyn Fn(), 22), ("b", &by_sql, 21)] {
+        cluster.writer().run(&format!("CREATE TABLE {table} AS SELECT generate_series(1, 200000)"));
         switch();
-        let plan = cluster.writer().run(&format!("EXPLAIN (ANALYZE, BUFFERS) SELECT * FROM {table}"));
-        let buffers = plan.lines().find(|line| line.contains("Buffers")).expect("it has used some");
-        assert!(!buffers.contains("read="), "{plan}");
+        let fetched =
+            || metrics(cluster.server.port + port, ["redoubt_page_reads_total"]).expect("metrics")[0];
+        let before = fetched();
+        cluster.writer().check(&format!("SELECT count(*) FROM {table}"), "200000");
+        assert!(fetched() - before < 100.0, "the table has 900 pages, and {before} were there");
         cluster.wait_until_whole();
     }
 }

@@ -133,11 +133,11 @@ fn nodes_aggregate_blocks_that_everybody_sees() {
         format!("SELECT yes, c, {totals} FROM t WHERE k > 100 AND (f < 5 OR n > 0) GROUP BY 1, 2 ORDER BY 1, 2"),
         "SELECT count(n), sum(n), avg(n) FROM t WHERE n < 1e20 AND n > -1e20".into(),
         "SELECT sum(n), avg(n) FROM t WHERE f > 0 AND i IS NOT NULL AND k IN (5, 15, 16, 17, 18, 19, 20, 35, 38)".into(),
-        "SELECT late, sum(i) FROM t WHERE i <> 3 AND late = 5 GROUP BY 1".into(),
+        "SELECT late, sum(i) FROM t WHERE i <> 3 AND late > 4 GROUP BY 1 ORDER BY 1".into(),
         "SELECT k, count(*), sum(price), min(price), max(price), sum(b), max(b) FROM narrow GROUP BY 1 ORDER BY 1".into(),
     ];
     let others =
-        ["count(DISTINCT i)", "sum(i * i)", "stddev(i)", "min(n)", "sum(f)", "sum(i) FILTER (WHERE i > 3)"];
+        ["count(DISTINCT i)", "sum(i + k)", "stddev(i)", "min(n)", "sum(f)", "sum(i) FILTER (WHERE i > 3)"];
     let others = others.map(|call| format!("SELECT sum(i), {call} FROM t"));
     let ask = |executor: &str, mode: &str, query: &str| {
         server.psql(&format!(
