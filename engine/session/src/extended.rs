@@ -190,14 +190,26 @@ impl Session {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let params = Params::variable(prepared.declared.clone());
-            // As in PostgreSQL, PREPARE leaves planning and its errors to EXECUTE.
-            (prepared.param_types, prepared.columns) = if from_sql {
-                self.describe_unplanned(dml, params)?
-            } else {
-                let (planned, cached) = self.tx().plan_to_keep(dml, &params, Origin::Client)?;
-                prepared.planned = parking_lot::Mutex::new(cached);
-                (planned.param_types, planned.columns)
-            };
+            (prepared.param_types, prepared.columns) =
+                match self.tx().plan_to_keep(dml, &params, Origin::Client) {
+                    Ok((planned, cached)) => {
+                        prepared.planned = parking_lot::Mutex::new(cached);
+                        (planned.param_types, planned.columns)
+                    }
+                    // These are errors of EXECUTE.
+                    Err(error)
+                        if from_sql
+                            && [
+                                code::DIVISION_BY_ZERO,
+                                code::NUMERIC_VALUE_OUT_OF_RANGE,
+                                code::READ_ONLY_SQL_TRANSACTION,
+                            ]
+                            .contains(&error.code()) =>
+                    {
+                        self.describe_unplanned(dml, params)?
+                    }
+                    Err(error) => return Err(error),
+                };
         } else if let Some(statement) = &prepared.statement
             && (!types.is_empty() || text.contains('$'))
         {
