@@ -34,7 +34,7 @@ pub struct Workload {
     /// What is timed.
     pub queries: Vec<Query>,
     /// A script of pgbench that goes on beside the last pass, 500 times a second, and changes no answer.
-    pub writes: Option<String>,
+    pub writes: String,
     /// Only peers without copies in other processes take part: most of the time would go into loading.
     pub is_large: bool,
 }
@@ -98,7 +98,7 @@ pub fn run(
             peer.kill_and_start()?;
             peer.wait_until_ready(suite)?;
             passes.pass(peer, Some("restarted"), 1);
-            workload.writes.iter().try_for_each(|script| passes.beside_writes(peer, script, &dir))?;
+            passes.beside_writes(peer, &workload.writes, &dir)?;
         }
     }
     if with_readers {

@@ -8,6 +8,10 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 
 const ROWS: u64 = 1_000_000;
+/// The table has no index, so rows are found by their place.
+const WRITES: &str = "\\set block random(0, 39999)
+\\set line random(1, 16)
+UPDATE hits SET JavaEnable = JavaEnable WHERE ctid = format('(%s,%s)', :block::int, :line::int)::tid;";
 
 /// From the folder `postgresql` of a checkout.
 pub fn workload(checkout: &Path) -> Result<Workload, String> {
@@ -24,7 +28,7 @@ pub fn workload(checkout: &Path) -> Result<Workload, String> {
         indexes: "",
         generate: Box::new(move |dir| generate(&dir.join("hits.csv"), &columns)),
         queries: read("queries.sql")?.lines().map(query).collect(),
-        writes: None,
+        writes: WRITES.into(),
         is_large: true,
     })
 }

@@ -12,6 +12,7 @@ mod clickbench;
 mod duckdb;
 mod figures;
 mod idle;
+mod io_methods;
 mod measurement;
 mod peer;
 mod pgbench;
@@ -76,6 +77,9 @@ struct Arguments {
     /// Also run each server alone: TPC-B for so many seconds after a warm-up, kill -9, reads with a tenth cached.
     #[arg(long, value_name = "SECONDS")]
     sustained: Option<u32>,
+    /// Also run TPC-B for so many seconds each on io_uring and on the portable device, in turns.
+    #[arg(long, value_name = "SECONDS")]
+    io_methods: Option<u32>,
     /// Also time the repair of a lost segment of this size under load.
     #[arg(long, value_name = "MIB")]
     repair: Option<u32>,
@@ -114,7 +118,7 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         .chain(arguments.clickbench.as_deref().map(clickbench::workload))
         .collect::<Result<_, _>>()?;
     let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && workloads.is_empty());
-    if !has_rounds && arguments.sustained.is_none() && arguments.repair.is_none() {
+    if !has_rounds && arguments.sustained.or(arguments.io_methods).or(arguments.repair).is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
     }
     let suite = Suite::fetch()?;
@@ -126,6 +130,13 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         let course =
             sustained::Course { suite: &suite, home: &home.0.join("alone"), scale: plan.scale, seconds };
         measure_alone(&course, &names, &mut results)?;
+    }
+    if let Some(seconds) = arguments.io_methods {
+        for name in names.iter().filter(|name| name.is_redoubt()) {
+            let methods = io_methods::measure(&suite, *name, &home.0.join("methods"), plan.scale, seconds)?;
+            println!("{methods}");
+            results.note_io_methods(methods)?;
+        }
     }
     if let Some(mib) = arguments.repair {
         measure_repair(&suite, &home.0.join("repair"), mib, &mut results)?;
@@ -176,9 +187,9 @@ fn measure_alone(
     names: &[PeerName],
     results: &mut Results,
 ) -> Result<(), String> {
-    for server in sustained::servers(names) {
-        if results.sustained(course.seconds).iter().all(|done| done.server != server.0) {
-            results.note_sustained(course.seconds, course.run(server)?)?;
+    for name in names {
+        if results.sustained(course.seconds).iter().all(|done| done.server != name.as_str()) {
+            results.note_sustained(course.seconds, course.run(*name)?)?;
         }
     }
     println!("{}", sustained::table(&results.sustained(course.seconds)));

@@ -59,6 +59,24 @@ pub struct Measurement {
 }
 
 impl Measurement {
+    /// Runs a cell of pgbench for a second at least. A transaction that fails is an error.
+    pub fn without_failures(
+        suite: &Suite,
+        peer: &Peer,
+        cell: &Cell,
+        seconds: u32,
+    ) -> Result<Measurement, String> {
+        let measured = Measurement::take(suite, None, peer, cell, seconds.max(1))?;
+        match measured.failed {
+            0 => Ok(measured),
+            failed => Err(format!(
+                "{cell} on {}: {failed} failed. {}",
+                peer.name,
+                measured.trouble.unwrap_or_default()
+            )),
+        }
+    }
+
     /// Runs the cell and takes the figures. A load that the peer does not carry out is a failure that is noted.
     pub fn take(
         suite: &Suite,

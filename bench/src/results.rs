@@ -4,6 +4,7 @@ use crate::analytics::Answered;
 use crate::cell::{Cell, Plan};
 use crate::chart;
 use crate::figures::Spread;
+use crate::io_methods::IoMethods;
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName};
 use crate::repair::Repair;
@@ -35,6 +36,8 @@ struct Content {
     sustained: Vec<(u32, Sustained)>,
     #[serde(default)]
     repairs: Vec<Repair>,
+    #[serde(default)]
+    io_methods: Vec<IoMethods>,
     /// What could not be run here, and why.
     #[serde(default)]
     skipped: Vec<String>,
@@ -140,6 +143,12 @@ impl Results {
     /// What servers did alone in cells of so many seconds.
     pub fn sustained(&self, seconds: u32) -> Vec<Sustained> {
         self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
+    }
+
+    /// Keeps a comparison of the devices.
+    pub fn note_io_methods(&mut self, methods: IoMethods) -> Result<(), String> {
+        self.content.io_methods.push(methods);
+        self.save()
     }
 
     /// Keeps how long a repair took.

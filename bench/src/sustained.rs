@@ -19,24 +19,13 @@ const SCANS: usize = 5;
 const SCAN: &str = "SELECT sum(abalance) FROM pgbench_accounts";
 /// The scan is to read pages.
 const NO_COLUMN_CACHE: &str = "redoubt.column_cache=0";
-const PORTABLE: &str = "redoubt.io_method=portable";
 
 /// What one server did.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Sustained {
-    /// The peer, and how it differs from its defaults.
+    /// The peer.
     pub server: String,
     figures: Vec<(String, f64)>,
-}
-
-/// The servers to run for these peers: their names, and whether they are kept from io_uring.
-pub fn servers(peers: &[PeerName]) -> Vec<(String, PeerName, bool)> {
-    let mut servers = Vec::new();
-    for peer in peers {
-        servers.push((peer.to_string(), *peer, false));
-        servers.extend(peer.is_redoubt().then(|| (format!("{peer}, portable"), *peer, true)));
-    }
-    servers
 }
 
 /// How long, over how much, and where.
@@ -52,12 +41,11 @@ pub struct Course<'a> {
 }
 
 impl Course<'_> {
-    /// Starts a server, measures it and removes it. Of a portable one only the first cell is taken.
-    pub fn run(&self, (server, name, is_portable): (String, PeerName, bool)) -> Result<Sustained, String> {
-        let mut settings = vec![format!("shared_buffers={}kB", AMPLE_KB * self.scale)];
-        settings.extend(is_portable.then(|| PORTABLE.to_string()));
+    /// Starts a server, measures it and removes it.
+    pub fn run(&self, name: PeerName) -> Result<Sustained, String> {
+        let settings = [format!("shared_buffers={}kB", AMPLE_KB * self.scale)];
         let mut peer = Peer::start(name, self.suite, self.home, &settings)?;
-        let mut sustained = Sustained { server, figures: Vec::new() };
+        let mut sustained = Sustained { server: name.to_string(), figures: Vec::new() };
         pgbench::load(self.suite, &peer, self.scale)?;
         self.take(&peer, Load::Tpcb, Protocol::Prepared, CLIENTS, self.seconds / 2)?;
         let before = device_written_bytes(self.home);
@@ -71,9 +59,7 @@ impl Course<'_> {
             );
         }
         sustained.note("memory, MiB", prepared.peak_memory_kb as f64 / 1024.0);
-        if !is_portable {
-            self.go_on(&mut peer, &mut sustained)?;
-        }
+        self.go_on(&mut peer, &mut sustained)?;
         drop(peer);
         std::fs::remove_dir_all(self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
         // The next server does not pay for this one's writes.
@@ -140,15 +126,7 @@ impl Course<'_> {
         seconds: u32,
     ) -> Result<Measurement, String> {
         let cell = Cell { load, protocol, clients, idle: 0 };
-        let measured = Measurement::take(self.suite, None, peer, &cell, seconds.max(1))?;
-        match measured.failed {
-            0 => Ok(measured),
-            failed => Err(format!(
-                "{cell} on {}: {failed} failed. {}",
-                peer.name,
-                measured.trouble.unwrap_or_default()
-            )),
-        }
+        Measurement::without_failures(self.suite, peer, &cell, seconds)
     }
 }
 
@@ -162,13 +140,12 @@ impl Sustained {
         self.figures.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
-    /// Whom a server is compared with: PostgreSQL with as many processes that flush, or itself on io_uring.
+    /// Whom a server is compared with: PostgreSQL with as many processes that flush.
     fn rival(&self) -> Option<&str> {
         match PeerName::by_name(&self.server) {
             Some(PeerName::Embedded) => Some(PeerName::PgSingle.as_str()),
             Some(PeerName::Processes) => Some(PeerName::PgQuorum.as_str()),
-            Some(_) => None,
-            None => self.server.split(',').next(),
+            _ => None,
         }
     }
 }
@@ -202,10 +179,10 @@ mod tests {
 
     #[test]
     fn each_server_is_compared_with_its_rival() {
-        let all = servers(&PeerName::ALL).into_iter().zip([400.0, 100.0, 800.0, 200.0, 300.0, 150.0]);
+        let all = PeerName::ALL.map(|name| name.to_string()).into_iter().zip([400.0, 100.0, 800.0, 300.0]);
         let all: Vec<_> =
-            all.map(|((server, ..), tps)| Sustained { server, figures: vec![("tps".into(), tps)] }).collect();
-        let expect = "| tps | 400 | 100 | 800 (2.00) | 200 (0.25) | 300 (3.00) | 150 (0.50) |";
+            all.map(|(server, tps)| Sustained { server, figures: vec![("tps".into(), tps)] }).collect();
+        let expect = "| tps | 400 | 100 | 800 (2.00) | 300 (3.00) |";
         assert_eq!(table(&all).lines().last(), Some(expect));
     }
 }
