@@ -169,12 +169,18 @@ impl<'a> Exec<'a> {
     }
 
     /// BEFORE ... FOR EACH STATEMENT, of the table that the statement names. An INSERT that may update fires for both.
+    /// WITH queries and actions of foreign keys are parts of one statement, and the first that does something in a table fires.
     pub(crate) fn before_statement(&mut self, node: &ModifyTable) -> PgResult<()> {
         if node.rules.triggers.is_empty() {
             return Ok(());
         }
         let touched = Touched::new(node, true);
         for Done { event, assigned, .. } in &touched.done {
+            let mut earlier =
+                self.touched.iter().filter(|part| part.is_named && part.rules.relid == node.rules.relid);
+            if earlier.any(|part| part.done.iter().any(|done| done.event == *event)) {
+                continue;
+            }
             for trigger in &node.rules.triggers {
                 if is_wanted(trigger, *event, TriggerTiming::Before, false, assigned) {
                     let fired =

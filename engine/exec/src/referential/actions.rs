@@ -157,7 +157,7 @@ impl Firing<'_> {
                 return Execution::new(plan, params).next(&context).map(drop);
             }
             let mut x = Exec::resume(&plan, &context, Execution::new(plan.clone(), params).into_runtime());
-            x.events = std::mem::take(&mut self.events);
+            (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
             let mut root = PlanState::new(&plan, plan.root);
             while root.next(&mut x)? {
                 rows += 1;

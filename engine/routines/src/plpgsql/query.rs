@@ -182,7 +182,8 @@ impl<'s> Machine<'s> {
             fetched += 1;
             if fetched == 1 {
                 first = Some(rows.row().to_vec());
-                if too_many.is_none() && rows.may_stop() {
+                // EXECUTE runs its query to the end.
+                if query.is_some() && too_many.is_none() && rows.may_stop() {
                     break;
                 }
             } else if let (2, Some(severity)) = (fetched, too_many) {
@@ -197,7 +198,7 @@ impl<'s> Machine<'s> {
                 }
             }
         }
-        let processed = rows.finish(self, fetched.min(1));
+        let processed = rows.finish(self, if query.is_some() { fetched.min(1) } else { fetched });
         if first.is_none() && into.strict {
             let error = PgError::new(code::NO_DATA_FOUND, "query returned no rows");
             return Err(self.with_params(error, query)?);

@@ -3,6 +3,7 @@
 use super::append::{ColumnsByRange, item_row, member_columns};
 use crate::builder::Builder;
 use crate::node::{NodeId, NodeKind, SetCall};
+use crate::planner::inspect::is_volatile;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, PathKind};
 use crate::program::CallSite;
@@ -149,7 +150,7 @@ impl Builder<'_> {
     }
 
     /// Gives a subquery's columns their slots: a plain column of the subquery shares its slot,
-    /// anything else is computed on the subquery's top node.
+    /// anything else is computed on the subquery's top node. A volatile one is computed for its effects even if nobody reads it.
     fn subquery_columns(&mut self, child: NodeId, level: &Rc<Level>, range: usize) -> PgResult<()> {
         let mut outputs = Vec::new();
         let visible: Vec<&TargetEntry> = level.targets.iter().filter(|entry| !entry.junk).collect();
@@ -157,7 +158,7 @@ impl Builder<'_> {
         let all = used.contains(&0);
         for (index, entry) in visible.iter().enumerate() {
             let attno = index as i16 + 1;
-            if !all && !used.contains(&attno) {
+            if !all && !used.contains(&attno) && !is_volatile(&entry.expr) {
                 continue;
             }
             match &entry.expr {
@@ -187,7 +188,15 @@ impl Builder<'_> {
         let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind else {
             return Err(PgError::internal("a values scan needs VALUES"));
         };
-        let columns = self.wanted_columns(range);
+        let mut columns = self.wanted_columns(range);
+        for index in 0..self.ranges[range].columns.len() {
+            if columns.iter().all(|(wanted, _)| *wanted != index)
+                && rows.iter().any(|row| is_volatile(&row[index]))
+            {
+                columns.push((index, self.column(range, index as i16 + 1)));
+            }
+        }
+        columns.sort_by_key(|(index, _)| *index);
         let mut scan_rows = Vec::with_capacity(rows.len());
         for row in rows {
             let wanted: Vec<&Expr> = columns.iter().map(|&(index, _)| &row[index]).collect();
@@ -286,7 +295,7 @@ impl Builder<'_> {
                 matches!(node, Expr::Var(_) | Expr::SubLink(_))
             })
         });
-        let volatile = functions.iter().any(|function| crate::planner::inspect::is_volatile(&function.call));
+        let volatile = functions.iter().any(|function| is_volatile(&function.call));
         Ok(self.node(NodeKind::FunctionScan(FunctionScan {
             range,
             volatile,
