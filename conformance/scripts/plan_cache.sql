@@ -56,3 +56,12 @@ SELECT 1 FROM t WHERE a = '2' GROUP BY a;
 SELECT 2 FROM t WHERE a = '2' GROUP BY a;
 SELECT a, 'x' FROM t WHERE a = '2' ORDER BY 1;
 SELECT a, 'y' FROM t WHERE a = '2' ORDER BY 2;
+-- A constant that names the present is read again.
+CREATE FUNCTION is_now() RETURNS boolean LANGUAGE sql AS $$ SELECT timestamptz 'now' = now() FROM t $$;
+SELECT 'SELECT timestamptz ''now'' = now(), is_now()' FROM generate_series(1, 4) \gexec
+-- The fields of an interval say what a number means.
+CREATE TABLE spans (days interval day, minutes interval minute to second);
+SELECT format('INSERT INTO spans VALUES (%L, %L)', n, '1:' || n) FROM generate_series(1, 4) n \gexec
+TABLE spans;
+-- The least integer is one, lifted or not.
+SELECT pg_typeof(-2147483648), pg_typeof(-2147483649), to_hex(-2147483648);

@@ -127,6 +127,8 @@ impl Analyzer<'_> {
             ast::Literal::Integer(number) => constant(Datum::Int4(*number), types::INT4),
             // Too large for int4: int8 if it fits, else numeric.
             ast::Literal::Number(text) => match text.parse::<i64>() {
+                // Its digits alone are too large, with their sign it fits.
+                Ok(number) if number == i64::from(i32::MIN) => constant(Datum::Int4(i32::MIN), types::INT4),
                 Ok(number) => constant(Datum::Int8(number), types::INT8),
                 Err(_) => {
                     let value = io::input(types::NUMERIC, -1, text, self.env)

@@ -11,6 +11,7 @@ pub(crate) mod interval;
 pub(crate) mod interval_ops;
 pub(crate) mod interval_parse;
 pub(crate) mod number;
+pub(crate) mod relative;
 pub(crate) mod scan;
 pub mod timestamp;
 pub(crate) mod timestamp_ops;

@@ -62,6 +62,7 @@ pub use array::fixed::{assign_fixed_element, fixed_element};
 pub use array::ops::{assign_element, assign_slice, slice};
 pub use boolean::parse_bool;
 pub use composite::{ArrayValue, Dimension, MAX_ARRAY_SIZE, MAX_DIMENSIONS, RecordValue, element_count};
+pub use datetime::relative::noting_relative_times;
 pub use datetime::timestamp;
 pub use datum::{BitString, Datum, EnumValue, Interval, TidValue, TimeTz};
 pub use descriptor::{Attribute, TupleDesc};

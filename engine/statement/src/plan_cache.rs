@@ -13,6 +13,7 @@ use crate::run::Planned;
 use crate::scope::StatementScope;
 use crate::settings::Parameter;
 use crate::transaction::Transaction;
+use redoubt_analyze::query::Expr;
 use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
 use redoubt_catalog::CatalogState;
 use redoubt_error::PgResult;
@@ -31,6 +32,8 @@ const MAX_COST: f64 = 1000.0;
 const MAX_PARTITIONS: usize = 8;
 /// A difference of costs that is not worth planning for.
 const SMALL_COST: f64 = 50.0;
+/// `interval(interval, integer)`, the cast to an interval with a type modifier.
+const INTERVAL_WITH_FIELDS: Oid = 1200;
 
 /// What a plan was made under. Equal circumstances make equal plans.
 #[derive(Clone)]
@@ -73,6 +76,10 @@ impl CachedPlan {
     pub fn is_good(&self, scope: &StatementScope<'_>) -> bool {
         self.made_under.hold(scope)
             && self.planned.only_for.is_none_or(|user| user == scope.facts().user_oid())
+            && self
+                .planned
+                .only_at_us
+                .is_none_or(|at_us| at_us == scope.facts().transaction_timestamp_us.get())
     }
 }
 
@@ -263,8 +270,17 @@ impl<'s> Transaction<'s> {
             settings.max_prunable_partitions = MAX_PARTITIONS;
             self.with_planner(&scope, &settings, |context| redoubt_plan::plan(query, context)).ok()?;
         }
-        let planned = self.plan_under(&scope, &statement, &params, Origin::Client).ok()?;
-        if planned.needs_values() {
+        let planned = self.dated(|| self.plan_under(&scope, &statement, &params, Origin::Client)).ok()?;
+        if planned.needs_values() || planned.only_at_us.is_some() {
+            return None;
+        }
+        // `'7'` is seven days as an `interval day`, but seven seconds as a parameter that is cast to one.
+        if planned.param_types.contains(&types::INTERVAL)
+            && visit::any_in_query(
+                &analyzed(params.clone())?.0,
+                &mut |expr, _| matches!(expr, Expr::Call(call) if call.proc_oid == INTERVAL_WITH_FIELDS),
+            )
+        {
             return None;
         }
         if planned.cost() <= SMALL_COST || literals.is_empty() {

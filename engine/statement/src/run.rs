@@ -34,6 +34,8 @@ pub struct Planned {
     pub guarded_functions: Arc<[Oid]>,
     /// The one user that it is good for, if it has a table with row security.
     pub only_for: Option<Oid>,
+    /// The start of the one transaction that it is good in, if it has a constant such as `date 'today'`.
+    pub only_at_us: Option<i64>,
 }
 
 /// How often a plan may turn out stale before its locks are held.
@@ -79,7 +81,7 @@ impl<'s> Transaction<'s> {
         for _ in 0..MAX_REPLANS {
             let scope = look()?;
             let version = scope.catalog().version();
-            let planned = make(&scope)?;
+            let planned = self.dated(|| make(&scope))?;
             self.check_privileges(&scope, &planned)?;
             self.check_read_only(&planned.plan)?;
             self.check_views_allowed(&scope, &planned.plan)?;
@@ -93,6 +95,12 @@ impl<'s> Transaction<'s> {
             }
         }
         Err(PgError::internal("the catalogs change faster than the statement can be planned"))
+    }
+
+    /// Analyzes and plans, and notes whether that has looked at the time.
+    pub(crate) fn dated(self, make: impl FnOnce() -> PgResult<Planned>) -> PgResult<Planned> {
+        let (planned, is_dated) = redoubt_functions::noting_relative_times(make);
+        Ok(Planned { only_at_us: is_dated.then(|| self.facts.transaction_timestamp_us.get()), ..planned? })
     }
 
     /// `restrict_nonsystem_relation_kind`, by which pg_dump keeps users' views from running under its role.
@@ -229,7 +237,14 @@ impl<'s> Transaction<'s> {
             });
         }
         let (plan, param_types) = (Arc::new(plan), params.types().into());
-        Ok(Planned { plan, param_types, columns: columns.into(), guarded_functions, only_for: None })
+        Ok(Planned {
+            plan,
+            param_types,
+            columns: columns.into(),
+            guarded_functions,
+            only_for: None,
+            only_at_us: None,
+        })
     }
 
     /// Locks every table of a plan as strongly as its use asks for; says whether some lock is new.

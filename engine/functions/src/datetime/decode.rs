@@ -474,6 +474,9 @@ impl<'a> Decoder<'a> {
 
     fn special(&mut self, special: Special) -> Result<u32, Refusal> {
         let (now, west_s) = current_time(self.env);
+        if matches!(special, Special::Now | Special::Today | Special::Tomorrow | Special::Yesterday) {
+            super::relative::note_read();
+        }
         match special {
             Special::Now => {
                 if self.time_only {
