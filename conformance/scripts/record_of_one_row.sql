@@ -15,4 +15,11 @@ BEGIN
     RAISE NOTICE '% %', p, p.b;
   END LOOP;
 END $$;
+-- Without a row its fields are NULL; it is still a row.
+DO $$
+DECLARE p one_pair;
+BEGIN
+  SELECT 1, 'x' INTO p WHERE false;
+  RAISE NOTICE '% % %', p, p IS NULL, to_json(p);
+END $$;
 DROP TYPE one_pair;

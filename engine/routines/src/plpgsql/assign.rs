@@ -430,8 +430,10 @@ impl Machine<'_> {
         };
         let record = RecordValue { type_oid: types::RECORD, desc, fields };
         match &function.variables[slot].ty {
-            VariableType::Row(ty, _) if row.is_none() => {
-                self.set(slot, Value { datum: Datum::Null, ty: *ty })
+            VariableType::Row(ty, desc) if row.is_none() => {
+                let fields = vec![Datum::Null; desc.attrs.len()].into();
+                let nulls = RecordValue { type_oid: ty.type_oid, desc: desc.clone(), fields };
+                self.set(slot, Value { datum: Datum::Record(nulls.into()), ty: *ty })
             }
             VariableType::Row(ty, desc) => {
                 let datum = self.cast_row(&record, ty.type_oid, desc)?;
