@@ -110,6 +110,9 @@ impl Session {
         planned: Planned,
         values: &[Datum],
     ) -> PgResult<()> {
+        if declare.hold {
+            self.tx().check_not_restricted("create a cursor WITH HOLD")?;
+        }
         let scroll = check_declaration(declare, &planned.plan)?;
         let name = declare.name.as_str();
         if self.cursors.borrow().contains_key(name) || self.portals.contains_key(name) {

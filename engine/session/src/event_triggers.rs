@@ -18,6 +18,9 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         self.check_utility_read_only(utility)?;
+        if let Some(action) = lasting_action(utility) {
+            self.tx().check_not_restricted(action)?;
+        }
         let watch = if defines_nothing(utility) { None } else { Watch::begin(self.tx(), utility)? };
         let result = self.carry_out(utility, text, bound, client);
         Watch::end(watch, self.tx(), utility, result)
@@ -33,4 +36,17 @@ impl Session {
         let result = run(self);
         Watch::end(watch, self.tx(), utility, result).map(|()| utility.tag())
     }
+}
+
+/// What a statement does to the session that its later statements would meet, in the words of the refusal.
+fn lasting_action(utility: &UtilityStatement) -> Option<&'static str> {
+    Some(match utility {
+        UtilityStatement::Prepare { .. } => "execute PREPARE",
+        UtilityStatement::Deallocate { .. } => "execute DEALLOCATE",
+        UtilityStatement::ClosePortal { .. } => "execute CLOSE",
+        UtilityStatement::Discard(_) => "execute DISCARD",
+        UtilityStatement::Listen { .. } => "execute LISTEN",
+        UtilityStatement::Unlisten { .. } => "execute UNLISTEN",
+        _ => return None,
+    })
 }

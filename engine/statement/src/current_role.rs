@@ -143,15 +143,6 @@ impl Transaction<'_> {
         result
     }
 
-    /// Builds an index or a materialized view as its owner, whose code can leave no trigger to fire later.
-    pub fn as_owner_of<T>(self, table: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
-        let owner = StatementScope::current(self)?.relation(table)?.owner;
-        let before = self.state.triggers.deferred.borrow_mut().restrict(true);
-        let result = self.as_owner(owner, run);
-        self.state.triggers.deferred.borrow_mut().restrict(before);
-        result
-    }
-
     /// Runs code that an object's owner has chosen as that role, which cannot become another meanwhile.
     pub fn as_owner<T>(self, owner: Oid, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
         let definers = &self.state.definers;

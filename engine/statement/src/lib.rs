@@ -22,6 +22,7 @@ mod planner_settings;
 pub mod privileges;
 mod published;
 pub mod remembered;
+mod restricted;
 pub mod run;
 pub mod scope;
 pub mod settings;

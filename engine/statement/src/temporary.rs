@@ -93,6 +93,7 @@ impl Transaction<'_> {
     }
 
     fn check_may_make_temporary(self, scope: &StatementScope<'_>) -> PgResult<()> {
+        self.check_not_restricted("create temporary table")?;
         if self.may_in_database(scope, Privileges::TEMPORARY)? {
             return Ok(());
         }

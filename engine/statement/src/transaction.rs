@@ -57,6 +57,8 @@ pub struct StatementState {
     pub(crate) work_space: WorkSpace,
     /// How many of the running functions run as their owners.
     pub(crate) definers: Cell<u32>,
+    /// A security-restricted operation runs, on a table of another role than the one that has asked for it.
+    pub(crate) acts_for_another: Cell<bool>,
     /// How many functions are running inside each other.
     pub call_depth: Cell<u32>,
     /// The client's statements that run now: one, unless functions have cursors.
@@ -85,6 +87,7 @@ impl StatementState {
             roles: RefCell::default(),
             work_space: crate::work::space(settings, process_id),
             definers: Cell::new(0),
+            acts_for_another: Cell::new(false),
             call_depth: Cell::new(0),
             running: RefCell::default(),
             random: RefCell::new(Prng::from_entropy()),

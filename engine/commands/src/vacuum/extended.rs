@@ -64,7 +64,7 @@ pub(super) fn analyze_objects(
         if target == 0 {
             continue;
         }
-        let (desc, keys) = scope.tx.as_owner(table.owner, || keys_of(scope, table, object, sample))?;
+        let (desc, keys) = scope.tx.as_owner_of(table.oid, || keys_of(scope, table, object, sample))?;
         let data =
             PgStatisticExtData { stxdinherit: inherited, ..compute(scope, object, &desc, &keys, target)? };
         let ddl = Ddl::new(scope.store(), &scope.path);

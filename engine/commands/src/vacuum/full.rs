@@ -82,7 +82,7 @@ pub(super) fn move_table(tx: Transaction<'_>, table: Oid, order: Option<Oid>) ->
     ];
     let _shown = tx.facts.backend.show_progress(Command::Cluster, table, &first);
     let moved =
-        tx.as_owner(relation.owner, || redoubt_buffer::blocking(|| move_versions(&scope, &relation, order)))?;
+        tx.as_owner_of(table, || redoubt_buffer::blocking(|| move_versions(&scope, &relation, order)))?;
     drop(scope);
     tx.facts.backend.progress.set(Param::CLUSTER_PHASE, REBUILDING_INDEX);
     rebuild_indexes(tx, table)?;

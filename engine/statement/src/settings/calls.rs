@@ -95,6 +95,21 @@ impl Settings {
         }
     }
 
+    /// How many changes can be undone.
+    pub fn changes(&self) -> usize {
+        self.undo.len()
+    }
+
+    /// Undoes all but so many changes, those of a plain SET too. Says whether there were any.
+    pub fn undo_since(&mut self, changes: usize) -> bool {
+        if self.undo.len() <= changes {
+            return false;
+        }
+        self.undo.split_off(changes).into_iter().rev().for_each(|entry| self.restore(entry));
+        self.refresh();
+        true
+    }
+
     /// What is derived from the values.
     fn derived(&self) -> Derived {
         (self.formats.clone(), self.search_path.clone())

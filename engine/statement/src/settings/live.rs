@@ -96,6 +96,16 @@ impl SessionSettings {
         self.0.borrow_mut().end_call(before);
     }
 
+    /// [`Settings::changes`].
+    pub fn changes(&self) -> usize {
+        self.0.borrow().changes()
+    }
+
+    /// [`Settings::undo_since`].
+    pub fn undo_since(&self, changes: usize) -> bool {
+        self.0.borrow_mut().undo_since(changes)
+    }
+
     /// [`Settings::set_fact`].
     pub fn set_fact(&self, parameter: Parameter, text: &str) {
         self.0.borrow_mut().set_fact(parameter, text);
