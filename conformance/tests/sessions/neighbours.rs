@@ -70,6 +70,10 @@ fn a_timeout_reaches_into_functions() {
     for call in [
         "repeat('a', 2000000) LIKE '%' || repeat('a_', 100000) || 'b'",
         "repeat('a', 1000000) ~ 'a(?=a*b)'",
+        "repeat('a', 300000) ~ (repeat('a', 100000) || 'b')",
+        // One search, in which every byte leads to a state that is new.
+        "string_agg(translate(md5(n::text), '0123456789cdef', 'aaaaaaabbbbbbb'), '') ~ ('a' || repeat('[ab]{200}', 200) || '[cd]')
+         FROM generate_series(1, 20000) n",
         // A type without an order, whose elements are compared pair by pair.
         "array_fill('1'::xid, '{500000}') && array_fill('2'::xid, '{500000}')",
         "to_jsonb(array_fill(1, '{200000}') || 2) @> to_jsonb(array_fill(2, '{200000}'))",

@@ -12,9 +12,11 @@ pub(crate) mod basic;
 pub(crate) mod bracket;
 pub(crate) mod functions;
 pub(crate) mod parse;
+mod stepping;
 pub(crate) mod syntax_tree;
 
 use crate::regex::parse::{Flags, invalid, parse};
+use crate::regex::stepping::{BYTES_PER_CHECK, SteppingSearch};
 use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
 use crate::text::unicode::Letters;
 use redoubt_error::PgResult;
@@ -24,7 +26,7 @@ use regex_automata::util::prefilter::Prefilter;
 use regex_automata::{Anchored, Input, MatchKind, meta};
 use regex_syntax::hir::{Class, Hir, Look, Repetition};
 use rustc_hash::FxHashMap;
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -36,6 +38,10 @@ const MAX_CACHED: usize = 64;
 
 /// Attempts at dividing one text before giving up.
 const MAX_ATTEMPTS: usize = 5_000_000;
+
+/// The library searches by itself while the text's bytes times those of the automata stay below this: some tens of
+/// milliseconds at worst.
+const MAX_UNCHECKED_WORK: usize = 1 << 28;
 
 /// A match: the whole, and each group that took part.
 #[derive(Clone, Debug)]
@@ -49,6 +55,10 @@ pub(crate) struct Regex {
     tree: Tree,
     /// Finds whether and where a match starts; treats lookaround as satisfied.
     search: meta::Regex,
+    /// The longest text that `search` is given.
+    max_unchecked_bytes: usize,
+    /// Does the same for longer ones. There is none for a list of words too long for an automaton, which `search` finds in one pass.
+    stepping: OnceCell<Option<RefCell<SteppingSearch>>>,
     is_regular: bool,
     /// Every match ends where the text does.
     is_anchored_at_end: bool,
@@ -95,7 +105,20 @@ impl Regex {
             meta::Builder::new().configure(config).build_from_hir(&hir).map_err(|_| too_complex())?;
         let is_regular = tree.is_regular(tree.root);
         let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
-        Ok(Regex { tree, search, is_regular, is_anchored_at_end, automata: RefCell::default() })
+        let max_unchecked_bytes = MAX_UNCHECKED_WORK / search.memory_usage().max(1);
+        let (stepping, automata) = Default::default();
+        Ok(Regex { tree, search, max_unchecked_bytes, stepping, is_regular, is_anchored_at_end, automata })
+    }
+
+    /// Where the leftmost match of the automaton starts, at or after a byte offset.
+    fn start(&self, text: &str, from: usize) -> PgResult<Option<usize>> {
+        let make = || SteppingSearch::new(&to_hir(&self.tree, self.tree.root, false)).ok().map(RefCell::new);
+        if text.len() - from > self.max_unchecked_bytes
+            && let Some(stepping) = self.stepping.get_or_init(make)
+        {
+            return stepping.borrow_mut().start(text, from);
+        }
+        Ok(self.search.search(&Input::new(text).span(from..text.len())).map(|found| found.start()))
     }
 
     /// Number of capturing groups.
@@ -108,8 +131,11 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn is_match(&self, text: &str) -> PgResult<bool> {
-        if self.is_regular {
+        if self.is_regular && text.len() <= self.max_unchecked_bytes {
             return Ok(self.search.is_match(text));
+        }
+        if self.is_regular {
+            return Ok(self.start(text, 0)?.is_some());
         }
         Ok(self.find(text, 0, false)?.is_some())
     }
@@ -121,10 +147,7 @@ impl Regex {
     pub(crate) fn find(&self, text: &str, from: usize, with_groups: bool) -> PgResult<Option<Match>> {
         let mut from = from;
         while from <= text.len() {
-            let Some(start) = self.search.search(&Input::new(text).span(from..text.len())).map(|m| m.start())
-            else {
-                return Ok(None);
-            };
+            let Some(start) = self.start(text, from)? else { return Ok(None) };
             let mut ends = if self.is_anchored_at_end {
                 vec![text.len()]
             } else {
@@ -191,12 +214,14 @@ impl Automaton {
 
     /// All places up to a limit where a match from `start` may end, ascending.
     fn ends(&self, text: &str, start: usize, limit: usize) -> PgResult<Vec<usize>> {
-        crate::interrupts::check()?;
         let cache = &mut *self.cache.borrow_mut();
         let input = Input::new(text).span(start..text.len()).anchored(Anchored::Yes);
         let mut state = self.dfa.start_state_forward(cache, &input).map_err(|_| too_complex())?;
         let mut ends = Vec::new();
         for (at, &byte) in text.as_bytes().iter().enumerate().skip(start) {
+            if (at - start).is_multiple_of(BYTES_PER_CHECK) {
+                crate::interrupts::check()?;
+            }
             // A match shows one byte late, so that conditions on what follows can be checked.
             state = self.dfa.next_state(cache, state, byte).map_err(|_| too_complex())?;
             if !state.is_tagged() && at < limit {
