@@ -143,6 +143,15 @@ fn nothing_deep_overflows_the_stack() {
         "SET my.block = 'DO $$ BEGIN EXECUTE current_setting(''my.block''); END $$'; DO $$ BEGIN EXECUTE current_setting('my.block'); END $$",
         DEEP,
     );
+    check(
+        "CREATE FUNCTION dive(depth int, query text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+             IF depth % 80 = 0 THEN EXECUTE query; END IF;
+             RETURN CASE WHEN depth > 0 THEN dive(depth - 1, query) ELSE 0 END;
+         END $$;
+         SELECT dive(640, 'WITH c0 AS (SELECT 1)' || string_agg(format(', c%s AS MATERIALIZED (TABLE c%s)', n, n - 1), '') || ' TABLE c1100')
+         FROM generate_series(1, 1100) n",
+        "0",
+    );
     for (n, expect) in [(1190, ""), (20_000, DEEP)] {
         let last = format!(" TABLE c{n}");
         check(&generated("WITH c0 AS (SELECT 1)", ", c%s AS MATERIALIZED (TABLE c%s)", n, &last), expect);

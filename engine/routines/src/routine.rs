@@ -29,10 +29,10 @@ use std::sync::Arc;
 
 /// What a call counts as against `max_stack_depth`: about what one takes of PostgreSQL's stack.
 const CALL_KB: i64 = 3;
-/// Each call plans and runs statements, and begins with at least this much of stack.
-const STACK_LEFT_BYTES: usize = 6 << 20;
+/// Each call plans and runs statements, and begins with at least this much of stack. The deepest one that is allowed needs 12 MB.
+const STACK_LEFT_BYTES: usize = 14 << 20;
 /// The stack grows by this much when less is left.
-const STACK_GROWTH_BYTES: usize = 32 << 20;
+const STACK_GROWTH_BYTES: usize = 48 << 20;
 
 /// The function that is called.
 pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgResult<Arc<PgProc>> {
