@@ -173,14 +173,14 @@ fn statements_are_counted_without_their_constants() {
     let server = Server::start_with(&dir.join("data"), unused_port(), &settings);
     server
         .psql("CREATE EXTENSION pg_stat_statements; CREATE TABLE t (a int); CREATE ROLE r PASSWORD 'secret'");
-    server.psql("INSERT INTO t VALUES (1), (2); insert into T values(3),('4') -- again");
+    server.psql("INSERT INTO t VALUES (1), (2); insert into T values(NULL),('4') -- again");
     std::fs::write(dir.join("script"), "SELECT a FROM t WHERE a > 1 ORDER BY 1").expect("it is writable");
     for mode in ["simple", "extended", "prepared"] {
         succeed(client(pgbench(), &server).args(["-n", "-t", "5", "-M", mode, "-f"]).arg(dir.join("script")));
     }
     assert_eq!(
         server.psql("SELECT query, calls, rows FROM pg_stat_statements WHERE query ~ ' [tr] .*[$]' AND min_exec_time > 0 ORDER BY 1"),
-        "CREATE ROLE r PASSWORD $1|1|0\nINSERT INTO t VALUES ($1), ($2)|2|4\nSELECT a FROM t WHERE a > $1 ORDER BY 1|15|45"
+        "CREATE ROLE r PASSWORD $1|1|0\nINSERT INTO t VALUES ($1), ($2)|2|4\nSELECT a FROM t WHERE a > $1 ORDER BY 1|15|30"
     );
     let others = server.psql("SET ROLE r; SELECT queryid, query FROM pg_stat_statements WHERE calls = 15");
     assert!(others.ends_with("|<insufficient privilege>"), "{others}");

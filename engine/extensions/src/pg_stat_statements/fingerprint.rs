@@ -42,8 +42,11 @@ impl<'a> Fingerprint<'a> {
             let is_number =
                 is_number(token) || (token.starts_with('-') && token.ends_with(|c: char| c.is_ascii_digit()));
             let is_string = token.ends_with('\'') || (token.starts_with('$') && token.ends_with('$'));
+            // Not the words of `IS [NOT] NULL`.
+            let is_word = (is("null") || is("true") || is("false"))
+                && !["is", "not", ".", "as"].iter().any(|word| word.eq_ignore_ascii_case(before));
             in_positions = is("by") || (in_positions && (is_number || is(",") || is("asc") || is("desc")));
-            if (is_string || (is_number && !in_positions))
+            if (is_string || is_word || (is_number && !in_positions))
                 && (!is_utility || before.eq_ignore_ascii_case("password"))
             {
                 constants.push(range);
