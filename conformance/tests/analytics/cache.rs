@@ -48,6 +48,17 @@ fn only_changed_blocks_are_read_again() {
 }
 
 #[test]
+fn changed_blocks_keep_their_place_where_the_order_matters() {
+    let server = start(&[]);
+    server.psql("SELECT redoubt_prewarm('t')");
+    server.psql("DELETE FROM t WHERE id IN (1, 3000, 3100, 12000, 20000)");
+    let (query, before) = ("SELECT id FROM t WHERE small <> 0", cached(&server, "blks_read"));
+    let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
+    assert!(server.psql(&format!("{COLUMNS} {query}")) == by_rows);
+    assert_eq!(cached(&server, "blks_read") - before, 5);
+}
+
+#[test]
 fn a_full_cache_keeps_a_part() {
     let server = start(&["-credoubt.column_cache=100kB", "-credoubt.column_cache_file_size=0"]);
     server.psql("SELECT redoubt_prewarm('t')");

@@ -90,9 +90,11 @@ impl Stretch {
         Some(stretch)
     }
 
-    /// Changed blocks are read from their pages until that has cost about as much as making the stretch anew.
+    /// Changed blocks are read from their pages until that has cost about as much as making the stretch anew. Packing
+    /// six columns takes about as long as one pass over the rows.
     pub(crate) fn is_worth_patching(&self, changed: usize) -> bool {
-        self.blocks_patched.fetch_add(changed, Ordering::Relaxed) + changed < 3 * self.blocks.len()
+        let passes = 3 + (self.columns.len() + self.filed.len()) / 6;
+        self.blocks_patched.fetch_add(changed, Ordering::Relaxed) + changed < passes * self.blocks.len()
     }
 }
 

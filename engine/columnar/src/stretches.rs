@@ -5,12 +5,12 @@ use crate::decode::Decoder;
 use crate::flow::Rows;
 use crate::heap_scan::check_pending;
 use crate::packed::Packed;
-use arrow::buffer::BooleanBuffer;
 use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{BlockNo, Count, Lsn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::TupleDesc;
 use redoubt_txn::{Backend, Snapshot};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -26,6 +26,12 @@ pub(crate) struct Piece {
     pub columns: Vec<Packed>,
 }
 
+/// Where the next rows of a stretch come from.
+enum Part {
+    Cached(Piece),
+    Pages(Vec<BlockNo>),
+}
+
 /// Reads blocks that begin with a stretch.
 pub(crate) struct Stretches {
     heap: Arc<Heap>,
@@ -38,10 +44,12 @@ pub(crate) struct Stretches {
     cache_bytes: usize,
     /// Whether rows have to come in the order of the table.
     pub in_order: bool,
+    /// Whether a stretch with a changed block is made anew whatever that costs.
+    renews: bool,
     /// For stretches that neither come from the cache nor go there; and who may cancel while they give no rows.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
-    /// Of the current stretch: what the cache had, last first. The decoder has the rest.
-    cached: Vec<Piece>,
+    /// What is left of the current stretch behind the blocks that the decoder has.
+    parts: VecDeque<Part>,
     filling: Option<Filling>,
 }
 
@@ -75,25 +83,31 @@ impl Stretches {
             cache_bytes,
             in_order: false,
             pushdown: None,
-            cached: Vec::new(),
+            renews: false,
+            parts: VecDeque::new(),
             filling: None,
         }
     }
 
     pub(crate) fn next(&mut self) -> PgResult<Option<Piece>> {
         loop {
-            let piece = match self.cached.pop() {
-                Some(piece) => Some(piece),
-                None => self.decode()?,
+            let piece = match self.decode()? {
+                Some(piece) => piece,
+                None => match self.parts.pop_front() {
+                    Some(Part::Cached(piece)) => piece,
+                    Some(Part::Pages(blocks)) => {
+                        self.decoder.start(blocks, None);
+                        continue;
+                    }
+                    None if self.blocks.is_empty() => return Ok(None),
+                    None => {
+                        self.begin()?;
+                        continue;
+                    }
+                },
             };
-            if let Some(piece) = piece {
-                self.heap.reads().note(Count::Returned, piece.rows.len(piece.len) as u64);
-                return Ok(Some(piece));
-            }
-            if self.blocks.is_empty() {
-                return Ok(None);
-            }
-            self.begin()?;
+            self.heap.reads().note(Count::Returned, piece.rows.len(piece.len) as u64);
+            return Ok(Some(piece));
         }
     }
 
@@ -101,7 +115,7 @@ impl Stretches {
         let first = self.blocks.start;
         let blocks = first..self.blocks.end.min(first.saturating_add(STRETCH_BLOCKS));
         self.blocks.start = blocks.end;
-        let mut to_read: Vec<_> = blocks.clone().collect();
+        let mut hit = 0;
         if self.cache_bytes > 0 {
             let changed_at = self.heap.last_changes(blocks.clone())?;
             let (held, room) = CACHE.lock().get(&self.heap, first, self.cache_bytes);
@@ -119,21 +133,36 @@ impl Stretches {
             let has_columns =
                 !held.blocks.is_empty() && self.wanted.iter().all(|id| held.columns.contains_key(id));
             if held.seen_from <= self.snapshot {
-                if has_columns && (changed == 0 || !self.in_order && held.is_worth_patching(changed)) {
-                    let valid = held.blocks.iter().enumerate().map(|(at, block)| (block.rows, is_valid(at)));
-                    self.cached = pieces(&held, &self.wanted, (changed > 0).then(|| runs(valid)));
-                    to_read.retain(|block| !is_valid((block - first) as usize));
+                if has_columns && (changed == 0 || !self.renews && held.is_worth_patching(changed)) {
+                    hit = (0..blocks.len()).filter(|at| is_valid(*at)).count();
+                    if hit > 0 {
+                        self.patch(&held, blocks.clone(), is_valid);
+                    }
                 } else if room != Room::None || has_columns {
                     self.filling = Some(self.fill(first, changed_at, &held, changed == 0));
                 }
             }
-            CACHE.lock().count(&self.heap, blocks.len() - to_read.len(), to_read.len());
+            CACHE.lock().count(&self.heap, hit, blocks.len() - hit);
         }
-        let pushdown =
-            self.pushdown.as_ref().filter(|_| self.filling.is_none() && to_read.len() == blocks.len());
-        pushdown.map_or(Ok(()), |(_, backend)| check_pending(backend))?;
-        self.decoder.start(to_read, pushdown.map(|(pushdown, _)| pushdown));
+        if hit == 0 {
+            let pushdown = self.pushdown.as_ref().filter(|_| self.filling.is_none());
+            pushdown.map_or(Ok(()), |(_, backend)| check_pending(backend))?;
+            self.decoder.start(blocks.collect(), pushdown.map(|(pushdown, _)| pushdown));
+        }
         Ok(())
+    }
+
+    /// Has the valid blocks come from the cache and the others from their pages: in turns if the order matters.
+    fn patch(&mut self, held: &Stretch, blocks: Range<BlockNo>, is_valid: impl Fn(usize) -> bool) {
+        let mut start = 0;
+        while start < blocks.len() {
+            let next_valid = (start + 1..blocks.len()).find(|at| is_valid(*at) && !is_valid(at - 1));
+            let turn = start..next_valid.filter(|_| self.in_order).unwrap_or(blocks.len());
+            self.parts.extend(pieces(held, &self.wanted, |at| turn.contains(&at) && is_valid(at)));
+            let changed = turn.clone().filter(|at| !is_valid(*at)).map(|at| blocks.start + at as BlockNo);
+            self.parts.push_back(Part::Pages(changed.collect()));
+            start = turn.end;
+        }
     }
 
     /// An unchanged stretch gets more columns; a changed one is made anew, with those that it had too.
@@ -197,22 +226,20 @@ impl Stretches {
     }
 }
 
-/// A bit for each row, from runs of equal ones.
-fn runs(runs: impl Iterator<Item = (usize, bool)>) -> BooleanBuffer {
-    let mut bits = arrow::array::BooleanBufferBuilder::new(0);
-    runs.for_each(|(rows, bit)| bits.append_n(rows, bit));
-    bits.finish()
-}
-
-/// The batches of a stretch, last first.
-fn pieces(stretch: &Stretch, wanted: &[ColumnId], valid: Option<BooleanBuffer>) -> Vec<Piece> {
-    let mut start: usize = stretch.batch_rows.iter().sum();
+/// The batches of a stretch that have rows of the chosen blocks, with only those rows.
+fn pieces(stretch: &Stretch, wanted: &[ColumnId], is_chosen: impl Fn(usize) -> bool) -> Vec<Part> {
+    let chosen = (!(0..stretch.blocks.len()).all(&is_chosen)).then(|| {
+        let mut bits = arrow::array::BooleanBufferBuilder::new(0);
+        stretch.blocks.iter().enumerate().for_each(|(at, block)| bits.append_n(block.rows, is_chosen(at)));
+        bits.finish()
+    });
+    let mut end = 0;
     let piece = |(batch, &len): (usize, &usize)| {
-        start -= len;
-        let rows = valid.as_ref().map_or(Rows::All, |valid| Rows::All.those(&valid.slice(start, len)));
-        Piece { len, rows, columns: stretch.batch(wanted, batch) }
+        end += len;
+        let rows = chosen.as_ref().map_or(Rows::All, |chosen| Rows::All.those(&chosen.slice(end - len, len)));
+        (rows.len(len) > 0).then(|| Part::Cached(Piece { len, rows, columns: stretch.batch(wanted, batch) }))
     };
-    stretch.batch_rows.iter().enumerate().rev().map(piece).collect()
+    stretch.batch_rows.iter().enumerate().filter_map(piece).collect()
 }
 
 /// Reads all columns of a table that have a layout into the column cache, as far as it has room. Returns the blocks read.
@@ -229,7 +256,7 @@ pub fn prewarm(
     let wanted = attributes.filter_map(|attribute| ColumnId::of(desc, attribute)).collect();
     let blocks = heap.nblocks();
     let mut stretches = Stretches::new(heap, snapshot, wanted, 0..blocks, cache_bytes);
-    stretches.in_order = true;
+    stretches.renews = true;
     while stretches.next()?.is_some() {
         redoubt_functions::interrupts::check()?;
     }
