@@ -28,7 +28,7 @@ help:
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
 	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
 	@echo "make bench-serverless  the first answer after a pause; throughput and memory around a step of load"
-	@echo "make bench-costs    what insights and encryption cost TPC-B and select-only"
+	@echo "make bench-costs    what insights, encryption and the column cache cost TPC-B and select-only"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"

@@ -65,8 +65,8 @@ pub struct Answered {
     pub refused: Option<String>,
 }
 
-/// Loads the data and runs all queries on all peers, in turn. The first peer is PostgreSQL, whose answers are held to be
-/// right.
+/// Loads the data and runs all queries on all peers, in turn. The first peer's answers are held to be right. Without
+/// PostgreSQL, which is for sizes that would take it too long, no executor is forced either.
 pub fn run(
     suite: &Suite,
     peers: &mut [Peer],
@@ -78,8 +78,9 @@ pub fn run(
         |peer: &Peer| !workload.is_large || matches!(peer.name, PeerName::PgSingle | PeerName::Embedded);
     let all: Vec<&Peer> = peers.iter().filter(|peer| takes_part(peer)).collect();
     let Some(first) = all.first() else { return Ok(()) };
-    if first.name != PeerName::PgSingle {
-        return Err("answers are compared with pg-single's, which does not take part".into());
+    let has_postgres = first.name == PeerName::PgSingle;
+    if !has_postgres {
+        results.note_skipped("comparing answers with pg-single's, which does not take part")?;
     }
     if results.has_answers(&workload.name, &all) {
         return Ok(());
@@ -93,8 +94,9 @@ pub fn run(
     for peer in peers.iter_mut().filter(|peer| takes_part(peer)) {
         passes.pass(peer, None, ROUNDS);
         if peer.name.is_redoubt() {
-            passes.pass(peer, Some("row"), 1);
-            passes.pass(peer, Some("datafusion"), 1);
+            for executor in ["row", "datafusion"].into_iter().filter(|_| has_postgres) {
+                passes.pass(peer, Some(executor), 1);
+            }
             peer.kill_and_start()?;
             peer.wait_until_ready(suite)?;
             passes.pass(peer, Some("restarted"), 1);
@@ -209,7 +211,7 @@ impl Passes<'_> {
         // Queries whose ORDER BY leaves ties may give them in any order.
         rows.sort_unstable();
         let expected = self.answers.entry(answered.query).or_insert_with(|| rows.clone());
-        if *expected == rows { Ok(()) } else { Err("another answer than PostgreSQL's".into()) }
+        if *expected == rows { Ok(()) } else { Err("another answer than the first peer's".into()) }
     }
 }
 
