@@ -56,6 +56,8 @@ pub trait RoutineHost {
         direction: FetchDirection,
         sink: Sink<'_>,
     ) -> PgResult<(Arc<[OutputColumn]>, u64)>;
+    /// Lets a cursor outlive its transaction, however that ends.
+    fn hold_cursor(&self, name: &str) -> PgResult<()>;
     /// Closes a cursor.
     fn close_cursor(&self, name: &str) -> PgResult<()>;
 }

@@ -5,6 +5,7 @@
 //! run its plan backward: the rows and their order are the same then.
 
 pub(crate) mod current_of;
+mod looping;
 
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
 use crate::session::Session;

@@ -187,6 +187,10 @@ impl RoutineHost for Session {
         Session::advance_cursor(self, name, direction, sink)
     }
 
+    fn hold_cursor(&self, name: &str) -> PgResult<()> {
+        Session::hold_cursor(self, name)
+    }
+
     fn close_cursor(&self, name: &str) -> PgResult<()> {
         Session::close_cursor(self, Some(name))
     }

@@ -4,6 +4,8 @@
 use crate::session::Session;
 use redoubt_error::PgResult;
 use redoubt_statement::host::TransactionControl;
+use redoubt_statement::settings::Parameter;
+use redoubt_statement::transaction::isolation_named;
 
 impl Session {
     /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
@@ -75,7 +77,19 @@ impl TransactionControl for Session {
         self.tx().txn().begin_next();
         if !chain {
             self.tx().reset_access_mode();
+            let level = self.settings.text(Parameter::DefaultTransactionIsolation).to_string();
+            self.tx().txn().set_isolation(isolation_named(&level));
+            self.settings.set_fact(Parameter::TransactionIsolation, &level);
         }
         ended
+    }
+}
+
+impl Session {
+    /// Whether a procedure runs whose transaction has done nothing yet, as after its COMMIT.
+    pub(crate) fn has_just_ended_in_procedure(&self) -> bool {
+        let is_new =
+            |txn: &redoubt_txn::Txn| !txn.has_read() && txn.xid_if_assigned().is_none() && txn.nesting() == 1;
+        self.tx().state.call_depth.get() > 0 && self.txn.get().is_some_and(is_new)
     }
 }

@@ -436,7 +436,7 @@ impl Session {
     }
 
     /// Gives the transaction another isolation level, if it has written nothing yet.
-    fn choose_isolation(&mut self, level: IsolationLevel, beginning: bool) -> PgResult<()> {
+    fn choose_isolation(&self, level: IsolationLevel, beginning: bool) -> PgResult<()> {
         if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
             return Ok(());
         }
@@ -445,7 +445,7 @@ impl Session {
         {
             return Err(too_late_for_isolation());
         }
-        let Some(txn) = self.txn.get_mut() else { return self.tx().start_transaction(level.as_str()) };
+        let Some(txn) = self.txn.get() else { return self.tx().start_transaction(level.as_str()) };
         let isolation = isolation_named(level.as_str());
         if txn.has_read() && [txn.isolation(), isolation].contains(&Isolation::Serializable) {
             return Err(too_late_for_isolation());
@@ -493,7 +493,9 @@ impl Session {
                 Ok(())
             }
             SetAction::Transaction(modes) => {
-                if self.block.status() == b'I' {
+                if self.has_just_ended_in_procedure() {
+                    modes.isolation.map_or(Ok(()), |level| self.choose_isolation(level, false))?;
+                } else if self.block.status() == b'I' {
                     let message = "SET TRANSACTION can only be used in transaction blocks";
                     let warning =
                         PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);

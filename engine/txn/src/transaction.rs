@@ -1,7 +1,7 @@
 //! One transaction: its numbers, its commands, its subtransactions, its end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use redoubt_buffer::Lsn;
@@ -42,7 +42,8 @@ impl SubId {
 pub struct Txn {
     txns: TxnManager,
     backend: Arc<Backend>,
-    isolation: Isolation,
+    /// An [`Isolation`].
+    isolation: AtomicU8,
     /// The number of the innermost subtransaction, 0 while it has none.
     current: AtomicU64,
     /// Open levels, for those who need only that.
@@ -92,7 +93,7 @@ impl Txn {
         Self {
             txns,
             backend,
-            isolation,
+            isolation: AtomicU8::new(isolation as u8),
             current: AtomicU64::new(0),
             depth: AtomicU32::new(1),
             command: AtomicU32::new(0),
@@ -122,17 +123,19 @@ impl Txn {
 
     /// Its isolation level.
     pub fn isolation(&self) -> Isolation {
-        self.isolation
+        let levels = [Isolation::ReadCommitted, Isolation::RepeatableRead, Isolation::Serializable];
+        levels[usize::from(self.isolation.load(Ordering::Relaxed))]
     }
 
     /// Changes its isolation level. The next statement takes a new snapshot.
     ///
     /// # Panics
     /// When it has read as a serializable transaction.
-    pub fn set_isolation(&mut self, isolation: Isolation) {
+    pub fn set_isolation(&self, isolation: Isolation) {
         assert!(self.serial().is_none(), "a serializable transaction stays so");
-        self.isolation = isolation;
-        self.state.get_mut().snapshot = None;
+        self.isolation.store(isolation as u8, Ordering::Relaxed);
+        let snapshot = self.state.lock().snapshot.take();
+        drop(snapshot);
     }
 
     /// Whether a statement has had a snapshot.
@@ -161,7 +164,7 @@ impl Txn {
 
     #[inline]
     pub(crate) fn serial(&self) -> Option<Arc<Serial>> {
-        if self.isolation == Isolation::Serializable { self.state.lock().serial() } else { None }
+        if self.isolation() == Isolation::Serializable { self.state.lock().serial() } else { None }
     }
 
     /// The number of the innermost subtransaction, given out now if need be. Enclosing ones get theirs first, so
@@ -289,14 +292,14 @@ impl Txn {
     /// When this instance is fenced.
     pub fn statement_snapshot(&self) -> PgResult<Snapshot> {
         let command = self.command();
-        if self.isolation == Isolation::ReadCommitted {
+        if self.isolation() == Isolation::ReadCommitted {
             self.has_read.store(true, Ordering::Relaxed);
             return self.txns.take_snapshot(&self.backend, command);
         }
         if let Some(snapshot) = &self.state.lock().snapshot {
             return Ok(snapshot.at_command(command));
         }
-        let snapshot = match self.isolation {
+        let snapshot = match self.isolation() {
             Isolation::Serializable => self.serializable_snapshot(self.serial_options())?,
             _ => self.txns.take_snapshot(&self.backend, command)?,
         };

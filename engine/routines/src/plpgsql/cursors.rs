@@ -143,25 +143,33 @@ impl Machine<'_> {
         let had_name = !self.values[cursor].is_null();
         self.open_declared(cursor, arguments)?;
         let name = self.cursor_name(cursor)?;
-        let targets = [Target { slot: target, path: Vec::new() }];
-        let (mut found, mut flow) = (false, Flow::Next);
-        loop {
-            let (columns, row, passed) = self.next_of_cursor(&name, FetchDirection::Forward(1))?;
-            if passed == 0 {
-                break;
-            }
-            found = true;
-            self.assign_row(&targets, row.as_deref(), &columns)?;
-            if let Some(ended) = self.round(body)? {
-                flow = ended;
-                break;
-            }
-        }
-        self.caller.host.close_cursor(&name)?;
+        self.caller.routines.loop_cursors.borrow_mut().push(name.clone());
+        let ended = self.rounds_of_cursor(&name, target, body);
+        self.caller.routines.loop_cursors.borrow_mut().pop();
+        // After an error too: no abort would close one that is held.
+        let closed = self.caller.host.close_cursor(&name);
+        let (found, flow) = ended?;
+        closed?;
         if !had_name {
             self.values[cursor] = Datum::Null;
         }
         self.set_found(found);
         Ok(flow)
+    }
+
+    /// Also says whether there was a row.
+    fn rounds_of_cursor(&mut self, name: &str, target: Slot, body: &Loop) -> PgResult<(bool, Flow)> {
+        let (targets, mut found) = ([Target { slot: target, path: Vec::new() }], false);
+        loop {
+            let (columns, row, passed) = self.next_of_cursor(name, FetchDirection::Forward(1))?;
+            if passed == 0 {
+                return Ok((found, Flow::Next));
+            }
+            found = true;
+            self.assign_row(&targets, row.as_deref(), &columns)?;
+            if let Some(ended) = self.round(body)? {
+                return Ok((true, ended));
+            }
+        }
     }
 }

@@ -442,6 +442,8 @@ impl Machine<'_> {
             return Err(PgError::new(code::INVALID_TRANSACTION_TERMINATION, message));
         }
         self.forget_scope();
+        let cursors = self.caller.routines.loop_cursors.borrow().clone();
+        cursors.iter().try_for_each(|name| self.caller.host.hold_cursor(name))?;
         self.caller.tx.host.end_in_procedure(commit, chain)
     }
 }

@@ -33,6 +33,8 @@ pub struct Routines {
     pub(crate) casts: Casts,
     /// How many cursors without a name functions have opened.
     pub(crate) unnamed_portals: Cell<u32>,
+    /// The cursors that FOR loops are reading.
+    pub(crate) loop_cursors: RefCell<Vec<String>>,
     /// Whether `set_ttdummy` has turned the keeping of history off.
     pub history_off: Cell<bool>,
     /// Where each PL/pgSQL function that is running has got to, the outermost first.
