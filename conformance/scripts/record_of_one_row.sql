@@ -23,3 +23,23 @@ BEGIN
   RAISE NOTICE '% % %', p, p IS NULL, to_json(p);
 END $$;
 DROP TYPE one_pair;
+-- A domain over a composite type is a row too, and is checked as a whole.
+CREATE TYPE span AS (low int, high int);
+CREATE DOMAIN rising AS span CHECK ((VALUE).low < (VALUE).high);
+CREATE FUNCTION rising_to(high int) RETURNS rising LANGUAGE plpgsql AS $$ BEGIN RETURN row(0, high); END $$;
+SELECT rising_to(3);
+DO $$
+DECLARE r rising; s span;
+BEGIN
+  r.high := 5;
+  r.low := 1;
+  BEGIN r.low := 9; EXCEPTION WHEN check_violation THEN RAISE NOTICE 'still %', r; END;
+  SELECT 2, 7 INTO r;
+  s := '(3,4)';
+  RAISE NOTICE '% % %', r, r.high, s;
+  BEGIN r := row(4, 3); EXCEPTION WHEN check_violation THEN RAISE NOTICE 'still %', r; END;
+END $$;
+CREATE FUNCTION doubled(a anyelement) RETURNS anyelement LANGUAGE plpgsql AS $$
+DECLARE result ALIAS FOR $0;
+BEGIN result := a + a; RETURN result; END $$;
+SELECT doubled(2), doubled(1.25);

@@ -94,6 +94,7 @@ impl Machine<'_> {
                 Datum::Null => Datum::Null,
                 Datum::Record(record) if record.type_oid == ty.type_oid => value.datum,
                 Datum::Record(record) => self.cast_row(record, ty.type_oid, desc)?,
+                Datum::Text(_) => self.cast(value.datum, value.ty, (ty.type_oid, -1))?,
                 _ => return Err(not_a_row()),
             },
         };
@@ -219,7 +220,22 @@ impl Machine<'_> {
         };
         match place {
             Place::Keys(keys) => self.with_keyed(&old, ty, keys, value).map_err(|error| (error, old)),
-            Place::Field(field) => self.with_field(old, ty, field, rest, value, name),
+            Place::Field(field)
+                if matches!(&old, Datum::Record(row) if row.type_oid == ty.type_oid)
+                    || !self.is_domain(ty) =>
+            {
+                self.with_field(old, ty, field, rest, value, name)
+            }
+            // A domain looks at the whole.
+            Place::Field(field) => {
+                let new = self.null_type(ty).and_then(|base| {
+                    let row = self
+                        .with_field(old.clone(), base, field, rest, value, name)
+                        .map_err(|(error, _)| error)?;
+                    self.cast(row, base, (ty.type_oid, ty.typmod))
+                });
+                new.map_err(|error| (error, old))
+            }
             Place::Element(subscripts)
                 if rest.is_empty() && is_in_place(&old, subscripts) && !self.is_domain(ty) =>
             {
@@ -385,7 +401,8 @@ impl Machine<'_> {
         self.check_width(targets, columns.len())?;
         if let [only] = targets
             && only.path.is_empty()
-            && self.function.variables[only.slot].ty.is_row()
+            && (self.function.variables[only.slot].ty.is_row()
+                || columns.len() > 1 && self.row_under_domain(self.type_of(only.slot).type_oid)?.is_some())
         {
             return self.assign_whole_row(only.slot, row, columns);
         }

@@ -37,6 +37,13 @@ impl Machine<'_> {
         {
             return self.cast_row(record, to.0, &desc);
         }
+        if let Datum::Record(record) = &value
+            && let Some((base, desc)) = self.row_under_domain(to.0)?
+            && from.type_oid != base
+        {
+            let row = self.cast_row(record, base, &desc)?;
+            return self.cast(row, ColumnType { type_oid: base, typmod: -1, collation: 0 }, to);
+        }
         let key = (from.type_oid, to.0, to.1);
         // It is taken out while it computes: casting may call functions that cast.
         let known = self.caller.routines.casts.0.borrow_mut().remove(&key);
@@ -60,6 +67,15 @@ impl Machine<'_> {
         };
         self.caller.routines.casts.0.borrow_mut().insert(key, cast);
         result
+    }
+
+    /// The composite type that a domain is over, and its columns. Nothing for other types.
+    pub fn row_under_domain(&mut self, type_oid: Oid) -> PgResult<Option<(Oid, TupleDesc)>> {
+        let base = self.null_type(ColumnType { type_oid, typmod: -1, collation: 0 })?.type_oid;
+        if base == type_oid {
+            return Ok(None);
+        }
+        Ok(composite(&*self.kept_access()?, base)?.map(|desc| (base, desc)))
     }
 
     fn compile_cast(&self, scope: &StatementScope<'_>, from: ColumnType, to: (Oid, i32)) -> PgResult<Cast> {

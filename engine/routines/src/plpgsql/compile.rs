@@ -213,6 +213,9 @@ impl Compiler<'_> {
                 self.outputs.push(slot);
             }
         }
+        if redoubt_analyze::is_polymorphic(row.prorettype) && self.outputs.is_empty() {
+            self.add_value("$0", self.source.result)?;
+        }
         Ok((inputs, shape))
     }
 

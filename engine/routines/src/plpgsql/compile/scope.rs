@@ -19,7 +19,7 @@ impl Compiler<'_> {
     /// The variable that a name means, and how many of the name's parts it takes.
     pub(super) fn find_variable(&self, reference: &VariableRef) -> Option<(Slot, usize)> {
         let first = reference.parts[0].as_str();
-        if let Some(number) = first.strip_prefix('$') {
+        if let Some(number) = first.strip_prefix('$').filter(|number| *number != "0") {
             let number: usize = number.parse().ok()?;
             return self.parameters.get(number.checked_sub(1)?).map(|slot| (*slot, 1));
         }
