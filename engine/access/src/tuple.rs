@@ -185,14 +185,15 @@ pub fn deform(tuple: TupleRef<'_>, desc: &TupleDesc, upto: usize, out: &mut Vec<
     let mut values = tuple.values();
     let stored = tuple.natts();
     for (number, attr) in desc.attrs[..upto].iter().enumerate() {
-        out.push(if number >= stored {
-            attr.missing.clone().unwrap_or(Datum::Null)
+        out.push(Datum::Null);
+        let value = out.last_mut().expect("just pushed");
+        if number >= stored {
+            *value = attr.missing.clone().unwrap_or(Datum::Null);
         } else if attr.dropped {
             values.skip()?;
-            Datum::Null
         } else {
-            values.read()?
-        });
+            values.read_into(value)?;
+        }
     }
     Ok(())
 }

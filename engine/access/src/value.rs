@@ -284,18 +284,30 @@ impl<'a> Values<'a> {
     /// `XX001` when the bytes are damaged.
     #[inline]
     pub fn read(&mut self) -> PgResult<Datum> {
-        let tag = self.byte()?;
+        let mut value = Datum::Null;
+        self.read_into(&mut value).map(|()| value)
+    }
+
+    /// The same into its place: to move a value that was just written takes longer than to decode an integer.
+    #[inline(always)]
+    pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
+        match self.byte()? {
+            NULL => *to = Datum::Null,
+            tag @ INT4..=0x0c => *to = Datum::Int4(self.signed(tag - INT4)? as i32),
+            tag @ INT8..=0x18 => *to = Datum::Int8(self.signed(tag - INT8)?),
+            tag @ (FALSE | TRUE) => *to = Datum::Bool(tag == TRUE),
+            CHAR => *to = Datum::Char(self.byte()?),
+            tag @ INT2..=0x06 => *to = Datum::Int2(self.signed(tag - INT2)? as i16),
+            tag @ OID..=0x24 => *to = Datum::Oid(self.unsigned(tag - OID)?),
+            tag @ DATE..=0x2c => *to = Datum::Date(self.signed(tag - DATE)? as i32),
+            tag => *to = self.read_other(tag)?,
+        }
+        Ok(())
+    }
+
+    fn read_other(&mut self, tag: u8) -> PgResult<Datum> {
         Ok(match tag {
-            NULL => Datum::Null,
             SHORT_TEXT.. => Datum::Text(text(self.take(usize::from(tag & 0x7f))?)?),
-            INT4..=0x0c => Datum::Int4(self.signed(tag - INT4)? as i32),
-            INT8..=0x18 => Datum::Int8(self.signed(tag - INT8)?),
-            FALSE => Datum::Bool(false),
-            TRUE => Datum::Bool(true),
-            CHAR => Datum::Char(self.byte()?),
-            INT2..=0x06 => Datum::Int2(self.signed(tag - INT2)? as i16),
-            OID..=0x24 => Datum::Oid(self.unsigned(tag - OID)?),
-            DATE..=0x2c => Datum::Date(self.signed(tag - DATE)? as i32),
             FLOAT4 => Datum::Float4(f32::from_le_bytes(self.array()?)),
             FLOAT8 => Datum::Float8(f64::from_le_bytes(self.array()?)),
             XID8 => Datum::Xid8(u64::from_le_bytes(self.array()?)),
@@ -449,19 +461,20 @@ impl<'a> Values<'a> {
 
     #[inline]
     fn signed(&mut self, len: u8) -> PgResult<i64> {
-        let bytes = self.take(usize::from(len))?;
-        let negative = bytes.last().is_some_and(|&last| last & 0x80 != 0);
-        let mut value = if negative { [0xff; 8] } else { [0; 8] };
-        value[..bytes.len()].copy_from_slice(bytes);
-        Ok(i64::from_le_bytes(value))
+        Ok(self.high_bytes(len)?.cast_signed().unbounded_shr(64 - 8 * u32::from(len)))
     }
 
     #[inline]
     fn unsigned(&mut self, len: u8) -> PgResult<u32> {
-        let bytes = self.take(usize::from(len))?;
-        let mut value = [0; 4];
-        value[..bytes.len()].copy_from_slice(bytes);
-        Ok(u32::from_le_bytes(value))
+        Ok(self.high_bytes(len)?.unbounded_shr(64 - 8 * u32::from(len)) as u32)
+    }
+
+    /// Up to eight bytes as the highest of a word, by one load where the row is long enough.
+    #[inline]
+    fn high_bytes(&mut self, len: u8) -> PgResult<u64> {
+        let bytewise = || self.rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
+        let word = self.rest.first_chunk().map_or_else(bytewise, |bytes| u64::from_le_bytes(*bytes));
+        self.take(usize::from(len)).map(|_| word.unbounded_shl(64 - 8 * u32::from(len)))
     }
 
     fn varint(&mut self) -> PgResult<u64> {

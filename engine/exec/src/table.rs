@@ -84,14 +84,15 @@ pub(crate) fn deform_into(
             next += 1;
         }
         let attr = &desc.attrs[wanted];
-        frame[slot.index()] = if attr.dropped {
-            Datum::Null
+        let value = &mut frame[slot.index()];
+        if attr.dropped {
+            *value = Datum::Null;
         } else if wanted < stored {
             next = wanted + 1;
-            values.read()?
+            values.read_into(value)?;
         } else {
-            attr.missing.clone().unwrap_or(Datum::Null)
-        };
+            *value = attr.missing.clone().unwrap_or(Datum::Null);
+        }
     }
     Ok(())
 }
