@@ -71,6 +71,8 @@ pub(crate) struct Builder<'a> {
     pub replanning: bool,
     /// As [`crate::Plan::prunable_partitions`].
     pub prunable_partitions: Cell<usize>,
+    /// As [`crate::Plan::has_pages`].
+    pub has_pages: Cell<bool>,
     /// COPY FROM ... WHERE, over the target's row as range-table entry 0.
     pub copy_condition: Option<Expr>,
     /// Costs of functions that were looked up: the join search asks for them again and again.
@@ -167,6 +169,7 @@ impl<'a> Builder<'a> {
             writes: false,
             replanning: false,
             prunable_partitions: Cell::new(0),
+            has_pages: Cell::new(false),
             copy_condition: None,
             shared_init_plans: None,
             proc_costs: RefCell::default(),

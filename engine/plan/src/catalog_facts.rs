@@ -14,7 +14,7 @@ mod statistics;
 mod tree;
 
 pub use cache::FactsCache;
-pub use partition_cache::PartitionCache;
+use partition_cache::PartitionCache;
 pub use partitions::Partitions;
 pub use statistics::SampledTable;
 

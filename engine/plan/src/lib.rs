@@ -30,7 +30,7 @@ pub mod window;
 
 use redoubt_analyze::equal;
 
-pub use catalog_facts::{CatalogFacts, FactsCache, FactsHost, PartitionCache, Partitions, SampledTable};
+pub use catalog_facts::{CatalogFacts, FactsCache, FactsHost, Partitions, SampledTable};
 pub use facts::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
 pub use planner::{children, plan, plan_copy};

@@ -70,6 +70,8 @@ pub struct Plan {
     pub planning: std::sync::Mutex<Option<std::ops::Range<std::time::Instant>>>,
     /// How many partitions the values of parameters would choose among, if they were known.
     pub prunable_partitions: usize,
+    /// Some table of it had pages. The estimates take a new table for one of ten pages even while it has none.
+    pub has_pages: bool,
     /// The other plans that rules have made of the statement.
     pub rewritten: Option<Box<redoubt_analyze::query::Rewritten<Arc<Plan>>>>,
 }

@@ -185,6 +185,7 @@ impl<'a> Builder<'a> {
             read_only: !self.writes,
             planning: None.into(),
             prunable_partitions: self.prunable_partitions.get(),
+            has_pages: self.has_pages.get(),
             rewritten: None,
         };
         liveness::annotate(&mut plan, &fixed);

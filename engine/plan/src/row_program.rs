@@ -82,6 +82,7 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         read_only: true,
         planning: None.into(),
         prunable_partitions: 0,
+        has_pages: false,
         rewritten: None,
     };
     Ok(RowProgram { plan, program, row, columns: count, outputs })

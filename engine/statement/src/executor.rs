@@ -96,7 +96,7 @@ impl Transaction<'_> {
         let by_rows = &*self.settings.text(Parameter::RedoubtExecutor) == "row";
         // Who fetches a part of the rows may never ask for the rest, and batches are computed whole.
         let in_part = fraction > 0.0;
-        if by_rows || in_part || !plan.read_only || min_cost < 0.0 {
+        if by_rows || in_part || !plan.read_only || !plan.has_pages || min_cost < 0.0 {
             return Ok(plan);
         }
         let rescans = rescans_cost(&plan);

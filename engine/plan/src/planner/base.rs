@@ -146,6 +146,7 @@ impl LevelPlanner<'_, '_> {
                     columns.iter().filter(|ty| ty.type_oid != 0).map(|ty| cost::type_width(*ty)).sum();
                 (base.pages, base.tuples) = cost::table_size(size, row_width);
                 if size.pages > 0 {
+                    self.builder.has_pages.set(true);
                     let visible = f64::from(size.all_visible_pages.max(0)) / f64::from(size.pages);
                     base.all_visible_fraction = visible.min(1.0);
                 }
