@@ -59,6 +59,16 @@ fn changed_blocks_keep_their_place_where_the_order_matters() {
 }
 
 #[test]
+fn empty_tables_stay_with_the_row_executor() {
+    let server = start(&[]);
+    let plan = "SET redoubt.datafusion_above_cost = 0; EXPLAIN SELECT count(*) FROM fresh WHERE n <> 1";
+    server.psql("CREATE TABLE fresh (n int) WITH (autovacuum_enabled = off)");
+    assert!(!server.psql(plan).contains("DataFusion"));
+    server.psql("INSERT INTO fresh VALUES (1)");
+    assert!(server.psql(plan).contains("DataFusion"));
+}
+
+#[test]
 fn a_full_cache_keeps_a_part() {
     let server = start(&["-credoubt.column_cache=100kB", "-credoubt.column_cache_file_size=0"]);
     server.psql("SELECT redoubt_prewarm('t')");
