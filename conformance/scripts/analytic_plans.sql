@@ -5,6 +5,15 @@ ANALYZE words;
 CREATE FUNCTION plan_of(query text) RETURNS SETOF text LANGUAGE plpgsql AS $$BEGIN RETURN QUERY EXECUTE 'EXPLAIN ' || query; END$$;
 SELECT substring(line, 'rows=\d+') FROM plan_of($$SELECT FROM words WHERE colour LIKE '%green%'$$) line LIMIT 1;
 SELECT substring(line, 'rows=\d+') FROM plan_of($$SELECT FROM words WHERE colour NOT ILIKE 'DARK%'$$) line LIMIT 1;
+-- The columns of a key are not independent, but those of two tables are.
+CREATE TABLE offers (a int, b int, PRIMARY KEY (a, b));
+INSERT INTO offers SELECT g, g % 100 + 1 FROM generate_series(1, 500) g;
+CREATE TABLE sales (a int, b int, FOREIGN KEY (a, b) REFERENCES offers);
+INSERT INTO sales SELECT a, b FROM offers, generate_series(1, 3);
+ANALYZE offers, sales;
+SELECT substring(line, 'rows=\d+') FROM plan_of('SELECT FROM sales JOIN offers USING (a, b)') line LIMIT 1;
+SELECT substring(line, 'rows=\d+') FROM plan_of('SELECT FROM offers LEFT JOIN sales USING (a, b)') line LIMIT 1;
+SELECT substring(line, 'rows=\d+') FROM plan_of('SELECT FROM words x, words y, offers WHERE x.id = a AND y.id = b') line LIMIT 1;
 -- An OR over two tables restricts each, but not across an outer join.
 SELECT trim(line) FROM plan_of('SELECT FROM words a JOIN words b USING (id) WHERE a.kind = 1 AND b.kind = 2 OR a.kind = 3 AND b.kind = 4') line
 WHERE line LIKE '%  Filter%' ORDER BY 1;

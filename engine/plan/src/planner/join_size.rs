@@ -6,8 +6,9 @@ use super::equivalence::strip_relabel;
 use super::level::LevelPlanner;
 use super::relset::RelSet;
 use crate::join::JoinType;
-use redoubt_analyze::query::Expr;
+use redoubt_analyze::query::{Expr, Var};
 use redoubt_error::PgResult;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// What semi, anti and single-match joins expect of their inner side.
@@ -34,20 +35,18 @@ impl LevelPlanner<'_, '_> {
         let pushed: Vec<Rc<Clause>> =
             clauses.iter().filter(|clause| outer_join && clause.pushed_down).cloned().collect();
         let pushed_selectivity = self.clauses_selectivity(&pushed)?;
+        let matches = || {
+            let by_keys =
+                [self.matches_by_keys(&own, outer, inner)?, self.matches_by_keys(&own, inner, outer)?];
+            let too_few =
+                by_keys.into_iter().flatten().reduce(f64::max).filter(|most| 0.0 < *most && *most < 1.0);
+            PgResult::Ok(outer_rows * inner_rows * self.clauses_selectivity(&own)? / too_few.unwrap_or(1.0))
+        };
         let rows = match join {
-            JoinType::Inner => outer_rows * inner_rows * self.clauses_selectivity(&own)?,
-            JoinType::Left => {
-                (outer_rows * inner_rows * self.clauses_selectivity(&own)?).max(outer_rows)
-                    * pushed_selectivity
-            }
-            JoinType::Right => {
-                (outer_rows * inner_rows * self.clauses_selectivity(&own)?).max(inner_rows)
-                    * pushed_selectivity
-            }
-            JoinType::Full => {
-                (outer_rows * inner_rows * self.clauses_selectivity(&own)?).max(outer_rows).max(inner_rows)
-                    * pushed_selectivity
-            }
+            JoinType::Inner => matches()?,
+            JoinType::Left => (matches()?).max(outer_rows) * pushed_selectivity,
+            JoinType::Right => (matches()?).max(inner_rows) * pushed_selectivity,
+            JoinType::Full => (matches()?).max(outer_rows).max(inner_rows) * pushed_selectivity,
             JoinType::Semi => outer_rows * self.semi_selectivity(&own, outer, inner, inner_rows)?,
             JoinType::Anti => {
                 outer_rows
@@ -56,6 +55,44 @@ impl LevelPlanner<'_, '_> {
             }
         };
         Ok(clamp_rows(rows))
+    }
+
+    /// For each unique key of several columns that one table of `other` is joined to: the matches of a row if the columns
+    /// were independent. They seldom are, and one match is the better guess.
+    fn matches_by_keys(&self, clauses: &[Rc<Clause>], keyed: &RelSet, other: &RelSet) -> PgResult<Vec<f64>> {
+        let mut matches = Vec::new();
+        if clauses.len() < 2 {
+            return Ok(matches);
+        }
+        for base in keyed.iter().filter_map(|range| self.bases.get(&range)) {
+            let keys = base.indexes.iter().filter(|index| index.unique && index.predicate.is_none());
+            for key in keys.map(|index| &index.columns[..index.key_columns]).filter(|key| key.len() > 1) {
+                let joins_to = |partner: usize| {
+                    let clause_of = |attno: i16| {
+                        clauses.iter().position(|clause| {
+                            self.equates(clause, |var| var.rt == base.range && var.attno == attno)
+                                && self.equates(clause, |var| var.rt == partner)
+                        })
+                    };
+                    key.iter().map(|column| clause_of(column.attno)).collect::<Option<BTreeSet<_>>>()
+                };
+                let Some(used) = other.iter().find_map(joins_to) else { continue };
+                let shares = used.into_iter().map(|at| self.clause_selectivity(&clauses[at]));
+                matches.push(base.tuples * shares.product::<PgResult<f64>>()?);
+            }
+        }
+        Ok(matches)
+    }
+
+    /// Whether such a column is among what a clause makes equal.
+    fn equates(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
+        let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
+        match (clause.class, clause.equality.as_ref().and(clause.sides())) {
+            (Some(class), _) => {
+                self.classes[self.canonical_class(class)].members.iter().any(|member| is_column(&member.expr))
+            }
+            (None, sides) => sides.is_some_and(|(left, right)| is_column(left) || is_column(right)),
+        }
     }
 
     /// The fraction of outer rows that have a match (`eqjoinsel_semi`, without common values).
