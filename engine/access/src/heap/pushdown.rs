@@ -22,7 +22,7 @@ use crate::value;
 const WORTHWHILE_BLOCKS: BlockNo = 1024;
 /// A scan asks for few blocks at first, since it may end early, and then for enough to keep all nodes busy.
 const FIRST_WINDOW: usize = 16;
-const LAST_WINDOW: usize = 384;
+const LAST_WINDOW: usize = 768;
 
 static LAYOUT: LazyLock<RowLayout> = LazyLock::new(|| RowLayout {
     kind: kinds::HEAP,
