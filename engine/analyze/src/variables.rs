@@ -145,6 +145,13 @@ impl Analyzer<'_> {
         let found = self.field_of(value, field)?;
         let variable = &variables.names[at];
         match &variable.fields {
+            RecordFields::Known(_) | RecordFields::Row
+                if found.is_none()
+                    && ["new", "old"].contains(&&*variable.name)
+                    && crate::scope::SYSTEM_COLUMNS.iter().any(|(name, ..)| *name == field) =>
+            {
+                Err(PgError::unsupported(format!("system column \"{field}\" of a trigger's row")))
+            }
             RecordFields::Known(_) if found.is_none() => {
                 let message = format!("record \"{}\" has no field \"{field}\"", variable.name);
                 Err(PgError::new(code::UNDEFINED_COLUMN, message))
