@@ -14,6 +14,8 @@ const LIMIT_SECONDS: u32 = 300;
 const REFUSAL: &str = " in DataFusion is not supported yet";
 /// Times that each query is run on each peer.
 const ROUNDS: u32 = 3;
+/// More over readers: one core may be slower than the other for seconds.
+const READER_ROUNDS: u32 = 7;
 /// Passes whose queries are divided among readers.
 const READERS: [&str; 3] = ["one reader", "two readers", "three readers"];
 
@@ -124,22 +126,32 @@ struct Passes<'a> {
 
 impl Passes<'_> {
     fn pass(&mut self, peer: &Peer, kind: Option<&str>, rounds: u32) {
-        eprintln!("{}: {} {}", self.workload.name, peer.name, kind.unwrap_or_default());
+        self.passes_in_turns(peer, &[kind], rounds);
+    }
+
+    /// The kinds take turns with each query, so that they meet the same machine.
+    fn passes_in_turns(&mut self, peer: &Peer, kinds: &[Option<&str>], rounds: u32) {
+        let names: Vec<_> = kinds.iter().flatten().copied().collect();
+        eprintln!("{}: {} {}", self.workload.name, peer.name, names.join(", "));
         for query in 1..=self.workload.queries.len() as u32 {
-            let mut answered = Answered {
+            let new = |kind: &Option<&str>| Answered {
                 peer: peer.name.to_string(),
                 executor: kind.map(Into::into),
                 query,
                 ..Answered::default()
             };
-            if let Err(error) = (0..rounds).try_for_each(|_| self.ask(peer, &mut answered)) {
-                let reason =
-                    error.lines().find_map(|line| Some(&line[line.find("ERROR:")?..])).unwrap_or(&error);
-                let noted =
-                    if reason.contains(REFUSAL) { &mut answered.refused } else { &mut answered.trouble };
-                *noted = Some(reason.into());
+            let mut all: Vec<_> = kinds.iter().map(new).collect();
+            for _ in 0..rounds {
+                for answered in all.iter_mut().filter(|one| one.trouble.is_none() && one.refused.is_none()) {
+                    let Err(error) = self.ask(peer, answered) else { continue };
+                    let reason =
+                        error.lines().find_map(|line| Some(&line[line.find("ERROR:")?..])).unwrap_or(&error);
+                    let noted =
+                        if reason.contains(REFUSAL) { &mut answered.refused } else { &mut answered.trouble };
+                    *noted = Some(reason.into());
+                }
             }
-            self.all.push(answered);
+            self.all.append(&mut all);
         }
     }
 
@@ -154,7 +166,7 @@ impl Passes<'_> {
             let pid = members::pid(&home.join("data"), &format!("instance-{}", at + 2));
             output_of(Command::new("taskset").args(["-apc", &(at % cores).to_string(), &pid]))?;
         }
-        READERS.into_iter().for_each(|kind| self.pass(&peer, Some(kind), ROUNDS));
+        self.passes_in_turns(&peer, &READERS.map(Some), READER_ROUNDS);
         drop(peer);
         std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
     }
