@@ -37,6 +37,8 @@ pub struct ExecutorTally {
     pub queries: usize,
     /// Those that DataFusion ran to their end.
     pub ran: usize,
+    /// Those of them without FROM, which the planner may have computed.
+    pub ran_without_from: usize,
     /// Those that fail, in the same way in both.
     pub failed_alike: usize,
     /// Why DataFusion did not run the others, counted.
@@ -54,9 +56,10 @@ impl ExecutorTally {
     /// The counts and the commonest reasons, as text.
     pub fn table(&self, reasons: usize) -> String {
         let mut out = format!(
-            "queries {}\n  ran in DataFusion {}\n  failed alike in both executors {}\n  did not run in DataFusion {}\n",
+            "queries {}\n  ran in DataFusion {}, {} of them without FROM\n  failed alike in both executors {}\n  did not run in DataFusion {}\n",
             self.queries,
             self.ran,
+            self.ran_without_from,
             self.failed_alike,
             self.not_run()
         );
@@ -90,6 +93,7 @@ impl ExecutorTally {
                     self.failed_alike += 1;
                 } else {
                     self.ran += 1;
+                    self.ran_without_from += usize::from(!statement::has_from(statement));
                 }
             }
         }

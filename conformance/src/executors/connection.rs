@@ -2,7 +2,7 @@
 //! executors.
 
 use super::answer::Answer;
-use super::statement::{has_many, is_query};
+use super::statement::{Order, has_many, is_query, order_of, with_keys_shown};
 use super::{Found, REFUSAL, Shared};
 use crate::messages::{Message, complete, startup_length};
 use std::io::{Error, ErrorKind, Read, Result, Write};
@@ -132,6 +132,16 @@ impl Connection<'_> {
             b'E' => Found::NotAsked("a transaction that has failed".into()),
             state => self.ask_both(text, state == b'T')?,
         };
+        if let Found::Asked(answers) = &found
+            && !answers[0].agrees_with(&answers[1], &order_of(text))
+            && answers[0].agrees_with(&answers[1], &Order::Any)
+            && let Some(shown) = with_keys_shown(text)
+            && let Found::Asked(again) = self.ask_both(&shown, self.state == b'T')?
+            && again[1].error.is_none()
+        {
+            self.shared.note(&shown, Found::Asked(again));
+            return Ok(());
+        }
         self.shared.note(text, found);
         Ok(())
     }

@@ -124,6 +124,11 @@ pub(super) fn has_many(text: &str) -> bool {
     tokens.any(|(token, _)| token != ";")
 }
 
+/// Whether a query has a FROM of its own, or is TABLE.
+pub(super) fn has_from(text: &str) -> bool {
+    Tokens::of(text).any(|(token, depth)| depth == 0 && ["from", "table"].contains(&token.as_str()))
+}
+
 /// In which order the rows of a query's result have to come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Order {
@@ -150,6 +155,34 @@ pub(super) fn order_of(text: &str) -> Order {
     let columns: Option<Vec<String>> =
         keys.split(|token| *token == ",").map(|key| column_of_key(key, &before)).collect();
     columns.map_or(Order::Whole, Order::By)
+}
+
+/// The query with the expressions of its ORDER BY as further columns, so that ties show. Nothing if it has no FROM.
+pub(super) fn with_keys_shown(text: &str) -> Option<String> {
+    // The words and marks outside parentheses, with where each ends.
+    let (mut tokens, mut top) = (Tokens::of(text), Vec::new());
+    while let Some((token, depth)) = tokens.next() {
+        top.extend((depth == 0).then(|| (token, text.len() - tokens.rest.len())));
+    }
+    let from = top.iter().find(|(token, _)| token == "from")?.1 - "from".len();
+    let by = 1 + top.windows(2).rposition(|pair| pair[0].0 == "order" && pair[1].0 == "by")?;
+    let is_end = |token: &str| ["limit", "offset", "fetch", "for", ";"].contains(&token);
+    let (mut columns, mut rest, mut copied, mut start) = (String::new(), String::new(), from, top[by].1);
+    for key in
+        top[by + 1..].split(|(token, _)| is_end(token)).next()?.split_inclusive(|(token, _)| token == ",")
+    {
+        let is_part =
+            |(token, _): &&(String, usize)| !["asc", "desc", "nulls", ","].contains(&token.as_str());
+        let end = key.iter().take_while(is_part).last()?.1;
+        let expression = text[start..end].trim();
+        if !expression.chars().all(|c| c.is_alphanumeric() || c == '_') {
+            columns += &format!(", {expression} AS key_{start} ");
+            rest += &format!("{} key_{start}", text.get(copied..start)?);
+            copied = end;
+        }
+        start = key.last()?.1;
+    }
+    Some(format!("{}{columns}{rest}{}", &text[..from], &text[copied..]))
 }
 
 /// The column that a key of ORDER BY names, if it is no more than that, or whose window call it repeats.
@@ -188,6 +221,15 @@ mod tests {
         check("select 'order' by, 1 from t", true, false, false);
         check("", false, false, false);
         check("select $1 order by $1", true, false, true);
+    }
+
+    #[test]
+    fn keys_become_columns() {
+        let shown = with_keys_shown("select a from t order by f(a, 1) desc, 1, a + 1 limit 2;");
+        let expect =
+            "select a , f(a, 1) AS key_24 , a + 1 AS key_41 from t order by key_24 desc, 1, key_41 limit 2;";
+        assert_eq!(shown.as_deref(), Some(expect));
+        assert_eq!(with_keys_shown("values (1) order by column1 + 1"), None);
     }
 
     #[test]
