@@ -170,6 +170,7 @@ impl Front {
         let _prewarm = caches::start(engine.pool(), caches, &self.settings).map_err(no_threads)?;
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.start_sampling().map_err(no_threads)?;
+        instance.start_renewing_columns().map_err(no_threads)?;
         let (again, door) = (start.clone(), self.door.clone());
         instance.on_reload(move |instance| reload(&again, instance, &door));
         let directory = start.directory.clone();

@@ -2,6 +2,7 @@
 
 use crate::{Random, answers};
 use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
+use std::time::{Duration, Instant};
 
 /// Three stretches. Each form of packing, with and without NULL.
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, price numeric(12,2), mixed numeric, day date,
@@ -14,7 +15,8 @@ const IN_FILE: &str = "-credoubt.column_cache=100kB";
 const COLUMNS: &str = "SET redoubt.executor = datafusion;";
 
 fn start(arguments: &[&str]) -> Server {
-    let server = Server::start_with(&scratch_dir("column-cache").join("data"), unused_port(), arguments);
+    let arguments = [&["-cautovacuum_naptime=1d"], arguments].concat();
+    let server = Server::start_with(&scratch_dir("column-cache").join("data"), unused_port(), &arguments);
     server.psql(TABLE);
     server
 }
@@ -45,6 +47,58 @@ fn only_changed_blocks_are_read_again() {
     check("TRUNCATE t; INSERT INTO t VALUES (5)", "1|5", 1);
     let error = server.try_psql("CREATE ROLE plain; SET ROLE plain; SELECT redoubt_prewarm('t')");
     assert!(error.is_err_and(|error| error.contains("permission denied for table t")));
+}
+
+/// Each column is renewed by the scans that read it, and then serves beside those of other scans.
+#[test]
+fn changed_blocks_are_spliced_into_the_columns() {
+    let server = start(&[]);
+    server.psql("SELECT redoubt_prewarm('t')");
+    server.psql(
+        "UPDATE t SET note = 'new', mixed = 1e40 WHERE id % 9000 = 1; DELETE FROM t WHERE id / 300 = 7",
+    );
+    let blocks_read = |columns: &str| {
+        let (query, before) = (format!("SELECT {columns} FROM t"), cached(&server, "blks_read"));
+        let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
+        assert!(server.psql(&format!("{COLUMNS} {query}")) == by_rows, "{query}");
+        cached(&server, "blks_read") - before
+    };
+    let changed = blocks_read("id, note");
+    assert!((5..20).contains(&changed), "{changed}");
+    assert!((0..20).any(|_| blocks_read("id, note") == 0));
+    assert_eq!(["id, mixed", "note, mixed", "*", "*"].map(blocks_read), [changed, 0, changed, 0]);
+}
+
+#[test]
+fn an_idle_server_renews_what_was_scanned() {
+    let server = start(&["-cautovacuum_naptime=1"]);
+    let query = format!("{COLUMNS} SELECT count(*), sum(price) FROM t");
+    server.psql(&query);
+    server.psql("DELETE FROM t WHERE id % 1000 = 0; INSERT INTO t (id, price) SELECT -g, 1 FROM generate_series(1, 50000) g");
+    let blocks: u64 = server.psql("SELECT pg_relation_size('t') / 8192").parse().expect("a number");
+    let (before, deadline) = (cached(&server, "blks_read"), Instant::now() + Duration::from_secs(120));
+    // Stretches are renewed in order, but any may be passed over while this asks.
+    while cached(&server, "blks_cached") < blocks {
+        assert!(Instant::now() < deadline, "the new blocks are not cached");
+    }
+    assert_eq!(
+        server.psql(&query),
+        server.psql("SELECT count(*), sum(price) FROM (SELECT * FROM t FOR SHARE) t")
+    );
+    assert!(cached(&server, "blks_read") - before <= 20);
+}
+
+#[test]
+fn an_older_snapshot_reads_only_the_blocks_that_have_changed_since() {
+    let server = start(&[]);
+    server.psql("SELECT redoubt_prewarm('t')");
+    let mut old = OpenSession::start(&server);
+    ask(&mut old, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;");
+    server.psql("DELETE FROM t WHERE id = 1");
+    server.psql("SELECT redoubt_prewarm('t')");
+    let before = cached(&server, "blks_read");
+    assert_eq!(ask(&mut old, &format!("{COLUMNS} SELECT min(id) FROM t;")), "1");
+    assert_eq!(cached(&server, "blks_read") - before, 1);
 }
 
 #[test]
@@ -137,8 +191,8 @@ fn change_and_compare(server: Server) {
         };
         let session = &mut sessions[who];
         ask(session, &format!("SET client_min_messages = error; SET redoubt.executor = row; {change};"));
-        let total = random.pick(&["sum(price)", "sum(big)", "sum(length(word))", "sum(big::float8)"]);
-        let query = format!("SELECT count(*), sum(id), {total} FROM t;");
+        let totals = ["sum(price * id)", "sum(big)", "sum(length(word))", "sum(big::float8 * price)", "0"];
+        let query = format!("SELECT count(*), {}, {} FROM t;", random.pick(&totals), random.pick(&totals));
         let by_rows = ask(session, &format!("SET redoubt.executor = row; {query}"));
         assert_eq!(ask(session, &format!("{COLUMNS} {query}")), by_rows, "step {step}: {change}");
     }
@@ -209,6 +263,24 @@ fn compare_executors(server: Server) {
     }
 }
 
+/// Not the many rows that the first join leaves of the large table.
+#[test]
+fn the_hash_table_of_a_join_by_two_keys_has_the_few_rows() {
+    let server = start(&[]);
+    server.psql(
+        "CREATE TABLE parts AS SELECT g AS part FROM generate_series(0, 999) g;
+         CREATE TABLE offers AS SELECT part, part + g AS seller FROM parts, generate_series(0, 3) g;
+         CREATE TABLE sales AS SELECT offers.* FROM offers, generate_series(1, 8);
+         ALTER TABLE offers ADD PRIMARY KEY (part, seller); ANALYZE",
+    );
+    let query = "SELECT count(*) FROM sales JOIN offers USING (part, seller) JOIN parts USING (part) WHERE parts.part < 30";
+    let plan = server.psql(&format!("{COLUMNS} EXPLAIN (COSTS OFF) {query}"));
+    assert!(
+        plan.lines().find(|line| line.contains("Seq Scan")).is_some_and(|line| line.ends_with("sales")),
+        "{plan}"
+    );
+}
+
 #[test]
 fn parts_below_the_row_executor_run_by_columns() {
     let server = start(&["-credoubt.datafusion_above_cost=0"]);
@@ -220,6 +292,7 @@ fn parts_below_the_row_executor_run_by_columns() {
         ),
         ("SELECT (SELECT count(small) FROM t)", true, "17143"),
         ("SELECT sum(count(*)) OVER () FROM t GROUP BY word LIMIT 1", true, "20000"),
+        ("SELECT pg_size_pretty(sum(id)) FROM t", false, "191 MB"),
         // Rows that nobody asks for would fail.
         ("SELECT id FROM t WHERE 9 / (9 - id) > 0 LIMIT 1", false, "1"),
         ("SELECT EXISTS (SELECT FROM t WHERE 9 / (9 - id) > 0)", false, "t"),

@@ -4,6 +4,7 @@
 //! `errors.out` are what PostgreSQL 15.18 answered (`psql -X -q -At`, C collation) to the scripts of those names.
 
 mod cache;
+mod sources;
 
 use redoubt_conformance::{Server, metrics, plain_number, scratch_dir, unused_port};
 use std::fs;
@@ -146,17 +147,19 @@ fn a_million_rows_in_both_executors() {
 #[test]
 fn what_datafusion_cannot_run_is_refused() {
     let server = Server::start(&scratch_dir("analytics-refused").join("data"));
-    server.psql("CREATE TABLE t (a int PRIMARY KEY, b text, c int[], p point)");
+    server.psql("CREATE TABLE t (a int PRIMARY KEY, b text, c int[], p tsvector)");
     server.psql("INSERT INTO t (a, b, c) VALUES (1, 'x', '{1}'), (2, 'y', '{2}')");
     for (sql, what) in [
-        ("SELECT 1", "a query without tables"),
+        ("SELECT generate_series(1, a) FROM t", "set-returning functions"),
         ("SELECT sum(a) OVER (ORDER BY b RANGE CURRENT ROW EXCLUDE TIES) FROM t", "EXCLUDE"),
         ("SELECT a, random() FROM t", "function random"),
-        ("SELECT c FROM t", "columns of type integer[]"),
+        ("SELECT p FROM t", "columns of type tsvector"),
+        ("SELECT c[1] FROM t", "subscripts"),
         ("SELECT ctid FROM t", "system columns"),
         ("SELECT t FROM t", "whole-row references"),
         ("SELECT (SELECT max(a) FROM t WHERE a < o.a) FROM t o", "correlated subqueries in expressions"),
-        ("SELECT * FROM generate_series(1, 3)", "functions in FROM"),
+        ("SELECT * FROM random()", "volatile functions in FROM"),
+        ("VALUES (0), (random())", "function random"),
         ("SELECT a FROM t WHERE 1 / a > 0 LIMIT 1", "LIMIT without ORDER BY"),
         ("SELECT a, sum(a::float8) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
         ("SELECT string_agg(b, ',' ORDER BY a) FROM t", "ORDER BY in an aggregate's arguments"),

@@ -73,6 +73,8 @@ fn queries() -> Vec<String> {
         "SELECT to_char(timestamptz '2020-01-01' + id * interval '1 s', 'DD HH24 TZ'), count(*) FROM a GROUP BY 1",
         "SELECT count(*), sum(a.id) FROM a, s WHERE a.k < s.k",
         "SELECT count(*) FROM a, b WHERE b.id < 30",
+        "SELECT count(*), sum(k) FROM (SELECT k FROM a UNION ALL SELECT g FROM generate_series(1, 9) g) u",
+        "SELECT ((k % 5)::text::jsonb || '[1]') ->> 0, count(*) FROM a WHERE '7' = ANY (string_to_array(t, 'Ä')) GROUP BY 1",
     ]
     .map(Into::into)
     .into();

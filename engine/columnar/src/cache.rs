@@ -1,20 +1,24 @@
 //! The column cache: what scans have decoded, by table, stretch of blocks and column. The README has the rules.
 
 use crate::cache_file::{self, Filed};
+use crate::edition::{Edition, Sight};
 use crate::packed::Packed;
 use crate::repr::Repr;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use redoubt_access::{Heap, TableId};
-use redoubt_buffer::{BlockNo, Lsn};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use redoubt_buffer::BlockNo;
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
 /// Blocks of a stretch.
 pub(crate) const STRETCH_BLOCKS: BlockNo = 128;
+/// A stretch whose columns take more than this is not cached.
+pub(crate) const MAX_STRETCH_BYTES: usize = 32 << 20;
 /// A full cache gives up only what nobody has read for so long: a table that is larger keeps the part that it has.
 const IDLE: Duration = Duration::from_secs(60);
+/// A table is renewed in idle time for so long after its last scan.
+const IN_USE: Duration = Duration::from_secs(3600);
 /// The file counts as full when it has less room than this.
 const MIN_FILE_ROOM_BYTES: usize = 1 << 20;
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
@@ -32,26 +36,15 @@ pub(crate) struct ColumnId {
     pub missing: Arc<[u8]>,
 }
 
-/// What a stretch has of one block.
-#[derive(Clone, Copy)]
-pub(crate) struct Block {
-    pub rows: usize,
-    /// The block's last change. Nothing if it had rows that a later snapshot may judge otherwise.
-    pub valid_at: Option<Lsn>,
-}
-
-/// Some columns of the rows of consecutive blocks, in batches.
+/// Some columns of the rows of consecutive blocks, in batches. Each column is as old as the last scan that renewed it.
 #[derive(Clone, Default)]
 pub(crate) struct Stretch {
-    pub blocks: Vec<Block>,
-    /// Snapshots from this one on see exactly these rows in the blocks that are valid.
-    pub seen_from: Lsn,
-    pub batch_rows: Vec<usize>,
+    /// The one that was made last.
+    pub latest: Arc<Edition>,
+    pub editions: HashMap<ColumnId, Arc<Edition>>,
     pub columns: HashMap<ColumnId, Vec<Packed>>,
     /// Those for which the memory had no room. In the cache a column is in one place.
     pub filed: HashMap<ColumnId, Arc<Filed>>,
-    /// Changed blocks that scans have read beside it.
-    pub blocks_patched: Arc<AtomicUsize>,
 }
 
 impl Stretch {
@@ -59,9 +52,47 @@ impl Stretch {
         wanted.iter().map(|id| self.columns[id][batch].clone()).collect()
     }
 
+    /// The edition of columns that it has, if they are of one.
+    pub(crate) fn edition_of(&self, wanted: &[ColumnId]) -> Option<&Arc<Edition>> {
+        let mut editions = wanted.iter().map(|id| &self.editions[id]);
+        let first = editions.next().unwrap_or(&self.latest);
+        editions.all(|other| Arc::ptr_eq(other, first)).then_some(first)
+    }
+
+    /// What a renewal starts from: the latest edition if no block has changed since, and the wanted columns that are
+    /// not of that one.
+    pub(crate) fn behind(&self, wanted: &[ColumnId], sight: &Sight) -> (Option<Arc<Edition>>, Vec<ColumnId>) {
+        let current = (self.latest.changed(sight) == 0).then(|| self.latest.clone());
+        let is_current = |id: &ColumnId| {
+            self.columns.contains_key(id)
+                && current.as_ref().is_some_and(|current| Arc::ptr_eq(current, &self.editions[id]))
+        };
+        let mut stale: Vec<_> = wanted.iter().filter(|id| !is_current(id)).cloned().collect();
+        stale.dedup();
+        (current, stale)
+    }
+
+    /// Itself without these columns, and without those of which no block is left as it was.
+    pub(crate) fn without(&self, stale: &[ColumnId], sight: &Sight) -> Stretch {
+        let mut stretch = self.clone();
+        stretch.editions.retain(|id, edition| !stale.contains(id) && edition.is_of_use(sight));
+        stretch.columns.retain(|id, _| stretch.editions.contains_key(id));
+        stretch.filed.retain(|id, _| stretch.editions.contains_key(id));
+        stretch
+    }
+
+    /// Says that these columns are of an edition.
+    pub(crate) fn publish(&mut self, renewed: &[ColumnId], edition: Arc<Edition>) {
+        self.editions.extend(renewed.iter().map(|id| (id.clone(), edition.clone())));
+        self.latest = edition;
+    }
+
     pub(crate) fn bytes(&self) -> usize {
+        let mut editions: Vec<_> = self.editions.values().chain([&self.latest]).collect();
+        editions.sort_unstable_by_key(|edition| Arc::as_ptr(edition));
+        editions.dedup_by_key(|edition| Arc::as_ptr(edition));
         size_of::<Stretch>()
-            + size_of_val(&self.blocks[..])
+            + editions.iter().map(|edition| size_of_val(&edition.blocks[..])).sum::<usize>()
             + self.columns.values().flatten().map(Packed::bytes).sum::<usize>()
             + self.filed.values().map(|filed| size_of::<ColumnId>() + filed.memory_bytes()).sum::<usize>()
     }
@@ -88,13 +119,6 @@ impl Stretch {
             stretch.filed.insert(id.clone(), Arc::new(Filed::write(batches)?));
         }
         Some(stretch)
-    }
-
-    /// Changed blocks are read from their pages until that has cost about as much as making the stretch anew. Packing
-    /// six columns takes about as long as one pass over the rows.
-    pub(crate) fn is_worth_patching(&self, changed: usize) -> bool {
-        let passes = 3 + (self.columns.len() + self.filed.len()) / 6;
-        self.blocks_patched.fetch_add(changed, Ordering::Relaxed) + changed < passes * self.blocks.len()
     }
 }
 
@@ -156,6 +180,7 @@ pub(crate) struct Cache {
 struct Table {
     heap: Weak<Heap>,
     stretches: HashMap<BlockNo, Entry>,
+    scanned_at: Option<Instant>,
     blocks_hit: u64,
     blocks_read: u64,
 }
@@ -185,6 +210,16 @@ impl Cache {
         (found, self.room(limit_bytes))
     }
 
+    /// The same for who does not read it.
+    pub(crate) fn peek(
+        &mut self,
+        heap: &Arc<Heap>,
+        first: BlockNo,
+        limit_bytes: usize,
+    ) -> (Option<Arc<Stretch>>, Room) {
+        (self.table(heap).stretches.get(&first).map(|entry| entry.stretch.clone()), self.room(limit_bytes))
+    }
+
     /// Memory has room only with some to spare, or a stretch that is read from the file would be offered to it for ever.
     fn room(&self, limit_bytes: usize) -> Room {
         if self.bytes >= limit_bytes {
@@ -198,6 +233,7 @@ impl Cache {
 
     pub(crate) fn count(&mut self, heap: &Arc<Heap>, blocks_hit: usize, blocks_read: usize) {
         let table = self.table(heap);
+        table.scanned_at = Some(Instant::now());
         table.blocks_hit += blocks_hit as u64;
         table.blocks_read += blocks_read as u64;
     }
@@ -237,7 +273,7 @@ pub fn cached_tables() -> Vec<CachedTable> {
     let describe = |table: &Table| {
         Some(CachedTable {
             table: table.heap.upgrade()?.table(),
-            blocks: table.stretches.values().map(|entry| entry.stretch.blocks.len() as u64).sum(),
+            blocks: table.stretches.values().map(|entry| entry.stretch.latest.blocks.len() as u64).sum(),
             bytes: table.stretches.values().map(|stretch| stretch.bytes as u64).sum(),
             file_bytes: (table.stretches.values().flat_map(|entry| entry.stretch.filed.values()))
                 .map(|filed| filed.bytes() as u64)
@@ -249,4 +285,12 @@ pub fn cached_tables() -> Vec<CachedTable> {
     let mut cache = CACHE.lock();
     cache.sweep(Room::Memory);
     cache.tables.values().filter_map(describe).collect()
+}
+
+/// The tables that are worth renewing.
+pub fn tables_in_use() -> Vec<TableId> {
+    let cache = CACHE.lock();
+    let in_use =
+        cache.tables.values().filter(|table| table.scanned_at.is_some_and(|at| at.elapsed() < IN_USE));
+    in_use.filter_map(|table| Some(table.heap.upgrade()?.table())).collect()
 }

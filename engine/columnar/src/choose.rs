@@ -1,12 +1,18 @@
 //! Which parts of a plan DataFusion runs.
 
 use crate::evaluate::Surroundings;
+use crate::repr::is_opaque;
 use crate::run::DataFusion;
-use crate::translate::{Refusal, Translator, builds_outer, depends_on_order, is_independent, only_copies};
+use crate::translate::{
+    Refusal, Translator, builds_outer, depends_on_order, is_independent, is_supplied, only_copies,
+};
+use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
-use redoubt_plan::aggregate::AggStrategy;
+use redoubt_plan::aggregate::{AggCall, AggStrategy};
 use redoubt_plan::program::{Program, Step};
+use redoubt_plan::range::RangeKind;
+use redoubt_plan::scan::SeqScan;
 use redoubt_plan::subplan::{SubPlan, SubPlanKind};
 use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, children};
 use std::sync::Arc;
@@ -28,26 +34,30 @@ const ROW_COST: f64 = 0.02;
 /// `0A000` naming what has no translation.
 pub fn offload_all(plan: Plan) -> PgResult<Plan> {
     let plan = Arc::new(plan);
-    if let Err(Refusal(what)) = translatable(&plan, plan.root) {
-        return Err(unsupported(&what));
+    let roots: Vec<_> = plan.ctes.iter().flatten().map(|cte| cte.root).chain([plan.root]).collect();
+    for root in &roots {
+        translatable(&plan, *root).map_err(|Refusal(what)| unsupported(&what))?;
+    }
+    if !plan.others().is_empty() {
+        return Err(unsupported("statements that rules rewrite"));
     }
     let mut plan = unshared(plan);
-    let root = plan.root;
-    plan.offload(root, NAME);
+    roots.into_iter().for_each(|root| plan.offload(root, NAME));
     Ok(plan)
 }
 
 /// Gives those subtrees of a plan to DataFusion that it can run and that are worth it: their estimated cost is at least
 /// `min_cost`. What is expected not to fit in memory, and cannot be spilled, is left to the row executor. Says how much of
-/// the plan's cost that saves.
-pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion) -> (Plan, f64) {
+/// the plan's cost that saves. Where the plan competes with one that `uses_indexes`, only subtrees that are fast for every
+/// row are taken.
+pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion, uses_indexes: bool) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
     let scans = plan.nodes.iter().filter(|node| matches!(node.kind, NodeKind::SeqScan(_)));
     let scanned_bytes = scans.map(|scan| scan.estimate.total * BYTES_PER_COST).sum::<f64>();
     let cached = (executor.cache_bytes as f64 / scanned_bytes.max(1.0)).min(1.0);
     let factor = cached * CACHED_FACTOR + (1.0 - cached) * UNCACHED_FACTOR;
-    let limits = Limits { min_cost, memory_bytes: executor.memory_bytes as f64, factor };
+    let limits = Limits { min_cost, memory_bytes: executor.memory_bytes as f64, factor, uses_indexes };
     let saved = run_once(&plan)
         .map(|(root, is_whole)| {
             let first = chosen.len();
@@ -111,6 +121,11 @@ pub fn rescans_cost(plan: &Plan) -> f64 {
     plan.subplans.iter().enumerate().map(rescans).sum()
 }
 
+/// Whether a plan finds any rows by an index.
+pub fn uses_indexes(plan: &Plan) -> bool {
+    run_once(plan).any(|(root, _)| has_index(plan, root))
+}
+
 fn has_index(plan: &Plan, node: NodeId) -> bool {
     let kind = &plan.nodes[node.index()].kind;
     matches!(kind, NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_))
@@ -132,13 +147,32 @@ struct Limits {
     min_cost: f64,
     memory_bytes: f64,
     factor: f64,
+    uses_indexes: bool,
 }
 
 impl Limits {
     fn saved(&self, plan: &Plan, node: NodeId) -> f64 {
         let estimate = plan.nodes[node.index()].estimate;
-        estimate.total * (1.0 - self.factor) - estimate.rows * ROW_COST
+        estimate.total * (1.0 - self.factor) - estimate.rows * ROW_COST - supplied_cost(plan, node)
     }
+}
+
+/// What the row executor still does for a subtree.
+fn supplied_cost(plan: &Plan, node: NodeId) -> f64 {
+    let PlanNode { kind, estimate, .. } = &plan.nodes[node.index()];
+    let own = if is_supplied(kind) { estimate.total + estimate.rows * ROW_COST } else { 0.0 };
+    own + children(kind).into_iter().map(|child| supplied_cost(plan, child)).sum::<f64>()
+}
+
+/// Whether a subtree has rows supplied, or reads columns that no kernel works on.
+fn works_by_rows(plan: &Plan, node: NodeId) -> bool {
+    let kind = &plan.nodes[node.index()].kind;
+    if let NodeKind::SeqScan(SeqScan { scan, .. }) = kind
+        && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.range].kind
+    {
+        return scan.columns.iter().any(|(attno, _)| is_opaque(desc.attrs[*attno as usize - 1].type_oid));
+    }
+    is_supplied(kind) || children(kind).into_iter().any(|child| works_by_rows(plan, child))
 }
 
 /// The largest subtrees worth giving away, from the top. Unless a node is read whole, the row executor would compute only
@@ -154,7 +188,8 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
     if fits
         && (is_whole || only_copies(plan, node))
         && !is_part
-        && !prunes(plan, node)
+        && !is_better_by_rows(plan, node)
+        && !(limits.uses_indexes && works_by_rows(plan, node))
         && pays(plan, node)
         && limits.saved(plan, node) > 0.0
         && translatable(plan, node).is_ok()
@@ -176,11 +211,18 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
     children.into_iter().for_each(|child| choose(plan, child, is_whole, limits, chosen));
 }
 
-/// Whether a subtree leaves partitions out when it runs, which only the row executor does.
-fn prunes(plan: &Plan, node: NodeId) -> bool {
-    let kind = &plan.nodes[node.index()].kind;
-    matches!(kind, NodeKind::Append { pruning: Some(_), .. })
-        || children(kind).into_iter().any(|child| prunes(plan, child))
+/// Whether a subtree leaves partitions out when it runs, which only the row executor does, or collects documents or
+/// arrays, which would be taken apart once more here.
+fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
+    let collects = |call: &AggCall| {
+        is_opaque(call.result_type)
+            && matches!(&call.expr, Expr::Aggregate(call) if call.arg_types.iter().copied().any(is_opaque))
+    };
+    match &plan.nodes[node.index()].kind {
+        NodeKind::Append { pruning: Some(_), .. } => true,
+        NodeKind::Aggregate(groups) if groups.calls.iter().any(collects) => true,
+        kind => children(kind).into_iter().any(|child| is_better_by_rows(plan, child)),
+    }
 }
 
 /// Whether a node takes in all of its input before its first row.
@@ -228,6 +270,7 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
         NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
             aggregation.groups.max(1.0) * aggregation.calls.len() as f64 * STATE_BYTES
         }
+        kind if is_supplied(kind) => table(node),
         _ => 0.0,
     };
     own + children(kind).into_iter().map(|child| held_bytes(plan, child)).sum::<f64>()

@@ -15,6 +15,7 @@ mod choose;
 mod decimal;
 mod decode;
 mod distributed;
+mod edition;
 mod error;
 mod evaluate;
 mod flow;
@@ -30,18 +31,22 @@ mod program_exec;
 mod repr;
 mod run;
 mod spill;
+mod splice;
 mod steps;
 mod stretches;
 mod subquery;
+mod supplied;
 mod text_kernels;
 mod transition;
 mod translate;
 mod verified;
 mod window;
 
-pub use cache::{CachedTable, cached_tables};
+pub use cache::{CachedTable, cached_tables, tables_in_use};
 pub use cache_file::cache_columns_in_file;
-pub use choose::{NAME, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost};
+pub use choose::{
+    NAME, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost, uses_indexes,
+};
 pub use distributed::{Peers, Readers, Sharing};
 pub use run::DataFusion;
-pub use stretches::prewarm;
+pub use stretches::{prewarm, renew};

@@ -57,7 +57,9 @@ impl Packed {
             Repr::Numeric => dictionary(array.as_binary_view()).or_else(|| {
                 let numbers = array.as_binary_view();
                 let units = numbers.views().iter().map(|view| decimal::units_of(*view)).collect();
-                distances(&Int64Array::new(units, array.nulls().cloned()), decimal::common_scale(numbers)?)
+                let units = Int64Array::new(units, array.nulls().cloned());
+                let packed = decimal::common_scale(numbers).and_then(|scale| distances(&units, scale));
+                packed.or_else(|| Some(Form::Plain(Arc::new(numbers.gc()))))
             }),
             Repr::Int4 | Repr::Date | Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => {
                 distances(&widen(&array), 0)

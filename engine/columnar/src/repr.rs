@@ -10,7 +10,7 @@ use arrow::array::*;
 use arrow::datatypes::{DataType, Int16Type, Int32Type};
 use redoubt_access::value::{self, Values};
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Datum, Oid, types};
+use redoubt_functions::{Datum, Oid, TypeInfo, builtin_type, types};
 use std::sync::Arc;
 
 /// The layout of a column.
@@ -53,6 +53,8 @@ impl Repr {
             types::BYTEA => Repr::Bytea,
             types::NUMERIC => Repr::Numeric,
             types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => Repr::Encoded,
+            types::JSON => Repr::Text,
+            _ if is_opaque(type_oid) => Repr::Encoded,
             _ => return None,
         })
     }
@@ -105,6 +107,19 @@ impl Repr {
     pub(crate) fn is_identity(self) -> bool {
         !matches!(self, Repr::Float4 | Repr::Float8 | Repr::Numeric | Repr::Encoded)
     }
+}
+
+/// Whether a type has a layout, but no kernel that works on it: every call takes each row's value apart.
+pub(crate) fn is_opaque(type_oid: Oid) -> bool {
+    use types::*;
+    let is_array = |info: &TypeInfo| {
+        info.category == 'A' && builtin_type(info.elem).is_some_and(|elem| elem.array == type_oid)
+    };
+    matches!(type_oid, JSON | JSONB | JSONPATH | INET | CIDR | MACADDR | MACADDR8 | BIT | VARBIT | PG_LSN)
+        || matches!(type_oid, POINT | LSEG | PATH | BOX | POLYGON | LINE | CIRCLE)
+        || builtin_type(type_oid).is_some_and(|info| {
+            matches!(info.typtype, 'r' | 'm') || is_array(info) && Repr::of_type(info.elem).is_some()
+        })
 }
 
 /// Collects values into an array.

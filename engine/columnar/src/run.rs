@@ -25,7 +25,9 @@ use datafusion_physical_plan::metrics::MetricValue;
 use futures_util::StreamExt;
 use redoubt_access::Pushdown;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Offload, OffloadedRows, PushdownMode, Work, pushdown_detail, pushdown_of};
+use redoubt_exec::{
+    ExecContext, Offload, OffloadedRows, PushdownMode, Supplier, Work, pushdown_detail, pushdown_of,
+};
 use redoubt_functions::{Datum, PlainEnv};
 use redoubt_plan::explain::{NodeDetail, NodeStats};
 use redoubt_plan::subplan::SubPlanId;
@@ -126,6 +128,7 @@ impl DataFusion {
         ctx: &ExecContext<'_>,
         around: &Arc<Surroundings>,
         team: Option<&Team>,
+        supplier: Supplier<'_>,
     ) -> PgResult<Running> {
         let backend = ctx.storage.txn.backend().clone();
         let holders = Arc::new(Holders::default());
@@ -154,10 +157,11 @@ impl DataFusion {
                 return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
             }
         };
-        let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around)?;
+        let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around, supplier)?;
         let cut = translator.team.map_or(Ok(None), |team| team.cut(&built.exec));
         let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
         let ((sender, batches), context) = (mpsc::channel(WAITING_BATCHES), self.task_context()?);
+        translator.supplied.iter().try_for_each(|rows| rows.fill(supplier, &context))?;
         let task = match &cut {
             None => runtime()?.spawn(run(ready(Ok((built.exec, Arc::new(context)))), sender)),
             Some((team, exec)) => {
@@ -189,17 +193,21 @@ impl DataFusion {
         subqueries: &[SubPlanId],
         ctx: &ExecContext<'_>,
         around: &Surroundings,
+        supplier: Supplier<'_>,
     ) -> PgResult<Vec<(NodeId, NodeStats)>> {
         let mut measured = Vec::new();
         for id in subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
             let subplan = &plan.subplans[id.index()];
-            let mut rows = self.start(plan, subplan.root, ctx, &around.frame)?;
-            match Answer::of(subplan, &mut *rows, &mut around.frame.clone(), self.memory_bytes) {
+            let answer = self.start(plan, subplan.root, ctx, &around.frame, supplier).and_then(|mut rows| {
+                let answer = Answer::of(subplan, &mut *rows, &mut around.frame.clone(), self.memory_bytes);
+                rows.measured(&mut |node, stats| measured.push((node, stats)));
+                answer
+            });
+            match answer {
                 // What is not about the rows, or the room for them, ends the statement in any case.
                 Err(error) if !matches!(class(&error).as_str(), "21" | "22" | "53") => return Err(error),
                 answer => around.answers[id.index()].get_or_init(|| answer),
             };
-            rows.measured(&mut |node, stats| measured.push((node, stats)));
         }
         Ok(measured)
     }
@@ -216,17 +224,18 @@ impl Offload for DataFusion {
         node: NodeId,
         ctx: &ExecContext<'_>,
         frame: &[Datum],
+        supplier: Supplier<'_>,
     ) -> PgResult<Box<dyn OffloadedRows>> {
         let settings = (*ctx.env.settings()).clone();
         let env = PlainEnv::new(settings, ctx.env.transaction_timestamp_us());
         let around = Arc::new(Surroundings::new(plan, frame, env));
         let team = self.sharing.as_ref().and_then(|sharing| Team::of(sharing, ctx));
-        let mut running = self.launch((plan, node), ctx, &around, team.as_ref())?;
+        let mut running = self.launch((plan, node), ctx, &around, team.as_ref(), supplier)?;
         if let Some(error) = running.lost_before_rows() {
             tracing::warn!(cause = error.fields().detail, "a query runs again without the readers");
             metrics::counter!("redoubt_datafusion_retries_total").increment(1);
             drop(running);
-            running = self.launch((plan, node), ctx, &around, None)?;
+            running = self.launch((plan, node), ctx, &around, None, supplier)?;
         }
         Ok(Box::new(running))
     }

@@ -7,7 +7,7 @@
 use crate::accumulate::{emit, passes};
 use crate::error::to_datafusion;
 use crate::evaluate::Surroundings;
-use crate::repr::{Collector, Reader, Repr};
+use crate::repr::{Collector, Reader, Repr, is_opaque};
 use arrow::array::{ArrayRef, BooleanArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
@@ -92,6 +92,9 @@ impl Transitions {
         // The state goes before the arguments of an ordinary function.
         let mut args = vec![Datum::Null; count + 1];
         let mut scratch = Vec::new();
+        // `array_agg`, `jsonb_agg` and their kin.
+        let keeps_rows = is_opaque(call.result_type);
+        let kept_bytes = |arg: &Datum| size_of::<Datum>() + arg.payload_bytes();
         for (row, &group) in groups.iter().enumerate() {
             if !passes(filter, row) {
                 continue;
@@ -114,8 +117,10 @@ impl Transitions {
                 self.bytes += scratch.len() + 48;
                 state.seen.insert(scratch.clone().into());
             }
-            if let Some(Datum::Text(text)) = args.get(1) {
-                self.bytes += text.len();
+            match args.get(1) {
+                Some(Datum::Text(text)) => self.bytes += text.len(),
+                _ if keeps_rows => self.bytes += args[1..].iter().map(kept_bytes).sum::<usize>(),
+                _ => {}
             }
             take_in(call, &context, state, &mut args)?;
         }

@@ -10,12 +10,14 @@ mod join;
 mod layout;
 mod sort;
 mod subqueries;
+mod supplied;
 mod window;
 
 pub(crate) use group::depends_on_order;
 pub(crate) use join::builds_outer;
 pub(crate) use sort::only_copies;
 pub(crate) use subqueries::is_independent;
+pub(crate) use supplied::is_supplied;
 
 use crate::cache::{ColumnId, STRETCH_BLOCKS};
 use crate::distributed::{MeterExec, Team};
@@ -23,6 +25,7 @@ use crate::evaluate::Surroundings;
 use crate::heap_scan::{HeapScanExec, Source};
 use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
 use crate::repr::Repr;
+use crate::supplied::Supplied;
 use datafusion_common::DataFusionError;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion_physical_plan::union::UnionExec;
@@ -83,6 +86,8 @@ pub(crate) struct Translator<'a> {
     probes: HashMap<NodeId, Vec<Work>>,
     /// Subqueries that have to run first.
     pub subqueries: Vec<SubPlanId>,
+    /// Rows that the row executor has to supply first.
+    pub supplied: Vec<Arc<Supplied>>,
     /// The layouts of slots written in the subtree.
     layouts: HashMap<Slot, Repr>,
     /// What each node of the plan has become.
@@ -109,6 +114,7 @@ impl<'a> Translator<'a> {
             sets: 0,
             probes: HashMap::new(),
             subqueries: Vec::new(),
+            supplied: Vec::new(),
             layouts: HashMap::new(),
             built: Vec::new(),
             error: None,
@@ -139,7 +145,7 @@ impl<'a> Translator<'a> {
             | NodeKind::Hash(child)
             | NodeKind::Material(child) => self.node(*child)?,
             NodeKind::Result { child: Some(child), once: None } => self.node(*child)?,
-            NodeKind::Result { child: None, .. } => return refuse("a query without tables"),
+            kind if is_supplied(kind) => self.supplied(id)?,
             NodeKind::Result { .. } => return refuse("a condition that is tested once"),
             NodeKind::HashJoin(join) => self.hash_join(id, join)?,
             NodeKind::NestedLoop(join) => self.nested_loop(id, join)?,
@@ -307,9 +313,6 @@ fn name_of(kind: &NodeKind) -> &'static str {
         NodeKind::ProjectSet(_) => "set-returning functions",
         NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_) => "an index scan",
         NodeKind::BitmapIndexScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => "an index scan",
-        NodeKind::FunctionScan(_) => "functions in FROM",
-        NodeKind::ValuesScan(_) => "VALUES lists",
-        NodeKind::CteScan(_) => "WITH queries that are not inlined",
         NodeKind::WorkTableScan(_) | NodeKind::RecursiveUnion(_) => "recursive WITH queries",
         NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full join by merging",
         NodeKind::MergeJoin(_) => "a merge join",

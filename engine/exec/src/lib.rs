@@ -44,7 +44,7 @@ pub use instrument::shown_usage;
 pub use interpret::store::store_in_jsonb;
 pub use interpret::{ElementSet, apply_fast, compare_with_elements};
 pub use nodes::modify::{Feed, RowSource};
-pub use offload::{Offload, OffloadedRows};
+pub use offload::{Offload, OffloadedRows, Supplier};
 pub use position::Updatable;
 pub use pushdown::{PushdownMode, pushdown_detail, pushdown_of};
 pub use quicksort::sort as quicksort;

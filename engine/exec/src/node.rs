@@ -183,7 +183,7 @@ fn range_of(kind: &NodeKind) -> Option<usize> {
     }
 }
 
-fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
+pub(crate) fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
     let child = |id: NodeId| PlanState::new(plan, id);
     match &plan.nodes[id.index()].kind {
         NodeKind::Result { child: inner, .. } => {

@@ -10,18 +10,22 @@ use redoubt_plan::explain::NodeStats;
 use redoubt_plan::{NodeId, Plan};
 use std::sync::Arc;
 
+/// Runs a node without children here, and shows the frame for each of its rows, before its filter and projection.
+pub type Supplier<'a> = &'a mut dyn FnMut(NodeId, &mut dyn FnMut(&[Datum]) -> PgResult<()>) -> PgResult<()>;
+
 /// An executor of subtrees.
 pub trait Offload {
     /// Starts the subtree under a node; `frame` has the values of what it reads from outside.
     ///
     /// # Errors
-    /// `0A000` for a subtree that it cannot run; those of opening tables.
+    /// `0A000` for a subtree that it cannot run; those of opening tables, and the supplier's.
     fn start(
         &self,
         plan: &Arc<Plan>,
         node: NodeId,
         ctx: &ExecContext<'_>,
         frame: &[Datum],
+        supplier: Supplier<'_>,
     ) -> PgResult<Box<dyn OffloadedRows>>;
 
     /// Whether the row executor may run a subtree that has ended with this error before its first row.

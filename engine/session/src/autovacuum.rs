@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The user that automatic work is done as.
-const USER: &str = "postgres";
+pub(crate) const USER: &str = "postgres";
 /// Stack of the thread: as deep as sessions' are.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -47,6 +47,17 @@ impl Instance {
     /// # Errors
     /// When there can be no thread.
     pub fn start_autovacuum(self: &Arc<Self>) -> std::io::Result<()> {
+        self.after_each_nap("autovacuum", |instance| {
+            if instance.settings().bool(Parameter::Autovacuum)
+                && let Err(error) = round(instance)
+            {
+                tracing::warn!(error = error.message(), "autovacuum gave up a round");
+            }
+        })
+    }
+
+    /// Starts a thread that works every `autovacuum_naptime`, until the server stops.
+    pub(crate) fn after_each_nap(self: &Arc<Self>, name: &str, work: fn(&Arc<Self>)) -> std::io::Result<()> {
         let signal = self.autovacuum.clone();
         let instance = Arc::downgrade(self);
         let body = move || {
@@ -55,14 +66,10 @@ impl Instance {
             };
             while Weak::upgrade(&instance).map(naptime).is_some_and(|naptime| signal.sleep(naptime)) {
                 let Some(instance) = Weak::upgrade(&instance) else { break };
-                if instance.settings().bool(Parameter::Autovacuum)
-                    && let Err(error) = round(&instance)
-                {
-                    tracing::warn!(error = error.message(), "autovacuum gave up a round");
-                }
+                work(&instance);
             }
         };
-        std::thread::Builder::new().name("autovacuum".into()).stack_size(STACK_BYTES).spawn(body)?;
+        std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(body)?;
         Ok(())
     }
 }

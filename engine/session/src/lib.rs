@@ -9,6 +9,7 @@ mod advisory;
 mod archive;
 mod autovacuum;
 pub mod cluster;
+mod column_cache;
 mod configuration_files;
 mod cursor;
 mod event_triggers;

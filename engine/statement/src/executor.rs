@@ -5,13 +5,14 @@ use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
     DataFusion, Peers, Sharing, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost,
+    uses_indexes,
 };
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
 use std::sync::Arc;
 
-pub use redoubt_columnar::{Readers, cached_tables, prewarm};
+pub use redoubt_columnar::{Readers, cached_tables, prewarm, renew, tables_in_use};
 
 /// Where a statement that is planned comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,13 +105,14 @@ impl Transaction<'_> {
         if total_cost(&plan) + rescans < min_cost || !self.planner_settings().enable_seqscan {
             return Ok(plan);
         }
-        let executor = self.datafusion();
-        let (plan, saved) = offload_parts(plan, min_cost, &executor);
+        let (executor, has_indexes) = (self.datafusion(), uses_indexes(&plan));
+        let (plan, saved) = offload_parts(plan, min_cost, &executor, false);
         if !runs_subqueries_once(&plan) && rescans == 0.0 {
             return Ok(plan);
         }
         // Only a costly statement is planned twice.
-        let (other, other_saved) = offload_parts(replan(&self.columnar_settings())?, min_cost, &executor);
+        let (other, other_saved) =
+            offload_parts(replan(&self.columnar_settings())?, min_cost, &executor, has_indexes);
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
         let is_cheaper = total_cost(&other) - other_saved < total_cost(&plan) + rescans - saved;
         Ok(if is_another && is_cheaper { other } else { plan })
@@ -137,6 +139,7 @@ impl Transaction<'_> {
             enable_hashagg: true,
             enable_sort: true,
             groups_subqueries: true,
+            filters_probes: true,
             joins_row_lists: false,
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             ..self.planner_settings()

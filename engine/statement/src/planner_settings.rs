@@ -76,6 +76,7 @@ impl<'s> Transaction<'s> {
                 _ => ConstraintExclusion::Partition,
             },
             groups_subqueries: false,
+            filters_probes: false,
             joins_row_lists: true,
             inlines_shared_ctes: false,
         }

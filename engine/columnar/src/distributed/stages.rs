@@ -16,6 +16,7 @@ use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion_physical_plan::limit::GlobalLimitExec;
 use datafusion_physical_plan::repartition::RepartitionExec;
 use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion_physical_plan::streaming::StreamingTableExec;
 use datafusion_physical_plan::union::UnionExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use std::sync::Arc;
@@ -53,6 +54,9 @@ impl Stages {
             let is_large = scan.blocks >= self.min_blocks && has_partitions(node);
             let divided = || (Arc::new(scan.divided(self.tasks)) as Exec, Place::Divided);
             return Ok(if is_large { divided() } else { (node.clone(), Place::Anywhere) });
+        }
+        if node.is::<StreamingTableExec>() {
+            return Ok((node.clone(), Place::Anywhere));
         }
         if let Some(join) = node.downcast_ref::<HashJoinExec>() {
             return self.join(node, *join.join_type());
@@ -193,7 +197,7 @@ fn has(node: &Exec, is_such: fn(&Exec) -> bool) -> bool {
 
 /// Whether it can be sent to another instance.
 fn is_portable(node: &Exec) -> bool {
-    !has(node, |node| node.is::<WindowExec>())
+    !has(node, |node| node.is::<WindowExec>() || node.is::<StreamingTableExec>())
 }
 
 /// Whether every instance that ran it would get the same rows. A limit leaves open which.

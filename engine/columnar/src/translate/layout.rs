@@ -67,9 +67,6 @@ impl Translator<'_> {
                 Some((*out, repr_of(*to)?))
             }
             Step::ArrayOp(op) => {
-                if self.layouts.contains_key(&op.array) {
-                    return refuse("a comparison with a computed array");
-                }
                 let site = &self.plan.call_sites[op.site.0 as usize];
                 if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
                     return refuse(format!("function {}", site.name));
@@ -79,7 +76,7 @@ impl Translator<'_> {
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
             Step::SubPlan { id, out } => self.learn_subquery(*id)?.map(|repr| (*out, repr)),
             Step::MakeArray { .. } | Step::ArrayCast(_) | Step::Subscript(_) | Step::Store(_) => {
-                return refuse("arrays");
+                return refuse("constructors, subscripts and casts of arrays");
             }
             Step::MakeRow(_) | Step::Field { .. } | Step::RowIsNull { .. } | Step::RowCompare(_) => {
                 return refuse("row values");

@@ -1,7 +1,7 @@
 //! Offload: a subtree that another executor runs.
 
 use crate::exec::Exec;
-use crate::node::{Node, PlanState};
+use crate::node::{Node, PlanState, build};
 use crate::offload::OffloadedRows;
 use redoubt_error::{PgError, PgResult};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
@@ -31,25 +31,33 @@ impl OffloadState {
         child
     }
 
-    fn start(&mut self, x: &Exec<'_>) -> PgResult<()> {
+    /// Starts the other executor, and asks it for the first row.
+    fn start(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let (Some(executor), Some(plan)) = (x.ctx.storage.offload, x.shared_plan) else {
             return Err(PgError::internal("a plan has a part for an executor that is not there"));
         };
-        self.rows = Some(Rows::There(executor.start(plan, self.child(x), x.ctx, &x.frame)?));
-        Ok(())
+        let (child, ctx, frame) = (self.child(x), x.ctx, x.frame.to_vec());
+        let mut rows = executor.start(plan, child, ctx, &frame, &mut |leaf, take| {
+            let mut leaf = build(plan, leaf);
+            while leaf.next(x)? {
+                take(&x.frame)?;
+            }
+            Ok(())
+        })?;
+        let found = rows.next(&mut x.frame);
+        self.rows = Some(Rows::There(rows));
+        found
     }
 
     /// The next row; false at the end.
     fn step(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let child = self.child(x);
-        let there = match self.rows.as_mut().expect("it has been started") {
-            Rows::Here(node) => return node.next(x),
-            Rows::There(rows) => rows,
+        let found = match &mut self.rows {
+            None => self.start(x),
+            Some(Rows::Here(node)) => return node.next(x),
+            Some(Rows::There(rows)) => rows.next(&mut x.frame),
         };
-        let error = match there.next(&mut x.frame) {
-            Ok(found) => return Ok(found),
-            Err(error) => error,
-        };
+        let Err(error) = found else { return found };
         let may = x.ctx.storage.offload.is_some_and(|executor| executor.may_run_by_rows(&error));
         if self.delivered || !may {
             return Err(error);
@@ -67,9 +75,6 @@ impl Node for OffloadState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         if self.done {
             return Ok(false);
-        }
-        if self.rows.is_none() {
-            self.start(x)?;
         }
         let found = self.step(x)?;
         self.delivered |= found;

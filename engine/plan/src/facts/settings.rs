@@ -39,6 +39,8 @@ pub struct PlannerSettings {
     pub constraint_exclusion: ConstraintExclusion,
     /// Correlated aggregates become joins with their groups, where they can.
     pub groups_subqueries: bool,
+    /// Scans drop the rows that a hash table lacks, so that a probe costs the same with any number of keys.
+    pub filters_probes: bool,
     /// Long lists of rows in IN become joins with VALUES.
     pub joins_row_lists: bool,
     /// A WITH query over tables is computed again for each reference, unless it says MATERIALIZED.
@@ -87,6 +89,7 @@ impl Default for PlannerSettings {
             enable_partition_pruning: true,
             constraint_exclusion: ConstraintExclusion::Partition,
             groups_subqueries: false,
+            filters_probes: false,
             joins_row_lists: true,
             inlines_shared_ctes: false,
         }

@@ -459,9 +459,10 @@ impl LevelPlanner<'_, '_> {
         let settings = self.builder.ctx.settings;
         let rest = without(&pair.clauses, keys);
         let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
-        let key_cost = self.exprs_cost(keys.iter().map(|clause| &clause.expr))?.total;
+        let charged = if settings.filters_probes { &keys[..1] } else { keys };
+        let key_cost = self.exprs_cost(charged.iter().map(|clause| &clause.expr))?.total;
         let hash = HashCosting {
-            keys: keys.len() as f64,
+            keys: charged.len() as f64,
             key_cost,
             inner_distinct: self.inner_distinct(pair, keys)?,
             key_matches: self.key_matches(outer, inner, keys)?,

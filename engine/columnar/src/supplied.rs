@@ -1,0 +1,90 @@
+//! Rows that are in no table: of functions, VALUES and stored WITH queries. The row executor supplies all of them before
+//! the subtree starts.
+
+use crate::error::from_datafusion;
+use crate::program_exec::schema_of_types;
+use crate::repr::{Collector, Repr};
+use crate::run::BATCH_ROWS;
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::SchemaRef;
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::streaming::PartitionStream;
+use futures_util::stream;
+use redoubt_error::{PgError, PgResult};
+use redoubt_exec::Supplier;
+use redoubt_plan::{NodeId, Slot};
+use std::sync::{Arc, OnceLock};
+
+/// A batch ends when its values have about so many bytes.
+const MAX_BATCH_BYTES: usize = 1 << 20;
+
+/// The rows of one node.
+#[derive(Debug)]
+pub(crate) struct Supplied {
+    node: NodeId,
+    columns: Vec<(Slot, Repr)>,
+    schema: SchemaRef,
+    batches: OnceLock<(Vec<RecordBatch>, MemoryReservation)>,
+}
+
+impl Supplied {
+    pub(crate) fn new(node: NodeId, columns: Vec<(Slot, Repr)>) -> Supplied {
+        let schema = schema_of_types(columns.iter().map(|(_, repr)| repr.data_type()));
+        Supplied { node, columns, schema, batches: OnceLock::new() }
+    }
+
+    /// Gets the rows. They count against the subtree's memory.
+    pub(crate) fn fill(&self, supplier: Supplier<'_>, context: &TaskContext) -> PgResult<()> {
+        let memory = MemoryConsumer::new("supplied rows").register(context.memory_pool());
+        let (mut batches, mut open) = (Vec::new(), self.begin());
+        let mut close = |open: OpenBatch| {
+            let arrays = open.collectors.into_iter().map(Collector::finish).collect();
+            let options = RecordBatchOptions::new().with_row_count(Some(open.rows));
+            let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
+                .map_err(|error| PgError::internal(format!("Arrow: {error}")))?;
+            // Rows without columns have to end somewhere too.
+            memory
+                .try_grow(batch.get_array_memory_size() + open.rows)
+                .map_err(|error| from_datafusion(&error))?;
+            batches.push(batch);
+            PgResult::Ok(())
+        };
+        supplier(self.node, &mut |frame| {
+            for (collector, (slot, _)) in open.collectors.iter_mut().zip(&self.columns) {
+                collector.push(&frame[slot.index()])?;
+                open.bytes += frame[slot.index()].payload_bytes();
+            }
+            open.rows += 1;
+            let is_full = open.rows == BATCH_ROWS || open.bytes >= MAX_BATCH_BYTES;
+            if is_full { close(std::mem::replace(&mut open, self.begin())) } else { Ok(()) }
+        })?;
+        close(open)?;
+        self.batches.get_or_init(|| (batches, memory));
+        Ok(())
+    }
+
+    fn begin(&self) -> OpenBatch {
+        let collectors = self.columns.iter().map(|(_, repr)| Collector::new(*repr, 0)).collect();
+        OpenBatch { collectors, rows: 0, bytes: 0 }
+    }
+}
+
+struct OpenBatch {
+    collectors: Vec<Collector>,
+    rows: usize,
+    bytes: usize,
+}
+
+impl PartitionStream for Supplied {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let (batches, _) = self.batches.get().expect("rows are supplied before their subtree starts");
+        let batches = stream::iter(batches.clone().into_iter().map(Ok));
+        Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), batches))
+    }
+}

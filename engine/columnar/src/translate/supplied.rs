@@ -1,0 +1,68 @@
+//! Which nodes the row executor may run ahead of their subtree (`crate::supplied`). It may have to run them again, so they
+//! must have no effects.
+
+use super::layout::repr_of;
+use super::{Built, Translated, Translator, refuse};
+use crate::supplied::Supplied;
+use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use redoubt_analyze::query::CommandType;
+use redoubt_plan::program::Program;
+use redoubt_plan::scan::ValuesRow;
+use redoubt_plan::{NodeId, NodeKind, Slot};
+use std::sync::Arc;
+
+pub(crate) fn is_supplied(kind: &NodeKind) -> bool {
+    matches!(
+        kind,
+        NodeKind::FunctionScan(_)
+            | NodeKind::ValuesScan(_)
+            | NodeKind::CteScan(_)
+            | NodeKind::Result { child: None, .. }
+    )
+}
+
+impl Translator<'_> {
+    pub(super) fn supplied(&mut self, id: NodeId) -> Translated<Built> {
+        let (range, wanted) = self.supplied_columns(&self.plan_node(id).kind)?;
+        let mut columns = Vec::with_capacity(wanted.len());
+        for (at, slot) in wanted {
+            let repr = repr_of(self.plan.ranges[range].columns[at].type_oid)?;
+            self.set_layout(slot, repr)?;
+            columns.push((slot, repr));
+        }
+        let rows = Arc::new(Supplied::new(id, columns.clone()));
+        self.supplied.push(rows.clone());
+        let exec = StreamingTableExec::try_new(rows.schema().clone(), vec![rows], None, [], false, None)?;
+        Ok(Built { exec: Arc::new(exec), columns: columns.into_iter().map(Some).collect() })
+    }
+
+    /// The node's range, and the slots of those of its columns that are read.
+    fn supplied_columns(&self, kind: &NodeKind) -> Translated<(usize, Vec<(usize, Slot)>)> {
+        let verify = |program: &Program| Translator::new(&self.around, None, None, 1).learn(program);
+        match kind {
+            NodeKind::FunctionScan(scan) if scan.volatile => refuse("volatile functions in FROM"),
+            NodeKind::FunctionScan(scan) => {
+                let slots = scan.functions.iter().flat_map(|function| &function.columns);
+                let slots = slots.chain([&scan.ordinality]).enumerate();
+                Ok((scan.range, slots.filter_map(|(at, slot)| Some((at, (*slot)?))).collect()))
+            }
+            NodeKind::ValuesScan(scan) => {
+                scan.rows.iter().try_for_each(|row| match row {
+                    ValuesRow::Constant(_) => Ok(()),
+                    ValuesRow::Computed(program) => verify(program),
+                })?;
+                Ok((scan.range, scan.columns.to_vec()))
+            }
+            // Its store is filled once, whoever reads it.
+            NodeKind::CteScan(scan) => match &self.plan.ctes[scan.cte] {
+                Some(cte) if cte.command == CommandType::Select => Ok((scan.range, scan.columns.to_vec())),
+                _ => refuse("statements that change rows"),
+            },
+            NodeKind::Result { once, .. } => {
+                once.iter().try_for_each(|once| verify(&once.program))?;
+                Ok((0, Vec::new()))
+            }
+            _ => unreachable!("its rows are not supplied"),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! A thread that brings the column cache up to date while no session works.
+
+use crate::activity::Doing;
+use crate::autovacuum::USER;
+use crate::instance::Instance;
+use crate::session::Session;
+use redoubt_access::TableId;
+use redoubt_error::PgResult;
+use redoubt_statement::executor::{renew, tables_in_use};
+use redoubt_statement::scope::StatementScope;
+use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
+use std::sync::Arc;
+
+impl Instance {
+    /// Starts the thread. It wakes as often as autovacuum, whose work changes blocks too.
+    ///
+    /// # Errors
+    /// When there can be no thread.
+    pub fn start_renewing_columns(self: &Arc<Self>) -> std::io::Result<()> {
+        self.after_each_nap("column-cache", |instance| {
+            for table in tables_in_use().into_iter().filter(|_| instance.is_idle()) {
+                // Whoever needs its lock or its database may end it.
+                if let Err(error) = renew_table(instance, table) {
+                    tracing::debug!(error = error.message(), "the column cache was not renewed");
+                }
+            }
+        })
+    }
+
+    /// A session that waits for a lock is active too, so the renewal gets out of its way.
+    fn is_idle(&self) -> bool {
+        self.activities().iter().all(|(_, seen)| seen.automatic || seen.doing != Doing::Active)
+    }
+}
+
+fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
+    let Some(mut session) = Session::start_worker(instance, USER, database)? else { return Ok(()) };
+    session.begin_message();
+    session.report_running("renewing the column cache");
+    session.lifeline().attend(|| {
+        let tx = session.tx();
+        tx.ensure_transaction()?;
+        let tag = LockTag::Relation { database, relation };
+        if tx.txn().lock(tag, LockMode::AccessShare, LockWait::NoWait)? == LockOutcome::NotAvailable {
+            return Ok(());
+        }
+        let scope = StatementScope::current(tx)?;
+        // Only its own session reads a temporary table.
+        let Some(table) = scope.catalog().relation_by_oid(relation)?.filter(|table| table.persistence != 't')
+        else {
+            return Ok(());
+        };
+        let heap = redoubt_exec::Relations::open(&scope, relation)?.heap;
+        renew(&heap, &table.desc, &scope.snapshot, tx.column_cache_bytes(), || instance.is_idle())
+    })?;
+    session.commit_unanswered().map(drop)
+}
