@@ -242,6 +242,7 @@ const QUERIES: &[&str] = &[
     "SELECT small, word FROM t EXCEPT SELECT small, word FROM t WHERE id < 60",
     "SELECT small, word FROM t INTERSECT SELECT small, word FROM t WHERE id < 60",
     "SELECT id FROM t LIMIT 3 OFFSET 9000",
+    "SELECT id FROM t ORDER BY big LIMIT 0",
     "SELECT extract(YEAR FROM day), extract(dow FROM day + id % 2), extract(second FROM id % 2 * interval '0.5 s'), count(*)
         FROM t GROUP BY 1, 2, 3",
 ];

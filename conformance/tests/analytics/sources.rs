@@ -34,10 +34,8 @@ const QUERIES: &[&str] = &[
     "SELECT name, count(*) FROM t JOIN (VALUES (1, 'one'), (2, NULL), (3, now()::date::text)) v (n, name) ON id % 5 = n GROUP BY 1",
     "SELECT sum(id) FROM (SELECT id FROM t UNION ALL SELECT 7 UNION ALL SELECT 9 WHERE now() < '2000-01-01') u",
     "WITH w AS MATERIALIZED (SELECT day, count(*) n FROM t GROUP BY 1) SELECT sum(a.n * id) FROM w a JOIN w USING (day) JOIN t USING (day)",
-    "SELECT count(*) FROM t WHERE id > (SELECT max(g) FROM generate_series(1, 19990) g)",
-    // The function fails, and only the second query comes to it.
-    "SELECT count(*) FROM t WHERE id > 0 OR id > (SELECT max(g) FROM generate_series(1, 2, 0) g)",
-    "SELECT count(*) FROM t WHERE id < 0 OR id > (SELECT max(g) FROM generate_series(1, 2, 0) g)",
+    "SELECT g, count(*) FROM generate_series(1, 3) g JOIN t ON id % 7 = g GROUP BY ROLLUP (g)",
+    "SELECT count(*) FROM t JOIN generate_series(1, 2, 0) g ON id = g",
 ];
 
 fn start() -> Server {
@@ -74,6 +72,28 @@ fn they_run_by_columns_where_that_pays() {
         let plan = server.psql(&format!("SET redoubt.datafusion_above_cost = 0; EXPLAIN {query}"));
         assert!(plan.starts_with(top), "{query}\n{plan}");
     }
+}
+
+#[test]
+fn a_function_that_no_row_comes_to_is_not_called() {
+    let query = "SELECT count(*) FROM t WHERE id > 0 OR id > (SELECT max(g) FROM generate_series(1, 2, 0) g)";
+    assert_eq!(start().psql(&format!("SET redoubt.datafusion_above_cost = 0; {query}")), "20000");
+}
+
+/// A second reader of the WITH query would go on behind the row that has failed.
+#[test]
+fn an_error_of_supplied_rows_ends_the_statement() {
+    let server = start();
+    server.psql(
+        "CREATE FUNCTION fails(n int) RETURNS int LANGUAGE plpgsql
+         AS 'BEGIN IF n = 2 THEN RAISE out_of_memory; END IF; RETURN n; END'",
+    );
+    let query = "WITH w AS (SELECT fails(g) n FROM generate_series(1, 3) g) SELECT count(*) FROM t JOIN w ON id % 7 = n";
+    let settings = "SET redoubt.datafusion_above_cost = 0;";
+    assert!(server.psql(&format!("{settings} EXPLAIN {query}")).starts_with("Custom Scan"));
+    assert!(
+        server.try_psql(&format!("{settings} {query}")).is_err_and(|error| error.contains("out_of_memory"))
+    );
 }
 
 #[test]

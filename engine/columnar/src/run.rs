@@ -157,11 +157,11 @@ impl DataFusion {
                 return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
             }
         };
-        let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around, supplier)?;
+        let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around)?;
         let cut = translator.team.map_or(Ok(None), |team| team.cut(&built.exec));
         let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
         let ((sender, batches), context) = (mpsc::channel(WAITING_BATCHES), self.task_context()?);
-        translator.supplied.iter().try_for_each(|rows| rows.fill(supplier, &context))?;
+        translator.supplied.values().try_for_each(|rows| rows.fill(supplier, &context))?;
         let task = match &cut {
             None => runtime()?.spawn(run(ready(Ok((built.exec, Arc::new(context)))), sender)),
             Some((team, exec)) => {
@@ -193,21 +193,19 @@ impl DataFusion {
         subqueries: &[SubPlanId],
         ctx: &ExecContext<'_>,
         around: &Surroundings,
-        supplier: Supplier<'_>,
     ) -> PgResult<Vec<(NodeId, NodeStats)>> {
         let mut measured = Vec::new();
         for id in subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
             let subplan = &plan.subplans[id.index()];
-            let answer = self.start(plan, subplan.root, ctx, &around.frame, supplier).and_then(|mut rows| {
-                let answer = Answer::of(subplan, &mut *rows, &mut around.frame.clone(), self.memory_bytes);
-                rows.measured(&mut |node, stats| measured.push((node, stats)));
-                answer
-            });
-            match answer {
+            let mut rows = self.start(plan, subplan.root, ctx, &around.frame, &mut |_, _| {
+                Err(PgError::internal("a subquery has rows supplied"))
+            })?;
+            match Answer::of(subplan, &mut *rows, &mut around.frame.clone(), self.memory_bytes) {
                 // What is not about the rows, or the room for them, ends the statement in any case.
                 Err(error) if !matches!(class(&error).as_str(), "21" | "22" | "53") => return Err(error),
                 answer => around.answers[id.index()].get_or_init(|| answer),
             };
+            rows.measured(&mut |node, stats| measured.push((node, stats)));
         }
         Ok(measured)
     }

@@ -39,7 +39,7 @@ use redoubt_plan::subplan::SubPlanId;
 use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, Slot};
 use redoubt_txn::Backend;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// Why a subtree stays with the row executor: what has no translation.
@@ -86,8 +86,8 @@ pub(crate) struct Translator<'a> {
     probes: HashMap<NodeId, Vec<Work>>,
     /// Subqueries that have to run first.
     pub subqueries: Vec<SubPlanId>,
-    /// Rows that the row executor has to supply first.
-    pub supplied: Vec<Arc<Supplied>>,
+    /// Rows that the row executor has to supply first, by their nodes' numbers.
+    pub supplied: BTreeMap<u32, Arc<Supplied>>,
     /// The layouts of slots written in the subtree.
     layouts: HashMap<Slot, Repr>,
     /// What each node of the plan has become.
@@ -114,7 +114,7 @@ impl<'a> Translator<'a> {
             sets: 0,
             probes: HashMap::new(),
             subqueries: Vec::new(),
-            supplied: Vec::new(),
+            supplied: BTreeMap::new(),
             layouts: HashMap::new(),
             built: Vec::new(),
             error: None,

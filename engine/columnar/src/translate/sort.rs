@@ -67,7 +67,8 @@ impl Translator<'_> {
                 }
             }
         };
-        self.sorted(built, &keys, fetch, &live)
+        // DataFusion's sort wants to keep a row at least.
+        self.sorted(built, &keys, fetch.map(|rows| rows.max(1)), &live)
     }
 
     /// Sorts what a node delivers.

@@ -21,6 +21,10 @@ impl Translator<'_> {
         let around = self.around.clone();
         let mut inner = Translator::new(&around, None, None, 1);
         inner.translate(subplan.root)?;
+        // No row might come to it, and the row executor cannot go on after an error of its own.
+        if !inner.supplied.is_empty() {
+            return refuse("subqueries in expressions that read other rows than tables'");
+        }
         self.subqueries.push(id);
         match &subplan.kind {
             SubPlanKind::Scalar => Ok(inner.layout(subplan.columns[0])),

@@ -3,6 +3,7 @@
 
 use super::layout::repr_of;
 use super::{Built, Translated, Translator, refuse};
+use crate::program_exec::Output;
 use crate::supplied::Supplied;
 use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use redoubt_analyze::query::CommandType;
@@ -30,10 +31,16 @@ impl Translator<'_> {
             self.set_layout(slot, repr)?;
             columns.push((slot, repr));
         }
-        let rows = Arc::new(Supplied::new(id, columns.clone()));
-        self.supplied.push(rows.clone());
+        // Each grouping set comes here.
+        let rows =
+            self.supplied.entry(id.0).or_insert_with(|| Arc::new(Supplied::new(id, columns.clone()))).clone();
         let exec = StreamingTableExec::try_new(rows.schema().clone(), vec![rows], None, [], false, None)?;
-        Ok(Built { exec: Arc::new(exec), columns: columns.into_iter().map(Some).collect() })
+        let outputs = columns.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        let columns: Vec<_> = columns.into_iter().map(Some).collect();
+        // It counts the rows, and looks for interrupts.
+        let exec =
+            self.program(Built { exec: Arc::new(exec), columns: columns.clone() }, Vec::new(), outputs);
+        Ok(Built { exec, columns })
     }
 
     /// The node's range, and the slots of those of its columns that are read.

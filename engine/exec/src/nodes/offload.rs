@@ -9,7 +9,8 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 pub(crate) struct OffloadState {
     id: NodeId,
     rows: Option<Rows>,
-    delivered: bool,
+    /// A row has been delivered, or a node has failed here: the subtree cannot run again.
+    is_final: bool,
     done: bool,
 }
 
@@ -23,7 +24,7 @@ enum Rows {
 
 impl OffloadState {
     pub(crate) fn new(id: NodeId) -> Self {
-        OffloadState { id, rows: None, delivered: false, done: false }
+        OffloadState { id, rows: None, is_final: false, done: false }
     }
 
     fn child(&self, x: &Exec<'_>) -> NodeId {
@@ -39,7 +40,7 @@ impl OffloadState {
         let (child, ctx, frame) = (self.child(x), x.ctx, x.frame.to_vec());
         let mut rows = executor.start(plan, child, ctx, &frame, &mut |leaf, take| {
             let mut leaf = build(plan, leaf);
-            while leaf.next(x)? {
+            while leaf.next(x).inspect_err(|_| self.is_final = true)? {
                 take(&x.frame)?;
             }
             Ok(())
@@ -59,7 +60,7 @@ impl OffloadState {
         };
         let Err(error) = found else { return found };
         let may = x.ctx.storage.offload.is_some_and(|executor| executor.may_run_by_rows(&error));
-        if self.delivered || !may {
+        if self.is_final || !may {
             return Err(error);
         }
         // The other executor ends first, and gives back what it holds.
@@ -77,7 +78,7 @@ impl Node for OffloadState {
             return Ok(false);
         }
         let found = self.step(x)?;
-        self.delivered |= found;
+        self.is_final |= found;
         self.done = !found;
         if let (false, Some(meter), Some(Rows::There(rows))) = (found, &mut x.meter, &self.rows) {
             rows.measured(&mut |node, stats| meter.set(node, stats));
@@ -86,7 +87,7 @@ impl Node for OffloadState {
     }
 
     fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        (self.rows, self.delivered, self.done) = (None, false, false);
+        (self.rows, self.is_final, self.done) = (None, false, false);
         Ok(())
     }
 }
