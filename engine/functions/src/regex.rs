@@ -11,10 +11,12 @@
 pub(crate) mod basic;
 pub(crate) mod bracket;
 pub(crate) mod functions;
+mod greedy;
 pub(crate) mod parse;
 mod stepping;
 pub(crate) mod syntax_tree;
 
+use crate::regex::greedy::Greedy;
 use crate::regex::parse::{Flags, invalid, parse};
 use crate::regex::stepping::{BYTES_PER_CHECK, SteppingSearch};
 use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
@@ -62,6 +64,7 @@ pub(crate) struct Regex {
     is_regular: bool,
     /// Every match ends where the text does.
     is_anchored_at_end: bool,
+    greedy: Option<Greedy>,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
 
@@ -107,7 +110,17 @@ impl Regex {
         let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
         let max_unchecked_bytes = MAX_UNCHECKED_WORK / search.memory_usage().max(1);
         let (stepping, automata) = Default::default();
-        Ok(Regex { tree, search, max_unchecked_bytes, stepping, is_regular, is_anchored_at_end, automata })
+        let greedy = Greedy::new(&tree).filter(|_| !tree.groups.is_empty());
+        Ok(Regex {
+            tree,
+            search,
+            max_unchecked_bytes,
+            stepping,
+            is_regular,
+            is_anchored_at_end,
+            greedy,
+            automata,
+        })
     }
 
     /// Where the leftmost match of the automaton starts, at or after a byte offset.
@@ -145,6 +158,14 @@ impl Regex {
     /// # Errors
     /// `2201B` when the expression is too complex.
     pub(crate) fn find(&self, text: &str, from: usize, with_groups: bool) -> PgResult<Option<Match>> {
+        let greedily = |whole| self.greedy.as_ref().filter(|_| with_groups)?.divide(text, whole);
+        // No match starts earlier or is longer.
+        if self.is_anchored_at_end
+            && from <= text.len()
+            && let Some(found) = greedily(from..text.len())
+        {
+            return Ok(Some(found));
+        }
         let mut from = from;
         while from <= text.len() {
             let Some(start) = self.start(text, from)? else { return Ok(None) };
@@ -159,6 +180,9 @@ impl Regex {
             let groups = vec![None; self.group_count()];
             if self.is_regular {
                 let Some(&end) = ends.first() else { return Err(too_complex()) };
+                if let Some(found) = greedily(start..end) {
+                    return Ok(Some(found));
+                }
                 let mut found = Match { whole: start..end, groups };
                 if with_groups && self.group_count() > 0 {
                     let mut division = Division { regex: self, text, groups: found.groups, attempts: 0 };

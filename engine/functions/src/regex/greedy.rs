@@ -1,0 +1,203 @@
+//! A short way to the groups of a plain sequence: each part takes all that it can, and nothing is given back.
+//!
+//! If that comes to the end of the match, no part could have had more, so it is the division that PostgreSQL makes.
+//! If not, it says nothing.
+
+use crate::regex::Match;
+use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
+use regex_syntax::hir::{ClassUnicode, Look};
+use std::ops::Range;
+
+/// Longer expressions are left to the automata.
+const MAX_STEPS: usize = 256;
+
+/// An expression as steps.
+pub(super) struct Greedy {
+    steps: Vec<Step>,
+    group_count: usize,
+}
+
+enum Step {
+    Start,
+    End,
+    /// So many characters of a set.
+    Run {
+        set: Box<Set>,
+        min: usize,
+        max: usize,
+    },
+    /// The next so many steps, if they match.
+    Optional(usize),
+    Open(usize),
+    Close(usize),
+}
+
+struct Set {
+    /// By byte; false beyond ASCII.
+    ascii: [bool; 256],
+    class: ClassUnicode,
+}
+
+impl Set {
+    fn new(class: &ClassUnicode) -> Box<Set> {
+        let mut set = Box::new(Set { ascii: [false; 256], class: class.clone() });
+        (0..128).for_each(|byte| set.ascii[usize::from(byte)] = set.has(char::from(byte)));
+        set
+    }
+
+    fn has(&self, c: char) -> bool {
+        let ranges = self.class.ranges();
+        ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
+    }
+
+    /// The bytes of the longest run at the start of a text.
+    fn run(&self, text: &str, min: usize, max: usize) -> Option<usize> {
+        let (mut bytes, mut count) = (0, 0);
+        loop {
+            let rest = text.as_bytes()[bytes..].iter().take(max - count);
+            let ascii = rest.take_while(|byte| self.ascii[usize::from(**byte)]).count();
+            (bytes, count) = (bytes + ascii, count + ascii);
+            match text[bytes..].chars().next() {
+                Some(c) if count < max && !c.is_ascii() && self.has(c) => {
+                    (bytes, count) = (bytes + c.len_utf8(), count + 1);
+                }
+                _ => return (count >= min).then_some(bytes),
+            }
+        }
+    }
+}
+
+impl Greedy {
+    /// Nothing for an expression that is no such sequence.
+    pub(super) fn new(tree: &Tree) -> Option<Greedy> {
+        let mut greedy = Greedy { steps: Vec::new(), group_count: tree.groups.len() };
+        let parts = match &tree.nodes[tree.root] {
+            Node::Concat(parts) => parts,
+            _ => std::slice::from_ref(&tree.root),
+        };
+        // With two choices in a part, the most of the first need not make the part longest.
+        parts.iter().all(|part| matches!(greedy.add(tree, *part), Some(0 | 1))).then_some(greedy)
+    }
+
+    /// Adds a node's steps, and says how many of them have a choice.
+    fn add(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
+        if self.steps.len() > MAX_STEPS || tree.preference(id) == Preference::Short {
+            return None;
+        }
+        let (step, choices) = match &tree.nodes[id] {
+            Node::Empty => return Some(0),
+            Node::Concat(parts) => return parts.iter().map(|part| self.add(tree, *part)).sum(),
+            Node::Look(Look::Start) => (Step::Start, 0),
+            Node::Look(Look::End) => (Step::End, 0),
+            Node::Class(class) => (Step::Run { set: Set::new(class), min: 1, max: 1 }, 0),
+            Node::Group { node, index } => {
+                self.steps.push(Step::Open(index - 1));
+                (Step::Close(index - 1), self.add(tree, *node)?)
+            }
+            Node::Repeat { node, min, max, .. } => match &tree.nodes[*node] {
+                Node::Class(class) => {
+                    let (min, max) = (*min as usize, max.map_or(usize::MAX, |max| max as usize));
+                    (Step::Run { set: Set::new(class), min, max }, usize::from(min < max))
+                }
+                _ if (*min, *max) == (0, Some(1)) => return self.add_optional(tree, *node),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        self.steps.push(step);
+        Some(choices)
+    }
+
+    /// Only of what has one length, and is not empty.
+    fn add_optional(&mut self, tree: &Tree, id: NodeId) -> Option<usize> {
+        let at = self.steps.len();
+        self.steps.push(Step::Optional(0));
+        let has_one_length = self.add(tree, id)? == 0;
+        self.steps[at] = Step::Optional(self.steps.len() - at - 1);
+        let takes_any = self.steps[at..].iter().any(|step| matches!(step, Step::Run { min: 1.., .. }));
+        (has_one_length && takes_any).then_some(1)
+    }
+
+    /// The match of exactly this part of a text, if the short way finds it.
+    pub(super) fn divide(&self, text: &str, whole: Range<usize>) -> Option<Match> {
+        let mut groups = vec![None; self.group_count];
+        (walk(&self.steps, text, whole.clone(), &mut groups)? == whole.end).then_some(Match { whole, groups })
+    }
+}
+
+/// Where the steps end, within a part of the text.
+fn walk(
+    mut steps: &[Step],
+    text: &str,
+    Range { start: mut at, end }: Range<usize>,
+    groups: &mut [Option<Range<usize>>],
+) -> Option<usize> {
+    while let Some(step) = steps.split_off_first() {
+        match step {
+            Step::Start if at > 0 => return None,
+            Step::End if at < text.len() => return None,
+            Step::Start | Step::End => {}
+            Step::Run { set, min, max } => at += set.run(&text[at..end], *min, *max)?,
+            Step::Open(group) => groups[*group] = Some(at..at),
+            Step::Close(group) => groups[*group].as_mut()?.end = at,
+            Step::Optional(count) => {
+                let inner = steps.split_off(..*count)?;
+                match walk(inner, text, at..end, groups) {
+                    Some(behind) => at = behind,
+                    None => inner.iter().for_each(|step| {
+                        if let Step::Open(group) = step {
+                            groups[*group] = None;
+                        }
+                    }),
+                }
+            }
+        }
+    }
+    Some(at)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::regex::Regex;
+    use crate::regex::parse::Flags;
+
+    const PARTS: [&str; 14] = [
+        "a",
+        "a*",
+        "(a?)",
+        "(.*)",
+        "([^b]+)",
+        "(ab)?",
+        "(?:é(b))?",
+        "(a+b)",
+        "(a?(?:ab)?)",
+        "(.{1,2})",
+        "(b*?)",
+        "(a)+",
+        "^",
+        "$",
+    ];
+    const TEXTS: [&str; 11] = ["", "a", "b", "ab", "aab", "abab", "éb", "éa", "aébb", "baaé", "abéba"];
+
+    #[test]
+    fn the_short_way_finds_what_the_automata_find() {
+        let mut walked = 0;
+        for pattern in
+            PARTS.iter().flat_map(|a| PARTS.iter().flat_map(move |b| PARTS.map(|c| [a, b, c].concat())))
+        {
+            let compiled = || Regex::new(&pattern, Flags::DEFAULT).expect("valid");
+            let (short, long) = (compiled(), Regex { greedy: None, ..compiled() });
+            for (text, from) in TEXTS.iter().flat_map(|text| [(text, 0), (text, text.ceil_char_boundary(1))])
+            {
+                let find = |regex: &Regex| {
+                    regex.find(text, from, true).expect("simple").map(|found| (found.whole, found.groups))
+                };
+                let expected = find(&long);
+                assert_eq!(find(&short), expected, "{pattern} in {text} from {from}");
+                let both = short.greedy.as_ref().zip(expected);
+                walked += both.and_then(|(greedy, (whole, _))| greedy.divide(text, whole)).iter().count();
+            }
+        }
+        assert!(walked > 5000, "{walked}");
+    }
+}
