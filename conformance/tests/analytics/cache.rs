@@ -74,18 +74,24 @@ fn an_idle_server_renews_what_was_scanned() {
     let server = start(&["-cautovacuum_naptime=1"]);
     let query = format!("{COLUMNS} SELECT count(*), sum(price) FROM t");
     server.psql(&query);
-    server.psql("DELETE FROM t WHERE id % 1000 = 0; INSERT INTO t (id, price) SELECT -g, 1 FROM generate_series(1, 50000) g");
-    let blocks: u64 = server.psql("SELECT pg_relation_size('t') / 8192").parse().expect("a number");
-    let (before, deadline) = (cached(&server, "blks_read"), Instant::now() + Duration::from_secs(120));
-    // Stretches are renewed in order, but any may be passed over while this asks.
-    while cached(&server, "blks_cached") < blocks {
-        assert!(Instant::now() < deadline, "the new blocks are not cached");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    // Stretches are renewed in order, but any may be passed over while this asks: then it tries again.
+    for round in 0.. {
+        server.psql(&format!(
+            "UPDATE t SET price = price + 1 WHERE id % 1000 = 0;
+             INSERT INTO t (id, price) SELECT -g - {round} * 50000, 1 FROM generate_series(1, 50000) g"
+        ));
+        let blocks: u64 = server.psql("SELECT pg_relation_size('t') / 8192").parse().expect("a number");
+        while cached(&server, "blks_cached") < blocks {
+            assert!(Instant::now() < deadline, "changed or new blocks are not cached");
+        }
+        let before = cached(&server, "blks_read");
+        let by_rows = server.psql("SET redoubt.executor = row; SELECT count(*), sum(price) FROM t");
+        assert_eq!(server.psql(&query), by_rows);
+        if cached(&server, "blks_read") == before {
+            break;
+        }
     }
-    assert_eq!(
-        server.psql(&query),
-        server.psql("SELECT count(*), sum(price) FROM (SELECT * FROM t FOR SHARE) t")
-    );
-    assert!(cached(&server, "blks_read") - before <= 20);
 }
 
 #[test]
@@ -245,6 +251,15 @@ const QUERIES: &[&str] = &[
     "SELECT id FROM t ORDER BY big LIMIT 0",
     "SELECT extract(YEAR FROM day), extract(dow FROM day + id % 2), extract(second FROM id % 2 * interval '0.5 s'), count(*)
         FROM t GROUP BY 1, 2, 3",
+    // Through the years around 1 BC, and before and behind midnight.
+    "SELECT extract(year FROM d), extract(Quarter FROM d), extract(month FROM d), extract(day FROM d)
+        FROM (SELECT day - 730600 + small FROM t) s (d)",
+    "SELECT extract(year FROM s), extract(day FROM s), extract(hour FROM s), extract(minute FROM s)
+        FROM (SELECT day - 730600 * (id % 2) + (id - 9000) * small * interval '59.5 s' FROM t) s (s)",
+    "SELECT extract(year FROM d), extract(month FROM d) FROM (SELECT CASE id WHEN 9 THEN 'infinity' ELSE day END FROM t) s (d)",
+    "SELECT extract(hour FROM day) FROM t",
+    "SELECT sum(small + 2147483641), sum(id + -2147483647), sum(big * 1000000 * (id % 3 - 1)), sum(9 - id) FROM t",
+    "SELECT sum(small + 2147483642) FROM t",
 ];
 
 #[test]

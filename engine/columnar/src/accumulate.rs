@@ -40,8 +40,12 @@ fn add_integers(
     total: usize,
     mut add: impl FnMut(usize, i64, i128),
 ) {
+    let all_count = filter.is_none() && array.null_count() == 0;
+    if all_count && let Some(narrow) = array.as_primitive_opt::<arrow::datatypes::Int32Type>() {
+        return batch_sums::add_all(groups, total, narrow.values().iter().copied().map(i64::from), add);
+    }
     let array = widen(array);
-    if filter.is_none() && array.null_count() == 0 {
+    if all_count {
         return batch_sums::add_all(groups, total, array.values().iter().copied(), add);
     }
     for (row, &group) in groups.iter().enumerate() {

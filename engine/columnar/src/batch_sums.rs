@@ -12,7 +12,11 @@ pub(crate) fn add_all(
     mut add: impl FnMut(usize, i64, i128),
 ) {
     if total == 1 && !groups.is_empty() {
-        add(0, groups.len() as i64, values.fold(0, |sum: i128, value| sum.wrapping_add(value.into())));
+        // The halves of a batch's values add up without carries, several at a time.
+        let (high, low) = values.fold((0_i64, 0_i64), |(high, low), value| {
+            (high.wrapping_add(value >> 32), low.wrapping_add(value & 0xffff_ffff))
+        });
+        add(0, groups.len() as i64, (i128::from(high) << 32) + i128::from(low));
     } else if total * LANES * 8 > groups.len() {
         groups.iter().zip(values).for_each(|(group, value)| add(*group, 1, value.into()));
     } else {

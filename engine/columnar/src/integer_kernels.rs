@@ -2,15 +2,24 @@
 
 use crate::evaluate::Column;
 use crate::repr::{Repr, widen};
-use arrow::array::{Array, ArrayRef, PrimitiveArray};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, PrimitiveArray};
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::{ArrowPrimitiveType, Int32Type, Int64Type};
+use arrow::datatypes::{ArrowPrimitiveType, Int16Type, Int32Type, Int64Type};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::program::FastOp;
 use std::sync::Arc;
 
 pub(crate) fn apply(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
     match op {
+        FastOp::Int4Add
+            if let (Column::Each(repr, array), Column::Same(Datum::Int4(more))) = (left, right) =>
+        {
+            match repr {
+                Repr::Int2 => plus(array.as_primitive::<Int16Type>(), *more),
+                Repr::Int4 => plus(array.as_primitive::<Int32Type>(), *more),
+                _ => int4(left, right, |left, right| Some(left.wrapping_add(right))),
+            }
+        }
         FastOp::Int4Add => int4(left, right, |left, right| Some(left.wrapping_add(right))),
         FastOp::Int4Sub => int4(left, right, |left, right| Some(left.wrapping_sub(right))),
         FastOp::Int4Mul => int4(left, right, |left, right| Some(left.wrapping_mul(right))),
@@ -38,6 +47,15 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
         (481 | 754, [value]) => apply(FastOp::Int8Add, value, zero),
         _ => None,
     }
+}
+
+/// In 32 bits, of which a vector register has twice as many.
+fn plus<T: ArrowPrimitiveType<Native: Into<i32>>>(array: &PrimitiveArray<T>, more: i32) -> Option<Column> {
+    let values = array.values().iter().map(|value| (*value).into());
+    let (least, greatest) = (i32::MIN.saturating_sub(more), i32::MAX.saturating_sub(more));
+    let all_fit = values.clone().fold(true, |all, value: i32| all & (value >= least) & (value <= greatest));
+    let sums = values.map(|value: i32| value.wrapping_add(more)).collect();
+    all_fit.then(|| Column::Each(Repr::Int4, Arc::new(Int32Array::new(sums, array.nulls().cloned()))))
 }
 
 fn int4(left: &Column, right: &Column, compute: impl Fn(i64, i64) -> Option<i64>) -> Option<Column> {

@@ -3,7 +3,7 @@
 
 use crate::evaluate::Column;
 use crate::repr::{Repr, repeat, widen};
-use crate::{integer_kernels, numeric_kernels, steps, text_kernels};
+use crate::{integer_kernels, numeric_kernels, steps, text_kernels, time_kernels};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
@@ -73,6 +73,7 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<
         }
         _ => numeric_kernels::call(proc_oid, operands, rows)
             .or_else(|| text_kernels::call(proc_oid, operands))
+            .or_else(|| time_kernels::call(proc_oid, operands))
             .or_else(|| integer_kernels::call(proc_oid, operands)),
     })
 }

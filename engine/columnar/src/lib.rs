@@ -37,6 +37,7 @@ mod stretches;
 mod subquery;
 mod supplied;
 mod text_kernels;
+mod time_kernels;
 mod transition;
 mod translate;
 mod verified;

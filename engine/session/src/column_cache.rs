@@ -5,7 +5,7 @@ use crate::autovacuum::USER;
 use crate::instance::Instance;
 use crate::session::Session;
 use redoubt_access::TableId;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_statement::executor::{renew, tables_in_use};
 use redoubt_statement::scope::StatementScope;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
@@ -20,8 +20,10 @@ impl Instance {
         self.after_each_nap("column-cache", |instance| {
             for table in tables_in_use().into_iter().filter(|_| instance.is_idle()) {
                 // Whoever needs its lock or its database may end it.
-                if let Err(error) = renew_table(instance, table) {
-                    tracing::debug!(error = error.message(), "the column cache was not renewed");
+                let is_failure =
+                    |error: &PgError| ![code::ADMIN_SHUTDOWN, code::QUERY_CANCELED].contains(&error.code());
+                if let Some(error) = renew_table(instance, table).err().filter(is_failure) {
+                    tracing::warn!(error = error.message(), "the column cache was not renewed");
                 }
             }
         })

@@ -100,6 +100,12 @@ pub fn now_us() -> i64 {
     since_1970 as i64 - UNIX_TO_POSTGRES_EPOCH_S * USECS_PER_SEC
 }
 
+/// The calendar's date of a finite `date`. Years count astronomically: 0 is 1 BC.
+pub fn year_month_day(days: i32) -> (i32, i32, i32) {
+    let civil = crate::datetime::date::to_civil(days);
+    (civil.year, civil.month, civil.day)
+}
+
 /// `22008`: beyond what a timestamp can hold.
 #[cold]
 pub(crate) fn out_of_range() -> PgError {
