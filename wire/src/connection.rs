@@ -236,7 +236,7 @@ where
                 let lifeline = self.session.lifeline();
                 self.instance.wait_durable(lsn, &lifeline).await?;
             }
-            match self.session.lifeline().attend(|| self.handle(message))? {
+            match self.session.lifeline().attend(|| self.handle_run(message))? {
                 Next::Continue | Next::Move => {}
                 Next::Answer => self.flush().await?,
                 Next::Close => {
@@ -290,8 +290,7 @@ where
     /// Waits for bytes, an interrupt, or an idle timeout.
     async fn read(&mut self) -> PgResult<()> {
         let idle = self.session.idle_timeout_ms().map(Duration::from_millis);
-        let limit = idle.unwrap_or(Duration::MAX);
-        let timeout = tokio::time::sleep(limit);
+        let timeout = async { tokio::time::sleep(idle.unwrap_or_default()).await };
         tokio::pin!(timeout);
         loop {
             let Incoming { half, bytes, woken } = self.output.input();
@@ -365,6 +364,21 @@ where
         self.output.report(&fatal, "");
         if let Err(error) = self.flush().await {
             tracing::debug!(%error, "the client could not be told why its connection ends");
+        }
+    }
+
+    /// Handles a request and, if it only leads up to an Execute, what has arrived behind it.
+    fn handle_run(&mut self, mut request: Request) -> PgResult<Next> {
+        use PgWireFrontendMessage as M;
+        loop {
+            let leads_up = matches!(request, Request::Message(M::Parse(_) | M::Bind(_) | M::Describe(_)));
+            let next = self.handle(request)?;
+            let must_wait = self.session.dependency().is_some_and(|lsn| lsn > self.instance.durable_end());
+            if !leads_up || must_wait || self.has_to_move() {
+                return Ok(next);
+            }
+            let Some(following) = self.next_message()? else { return Ok(next) };
+            request = following;
         }
     }
 

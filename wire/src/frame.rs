@@ -242,7 +242,10 @@ fn convert_texts(frame: &mut BytesMut, encoding: Encoding) -> PgResult<()> {
     };
     let mut parts = frame[start..].splitn(count + 1, |byte| *byte == 0);
     if !encoding.is_converted() {
-        return parts.take(count).try_for_each(|text| encoding.decode(text).map(drop));
+        return parts
+            .take(count)
+            .filter(|text| !text.is_ascii())
+            .try_for_each(|text| encoding.decode(text).map(drop));
     }
     let mut converted = BytesMut::from(&frame[..start]);
     for text in parts.by_ref().take(count) {

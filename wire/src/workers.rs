@@ -22,6 +22,10 @@ use tokio::runtime::{EnterGuard, Runtime};
 
 /// How long a turn may keep its seat.
 const SLICE: Duration = Duration::from_millis(1);
+/// How often the watcher looks while all turns are short. Each look interrupts a statement.
+const CALM_LOOK: Duration = Duration::from_millis(4);
+/// How long after a long turn it looks every [`SLICE`].
+const ALERT: Duration = Duration::from_secs(1);
 /// How often long turns are looked after, and how long the server counts as busy after a turn has begun.
 const ROUND: Duration = Duration::from_millis(20);
 /// A turn of this length is worth waking another thread for the sockets meanwhile.
@@ -89,6 +93,8 @@ struct State {
     last_turn: Option<(u64, Instant)>,
     /// When a turn last followed that of another task.
     last_change: Option<Instant>,
+    /// When a turn of a [`SLICE`] or more last ended.
+    last_long_turn: Option<Instant>,
     pace: Pace,
     over: bool,
 }
@@ -107,6 +113,8 @@ enum Pace {
     Never,
     /// Nobody can be held up: there is one connection, or what runs has no seat.
     EveryRound,
+    /// No turn has been long lately.
+    Calm,
     EverySlice,
 }
 
@@ -230,8 +238,12 @@ impl State {
         self.tasks.len() > 1 && self.last_change.is_some_and(|at| now - at < ROUND)
     }
 
-    fn pace_of_turns(&self) -> Pace {
-        if self.tasks.len() > 1 { Pace::EverySlice } else { Pace::EveryRound }
+    fn pace_of_turns(&self, now: Instant) -> Pace {
+        match self.last_long_turn {
+            _ if self.tasks.len() <= 1 => Pace::EveryRound,
+            Some(at) if now - at < ALERT => Pace::EverySlice,
+            _ => Pace::Calm,
+        }
     }
 }
 
@@ -334,7 +346,7 @@ impl Pool {
         state.slots[number].turn = Some((job, now));
         state.queued_turns += u64::from(!state.queue.is_empty());
         state.turns_since_poll = state.turns_since_poll.saturating_add(1);
-        let pace = state.pace_of_turns();
+        let pace = state.pace_of_turns(now);
         self.quicken(state, pace);
         let took = MutexGuard::unlocked(state, || {
             self.call(call);
@@ -346,6 +358,9 @@ impl Pool {
         });
         if let Some((job, _)) = state.slots[number].turn.take() {
             job.was_slow.store(took >= WORTH_A_THREAD, Ordering::Relaxed);
+        }
+        if took >= SLICE {
+            state.last_long_turn = Some(now + took);
         }
     }
 
@@ -401,6 +416,7 @@ impl Pool {
             match state.pace {
                 Pace::Never => self.pace_changed.wait(&mut state),
                 Pace::EveryRound => _ = self.pace_changed.wait_for(&mut state, ROUND),
+                Pace::Calm => _ = self.pace_changed.wait_for(&mut state, CALM_LOOK),
                 Pace::EverySlice => _ = self.pace_changed.wait_for(&mut state, SLICE),
             }
             let (now, before) = (Instant::now(), state.seats_taken);
@@ -414,7 +430,7 @@ impl Pool {
                 long.extend(state.turns().filter(|(_, since)| now - *since >= SLICE).cloned());
             }
             state.pace = match state.last_turn {
-                Some((_, at)) if now - at < ROUND => state.pace_of_turns(),
+                Some((_, at)) if now - at < ROUND => state.pace_of_turns(now),
                 _ if state.turns().next().is_some() => Pace::EveryRound,
                 _ => Pace::Never,
             };

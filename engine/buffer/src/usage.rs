@@ -64,7 +64,7 @@ const BY_RELATION: usize = Count::Fetched as usize + 1;
 const STRIPES: usize = 8;
 
 thread_local! {
-    static TOTALS: [Cell<u64>; COUNTS] = const { [const { Cell::new(0) }; COUNTS] };
+    static TOTALS: Cell<[u64; COUNTS]> = const { Cell::new([0; COUNTS]) };
     static STRIPE: usize = {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES
@@ -75,13 +75,13 @@ impl Count {
     /// Adds to this thread's total.
     #[inline]
     pub fn note(self, amount: u64) {
-        TOTALS.with(|totals| totals[self as usize].update(|total| total + amount));
+        TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].update(|total| total + amount));
     }
 
     /// This thread's total.
     #[inline]
     pub fn so_far(self) -> u64 {
-        TOTALS.with(|totals| totals[self as usize].get())
+        TOTALS.with(|totals| totals.as_array_of_cells()[self as usize].get())
     }
 }
 
@@ -93,13 +93,14 @@ impl Usage {
     /// This thread's totals.
     #[inline]
     pub fn so_far() -> Usage {
-        Usage(TOTALS.with(|totals| totals.each_ref().map(Cell::get)))
+        Usage(TOTALS.get())
     }
 
     /// Adds to this thread's totals what another has done for it.
     pub fn note(self) {
-        TOTALS
-            .with(|totals| totals.iter().zip(self.0).for_each(|(total, more)| total.set(total.get() + more)));
+        let mut totals = Usage::so_far();
+        totals += self;
+        TOTALS.set(totals.0);
     }
 
     /// A count of bytes, in blocks.

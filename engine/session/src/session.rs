@@ -18,8 +18,8 @@ use redoubt_statement::remembered::Remembered;
 use redoubt_statement::settings::{Parameter, SessionSettings};
 use redoubt_statement::transaction::StatementState;
 use redoubt_txn::{Backend, Interrupt, Txn};
+use rustc_hash::FxHashMap;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -63,10 +63,10 @@ pub struct Session {
     pub(crate) settings: SessionSettings,
     pub(crate) block: Block,
     pub(crate) txn: OnceCell<Txn>,
-    pub(crate) prepared: RefCell<HashMap<String, Arc<Prepared>>>,
-    pub(crate) portals: HashMap<String, Portal>,
+    pub(crate) prepared: RefCell<FxHashMap<String, Arc<Prepared>>>,
+    pub(crate) portals: FxHashMap<String, Box<Portal>>,
     /// Those that DECLARE has made.
-    pub(crate) cursors: RefCell<HashMap<String, crate::cursor::Cursor>>,
+    pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
     /// While a portal of a utility statement runs: the formats that Bind asked for.
     pub(crate) portal_formats: Option<Box<[i16]>>,
     /// Statements that were parsed without a name.
@@ -180,7 +180,7 @@ impl Session {
             block: Block::default(),
             txn: OnceCell::new(),
             prepared: RefCell::default(),
-            portals: HashMap::new(),
+            portals: FxHashMap::default(),
             cursors: RefCell::default(),
             portal_formats: None,
             unnamed: RefCell::default(),
@@ -221,6 +221,7 @@ impl Session {
     }
 
     /// `client_encoding`.
+    #[inline]
     pub fn client_encoding(&self) -> redoubt_functions::Encoding {
         self.settings.borrow().client_encoding()
     }
@@ -247,6 +248,7 @@ impl Session {
 
     /// A commit that the next statement builds on, and that is not durable yet: the connection waits for
     /// it without blocking a thread.
+    #[inline]
     pub fn dependency(&self) -> Option<Lsn> {
         let lsn = self.facts.backend.dependency();
         (lsn > Lsn::ZERO).then_some(lsn)

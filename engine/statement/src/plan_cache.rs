@@ -133,7 +133,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Checks a plan under `scope` and locks its tables; gives the scope to run it in, if it is still good. That is
-    /// a new one only if a lock is new: whoever held it may have changed the table.
+    /// a new one only if a lock is new and the log has gone on: whoever held the lock may have changed the table.
     pub fn revalidate(
         self,
         cached: &CachedPlan,
@@ -152,8 +152,13 @@ impl<'s> Transaction<'s> {
         if !self.lock_tables(&scope, &cached.planned.plan)? {
             return Ok(Some(scope));
         }
-        drop(scope);
-        Ok(Some(look()?).filter(|scope| cached.is_good(scope)))
+        let scope = if self.txn().is_latest(&scope.snapshot) {
+            scope
+        } else {
+            drop(scope);
+            look()?
+        };
+        Ok(cached.is_good(&scope).then_some(scope))
     }
 
     /// Whether to make a custom plan: `plan_cache_mode` may overrule what seems to pay.

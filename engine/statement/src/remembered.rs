@@ -1,6 +1,6 @@
 //! What a session remembers of the statements it has met, by their texts.
 
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 
 /// Statements that are remembered.
 const MAX_STATEMENTS: usize = 256;
@@ -9,7 +9,7 @@ const MAX_TEXT_BYTES: usize = 16 * 1024;
 
 /// Something about each of the last statements; those that have not been met for long are forgotten.
 pub struct Remembered<T> {
-    entries: HashMap<String, Entry<T>>,
+    entries: FxHashMap<String, Entry<T>>,
 }
 
 struct Entry<T> {
@@ -20,7 +20,7 @@ struct Entry<T> {
 
 impl<T> Default for Remembered<T> {
     fn default() -> Self {
-        Self { entries: HashMap::new() }
+        Self { entries: FxHashMap::default() }
     }
 }
 

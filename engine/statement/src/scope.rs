@@ -75,7 +75,9 @@ struct PathInputs {
 impl<'a> StatementScope<'a> {
     /// As of a snapshot. The session must be in a transaction.
     pub fn new(tx: Transaction<'a>, snapshot: Snapshot) -> PgResult<StatementScope<'a>> {
-        let catalog_snapshot = tx.txn().latest_snapshot()?;
+        let txn = tx.txn();
+        let is_enough = txn.isolation() == Isolation::ReadCommitted && txn.is_latest(&snapshot);
+        let catalog_snapshot = if is_enough { snapshot.clone() } else { txn.latest_snapshot()? };
         StatementScope::with(tx, snapshot, catalog_snapshot)
     }
 

@@ -165,6 +165,15 @@ impl Settings {
 
     /// States a fact about the session, such as `is_superuser`; not subject to SET's rules.
     pub fn set_fact(&mut self, parameter: Parameter, text: &str) {
+        // Each transaction states its modes, which are nearly always those of the last.
+        let says_so = |value: &Value| match value {
+            Value::Bool(on) => text == if *on { "on" } else { "off" },
+            Value::Text(known) => text == known,
+            Value::Int(_) | Value::Real(_) => false,
+        };
+        if says_so(&self.values[parameter as usize].0) && says_so(&self.reset[parameter as usize].0) {
+            return;
+        }
         let value = value::parse(parameter.definition(), text).expect("facts are valid values");
         self.reset[parameter as usize].0 = value.clone();
         self.values[parameter as usize].0 = value;
@@ -319,6 +328,7 @@ impl Settings {
     }
 
     /// The value of a Boolean parameter.
+    #[inline]
     pub fn bool(&self, parameter: Parameter) -> bool {
         match &self.values[parameter as usize].0 {
             Value::Bool(on) => *on,
@@ -327,6 +337,7 @@ impl Settings {
     }
 
     /// The value of an integer parameter, in its own unit.
+    #[inline]
     pub fn int(&self, parameter: Parameter) -> i64 {
         match &self.values[parameter as usize].0 {
             Value::Int(number) => *number,
@@ -343,6 +354,7 @@ impl Settings {
     }
 
     /// The value of a text or enum parameter.
+    #[inline]
     pub fn text(&self, parameter: Parameter) -> &str {
         match &self.values[parameter as usize].0 {
             Value::Text(text) => text,
@@ -368,6 +380,7 @@ impl Settings {
     }
 
     /// `client_encoding`.
+    #[inline]
     pub fn client_encoding(&self) -> Encoding {
         self.formats.client_encoding
     }

@@ -150,6 +150,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// The transaction layer's part. It must have begun.
+    #[inline]
     pub fn txn(self) -> &'s Txn {
         self.txn.get().expect("a statement runs inside a transaction")
     }
@@ -205,6 +206,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// `client_encoding`.
+    #[inline]
     pub fn client_encoding(self) -> redoubt_functions::Encoding {
         self.settings.borrow().client_encoding()
     }

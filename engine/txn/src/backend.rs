@@ -143,6 +143,7 @@ impl Backend {
 
     /// The position that must be durable before anything that this connection has seen or done may be told to
     /// its client, other than a bare command tag inside a transaction block (engine.md, "Visibility order").
+    #[inline]
     pub fn dependency(&self) -> Lsn {
         Lsn::new(self.dependency.load(Ordering::Relaxed))
     }

@@ -184,7 +184,9 @@ impl TxnManager {
             kept.push((lsn, xmin));
             Shared { txns: inner.clone(), backend: backend.clone(), lsn, xmin, xmax, directory }
         };
-        inner.settle(shared.lsn, shared.xmax);
+        if shared.xmin < shared.xmax {
+            inner.settle(shared.lsn, shared.xmax);
+        }
         Snapshot::new(shared, command)
     }
 

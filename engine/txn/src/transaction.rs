@@ -122,6 +122,7 @@ impl Txn {
     }
 
     /// Its isolation level.
+    #[inline]
     pub fn isolation(&self) -> Isolation {
         let levels = [Isolation::ReadCommitted, Isolation::RepeatableRead, Isolation::Serializable];
         levels[usize::from(self.isolation.load(Ordering::Relaxed))]
@@ -336,6 +337,13 @@ impl Txn {
     /// When this instance is fenced.
     pub fn latest_snapshot(&self) -> PgResult<Snapshot> {
         Ok(self.txns.take_snapshot(&self.backend, self.command())?.tracked_by(self.serial()))
+    }
+
+    /// Whether a snapshot taken now would see no more than this one.
+    pub fn is_latest(&self, snapshot: &Snapshot) -> bool {
+        Arc::ptr_eq(&snapshot.shared.backend, &self.backend)
+            && snapshot.command() == self.command()
+            && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency())
     }
 
     /// Notes that readers' catalog caches must be invalidated when this transaction commits.

@@ -164,10 +164,12 @@ impl<'a> Node<'a> {
     /// The first slot whose key is at or above `key`; [`Node::end`] when all are below.
     #[inline]
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
+        let wanted = head(key);
         let (mut low, mut high) = (FIRST, self.end().max(FIRST));
         while low < high {
             let middle = low + (high - low) / 2;
-            if self.key(middle).cmp(key) == Ordering::Less {
+            let other = self.key(middle);
+            if head(other).cmp(&wanted).then_with(|| other.cmp(key)) == Ordering::Less {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -187,6 +189,15 @@ impl<'a> Node<'a> {
     /// The slot of the child where the last key below `key` is, if there is one.
     pub(super) fn child_slot_before(self, key: &[u8]) -> u16 {
         self.lower_bound(key).saturating_sub(1).max(FIRST)
+    }
+}
+
+/// A key's first eight bytes, filled with zeros. Where two of these differ, they have the keys' order.
+#[inline]
+fn head(key: &[u8]) -> u64 {
+    match key.first_chunk() {
+        Some(bytes) => u64::from_be_bytes(*bytes),
+        None => key.iter().zip((0..8).rev()).fold(0, |head, (byte, at)| head | u64::from(*byte) << (at * 8)),
     }
 }
 

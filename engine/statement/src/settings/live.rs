@@ -18,16 +18,19 @@ impl SessionSettings {
     }
 
     /// All of them, to be read.
+    #[inline]
     pub fn borrow(&self) -> Ref<'_, Settings> {
         self.0.borrow()
     }
 
     /// [`Settings::bool`].
+    #[inline]
     pub fn bool(&self, parameter: Parameter) -> bool {
         self.0.borrow().bool(parameter)
     }
 
     /// [`Settings::int`].
+    #[inline]
     pub fn int(&self, parameter: Parameter) -> i64 {
         self.0.borrow().int(parameter)
     }
@@ -38,6 +41,7 @@ impl SessionSettings {
     }
 
     /// [`Settings::text`].
+    #[inline]
     pub fn text(&self, parameter: Parameter) -> Ref<'_, str> {
         Ref::map(self.0.borrow(), |settings| settings.text(parameter))
     }
