@@ -15,3 +15,5 @@ select (k + 4)::number::oid = id, id::number + 1 from o order by id;
 -- Parameters of type void are no arguments.
 prepare called(void) as select abs(-5, $1);
 execute called('');
+-- The one-byte type of the catalogs becomes a padded one.
+SELECT relkind::bpchar, relkind::char(3) || '|', octet_length(relkind::char(3)) FROM pg_class WHERE oid = 1259;

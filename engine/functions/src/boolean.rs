@@ -153,6 +153,7 @@ builtins! {
     "charge" = op::ge::<CharArg>: 2;
     "btcharcmp" = char_cmp: 2;
     "char_text" = char_text: 1;
+    "char_bpchar" = char_text: 1;
     "text_char" = text_to_char: 1;
     "chartoi4" = char_to_int4: 1;
     "i4tochar" = int4_to_char: 1;
