@@ -577,3 +577,22 @@ fn two_renamings_both_reach_a_view() {
         ],
     );
 }
+
+#[test]
+fn kept_plans_and_cursors_see_what_was_committed_meanwhile() {
+    const LOOK_UP: &str =
+        "BEGIN; DECLARE c CURSOR FOR SELECT to_regclass(name) FROM unnest('{u,u}'::text[]) name";
+    let steps = [
+        (0, "SELECT * FROM t; SELECT * FROM t; SELECT * FROM t", Ends(""), None),
+        (1, "BEGIN; LOCK t; INSERT INTO t VALUES (1)", Ends(""), None),
+        (0, "SELECT * FROM t", Blocks, None),
+        (1, "COMMIT", Ends(""), Some((0, "1"))),
+        (1, "BEGIN; ALTER TABLE t ADD b int DEFAULT 2", Ends(""), None),
+        (0, "SELECT * FROM t", Blocks, None),
+        (1, "COMMIT", Ends(""), Some((0, "1|2"))),
+        (0, LOOK_UP, Ends(""), None),
+        (1, "CREATE TABLE u ()", Ends(""), None),
+        (0, "FETCH c", Ends("u"), None),
+    ];
+    check("a new lock, and an old snapshot", &server("meanwhile"), "CREATE TABLE t (a int)", &steps);
+}
