@@ -64,6 +64,7 @@ pub(crate) struct Regex {
     is_regular: bool,
     /// Every match ends where the text does.
     is_anchored_at_end: bool,
+    /// Tried first for the groups of a plain sequence.
     greedy: Option<Greedy>,
     automata: RefCell<FxHashMap<(NodeId, usize), Rc<Automaton>>>,
 }
@@ -110,7 +111,7 @@ impl Regex {
         let is_anchored_at_end = hir.properties().look_set_suffix().contains(Look::End);
         let max_unchecked_bytes = MAX_UNCHECKED_WORK / search.memory_usage().max(1);
         let (stepping, automata) = Default::default();
-        let greedy = Greedy::new(&tree).filter(|_| !tree.groups.is_empty());
+        let greedy = if tree.groups.is_empty() { None } else { Greedy::new(&tree) };
         Ok(Regex {
             tree,
             search,
