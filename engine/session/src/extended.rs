@@ -333,7 +333,7 @@ impl Session {
         {
             return self.bind_cursor(portal, planned, bound.params, bound.columns, &prepared.text);
         }
-        self.portals.insert(portal.to_string(), Box::new(bound));
+        self.portals.insert(portal.to_string(), bound);
         Ok(())
     }
 
@@ -409,7 +409,7 @@ impl Session {
         let limit = if limit == 0 { u64::MAX } else { limit };
         let result = self.logged(&text, for_log.as_ref(), |session| {
             session.start_statement_timer()?;
-            match portal.as_deref_mut() {
+            match &mut portal {
                 Some(Portal { held: Some(held), .. }) => held.send(session, limit, client),
                 Some(portal) if portal.finished && !portal.prepared.returns_rows() => {
                     Err(cannot_be_run(name))

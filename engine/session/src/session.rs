@@ -64,7 +64,7 @@ pub struct Session {
     pub(crate) block: Block,
     pub(crate) txn: OnceCell<Txn>,
     pub(crate) prepared: RefCell<FxHashMap<String, Arc<Prepared>>>,
-    pub(crate) portals: FxHashMap<String, Box<Portal>>,
+    pub(crate) portals: FxHashMap<String, Portal>,
     /// Those that DECLARE has made.
     pub(crate) cursors: RefCell<FxHashMap<String, crate::cursor::Cursor>>,
     /// While a portal of a utility statement runs: the formats that Bind asked for.
