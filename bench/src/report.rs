@@ -93,8 +93,15 @@ pub fn table(results: &Results) -> String {
 
 /// A Markdown table with a column for each pass: the median seconds of each query. Then what was wrong or refused.
 pub fn query_table(workload: &str, all: &[Answered]) -> String {
-    let passes: Vec<&[Answered]> =
-        all.chunk_by(|a, b| (&a.peer, &a.executor) == (&b.peer, &b.executor)).collect();
+    // Passes that took turns have their queries mixed.
+    let mut passes: Vec<Vec<Answered>> = Vec::new();
+    for one in all {
+        match passes.iter_mut().find(|pass| (&pass[0].peer, &pass[0].executor) == (&one.peer, &one.executor))
+        {
+            Some(pass) => pass.push(one.clone()),
+            None => passes.push(vec![one.clone()]),
+        }
+    }
     let name = |one: &Answered| match &one.executor {
         Some(kind) => format!("{}, {kind}", one.peer),
         None => one.peer.clone(),
@@ -138,6 +145,8 @@ mod tests {
         let expect = "| w, s | a | b |\n| --- | --- | --- |\n| Q1 | 2.000 | 4.000 |\n| Q2 | 1.000 | - |\n\
                       | all | 3.000 | - |\nQ2 on b: no\n";
         assert_eq!(query_table("w", &all), expect);
+        let in_turns = [0, 2, 1, 3].map(|at| all[at].clone());
+        assert_eq!(query_table("w", &in_turns), expect);
     }
 
     #[test]
