@@ -87,7 +87,8 @@ conformance: build
 differential: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin differential -- \
-	    $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(QUERIES),--queries $(QUERIES))
+	    $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(QUERIES),--queries $(QUERIES)) \
+	    $(if $(EXECUTOR),--executor $(EXECUTOR))
 
 fuzz: build
 	@tools/install-client

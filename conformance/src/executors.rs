@@ -30,6 +30,16 @@ pub struct Disagreement {
     pub datafusion: String,
 }
 
+impl std::fmt::Display for Disagreement {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "== {}: {}\n-- row\n{}-- datafusion\n{}",
+            self.file, self.statement, self.row, self.datafusion
+        )
+    }
+}
+
 /// What came of the queries so far.
 #[derive(Clone, Debug, Default)]
 pub struct ExecutorTally {

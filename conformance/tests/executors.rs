@@ -46,10 +46,7 @@ fn the_executors_agree_about_the_suite() {
     }
     let tally = both.tally();
     for found in &tally.disagreements {
-        eprintln!(
-            "== {}: {}\n-- row\n{}-- datafusion\n{}",
-            found.file, found.statement, found.row, found.datafusion
-        );
+        eprintln!("{found}");
     }
     assert!(tally.disagreements.is_empty(), "{}", tally.table(20));
     assert!(tally.ran > 150, "too little has run in DataFusion to say anything:\n{}", tally.table(20));

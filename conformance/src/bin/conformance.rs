@@ -265,8 +265,7 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
             fallen.push(name.as_str());
         }
         for new in &both.tally().disagreements[shown..] {
-            println!("== {}: {}", new.file, new.statement);
-            println!("-- row\n{}-- datafusion\n{}", new.row, new.datafusion);
+            println!("{new}");
             shown += 1;
         }
     }
