@@ -53,7 +53,7 @@ impl SideBySide {
         let mut both =
             SideBySide { ours: RawClient::session(our_port), theirs: RawClient::session(their_port) };
         for client in [&mut both.ours, &mut both.theirs] {
-            for text in [SETTINGS, TABLES] {
+            for text in [TABLES, SETTINGS] {
                 if let Some(error) = client.query(text).iter().find(|message| message.kind == b'E') {
                     return Err(format!("{}: {text}", error.error()));
                 }
