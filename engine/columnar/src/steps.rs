@@ -5,9 +5,9 @@ use crate::evaluate::{Code, Column, Surroundings};
 use crate::kernels;
 use crate::repr::{Collector, Reader, Repr};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{ElementSet, compare_with_elements};
+use redoubt_exec::{ElementSet, compare_with_elements, make_array, subscript};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare, io};
-use redoubt_plan::program::{Comparison, FastOp, Program, SiteId, Step};
+use redoubt_plan::program::{ArrayOp, Comparison, FastOp, Program, SiteId, Step};
 use redoubt_plan::{Slot, SlotSet};
 
 /// The slots that a step reads, and the one that it writes. None for a step without a translation.
@@ -30,6 +30,13 @@ pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
         }
         Step::Distinct { args, out, .. } | Step::NullIf { args, out, .. } => (run(args, 2), Some(out)),
         Step::ArrayOp(ref op) => (vec![op.args, op.array], Some(op.out)),
+        Step::MakeArray { args, count, out, .. } => {
+            ((0..count as usize).map(|at| args.plus(at)).collect(), Some(out))
+        }
+        Step::Subscript(ref op) => {
+            let indexes = op.indexes.iter().flat_map(|(lower, upper)| [*lower, *upper]).flatten();
+            ([op.container].into_iter().chain(indexes).collect(), Some(op.out))
+        }
         Step::SubPlan { id, out } => (code.look_ups[id.index()].1.clone(), Some(out)),
         _ => (Vec::new(), None),
     }
@@ -110,20 +117,16 @@ pub(crate) fn compute(
                 value => io::input(to, typmod, &io::output_string(value, from, &around.env)?, &around.env),
             })
         }
-        Step::ArrayOp(ref op) => {
-            if let Some(column) =
-                kernels::any(around.code.call_sites[op.site.0 as usize].proc_oid, op.any, operands, rows)?
-            {
-                return Ok(column);
-            }
-            let set = match (op.hashed, &operands[1]) {
-                (Some((type_oid, cache)), Column::Same(Datum::Array(array))) => {
-                    around.sets[cache as usize].get_or_init(|| ElementSet::new(type_oid, array)).as_ref()
-                }
-                _ => None,
-            };
-            let context = around.context(op.site);
-            truths(&|pair| compare_with_elements(op, &context, &pair[0], &pair[1], set))
+        Step::ArrayOp(ref op) => against_elements(around, op, operands, rows),
+        Step::MakeArray { element_type, multidim, .. } => {
+            by_rows(Repr::Encoded, operands, rows, |elements| make_array(elements, element_type, multidim))
+        }
+        Step::Subscript(ref op) => {
+            let (read, _) = slots(&around.code, step);
+            let place = |slot| read.iter().position(|own| *own == slot).expect("it is an operand");
+            by_rows(layout(op.result_type)?, operands, rows, |values| {
+                subscript(op, |slot| &values[place(slot)])
+            })
         }
         Step::SubPlan { id, .. } => {
             let answer = around.answers[id.index()].get().expect("subqueries have run before");
@@ -131,6 +134,28 @@ pub(crate) fn compute(
         }
         _ => Err(not_here(&format!("{step:?}"))),
     }
+}
+
+/// `op ANY|ALL (array)`.
+fn against_elements(
+    around: &Surroundings,
+    op: &ArrayOp,
+    operands: &[Column],
+    rows: usize,
+) -> PgResult<Column> {
+    if let Some(column) =
+        kernels::any(around.code.call_sites[op.site.0 as usize].proc_oid, op.any, operands, rows)?
+    {
+        return Ok(column);
+    }
+    let set = match (op.hashed, &operands[1]) {
+        (Some((type_oid, cache)), Column::Same(Datum::Array(array))) => {
+            around.sets[cache as usize].get_or_init(|| ElementSet::new(type_oid, array)).as_ref()
+        }
+        _ => None,
+    };
+    let context = around.context(op.site);
+    by_rows(Repr::Bool, operands, rows, |pair| compare_with_elements(op, &context, &pair[0], &pair[1], set))
 }
 
 /// Computes a row at a time; once, if all operands are constants.

@@ -97,9 +97,16 @@ const OF_SETTINGS: &[Oid] = &[
     2522, 2523, 2524, 2525, 2527, 2528, 2529, 2530, 2531, 2532, 6203,
 ];
 
+/// Stable ones that write values of any type as text or JSON, which for types with a layout takes the settings alone:
+/// `array_to_string`, `concat`, `concat_ws`, `format`, `to_json`, `json_build_object` and their kin.
+#[rustfmt::skip]
+const OF_OUTPUT: &[Oid] = &[
+    384, 395, 3058, 3059, 3153, 3154, 3176, 3198, 3199, 3200, 3201, 3271, 3272, 3273, 3274, 3539, 3540, 3787,
+];
+
 /// Whether a function, by `pg_proc.oid`, may run outside a session.
 pub(crate) fn is_verified(proc_oid: Oid) -> bool {
-    IMMUTABLE.binary_search(&proc_oid).is_ok() || OF_SETTINGS.binary_search(&proc_oid).is_ok()
+    [IMMUTABLE, OF_SETTINGS, OF_OUTPUT].iter().any(|list| list.binary_search(&proc_oid).is_ok())
 }
 
 #[cfg(test)]
@@ -119,7 +126,7 @@ mod tests {
 
     #[test]
     fn lists_are_sorted() {
-        assert!(IMMUTABLE.is_sorted() && OF_SETTINGS.is_sorted());
+        assert!(IMMUTABLE.is_sorted() && OF_SETTINGS.is_sorted() && OF_OUTPUT.is_sorted());
         // int4pl, random, nextval.
         assert!(is_verified(177) && !is_verified(1598) && !is_verified(1574));
     }

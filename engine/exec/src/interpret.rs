@@ -9,7 +9,7 @@ mod fast;
 mod row;
 pub(crate) mod store;
 
-pub(crate) use array::make as make_array;
+pub use array::{make as make_array, subscript};
 pub(crate) use elements::ArrayCache;
 pub use elements::{ElementSet, compare_with_elements};
 pub use fast::apply as apply_fast;
@@ -177,11 +177,10 @@ impl<'a> Exec<'a> {
                 let elements = &self.frame[args.index()..args.index() + *count as usize];
                 (*out, array::make(elements, *element_type, *multidim)?)
             }
-            Step::Subscript(op) => (op.out, array::subscript(op, &self.frame)?),
+            Step::Subscript(op) => (op.out, array::subscript(op, |slot| &self.frame[slot.index()])?),
             Step::Store(op) => (op.out, store::store(op, &self.frame)?),
             Step::ArrayOp(op) => (op.out, self.array_op(op)?),
             Step::ArrayCast(cast) => (cast.out, self.array_cast(cast)?),
-            Step::RowCompare(compare) => (compare.out, self.row_compare(compare)?),
             Step::SubPlan { id, out } => {
                 let value = self.subplan(*id)?;
                 (*out, value)

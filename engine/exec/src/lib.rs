@@ -42,7 +42,7 @@ pub use foreign::{ForeignChange, ForeignRead};
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::shown_usage;
 pub use interpret::store::store_in_jsonb;
-pub use interpret::{ElementSet, apply_fast, compare_with_elements};
+pub use interpret::{ElementSet, apply_fast, compare_with_elements, make_array, subscript};
 pub use nodes::modify::{Feed, RowSource};
 pub use offload::{Offload, OffloadedRows, Supplier};
 pub use position::Updatable;

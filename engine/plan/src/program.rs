@@ -8,7 +8,6 @@
 
 use crate::slot::Slot;
 use crate::subplan::SubPlanId;
-use redoubt_analyze::query::ColumnType;
 use redoubt_functions::extension::TextSubscript;
 use redoubt_functions::{Oid, ScalarFn, TupleDesc};
 use serde::{Deserialize, Serialize};
@@ -311,7 +310,6 @@ pub enum Step {
         out: Slot,
     },
     /// `a[i]`, `a[i:j]`.
-    #[serde(skip)]
     Subscript(Box<SubscriptOp>),
     /// A value with one part replaced.
     #[serde(skip)]
@@ -332,9 +330,6 @@ pub enum Step {
     /// A cast of every element of an array.
     #[serde(skip)]
     ArrayCast(Box<ArrayCast>),
-    /// Row-wise `<`, `<=`, `>`, `>=`: compares consecutive pairs and stops at the first that differ.
-    #[serde(skip)]
-    RowCompare(Box<RowCompare>),
     /// A subquery's value.
     SubPlan {
         /// Which.
@@ -392,16 +387,17 @@ pub struct MakeRow {
 }
 
 /// A subscripted value.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SubscriptOp {
     /// How an extension's type is subscripted.
+    #[serde(skip)]
     pub extension: Option<TextSubscript>,
     /// The container.
     pub container: Slot,
-    /// The container's type, and the result's.
+    /// The container's type.
     pub container_type: Oid,
     /// The result's type.
-    pub ty: ColumnType,
+    pub result_type: Oid,
     /// Lower and upper subscripts.
     pub indexes: Box<[(Option<Slot>, Option<Slot>)]>,
     /// A slice.
@@ -472,34 +468,6 @@ pub struct ArrayCast {
     pub element_type: Oid,
     /// Result.
     pub out: Slot,
-}
-
-/// Row-wise comparison.
-#[derive(Debug, Clone)]
-pub struct RowCompare {
-    /// Per column: equality to find the deciding column, and the comparison that decides there.
-    pub columns: Box<[RowCompareColumn]>,
-    /// Whether equal rows satisfy the comparison.
-    pub or_equal: bool,
-    /// Result.
-    pub out: Slot,
-}
-
-/// One column of a row-wise comparison.
-#[derive(Debug, Clone)]
-pub struct RowCompareColumn {
-    /// Computes both operands (run only when the columns before are equal).
-    pub operands: Program,
-    /// The argument pair.
-    pub args: Slot,
-    /// Equality.
-    pub equal: ScalarFn,
-    /// Call site of the equality.
-    pub equal_site: SiteId,
-    /// `<` or `>`.
-    pub compare: ScalarFn,
-    /// Call site of the comparison.
-    pub compare_site: SiteId,
 }
 
 impl FastOp {

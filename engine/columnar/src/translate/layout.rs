@@ -3,7 +3,7 @@
 use super::{Refusal, Translated, Translator, refuse};
 use crate::repr::Repr;
 use crate::verified::is_verified;
-use redoubt_functions::{Oid, builtin_type_name};
+use redoubt_functions::{Oid, builtin_type_name, types};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{FastOp, Program, SiteId, Step, Value};
 
@@ -75,12 +75,18 @@ impl Translator<'_> {
             }
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
             Step::SubPlan { id, out } => self.learn_subquery(*id)?.map(|repr| (*out, repr)),
-            Step::MakeArray { .. } | Step::ArrayCast(_) | Step::Subscript(_) | Step::Store(_) => {
-                return refuse("constructors, subscripts and casts of arrays");
+            Step::MakeArray { element_type, out, .. } => {
+                repr_of(*element_type)?;
+                Some((*out, Repr::Encoded))
             }
-            Step::MakeRow(_) | Step::Field { .. } | Step::RowIsNull { .. } | Step::RowCompare(_) => {
-                return refuse("row values");
+            Step::Subscript(op) => {
+                repr_of(op.container_type)?;
+                Some((op.out, repr_of(op.result_type)?))
             }
+            Step::ArrayCast(_) | Step::Store(_) => {
+                return refuse("casts of arrays and assignments to their parts");
+            }
+            Step::MakeRow(_) | Step::Field { .. } | Step::RowIsNull { .. } => return refuse("row values"),
             Step::CheckDomain { .. } => return refuse("domains"),
             Step::Unsupported(what) => return refuse(what.to_string()),
         };
@@ -93,9 +99,16 @@ impl Translator<'_> {
     fn check_call(&self, site: SiteId) -> Translated<()> {
         let site = &self.plan.call_sites[site.0 as usize];
         if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
-            return refuse(format!("function {}", site.name));
+            return refuse(match &*site.name {
+                "" => format!("a cast to {}", type_name(site.result_type)),
+                name => format!("function {name}"),
+            });
         }
-        site.arg_types.iter().try_for_each(|type_oid| repr_of(*type_oid).map(drop))
+        // A literal that is passed for "any" has no type, and is a text.
+        site.arg_types
+            .iter()
+            .filter(|type_oid| **type_oid != types::UNKNOWN)
+            .try_for_each(|type_oid| repr_of(*type_oid).map(drop))
     }
 
     fn call_repr(&self, site: SiteId) -> Translated<Repr> {

@@ -4,11 +4,15 @@ use super::elements::{ArrayCache, compare_with_elements};
 use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, Dimension, Jsonb, fixed_element};
+use redoubt_plan::Slot;
 use redoubt_plan::program::{ArrayCast, ArrayOp, SubscriptOp};
 use std::sync::Arc;
 
 /// ARRAY[...].
-pub(crate) fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<Datum> {
+///
+/// # Errors
+/// `2202E` for arrays of different dimensions.
+pub fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgResult<Datum> {
     if !multidim {
         return Ok(Datum::Array(Arc::new(ArrayValue::from_elems(element_type, elements.to_vec()))));
     }
@@ -48,23 +52,26 @@ pub(crate) fn make(elements: &[Datum], element_type: u32, multidim: bool) -> PgR
 }
 
 /// `a[i]`, `a[i:j]`.
-pub(super) fn subscript(op: &SubscriptOp, frame: &[Datum]) -> PgResult<Datum> {
-    let container = &frame[op.container.index()];
+///
+/// # Errors
+/// `0A000` for a slice of what is no array.
+pub fn subscript<'v>(op: &SubscriptOp, value_of: impl Fn(Slot) -> &'v Datum) -> PgResult<Datum> {
+    let container = value_of(op.container);
     let array = match container {
         Datum::Null => return Ok(Datum::Null),
         Datum::Array(array) => array,
         value @ Datum::Extension { .. } => {
             let subscript = op.extension.ok_or_else(|| value.mismatch("array"))?;
-            return match op.indexes[0].1.map(|slot| &frame[slot.index()]) {
+            return match op.indexes[0].1.map(&value_of) {
                 Some(Datum::Text(key)) => (subscript.fetch)(value, key),
                 _ => Ok(Datum::Null),
             };
         }
-        Datum::Jsonb(value) => return jsonb_subscript(value, op, frame),
+        Datum::Jsonb(value) => return jsonb_subscript(value, op, value_of),
         _ if op.slice => return Err(no_fixed_slices()),
         fixed => {
             return match op.indexes[..] {
-                [(_, Some(index))] => match &frame[index.index()] {
+                [(_, Some(index))] => match value_of(index) {
                     Datum::Null => Ok(Datum::Null),
                     index => Ok(fixed_element(fixed, index.as_int4()?)?.unwrap_or(Datum::Null)),
                 },
@@ -72,8 +79,8 @@ pub(super) fn subscript(op: &SubscriptOp, frame: &[Datum]) -> PgResult<Datum> {
             };
         }
     };
-    let subscript = |slot: Option<redoubt_plan::Slot>| -> PgResult<Option<Option<i32>>> {
-        match slot.map(|slot| &frame[slot.index()]) {
+    let subscript = |slot: Option<Slot>| -> PgResult<Option<Option<i32>>> {
+        match slot.map(&value_of) {
             None => Ok(None),
             Some(Datum::Null) => Ok(Some(None)),
             Some(Datum::Int4(value)) => Ok(Some(Some(*value))),
@@ -96,10 +103,14 @@ pub(super) fn subscript(op: &SubscriptOp, frame: &[Datum]) -> PgResult<Datum> {
 }
 
 /// `j['a'][0]`: NULL where the path leads nowhere.
-fn jsonb_subscript(value: &Jsonb, op: &SubscriptOp, frame: &[Datum]) -> PgResult<Datum> {
+fn jsonb_subscript<'v>(
+    value: &Jsonb,
+    op: &SubscriptOp,
+    value_of: impl Fn(Slot) -> &'v Datum,
+) -> PgResult<Datum> {
     let mut found = value;
     for (_, index) in &op.indexes {
-        let part = match index.map(|slot| &frame[slot.index()]) {
+        let part = match index.map(&value_of) {
             Some(Datum::Int4(index)) => found.at_step(&index.to_string()),
             Some(Datum::Text(key)) => found.at_step(key),
             _ => None,

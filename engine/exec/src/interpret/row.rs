@@ -1,10 +1,8 @@
 //! Composite values.
 
-use super::is_true;
-use crate::exec::Exec;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, RecordValue};
-use redoubt_plan::program::{MakeRow, RowCompare};
+use redoubt_plan::program::MakeRow;
 use std::sync::Arc;
 
 /// IS NULL (all fields are NULL) or, negated, IS NOT NULL (no field is). Fields that are rows
@@ -45,20 +43,4 @@ pub(super) fn make(make: &MakeRow, frame: &[Datum]) -> Datum {
         desc: make.desc.clone(),
         fields: fields.into(),
     }))
-}
-
-impl<'a> Exec<'a> {
-    pub(super) fn row_compare(&mut self, compare: &'a RowCompare) -> PgResult<Datum> {
-        for column in &compare.columns {
-            self.run(&column.operands)?;
-            let pair = &self.frame[column.args.index()..column.args.index() + 2];
-            if pair[0].is_null() || pair[1].is_null() {
-                return Ok(Datum::Null);
-            }
-            if !is_true(&(column.equal)(&self.call_context(column.equal_site), pair)?) {
-                return (column.compare)(&self.call_context(column.compare_site), pair);
-            }
-        }
-        Ok(Datum::Bool(compare.or_equal))
-    }
 }

@@ -1,14 +1,12 @@
 //! Rows and subscripts.
 
 use super::Compiler;
-use crate::program::{
-    Container, MakeRow, Program, RowCompare, RowCompareColumn, Step, StoreOp, StoredPart, SubscriptOp,
-};
+use crate::program::{Container, MakeRow, Step, StoreOp, StoredPart, SubscriptOp};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use redoubt_functions::extension::TextSubscript;
-use redoubt_functions::{Attribute, Oid, TupleDesc, types};
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, types};
 
 impl Compiler<'_, '_> {
     pub(super) fn row(
@@ -32,6 +30,7 @@ impl Compiler<'_, '_> {
         self.unary(target, |out| Step::MakeRow(Box::new(MakeRow { args, count, type_oid, desc, out })))
     }
 
+    /// The first pair that is not equal decides, and those behind it are not computed.
     pub(super) fn row_compare(
         &mut self,
         calls: &[Call],
@@ -39,23 +38,24 @@ impl Compiler<'_, '_> {
         op: RowCompareOp,
         target: Option<Slot>,
     ) -> PgResult<Slot> {
-        let mut columns = Vec::with_capacity(calls.len());
+        let (out, mut ends) = (self.builder.new_slot(), Vec::with_capacity(calls.len()));
         for (call, equality) in calls.iter().zip(equalities) {
-            let outside = std::mem::take(&mut self.steps);
-            let args = self.args(&call.args);
-            let operands = Program { steps: std::mem::replace(&mut self.steps, outside).into() };
-            columns.push(RowCompareColumn {
-                operands,
-                args: args?.0,
-                equal: self.required(equality)?,
-                equal_site: self.site(equality),
-                compare: self.required(call)?,
-                compare_site: self.site(call),
-            });
+            let ((args, count), condition) = (self.args(&call.args)?, self.builder.new_slot());
+            let (function, site) = (self.required(equality)?, self.site(equality));
+            self.steps.push(Step::Call { function, args, count, strict: true, out: condition, site });
+            let differs = self.emit_jump(Step::JumpUnless { condition, to: 0 });
+            let next = self.emit_jump(Step::Jump(0));
+            self.land(&[differs]);
+            let (function, site) = (self.required(call)?, self.site(call));
+            self.steps.push(Step::Call { function, args, count, strict: true, out, site });
+            ends.push(self.emit_jump(Step::Jump(0)));
+            self.land(&[next]);
         }
         let or_equal = matches!(op, RowCompareOp::LessEqual | RowCompareOp::GreaterEqual);
-        let columns = columns.into();
-        self.unary(target, |out| Step::RowCompare(Box::new(RowCompare { columns, or_equal, out })))
+        let from = self.builder.constant(Datum::Bool(or_equal));
+        self.steps.push(Step::Copy { from, to: out });
+        self.land(&ends);
+        Ok(self.deliver(out, target))
     }
 
     pub(super) fn subscript(
@@ -75,7 +75,7 @@ impl Compiler<'_, '_> {
                 extension,
                 container,
                 container_type,
-                ty,
+                result_type: ty.type_oid,
                 indexes,
                 slice,
                 out,
@@ -129,7 +129,7 @@ impl Compiler<'_, '_> {
                         extension: None,
                         container: old,
                         container_type: type_oid,
-                        ty: store.new.ty(),
+                        result_type: store.new.ty().type_oid,
                         indexes: indexes.clone(),
                         slice: *slice,
                         out: was,

@@ -382,9 +382,6 @@ fn collect_subplans(program: &Program, found: &mut Vec<SubPlanId>) {
         match step {
             Step::SubPlan { id, .. } if !found.contains(id) => found.push(*id),
             Step::ArrayCast(cast) => collect_subplans(&cast.cast.program, found),
-            Step::RowCompare(compare) => {
-                compare.columns.iter().for_each(|column| collect_subplans(&column.operands, found));
-            }
             _ => {}
         }
     }

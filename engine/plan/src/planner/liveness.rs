@@ -258,14 +258,6 @@ impl Pass<'_> {
                 self.value(&cast.cast, effect);
                 Some(cast.out)
             }
-            Step::RowCompare(compare) => {
-                for column in &compare.columns {
-                    self.program(&column.operands, effect);
-                    effect.reads.insert(column.args);
-                    effect.reads.insert(column.args.plus(1));
-                }
-                Some(compare.out)
-            }
             Step::SubPlan { id, out } => {
                 let reads = self.subplan(id.index());
                 effect.reads.union_with(&reads);
