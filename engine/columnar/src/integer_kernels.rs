@@ -11,16 +11,15 @@ use std::sync::Arc;
 
 pub(crate) fn apply(op: FastOp, left: &Column, right: &Column) -> Option<Column> {
     match op {
-        FastOp::Int4Add
-            if let (Column::Each(repr, array), Column::Same(Datum::Int4(more))) = (left, right) =>
-        {
-            match repr {
-                Repr::Int2 => plus(array.as_primitive::<Int16Type>(), *more),
-                Repr::Int4 => plus(array.as_primitive::<Int32Type>(), *more),
-                _ => int4(left, right, |left, right| Some(left.wrapping_add(right))),
+        FastOp::Int4Add => match (left, right) {
+            (Column::Each(Repr::Int2, array), Column::Same(Datum::Int4(more))) => {
+                plus(array.as_primitive::<Int16Type>(), *more)
             }
-        }
-        FastOp::Int4Add => int4(left, right, |left, right| Some(left.wrapping_add(right))),
+            (Column::Each(Repr::Int4, array), Column::Same(Datum::Int4(more))) => {
+                plus(array.as_primitive::<Int32Type>(), *more)
+            }
+            _ => int4(left, right, |left, right| Some(left.wrapping_add(right))),
+        },
         FastOp::Int4Sub => int4(left, right, |left, right| Some(left.wrapping_sub(right))),
         FastOp::Int4Mul => int4(left, right, |left, right| Some(left.wrapping_mul(right))),
         FastOp::Int8Add => int8(left, right, i64::checked_add),

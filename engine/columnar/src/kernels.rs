@@ -3,6 +3,7 @@
 
 use crate::evaluate::Column;
 use crate::repr::{Repr, repeat, widen};
+use crate::time_kernels::DAY_US;
 use crate::{integer_kernels, numeric_kernels, steps, text_kernels, time_kernels};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum as ArrowDatum, Float64Array};
 use arrow::buffer::BooleanBuffer;
@@ -60,7 +61,6 @@ pub(crate) fn apply(op: FastOp, left: &Column, right: &Column, rows: usize) -> P
 /// Calls that are computed here; `None` for all others, and when a row needs the function's own judgement (an overflow, a
 /// zero divisor).
 pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<Option<Column>> {
-    const DAY_US: i64 = 86_400_000_000;
     Ok(match (proc_oid, operands) {
         _ if operands.iter().all(|operand| matches!(operand, Column::Same(_))) => None,
         (216..=219, _) => float_arithmetic(proc_oid, operands, rows),

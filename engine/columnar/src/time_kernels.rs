@@ -8,7 +8,7 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 const MINUTE_US: i64 = 60_000_000;
-const DAY_US: i64 = 24 * 60 * MINUTE_US;
+pub(crate) const DAY_US: i64 = 24 * 60 * MINUTE_US;
 
 pub(crate) fn call(proc_oid: Oid, operands: &[Column]) -> Option<Column> {
     let [Column::Same(Datum::Text(field)), Column::Each(_, array)] = operands else { return None };
