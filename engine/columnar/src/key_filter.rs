@@ -64,10 +64,12 @@ impl KeyFilter {
 
     /// All keys have been added.
     pub(crate) fn finish(&self) {
-        let keys = std::mem::take(&mut *self.keys.lock());
-        if keys.len() > MAX_KEYS {
+        // A second run of the join may add keys meanwhile. The first that ends has all of them, and decides.
+        let mut all = self.keys.lock();
+        if all.len() > MAX_KEYS {
             return;
         }
+        let keys = std::mem::take(&mut *all);
         let least = keys.iter().copied().min().unwrap_or(0);
         let span = keys.iter().map(|key| key.abs_diff(least)).max().unwrap_or(0);
         let mut bits = Bits {

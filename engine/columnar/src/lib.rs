@@ -29,6 +29,7 @@ mod packed;
 mod predicate;
 mod program_exec;
 mod repr;
+mod rerun;
 mod run;
 mod spill;
 mod splice;

@@ -13,6 +13,7 @@ use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
 use crate::repr::Repr;
+use crate::rerun::RerunExec;
 use crate::subquery::Answer;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err, internal_err};
 use datafusion_distributed::{DistributedCodec, DistributedTaskContext};
@@ -66,6 +67,7 @@ enum Node {
         outputs: Vec<Output>,
     },
     Meter(u32),
+    Rerun,
     /// One of the library's, in its bytes.
     Network(Vec<u8>),
 }
@@ -264,6 +266,8 @@ impl PhysicalExtensionCodec for NodeCodec {
             Node::Program { columns: columns.clone(), work: work.clone(), outputs: outputs.clone() }
         } else if let Some(meter) = node.downcast_ref::<MeterExec>() {
             Node::Meter(meter.node.0)
+        } else if node.is::<RerunExec>() {
+            Node::Rerun
         } else {
             let mut bytes = Vec::new();
             DistributedCodec.try_encode(node, &mut bytes, converter)?;
@@ -291,6 +295,7 @@ impl PhysicalExtensionCodec for NodeCodec {
                 input: input.clone(),
                 meters: receiver.meters.clone(),
             }),
+            (Node::Rerun, [input]) => RerunExec::over(input.clone()),
             (Node::Network(bytes), _) => DistributedCodec.try_decode(&bytes, inputs, context, converter)?,
             _ => return internal_err!("a node has {} inputs", inputs.len()),
         })

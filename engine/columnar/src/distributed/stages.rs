@@ -6,6 +6,7 @@
 use super::MeterExec;
 use crate::heap_scan::HeapScanExec;
 use crate::program_exec::ProgramExec;
+use crate::rerun::RerunExec;
 use crate::window::WindowExec;
 use datafusion_common::{JoinType, Result};
 use datafusion_distributed::{BroadcastExec, NetworkBroadcastExec, NetworkCoalesceExec, NetworkShuffleExec};
@@ -179,16 +180,20 @@ fn spreads_partial_groups(node: &Exec) -> bool {
     node.is::<RepartitionExec>() && groups.is_some_and(|groups| *groups.mode() == AggregateMode::Partial)
 }
 
+fn is_wrapped(table: &Exec) -> bool {
+    table.is::<ProgramExec>() || table.is::<RerunExec>()
+}
+
 /// A join's table before its partitions are merged and its keys computed.
 fn rows_of(table: &Exec) -> &Exec {
-    let merged = if table.is::<ProgramExec>() { table.children()[0] } else { table };
+    let merged = if is_wrapped(table) { table.children()[0] } else { table };
     if merged.is::<CoalescePartitionsExec>() { merged.children()[0] } else { merged }
 }
 
 /// The table made of other rows. Its keys are collected in the join's task, whose scans filter by them.
 fn table_of(table: &Exec, rows: Exec) -> Result<Exec> {
     let merged: Exec = Arc::new(CoalescePartitionsExec::new(rows));
-    if table.is::<ProgramExec>() { over(table, [merged]) } else { Ok(merged) }
+    if is_wrapped(table) { over(table, [merged]) } else { Ok(merged) }
 }
 
 fn has(node: &Exec, is_such: fn(&Exec) -> bool) -> bool {

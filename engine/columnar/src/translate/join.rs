@@ -6,6 +6,7 @@ use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{Output, Work, schema_of_types};
 use crate::repr::Repr;
+use crate::rerun::RerunExec;
 use crate::steps;
 use datafusion_common::{JoinSide, JoinType as DataFusionJoin, NullEquality};
 use datafusion_physical_expr::PhysicalExpr;
@@ -120,7 +121,7 @@ impl Translator<'_> {
         let filter = self.join_filter(join.condition.as_ref(), &inner, &outer)?;
         let kind = join_type(join.join);
         let columns = self.joined_columns(id, join.join, &inner, &outer)?;
-        let exec = NestedLoopJoinExec::try_new(inner.exec, outer.exec, filter, &kind, None)?;
+        let exec = NestedLoopJoinExec::try_new(RerunExec::over(inner.exec), outer.exec, filter, &kind, None)?;
         Ok(Built { exec: Arc::new(exec), columns })
     }
 

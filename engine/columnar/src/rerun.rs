@@ -1,0 +1,66 @@
+//! A nested loop whose table does not fit in memory runs that input again, into a file. Nodes keep state from a run:
+//! their channels, the rows that have found a match, the stretches that have been read.
+
+use datafusion_common::Result;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::execution_plan::reset_plan_states;
+use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Runs an input of one partition: first itself, and from then on copies without its state.
+#[derive(Debug)]
+pub(crate) struct RerunExec {
+    input: Arc<dyn ExecutionPlan>,
+    has_run: AtomicBool,
+}
+
+impl RerunExec {
+    pub(crate) fn over(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+        Arc::new(RerunExec { input, has_run: AtomicBool::new(false) })
+    }
+}
+
+impl DisplayAs for RerunExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for RerunExec {
+    fn name(&self) -> &str {
+        "RerunExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(RerunExec::over(children.swap_remove(0)))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if !self.has_run.swap(true, Ordering::Relaxed) {
+            return self.input.execute(partition, context);
+        }
+        reset_plan_states(self.input.clone())?.execute(partition, context)
+    }
+}
