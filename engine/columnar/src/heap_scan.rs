@@ -1,22 +1,23 @@
 //! A table's scan as a node, with its filter and projection: columns are unpacked for the rows that pass.
 //!
-//! Each partition reads a run of the table's stretches, under the statement's snapshot.
+//! Each partition reads runs of the table's stretches (`crate::shares`), under the statement's snapshot.
 
 use crate::cache::{ColumnId, STRETCH_BLOCKS};
 use crate::error::to_datafusion;
 use crate::evaluate::Batch;
 use crate::program_exec::Runner;
+use crate::shares::{Run, Shares, part_of};
 use crate::stretches::{Piece, Stretches};
 use arrow::array::RecordBatch;
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
-use datafusion_physical_plan::coop::make_cooperative;
 use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, ReplaceChildrenOptions};
 use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures_util::{Stream, stream};
 use parking_lot::{Condvar, Mutex};
 use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{Count, Usage};
@@ -24,7 +25,13 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::Slot;
 use redoubt_txn::{Backend, Snapshot};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+/// How long a scan, with what consumes its batches, keeps a thread from other queries and from other instances' messages.
+const TURN: Duration = Duration::from_micros(500);
 
 /// A table open for reading, and as of when.
 #[derive(Clone)]
@@ -108,6 +115,7 @@ pub(crate) struct HeapScanExec {
     pub runner: Runner,
     pub partitions: usize,
     pub share: Share,
+    shares: Shares,
     in_order: bool,
     /// How long the table was when the statement came to it; all partitions divide the same length.
     pub blocks: u32,
@@ -139,6 +147,7 @@ impl HeapScanExec {
             columns: columns.into(),
             partitions,
             share: Share::ALL,
+            shares: Shares::default(),
             in_order,
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -195,36 +204,26 @@ impl ExecutionPlan for HeapScanExec {
         Ok(self)
     }
 
+    fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(HeapScanExec { shares: Shares::default(), ..(*self).clone() }))
+    }
+
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some(source) = &self.source else {
             return Err(to_datafusion(PgError::internal("a plan that was only examined is run")));
         };
-        let stretches = self.blocks.div_ceil(STRETCH_BLOCKS) as usize;
-        let (part, parts) =
-            (self.share.task * self.partitions + partition, self.share.tasks * self.partitions);
-        let bound =
-            |at: usize| ((stretches * at / parts) as u32).saturating_mul(STRETCH_BLOCKS).min(self.blocks);
-        let blocks = bound(part)..bound(part + 1);
-        let mut stretches = Stretches::new(
-            source.heap.clone(),
-            &source.snapshot,
-            self.columns.clone(),
-            blocks,
-            source.cache_bytes,
-        );
-        stretches.in_order = self.in_order;
-        stretches.pushdown = source.pushdown.clone().zip(self.runner.backend.clone());
+        let own = part_of(&(0..self.blocks.div_ceil(STRETCH_BLOCKS)), self.share.task, self.share.tasks);
         source.heap.reads().note(Count::Scans, u64::from(partition == 0));
         let batches = Batches {
-            stretches,
-            slots: self.slots.clone(),
-            runner: self.runner.clone(),
+            stretches: None,
+            run: self.shares.run(&own, partition, self.partitions),
             metrics: BaselineMetrics::new(&self.metrics, partition),
             done: false,
+            scan: self.clone(),
             hold: source.hold.clone(),
         };
-        let stream = RecordBatchStreamAdapter::new(self.schema(), futures_util::stream::iter(batches));
-        Ok(make_cooperative(Box::pin(stream)))
+        let stream = RecordBatchStreamAdapter::new(self.schema(), in_turns(batches));
+        Ok(Box::pin(stream))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
@@ -232,11 +231,24 @@ impl ExecutionPlan for HeapScanExec {
     }
 }
 
+/// Gives the thread up after each [`TURN`]. DataFusion's own budget is 128 batches, however long they take.
+fn in_turns(mut batches: Batches) -> impl Stream<Item = Result<RecordBatch>> {
+    let mut begun = None;
+    stream::poll_fn(move |context| {
+        if begun.take_if(|begun: &mut Instant| begun.elapsed() >= TURN).is_none() {
+            begun.get_or_insert_with(Instant::now);
+            return Poll::Ready(batches.next());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
 /// The batches of one partition.
 struct Batches {
-    stretches: Stretches,
-    slots: Vec<Slot>,
-    runner: Runner,
+    stretches: Option<Stretches>,
+    run: Run,
+    scan: HeapScanExec,
     metrics: BaselineMetrics,
     done: bool,
     /// Let go after the scan.
@@ -245,10 +257,26 @@ struct Batches {
 
 impl Batches {
     fn next_batch(&mut self) -> PgResult<Option<RecordBatch>> {
-        let Some(Piece { len, rows, columns }) = self.stretches.next()? else { return Ok(None) };
-        let mut batch = Batch::new(&self.runner.around, len);
-        self.slots.iter().zip(columns).for_each(|(slot, column)| batch.set(*slot, column));
-        self.runner.run(batch, rows).map(Some)
+        let Piece { len, rows, columns } = loop {
+            if let Some(piece) = self.stretches.as_mut().map_or(Ok(None), Stretches::next)? {
+                break piece;
+            }
+            let Some(rest) = self.run.rest() else { return Ok(None) };
+            self.stretches = Some(self.open(rest));
+        };
+        let mut batch = Batch::new(&self.scan.runner.around, len);
+        self.scan.slots.iter().zip(columns).for_each(|(slot, column)| batch.set(*slot, column));
+        self.scan.runner.run(batch, rows).map(Some)
+    }
+
+    fn open(&self, run: Range<u32>) -> Stretches {
+        let HeapScanExec { source, columns, blocks, in_order, runner, .. } = &self.scan;
+        let Source { heap, snapshot, cache_bytes, pushdown, .. } = source.as_ref().expect("it runs");
+        let [first, end] = [run.start, run.end].map(|at| at.saturating_mul(STRETCH_BLOCKS).min(*blocks));
+        let mut stretches = Stretches::new(heap.clone(), snapshot, columns.clone(), first..end, *cache_bytes);
+        (stretches.in_order, stretches.run) = (*in_order, Some(self.run.clone()));
+        stretches.pushdown = pushdown.clone().zip(runner.backend.clone());
+        stretches
     }
 }
 

@@ -31,6 +31,7 @@ mod program_exec;
 mod repr;
 mod rerun;
 mod run;
+mod shares;
 mod spill;
 mod splice;
 mod steps;

@@ -6,6 +6,7 @@ use crate::edition::{Edition, Sight};
 use crate::flow::Rows;
 use crate::heap_scan::check_pending;
 use crate::packed::Packed;
+use crate::shares::Run;
 use crate::splice::{other_rows, splice};
 use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{BlockNo, Count, Lsn};
@@ -43,6 +44,8 @@ pub(crate) struct Stretches {
     cache_bytes: usize,
     /// Whether rows have to come in the order of the table.
     pub in_order: bool,
+    /// If other partitions may take over the last of the blocks.
+    pub run: Option<Run>,
     /// Whether a stretch with a changed block is renewed at once.
     renews: bool,
     /// For stretches that neither come from the cache nor go there; and who may cancel while they give no rows.
@@ -83,6 +86,7 @@ impl Stretches {
             blocks,
             cache_bytes,
             in_order: false,
+            run: None,
             pushdown: None,
             renews: false,
             parts: VecDeque::new(),
@@ -101,6 +105,7 @@ impl Stretches {
                         continue;
                     }
                     None if self.blocks.is_empty() => return Ok(None),
+                    None if self.run.as_ref().is_some_and(|run| !run.begin_stretch()) => return Ok(None),
                     None => {
                         self.begin()?;
                         continue;

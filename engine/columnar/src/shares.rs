@@ -1,0 +1,76 @@
+//! Which partition of a scan reads which stretches. Each begins with an equal run of them, and when it is through takes
+//! half of the longest run that is left: the rows that pass may lie close together, and a core may have other work.
+
+use parking_lot::Mutex;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// For each partition, from when the first of them starts: the stretches that it has not begun.
+#[derive(Clone, Default)]
+pub(crate) struct Shares(Arc<Mutex<Vec<Range<u32>>>>);
+
+/// One partition's run.
+#[derive(Clone)]
+pub(crate) struct Run {
+    shares: Shares,
+    partition: usize,
+}
+
+/// One of so many equal parts.
+pub(crate) fn part_of(all: &Range<u32>, part: usize, parts: usize) -> Range<u32> {
+    let bound = |at: usize| all.start + (all.len() * at / parts) as u32;
+    bound(part)..bound(part + 1)
+}
+
+impl Shares {
+    pub(crate) fn run(&self, all: &Range<u32>, partition: usize, partitions: usize) -> Run {
+        let mut runs = self.0.lock();
+        if runs.is_empty() {
+            runs.extend((0..partitions).map(|part| part_of(all, part, partitions)));
+        }
+        Run { shares: self.clone(), partition }
+    }
+}
+
+impl Run {
+    /// What is left of the run, or a new one; nothing at the end.
+    pub(crate) fn rest(&self) -> Option<Range<u32>> {
+        let mut runs = self.shares.0.lock();
+        if runs[self.partition].is_empty() {
+            let longest = runs.iter_mut().max_by_key(|run| run.len())?;
+            let taken = longest.end - longest.len() as u32 / 2..longest.end;
+            longest.end = taken.start;
+            runs[self.partition] = taken;
+        }
+        Some(runs[self.partition].clone()).filter(|run| !run.is_empty())
+    }
+
+    /// Claims the next stretch of the run, unless there is none.
+    pub(crate) fn begin_stretch(&self) -> bool {
+        self.shares.0.lock()[self.partition].next().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `turns` says which partition reads a stretch next. One that has ended gets none again.
+    fn check(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
+        let shares = Shares::default();
+        let next = |turn: char| {
+            let run = shares.run(&all, turn.to_digit(10).unwrap() as usize, partitions);
+            run.rest().filter(|_| run.begin_stretch()).map_or("-".into(), |rest| rest.start.to_string())
+        };
+        assert_eq!(turns.chars().map(next).collect::<Vec<_>>().join(" "), expect);
+    }
+
+    #[test]
+    fn each_stretch_is_read_once_and_the_idle_help() {
+        check(0..4, 2, "010101", "0 2 1 3 - -");
+        check(0..8, 2, "0000000011", "0 1 2 3 6 7 5 - 4 -");
+        check(10..19, 3, "2221220111000", "16 17 18 13 12 15 10 14 - - 11 - -");
+        check(0..1, 2, "011", "- 0 -");
+        check(0..0, 1, "0", "-");
+    }
+}
