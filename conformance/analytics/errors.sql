@@ -7,3 +7,5 @@ SELECT sum(small * small) FROM facts;
 SELECT sum(kind::int) FROM facts WHERE id = 1;
 SELECT count(*) FROM facts f JOIN dims d ON f.grp = d.grp AND f.id / (d.grp - 5) > 1;
 SELECT id FROM facts ORDER BY id LIMIT -1;
+SELECT count(*) FROM facts WHERE 1 / (SELECT count(*) FROM empty) > 0;
+SELECT count(ARRAY[ARRAY[id], ARRAY[id, grp]]) FROM facts;

@@ -105,3 +105,24 @@ SELECT region, sum((SELECT count(*) FILTER (WHERE bo) FROM special WHERE i4 = d.
 SELECT s.n, d.grp, (SELECT coalesce(sum(e.big), s.n) FROM dims e JOIN special o ON o.n = e.maybe WHERE e.region = d.region) FROM special s LEFT JOIN dims d ON d.grp = s.i4 ORDER BY s.n;
 SELECT count(*) FROM special s WHERE n IN (SELECT maybe FROM dims d WHERE big BETWEEN 3 AND (SELECT sum(n) * 9 FROM special o WHERE o.i4 = d.maybe));
 WITH sums AS (SELECT region, sum(weight) AS total FROM dims GROUP BY region) SELECT region, total FROM sums JOIN (SELECT max(total) AS total FROM sums) m USING (total) ORDER BY region;
+-- Aggregates that sort their rows.
+SELECT grp % 3, md5(string_agg(kind, ',' ORDER BY price DESC, id)), md5(array_agg(id ORDER BY note NULLS FIRST, -id) FILTER (WHERE good)::text) FROM facts WHERE grp < 200 GROUP BY 1 ORDER BY 1;
+SELECT array_agg(n ORDER BY f8 DESC, n), array_agg(n ORDER BY num, c DESC NULLS LAST, n), jsonb_agg(t ORDER BY iv, n), string_agg(v, t ORDER BY n DESC), count(n ORDER BY d), min(n ORDER BY u) FROM special;
+SELECT bo, string_agg(DISTINCT t, '/'), array_agg(DISTINCT i4), array_agg(DISTINCT d ORDER BY d DESC), bool_or(DISTINCT n > 5) FROM special GROUP BY bo ORDER BY bo;
+SELECT array_agg(a ORDER BY b), string_agg(DISTINCT b, ',') FROM empty;
+SELECT region, maybe, bool_and(grp > 20), max(weight) + 0.00, md5(array_agg(grp ORDER BY big DESC)::text) FROM dims WHERE maybe < 2 GROUP BY CUBE (region, maybe) ORDER BY 1, 2;
+-- Arrays, row comparisons, and functions of values of any type.
+SELECT sum((ARRAY[id, grp, NULL])[id % 5]), count(*) FILTER (WHERE 7 = ANY (ARRAY[grp, small])) FROM facts WHERE id <= 100000;
+SELECT n, ARRAY[num, 1], ARRAY[[i4, n], [n, NULL]], (ARRAY[t, 'x', v])[n % 4:], (ARRAY[[d], [d]])[2][i4 % 2 + 1], (ARRAY[iv])[i2:i2], (to_jsonb(ARRAY[n, i4]))[n % 3] FROM special ORDER BY n;
+SELECT count(*) FILTER (WHERE (grp, note, id) > (500, 'n3', 7)), count(*) FILTER (WHERE ((note, day) <= ('n1', '2001-01-01')) IS NULL) FROM facts;
+SELECT n, (i4, n) >= (0, 4), (n, 1 / (n - 1)) < (4, 0), (num, t) <= (1.5, 'aa') FROM special WHERE n > 0 ORDER BY n;
+SELECT n, concat(i2, 'x', NULL, f8, b, bo), concat_ws('-', d, ts, iv, c, ARRAY[num > 0]), format('%s %L %I', u, v, 'A b'), array_to_string(ARRAY[f4, NULL], ',', '?') FROM special ORDER BY n;
+SELECT n, to_json(ts), to_jsonb(f4), json_build_object('d', d, n, ti), jsonb_build_array(bo, b, ARRAY[t], 'x'), jsonb_build_object('i', iv), array_to_json(ARRAY[i8]) FROM special ORDER BY n;
+-- Conditions that are tested once.
+SELECT count(*), sum(id) FROM facts WHERE now() > '2000-01-01';
+SELECT count(*), sum(id) FROM (SELECT id FROM facts GROUP BY id HAVING 1 / min(grp - grp) > 0) s WHERE now() < '2000-01-01';
+SELECT count(*), count(f.id) FROM dims d LEFT JOIN (SELECT id, grp FROM facts WHERE now() < '2000-01-01') f USING (grp);
+-- The inputs of UNION ALL in their order; of equal values the first.
+SELECT md5(string_agg(kind, ',')), sum(third) FROM (SELECT kind, ratio / 3 AS third FROM facts WHERE good UNION ALL SELECT note, ratio / 7 FROM facts WHERE NOT good) s;
+SELECT * FROM (SELECT weight::numeric(5, 3) + 0 FROM dims EXCEPT SELECT num FROM special) s ORDER BY 1;
+SELECT * FROM (SELECT num, c FROM special WHERE n IN (4, 5, 8, 10) INTERSECT SELECT num, c FROM special WHERE n IN (3, 5, 9, 11) OR n > 20) s ORDER BY 1, 2;

@@ -143,6 +143,27 @@ fn a_million_rows_in_both_executors() {
     assert_eq!(server.psql(&format!("{few} {sql}")), "1000000");
 }
 
+/// A nested loop runs its inner side again when that does not fit in memory.
+#[test]
+fn a_nested_loop_spills_whatever_its_inner_side_is() {
+    let server = Server::start(&scratch_dir("analytics-rerun").join("data"));
+    server.psql(
+        "CREATE TABLE two AS SELECT generate_series(1, 2) AS n; CREATE TABLE few AS SELECT generate_series(50, 149) AS k; \
+         CREATE TABLE many AS SELECT id, id % 100 AS k FROM generate_series(1, 1500000) id; ANALYZE",
+    );
+    for inner in [
+        "SELECT id FROM many",
+        "SELECT id FROM many GROUP BY id",
+        "SELECT coalesce(id, k) AS id FROM few FULL JOIN many USING (k)",
+        "SELECT id FROM many WHERE k IN (SELECT k - 50 FROM few)",
+    ] {
+        let query = format!("SELECT count(*), sum(id) FROM two LEFT JOIN ({inner}) s ON id > n");
+        let little = "SET redoubt.executor = datafusion; SET redoubt.datafusion_mem = '4MB'";
+        let by_rows = server.psql(&format!("SET redoubt.executor = row; {query}"));
+        assert_eq!(server.psql(&format!("{little}; {query}")), by_rows, "{inner}");
+    }
+}
+
 /// What cannot run there says so by name, and nothing falls back.
 #[test]
 fn what_datafusion_cannot_run_is_refused() {
@@ -154,15 +175,17 @@ fn what_datafusion_cannot_run_is_refused() {
         ("SELECT sum(a) OVER (ORDER BY b RANGE CURRENT ROW EXCLUDE TIES) FROM t", "EXCLUDE"),
         ("SELECT a, random() FROM t", "function random"),
         ("SELECT p FROM t", "columns of type tsvector"),
-        ("SELECT c[1] FROM t", "subscripts"),
+        ("SELECT c::int8[] FROM t", "casts of arrays"),
+        ("SELECT a::regclass::int8 FROM t", "a cast to type regclass"),
+        ("SELECT count(*) FROM generate_series(1, 3) WHERE now() > '2000-01-01'", "tested once"),
         ("SELECT ctid FROM t", "system columns"),
         ("SELECT t FROM t", "whole-row references"),
         ("SELECT (SELECT max(a) FROM t WHERE a < o.a) FROM t o", "correlated subqueries in expressions"),
         ("SELECT * FROM random()", "volatile functions in FROM"),
         ("VALUES (0), (random())", "function random"),
         ("SELECT a FROM t WHERE 1 / a > 0 LIMIT 1", "LIMIT without ORDER BY"),
-        ("SELECT a, sum(a::float8) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
-        ("SELECT string_agg(b, ',' ORDER BY a) FROM t", "ORDER BY in an aggregate's arguments"),
+        ("SELECT string_agg(b, ','), count(DISTINCT b) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
+        ("SELECT array_agg(a ORDER BY b COLLATE \"en-x-icu\") FROM t", "a language's collation"),
         ("SELECT a FROM t INTERSECT ALL SELECT a FROM t", "INTERSECT and EXCEPT"),
         (
             "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 3) SELECT * FROM r",

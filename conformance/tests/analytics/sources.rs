@@ -35,6 +35,7 @@ const QUERIES: &[&str] = &[
     "SELECT sum(id) FROM (SELECT id FROM t UNION ALL SELECT 7 UNION ALL SELECT 9 WHERE now() < '2000-01-01') u",
     "WITH w AS MATERIALIZED (SELECT day, count(*) n FROM t GROUP BY 1) SELECT sum(a.n * id) FROM w a JOIN w USING (day) JOIN t USING (day)",
     "SELECT g, count(*) FROM generate_series(1, 3) g JOIN t ON id % 7 = g GROUP BY ROLLUP (g)",
+    "SELECT sum(id) FROM t WHERE (SELECT max(id) FROM t) > 9 UNION ALL SELECT sum(id / 0) FROM t WHERE (SELECT min(id) FROM t) > 9",
     "SELECT count(*) FROM t JOIN generate_series(1, 2, 0) g ON id = g",
 ];
 

@@ -73,6 +73,10 @@ fn queries() -> Vec<String> {
         "SELECT to_char(timestamptz '2020-01-01' + id * interval '1 s', 'DD HH24 TZ'), count(*) FROM a GROUP BY 1",
         "SELECT count(*), sum(a.id) FROM a, s WHERE a.k < s.k",
         "SELECT count(*) FROM a, b WHERE b.id < 30",
+        "SELECT (ARRAY[k, id])[id % 3] % 7, max(concat(t, n)) FROM a WHERE (k, t) > (9, 'Ä1') GROUP BY 1",
+        "SELECT count(*), sum(k) FROM a WHERE now() > '2000-01-01'",
+        "SELECT count(*) FROM (SELECT id, count(*) FROM a GROUP BY id) s WHERE now() < '2000-01-01'",
+        "SELECT * FROM (SELECT max(id) FROM a) s WHERE now() < '2000-01-01' UNION ALL SELECT max(id) FROM b",
         "SELECT count(*), sum(k) FROM (SELECT k FROM a UNION ALL SELECT g FROM generate_series(1, 9) g) u",
         "SELECT ((k % 5)::text::jsonb || '[1]') ->> 0, count(*) FROM a WHERE '7' = ANY (string_to_array(t, 'Ä')) GROUP BY 1",
     ]

@@ -3,6 +3,7 @@
 use crate::evaluate::Surroundings;
 use crate::repr::is_opaque;
 use crate::run::DataFusion;
+use crate::transition::sort_keys;
 use crate::translate::{
     Refusal, Translator, builds_outer, depends_on_order, is_independent, is_supplied, only_copies,
 };
@@ -268,7 +269,9 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
             2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES
         }
         NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
+            let sorting = aggregation.calls.iter().filter(|call| !sort_keys(call).is_empty()).count();
             aggregation.groups.max(1.0) * aggregation.calls.len() as f64 * STATE_BYTES
+                + 2.0 * sorting as f64 * table(aggregation.child)
         }
         kind if is_supplied(kind) => table(node),
         _ => 0.0,

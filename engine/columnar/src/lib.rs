@@ -11,6 +11,7 @@ mod aggregate;
 mod batch_sums;
 mod cache;
 mod cache_file;
+mod chain;
 mod choose;
 mod decimal;
 mod decode;
@@ -43,6 +44,7 @@ mod time_kernels;
 mod transition;
 mod translate;
 mod verified;
+mod waiting;
 mod window;
 
 pub use cache::{CachedTable, cached_tables, tables_in_use};

@@ -33,6 +33,8 @@ use std::sync::Arc;
 /// What is done with each batch, in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Work {
+    /// A condition without columns. Unless it holds, the input is not started.
+    Once(Program),
     /// Only rows that pass go on.
     Filter(Program),
     /// Rows are dropped whose key a join above does not have.
@@ -99,6 +101,12 @@ impl ProgramExec {
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
         }
+    }
+
+    /// Whether its [`Work::Once`] holds, if it has one.
+    fn is_open(&self) -> PgResult<bool> {
+        let Some(Work::Once(condition)) = self.work.first() else { return Ok(true) };
+        Ok(!Batch::new(&self.around, 1).run(condition, Rows::All)?.is_empty(1))
     }
 }
 
@@ -196,7 +204,11 @@ impl ExecutionPlan for ProgramExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let input = self.input.execute(partition, context)?;
+        let input = match self.is_open() {
+            Ok(true) => self.input.execute(partition, context)?.boxed(),
+            // Only who asks for a row meets the error.
+            closed => futures_util::stream::iter(closed.err().map(|error| Err(to_datafusion(error)))).boxed(),
+        };
         let runner = Runner {
             around: self.around.clone(),
             backend: self.backend.clone(),
@@ -251,7 +263,7 @@ impl Runner {
                 Work::Probe(slot, filter) if filter.is_worthwhile() => {
                     rows = rows.those(&filter.passes(&wide(&batch, *slot, &rows)?))
                 }
-                Work::Probe(..) => {}
+                Work::Probe(..) | Work::Once(_) => {}
                 Work::Collect(slot, filter) => filter.add(&wide(&batch, *slot, &rows)?),
                 Work::Set(slot, value) => batch.set_same(*slot, value.clone()),
                 Work::Compute(program) => drop(batch.run(program, rows.clone())?),

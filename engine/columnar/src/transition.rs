@@ -8,17 +8,31 @@ use crate::accumulate::{emit, passes};
 use crate::error::to_datafusion;
 use crate::evaluate::Surroundings;
 use crate::repr::{Collector, Reader, Repr, is_opaque};
+use crate::waiting::Waiting;
 use arrow::array::{ArrayRef, BooleanArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
+use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::AggState;
-use redoubt_functions::{CallContext, Datum, key};
+use redoubt_functions::{CallContext, Datum, Oid, key};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Transition};
+use redoubt_plan::node::SortKey;
 use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind};
 use std::collections::HashSet;
 use std::sync::Arc;
+
+/// Aggregates that do not depend on the order in which values come: `count`, and `sum` and `avg` of exact numbers.
+pub(crate) const EXACT: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
+
+/// What a call's rows are sorted by before they are taken in. These keys' columns follow those of the arguments.
+pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
+    match &call.expr {
+        Expr::Aggregate(aggregate) if EXACT.contains(&aggregate.proc_oid) => &[],
+        _ => &call.order,
+    }
+}
 
 /// One group's state of one call.
 struct State {
@@ -37,6 +51,7 @@ pub(crate) struct Transitions {
     args: Vec<Repr>,
     result: Repr,
     states: Vec<State>,
+    waiting: Waiting,
     /// About what the states hold outside themselves.
     bytes: usize,
 }
@@ -52,7 +67,16 @@ impl Transitions {
         args: Vec<Repr>,
         result: Repr,
     ) -> PgResult<Self> {
-        let transitions = Transitions { around, node, at, args, result, states: Vec::new(), bytes: 0 };
+        let transitions = Transitions {
+            around,
+            node,
+            at,
+            args,
+            result,
+            states: Vec::new(),
+            waiting: Waiting::default(),
+            bytes: 0,
+        };
         transitions.call()?;
         Ok(transitions)
     }
@@ -82,12 +106,8 @@ impl Transitions {
         let around = self.around.clone();
         let call = call_of(&around, self.node, self.at)?;
         let count = usize::from(call.count);
-        let readers: Vec<Reader<'_>> = values
-            .iter()
-            .take(count)
-            .zip(&self.args)
-            .map(|(array, repr)| Reader::new(*repr, array))
-            .collect();
+        let readers: Vec<Reader<'_>> =
+            values.iter().zip(&self.args).map(|(array, repr)| Reader::new(*repr, array)).collect();
         let context = around.context(call.transition_site);
         // The state goes before the arguments of an ordinary function.
         let mut args = vec![Datum::Null; count + 1];
@@ -95,6 +115,7 @@ impl Transitions {
         // `array_agg`, `jsonb_agg` and their kin.
         let keeps_rows = is_opaque(call.result_type);
         let kept_bytes = |arg: &Datum| size_of::<Datum>() + arg.payload_bytes();
+        let order = sort_keys(call);
         for (row, &group) in groups.iter().enumerate() {
             if !passes(filter, row) {
                 continue;
@@ -117,6 +138,14 @@ impl Transitions {
                 self.bytes += scratch.len() + 48;
                 state.seen.insert(scratch.clone().into());
             }
+            if !order.is_empty() {
+                scratch.clear();
+                for (by, reader) in order.iter().zip(&readers[count..]) {
+                    key::encode(by.type_oid, &reader.get(row)?, by.descending, by.nulls_first, &mut scratch)?;
+                }
+                self.waiting.push(group, &scratch, &args[1..])?;
+                continue;
+            }
             match args.get(1) {
                 Some(Datum::Text(text)) => self.bytes += text.len(),
                 _ if keeps_rows => self.bytes += args[1..].iter().map(kept_bytes).sum::<usize>(),
@@ -132,9 +161,16 @@ impl Transitions {
         let around = self.around.clone();
         let call = call_of(&around, self.node, self.at)?;
         let mut collector = Collector::new(self.result, states.len());
-        for mut state in states {
+        let (context, done) = (around.context(call.transition_site), states.len());
+        let mut args = vec![Datum::Null; usize::from(call.count) + 1];
+        self.waiting.sort();
+        for (group, mut state) in states.into_iter().enumerate() {
+            while self.waiting.pop(group, &mut args[1..])? {
+                take_in(call, &context, &mut state, &mut args)?;
+            }
             collector.push(&result(&around, call, &mut state.state)?)?;
         }
+        self.waiting.renumber(done);
         Ok(collector.finish())
     }
 }
@@ -232,7 +268,7 @@ impl GroupsAccumulator for Transitions {
     }
 
     fn size(&self) -> usize {
-        self.states.len() * (size_of::<State>() + STATE_BYTES) + self.bytes
+        self.states.len() * (size_of::<State>() + STATE_BYTES) + self.bytes + self.waiting.size_bytes()
     }
 }
 

@@ -20,6 +20,7 @@ pub(crate) use subqueries::is_independent;
 pub(crate) use supplied::is_supplied;
 
 use crate::cache::{ColumnId, STRETCH_BLOCKS};
+use crate::chain::ChainExec;
 use crate::distributed::{MeterExec, Team};
 use crate::evaluate::Surroundings;
 use crate::heap_scan::{HeapScanExec, Source};
@@ -33,6 +34,7 @@ use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_plan::join::JoinType;
+use redoubt_plan::program::Program;
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::{ScanColumns, SeqScan};
 use redoubt_plan::subplan::SubPlanId;
@@ -145,8 +147,8 @@ impl<'a> Translator<'a> {
             | NodeKind::Hash(child)
             | NodeKind::Material(child) => self.node(*child)?,
             NodeKind::Result { child: Some(child), once: None } => self.node(*child)?,
+            NodeKind::Result { child: Some(child), once: Some(once) } => self.gated(*child, &once.program)?,
             kind if is_supplied(kind) => self.supplied(id)?,
-            NodeKind::Result { .. } => return refuse("a condition that is tested once"),
             NodeKind::HashJoin(join) => self.hash_join(id, join)?,
             NodeKind::NestedLoop(join) => self.nested_loop(id, join)?,
             NodeKind::Aggregate(aggregation) => self.aggregate(id, aggregation)?,
@@ -165,6 +167,19 @@ impl<'a> Translator<'a> {
         let Some(team) = self.team else { return Ok(built) };
         let exec = Arc::new(MeterExec { node: id, input: built.exec, meters: team.meters.clone() });
         Ok(Built { exec, columns: built.columns })
+    }
+
+    /// A child's rows, if a condition holds.
+    fn gated(&mut self, child: NodeId, condition: &Program) -> Translated<Built> {
+        // Supplied rows are computed ahead, and might fail where the condition is there to prevent it.
+        if has_supplied(self.plan, child) {
+            return refuse("a condition that is tested once before other rows than tables'");
+        }
+        self.learn(condition)?;
+        let (built, wanted) = (self.node(child)?, self.live(self.plan_node(child)));
+        let outputs = wanted.iter().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        let exec = self.program(built, vec![Work::Once(condition.clone())], outputs);
+        Ok(Built { exec, columns: wanted.into_iter().map(Some).collect() })
     }
 
     /// A scan, with the node's filter and projection.
@@ -252,6 +267,11 @@ impl<'a> Translator<'a> {
         Arc::new(ProgramExec::new(around, backend, input.exec, input.columns, work, outputs))
     }
 
+    fn union(&self, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Translated<Arc<dyn ExecutionPlan>> {
+        let union = UnionExec::try_new(inputs)?;
+        Ok(if self.in_order { ChainExec::over(union) } else { union })
+    }
+
     /// All rows of each child in turn; every child writes the same slots.
     fn append(&mut self, children: &[NodeId]) -> Translated<Built> {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::with_capacity(children.len());
@@ -268,7 +288,7 @@ impl<'a> Translator<'a> {
             columns = Some(these);
         }
         match columns {
-            Some(columns) if inputs.len() > 1 => Ok(Built { exec: UnionExec::try_new(inputs)?, columns }),
+            Some(columns) if inputs.len() > 1 => Ok(Built { exec: self.union(inputs)?, columns }),
             Some(columns) => Ok(Built { exec: inputs.swap_remove(0), columns }),
             None => refuse("a query without tables"),
         }
@@ -290,12 +310,18 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
     let here = match &node.kind {
         NodeKind::Aggregate(aggregation) => depends_on_order(plan, root, aggregation),
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
+        NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::is_by_bytes(plan, key)),
         NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
             matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(root, at, call).has_parts())
         }),
         _ => false,
     };
     here || redoubt_plan::children(&node.kind).into_iter().any(|child| needs_order(plan, child))
+}
+
+fn has_supplied(plan: &Plan, root: NodeId) -> bool {
+    let kind = &plan.nodes[root.index()].kind;
+    is_supplied(kind) || redoubt_plan::children(kind).into_iter().any(|child| has_supplied(plan, child))
 }
 
 /// Whether nobody would expect a subtree's rows in the order of its table.

@@ -6,6 +6,7 @@ use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::aggregate::{Kind, PgAggregate, result_repr};
 use crate::program_exec::{Output, Work};
 use crate::repr::Repr;
+use crate::transition::{EXACT, sort_keys};
 use datafusion_common::ScalarValue;
 use datafusion_expr::{AggregateUDF, Operator};
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -15,7 +16,6 @@ use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, Physica
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::repartition::RepartitionExec;
-use datafusion_physical_plan::union::UnionExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use redoubt_analyze::query::{Expr, SetOp};
 use redoubt_functions::{Datum, Oid, types};
@@ -24,10 +24,6 @@ use redoubt_plan::node::{GroupKey, SetOperationNode};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
 use std::sync::Arc;
-
-/// Aggregates whose DISTINCT form does not depend on the order in which values come: `count`, and `sum` and
-/// `avg` of exact numbers.
-const EXACT: [Oid; 9] = [2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
 
 /// More groups than these are divided among the threads at once, and not first made by each thread for its own rows.
 const MANY_GROUPS: f64 = 30_000.0;
@@ -61,6 +57,15 @@ pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregat
             .iter()
             .enumerate()
             .any(|(at, call)| matches!(kind_of(node, at, call), Kind::Call(..)))
+}
+
+/// Whether the order of its rows at most decides which of equal values a call shows.
+fn is_order_free(call: &AggCall) -> bool {
+    const ALWAYS: &str = "count min max bool_and bool_or every bit_and bit_or bit_xor";
+    let Expr::Aggregate(aggregate) = &call.expr else { return false };
+    !call.order.is_empty()
+        || EXACT.contains(&aggregate.proc_oid)
+        || ALWAYS.split(' ').any(|name| *aggregate.name == *name)
 }
 
 /// Whether equal values of a key are the same bytes. Those of a `char(n)` or `numeric(p,s)` are: one padding, one scale.
@@ -221,7 +226,9 @@ impl Translator<'_> {
         sets: &GroupingSets,
     ) -> Translated<Built> {
         self.sets += sets.sets.len();
-        if self.sets > MAX_SETS || self.in_order {
+        // The row executor feeds some sets from sorted rows.
+        let sees_order = |call: &AggCall| !is_order_free(call) && aggregation.strategy != AggStrategy::Hashed;
+        if self.sets > MAX_SETS || aggregation.calls.iter().any(sees_order) {
             return refuse("GROUPING SETS that are many, or depend on the order of rows,");
         }
         let mut slots = aggregation.key_outs.clone();
@@ -247,17 +254,12 @@ impl Translator<'_> {
             inputs.push(self.program(groups, work, outputs));
         }
         let columns = slots.iter().map(|slot| Some((*slot, self.layout_or_any(*slot)))).collect();
-        Ok(Built { exec: UnionExec::try_new(inputs)?, columns })
+        Ok(Built { exec: self.union(inputs)?, columns })
     }
 
     /// INTERSECT and EXCEPT: the least and the greatest flag of a group say which inputs have its row.
     pub(super) fn set_operation(&mut self, node: &SetOperationNode) -> Translated<Built> {
-        if node.all
-            || !node.hashed
-            || self.in_order
-            || node.keys.is_empty()
-            || !node.keys.iter().all(|key| is_by_bytes(self.plan, key))
-        {
+        if node.all || !node.hashed || node.keys.is_empty() {
             return refuse("this form of INTERSECT and EXCEPT");
         }
         let (built, mut grouping) = (self.node(node.child)?, Grouping::default());
@@ -269,7 +271,8 @@ impl Translator<'_> {
             |kind| Call { kind, args: vec![(flag, Repr::Int8)], filter: None, result: Repr::Int8, out: None };
         grouping.calls.extend([Kind::Min, Kind::Max].map(extreme));
         let Built { exec, columns } = self.grouped(built, grouping, true)?;
-        let (least, greatest) = (Arc::new(Column::new("a0", flag)), Arc::new(Column::new("a1", flag + 1)));
+        let schema = exec.schema();
+        let [least, greatest] = [flag, flag + 1].map(|at| Arc::new(Column::new(schema.field(at).name(), at)));
         let test = match node.op {
             SetOp::Intersect => BinaryExpr::new(greatest, Operator::NotEq, least),
             _ => BinaryExpr::new(greatest, Operator::Eq, Arc::new(Literal::new(ScalarValue::Int64(Some(0))))),
@@ -310,14 +313,11 @@ impl Translator<'_> {
     /// One aggregate call: checked, and its arguments added to the input.
     fn call(&mut self, id: NodeId, at: usize, call: &AggCall, grouping: &mut Grouping) -> Translated<()> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
-        let (kind, args) = (kind_of(id, at, call), self.arguments(call)?);
-        if matches!(kind, Kind::Call(..)) {
-            if !aggregate.order_by.is_empty() {
-                return refuse("ORDER BY in an aggregate's arguments");
-            }
-            if call.distinct.is_some() && !EXACT.contains(&aggregate.proc_oid) {
-                return refuse(format!("DISTINCT in aggregate {}", aggregate.name));
-            }
+        let (kind, mut args) = (kind_of(id, at, call), self.arguments(call)?);
+        for key in sort_keys(call).iter().filter(|_| matches!(kind, Kind::Call(..))) {
+            let Ordering { slot, type_oid, .. } = Ordering::of(key)?;
+            repr_of(type_oid)?;
+            args.push((slot, self.layout_or_any(slot)));
         }
         let Some(result) = result_repr(call) else {
             return refuse(format!(
