@@ -90,6 +90,11 @@ fn a_million_rows_in_both_executors() {
     let small = "SELECT region, count(*) FROM dims GROUP BY region";
     assert!(!server.psql(&format!("EXPLAIN {small}")).contains("DataFusion"));
 
+    // The subquery alone runs there, and has to deliver its rows cast.
+    let cast = "SELECT count(*) FROM dims WHERE weight NOT IN (SELECT grp FROM facts GROUP BY grp)";
+    assert!(server.psql(&format!("EXPLAIN {cast}")).contains("DataFusion"));
+    assert_eq!(server.psql(cast), "1385");
+
     // By rows this would read the facts 2,000 times.
     let correlated = "SELECT sum((SELECT count(*) FROM facts f WHERE f.grp = d.grp)) FROM dims d";
     assert!(!server.psql(&format!("EXPLAIN {correlated}")).contains("SubPlan"));

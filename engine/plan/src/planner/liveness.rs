@@ -73,6 +73,10 @@ impl Pass<'_> {
         for at in 0..self.plan.subplans.len() {
             let (root, mut wanted) = (self.plan.subplans[at].root, SlotSet::new());
             wanted.extend(self.plan.subplans[at].columns.iter().copied());
+            // The root's projection casts them to the types of the comparisons.
+            if let SubPlanKind::HashedAny { keys, .. } = &self.plan.subplans[at].kind {
+                wanted.extend(keys.iter().map(|key| key.right));
+            }
             let external = self.subplan_reads[at].clone().unwrap_or_default();
             self.plan.subplans[at].external = external;
             self.down(root, &wanted);
