@@ -25,6 +25,8 @@ const QUERIES: &[&str] = &[
     "SELECT count(*) FROM t a JOIN t b ON a.amounts = b.amounts AND b.id < 4",
     "SELECT id, span FROM t ORDER BY span DESC, tags, id LIMIT 5",
     "SELECT network(set_masklen(host, 24)), max(host), count(DISTINCT span) FROM t WHERE span @> 49 GROUP BY 1",
+    "SELECT max(to_date(id % 28 + 1 || '.3.99', 'DD.MM.YY')), min(to_timestamp(day::text, 'YYYY-MM-DD')),
+        sum(to_number(id || ',5', '99999,9')), max(make_timestamptz(2000, 1, 1, id % 24, 0, 0, 'Asia/Tokyo')) FROM t",
     "SELECT count(*) FROM t WHERE place <@ circle '<(50,50),20>'",
     "SELECT d, count(id) FROM generate_series(timestamp '2000-01-01', '2000-01-09', '1 day') d LEFT JOIN t ON day = d::date GROUP BY 1",
     "SELECT n, word, count(*) FROM unnest('{t1,NULL,t3}'::text[]) WITH ORDINALITY u (word, n) JOIN t ON id % 7 = n GROUP BY 1, 2",

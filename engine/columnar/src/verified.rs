@@ -89,12 +89,13 @@ const IMMUTABLE: &[Oid] = &[
 ];
 
 /// Stable ones that look only at `TimeZone`, `DateStyle` and the transaction's time: casts and comparisons
-/// between date, timestamp and timestamptz, `extract`, `date_part`, `date_trunc`, `to_char`, `now`.
+/// between date, timestamp and timestamptz, `extract`, `date_part`, `date_trunc`, `to_char` and its
+/// inverses, `make_timestamptz`, `now`.
 #[rustfmt::skip]
 const OF_SETTINGS: &[Oid] = &[
-    1171, 1174, 1178, 1189, 1190, 1217, 1299, 1388, 1768, 1770, 1772, 1773, 1774, 1775, 1776, 2019, 2027,
-    2028, 2047, 2049, 2351, 2352, 2353, 2354, 2355, 2356, 2377, 2378, 2379, 2380, 2381, 2382, 2520, 2521,
-    2522, 2523, 2524, 2525, 2527, 2528, 2529, 2530, 2531, 2532, 6203,
+    1171, 1174, 1178, 1189, 1190, 1217, 1299, 1388, 1768, 1770, 1772, 1773, 1774, 1775, 1776, 1777, 1778,
+    1780, 2019, 2027, 2028, 2047, 2049, 2351, 2352, 2353, 2354, 2355, 2356, 2377, 2378, 2379, 2380, 2381,
+    2382, 2520, 2521, 2522, 2523, 2524, 2525, 2527, 2528, 2529, 2530, 2531, 2532, 3462, 3463, 6203,
 ];
 
 /// Stable ones that write values of any type as text or JSON, which for types with a layout takes the settings alone:
