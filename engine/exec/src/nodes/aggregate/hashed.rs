@@ -103,8 +103,11 @@ impl HashedState {
         let held = self.held.as_mut().expect("set before rows come");
         let table = &mut self.tables.as_mut().expect("set before rows come")[set];
         let work = &x.ctx.storage.work;
+        // States can shrink, but a group that has rows in a file must not be made here too.
+        let is_full =
+            held.bytes() > work.hash_bytes || self.spilled.as_ref().is_some_and(|rows| rows.is_open());
         // One group always has room: every pass gets on.
-        let room = held.bytes() <= work.hash_bytes || table.groups.is_empty() || !Spilled::can_divide(depth);
+        let room = !is_full || table.groups.is_empty() || !Spilled::can_divide(depth);
         match table.find_or_add(x, node, members, room, held)? {
             Found::Group(group) => {
                 for (call, state) in node.calls.iter().zip(table.groups[group].states.iter_mut()) {

@@ -60,6 +60,11 @@ impl Spilled {
         depth < MAX_DEPTH
     }
 
+    /// Whether this pass has kept a row.
+    pub(super) fn is_open(&self) -> bool {
+        self.open.iter().any(Option::is_some)
+    }
+
     /// Keeps the current row.
     pub(super) fn put(&mut self, x: &Exec<'_>, set: usize, depth: u32, hash: u64) -> PgResult<()> {
         self.depth = depth;
