@@ -324,8 +324,8 @@ impl Extreme {
                     _ => true,
                 };
                 if better {
-                    self.text_bytes += text.len();
-                    self.best[group] = Datum::text(text);
+                    let replaced = std::mem::replace(&mut self.best[group], Datum::text(text));
+                    self.text_bytes = self.text_bytes + text.len() - text_bytes(&replaced);
                 }
             }
             return Ok(());
@@ -373,6 +373,7 @@ impl GroupsAccumulator for Extreme {
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
         let best = emit(&mut self.best, to);
+        self.text_bytes -= best.iter().map(text_bytes).sum::<usize>();
         let mut collector = Collector::new(self.repr, best.len());
         best.iter().try_for_each(|value| collector.push(value)).map_err(to_datafusion)?;
         Ok(collector.finish())
@@ -389,6 +390,10 @@ impl GroupsAccumulator for Extreme {
     fn size(&self) -> usize {
         self.best.capacity() * size_of::<Datum>() + self.text_bytes
     }
+}
+
+fn text_bytes(value: &Datum) -> usize {
+    if let Datum::Text(text) = value { text.len() } else { 0 }
 }
 
 /// The value in a group's first row.
@@ -408,9 +413,7 @@ impl First {
         for (row, &group) in groups.iter().enumerate() {
             if self.values[group].is_none() && passes(there, row) {
                 let value = reader.get(row)?;
-                if let Datum::Text(text) = &value {
-                    self.bytes += text.len();
-                }
+                self.bytes += text_bytes(&value);
                 self.values[group] = Some(value);
             }
         }
@@ -444,6 +447,7 @@ impl GroupsAccumulator for First {
 
     fn state(&mut self, to: EmitTo) -> Result<Vec<ArrayRef>> {
         let values = emit(&mut self.values, to);
+        self.bytes -= values.iter().flatten().map(text_bytes).sum::<usize>();
         let mut collector = Collector::new(self.repr, values.len());
         for value in &values {
             collector.push(value.as_ref().unwrap_or(&Datum::Null)).map_err(to_datafusion)?;
