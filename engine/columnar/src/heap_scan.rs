@@ -213,10 +213,13 @@ impl ExecutionPlan for HeapScanExec {
             return Err(to_datafusion(PgError::internal("a plan that was only examined is run")));
         };
         let own = part_of(&(0..self.blocks.div_ceil(STRETCH_BLOCKS)), self.share.task, self.share.tasks);
+        let Some(run) = self.shares.run(&own, partition, self.partitions) else {
+            return Err(to_datafusion(PgError::internal("a scan is run twice")));
+        };
         source.heap.reads().note(Count::Scans, u64::from(partition == 0));
         let batches = Batches {
             stretches: None,
-            run: self.shares.run(&own, partition, self.partitions),
+            run,
             metrics: BaselineMetrics::new(&self.metrics, partition),
             done: false,
             scan: self.clone(),

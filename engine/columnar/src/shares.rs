@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 /// For each partition, from when the first of them starts: the stretches that it has not begun.
 #[derive(Clone, Default)]
-pub(crate) struct Shares(Arc<Mutex<Vec<Range<u32>>>>);
+pub(crate) struct Shares {
+    runs: Arc<Mutex<Vec<Range<u32>>>>,
+    started: Arc<Mutex<Vec<usize>>>,
+}
 
 /// One partition's run.
 #[derive(Clone)]
@@ -23,19 +26,24 @@ pub(crate) fn part_of(all: &Range<u32>, part: usize, parts: usize) -> Range<u32>
 }
 
 impl Shares {
-    pub(crate) fn run(&self, all: &Range<u32>, partition: usize, partitions: usize) -> Run {
-        let mut runs = self.0.lock();
+    /// Nothing if the partition has had its run.
+    pub(crate) fn run(&self, all: &Range<u32>, partition: usize, partitions: usize) -> Option<Run> {
+        let (mut runs, mut started) = (self.runs.lock(), self.started.lock());
+        if started.contains(&partition) {
+            return None;
+        }
+        started.push(partition);
         if runs.is_empty() {
             runs.extend((0..partitions).map(|part| part_of(all, part, partitions)));
         }
-        Run { shares: self.clone(), partition }
+        Some(Run { shares: self.clone(), partition })
     }
 }
 
 impl Run {
     /// What is left of the run, or a new one; nothing at the end.
     pub(crate) fn rest(&self) -> Option<Range<u32>> {
-        let mut runs = self.shares.0.lock();
+        let mut runs = self.shares.runs.lock();
         if runs[self.partition].is_empty() {
             let longest = runs.iter_mut().max_by_key(|run| run.len())?;
             let taken = longest.end - longest.len() as u32 / 2..longest.end;
@@ -47,7 +55,7 @@ impl Run {
 
     /// Claims the next stretch of the run, unless there is none.
     pub(crate) fn begin_stretch(&self) -> bool {
-        self.shares.0.lock()[self.partition].next().is_some()
+        self.shares.runs.lock()[self.partition].next().is_some()
     }
 }
 
@@ -58,8 +66,10 @@ mod tests {
     /// `turns` says which partition reads a stretch next. One that has ended gets none again.
     fn check(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
         let shares = Shares::default();
+        let runs: Vec<Run> = (0..partitions).map(|at| shares.run(&all, at, partitions).unwrap()).collect();
+        assert!(shares.run(&all, 0, partitions).is_none(), "a second run would have no rows");
         let next = |turn: char| {
-            let run = shares.run(&all, turn.to_digit(10).unwrap() as usize, partitions);
+            let run = &runs[turn.to_digit(10).unwrap() as usize];
             run.rest().filter(|_| run.begin_stretch()).map_or("-".into(), |rest| rest.start.to_string())
         };
         assert_eq!(turns.chars().map(next).collect::<Vec<_>>().join(" "), expect);
