@@ -9,8 +9,10 @@ use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// Keys that span more values than this share bits.
-const MAX_BITS: u64 = 1 << 24;
+/// Keys share bits if they span more values than these, or than so many for each key, within the most.
+const MIN_BITS: u64 = 1 << 24;
+const BITS_PER_KEY: u64 = 64;
+const MAX_BITS: u64 = 1 << 26;
 /// A larger table makes no filter.
 const MAX_KEYS: usize = 1 << 21;
 /// After so many rows a filter that passes more than three quarters is given up.
@@ -72,11 +74,9 @@ impl KeyFilter {
         let keys = std::mem::take(&mut *all);
         let least = keys.iter().copied().min().unwrap_or(0);
         let span = keys.iter().map(|key| key.abs_diff(least)).max().unwrap_or(0);
-        let mut bits = Bits {
-            least,
-            span,
-            words: vec![0; (span.min(MAX_BITS - 1) as usize / 64 + 1).next_power_of_two()],
-        };
+        let count = (keys.len() as u64 * BITS_PER_KEY).clamp(MIN_BITS, MAX_BITS);
+        let mut bits =
+            Bits { least, span, words: vec![0; (span.min(count - 1) as usize / 64 + 1).next_power_of_two()] };
         for key in keys {
             let (word, bit) = bits.place(key.abs_diff(least));
             bits.words[word] |= bit;
