@@ -4,8 +4,8 @@ use super::{Refusal, Translated, Translator, refuse};
 use crate::repr::Repr;
 use crate::verified::is_verified;
 use redoubt_functions::{Oid, builtin_type_name, types};
-use redoubt_plan::Slot;
-use redoubt_plan::program::{FastOp, Program, SiteId, Step, Value};
+use redoubt_plan::program::{CallSite, FastOp, Program, SiteId, Step, Value};
+use redoubt_plan::{Slot, can_relabel};
 
 /// A type's name for a message.
 pub(crate) fn type_name(type_oid: Oid) -> String {
@@ -111,10 +111,21 @@ impl Translator<'_> {
             .try_for_each(|type_oid| repr_of(*type_oid).map(drop))
     }
 
-    fn call_repr(&self, site: SiteId) -> Translated<Repr> {
+    fn call_repr(&mut self, site: SiteId) -> Translated<Repr> {
+        if let Some(repr) = relabelled(&self.plan.call_sites[site.0 as usize]) {
+            // Its function has no name by which readers could find it.
+            self.team = None;
+            return Ok(repr);
+        }
         self.check_call(site)?;
         repr_of(self.plan.call_sites[site.0 as usize].result_type)
     }
+}
+
+/// The layout of the result, if a call is a cast that keeps a value's bits, as from `integer` to `oid`.
+fn relabelled(site: &CallSite) -> Option<Repr> {
+    let (0, "", &[from]) = (site.proc_oid, &*site.name, &*site.arg_types) else { return None };
+    Repr::of_type(from).and(Repr::of_type(site.result_type)).filter(|_| can_relabel(from, site.result_type))
 }
 
 /// The layout of a type's values.
