@@ -39,7 +39,8 @@ pub struct PlannerSettings {
     pub constraint_exclusion: ConstraintExclusion,
     /// Correlated aggregates become joins with their groups, where they can.
     pub groups_subqueries: bool,
-    /// Scans drop the rows that a hash table lacks, so that a probe costs the same with any number of keys.
+    /// Scans drop the rows that a hash table lacks, so that a probe costs the same with any number of keys. Semi and anti
+    /// joins make their table of the smaller side.
     pub filters_probes: bool,
     /// Long lists of rows in IN become joins with VALUES.
     pub joins_row_lists: bool,

@@ -89,13 +89,21 @@ impl LevelPlanner<'_, '_> {
         special: &SpecialJoin,
         clauses: &[Rc<Clause>],
     ) -> PgResult<()> {
-        if special.min_left.is_subset_of(left) && special.min_right.is_subset_of(right) {
+        /// A sample can miss the number of distinct values by this factor.
+        const DISTINCT_ERROR: f64 = 10.0;
+        let is_direct = special.min_left.is_subset_of(left) && special.min_right.is_subset_of(right);
+        if is_direct {
             self.add_pair(left, right, JoinType::Semi, clauses)?;
         }
         if special.right != *right {
             return Ok(());
         }
         let Some(unique) = self.unique_path(right, special)? else { return Ok(()) };
+        // A table of the left side spares grouping the right one.
+        let max_rows = self.join_rels[right].rows.min(unique.rows * DISTINCT_ERROR);
+        if is_direct && self.builder.ctx.settings.filters_probes && self.join_rels[left].rows < max_rows {
+            return Ok(());
+        }
         let left_paths = self.join_rels[left].paths.clone();
         let unique = vec![unique];
         self.add_pair_of(left, right, JoinType::Inner, clauses, left_paths.clone(), unique.clone())?;
@@ -469,7 +477,14 @@ impl LevelPlanner<'_, '_> {
             anti: pair.join == JoinType::Anti,
         };
         let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
-        let mut cost = join_cost::hash_join(&costing, &hash, outer, inner);
+        let is_existence = matches!(pair.join, JoinType::Semi | JoinType::Anti);
+        let mut cost = if settings.filters_probes && is_existence && outer.rows < inner.rows {
+            let hash = HashCosting { key_cost: 0.0, key_matches: outer.rows, ..hash };
+            let turned = join_cost::hash_join(&JoinCosting { single: None, ..costing }, &hash, inner, outer);
+            Cost { startup: turned.total, ..turned }
+        } else {
+            join_cost::hash_join(&costing, &hash, outer, inner)
+        };
         if !settings.enable_hashjoin {
             cost.startup += DISABLE_COST;
             cost.total += DISABLE_COST;
