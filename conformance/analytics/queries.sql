@@ -126,3 +126,10 @@ SELECT count(*), count(f.id) FROM dims d LEFT JOIN (SELECT id, grp FROM facts WH
 SELECT md5(string_agg(kind, ',')), sum(third) FROM (SELECT kind, ratio / 3 AS third FROM facts WHERE good UNION ALL SELECT note, ratio / 7 FROM facts WHERE NOT good) s;
 SELECT * FROM (SELECT weight::numeric(5, 3) + 0 FROM dims EXCEPT SELECT num FROM special) s ORDER BY 1;
 SELECT * FROM (SELECT num, c FROM special WHERE n IN (4, 5, 8, 10) INTERSECT SELECT num, c FROM special WHERE n IN (3, 5, 9, 11) OR n > 20) s ORDER BY 1, 2;
+-- INTERSECT ALL and EXCEPT ALL, also with more copies of a row than a batch has.
+SELECT kind, count(*) FROM (SELECT kind FROM facts WHERE grp < 900 AND kind < 'k2' EXCEPT ALL SELECT kind FROM facts WHERE id % 97 * 70 > grp) s GROUP BY 1 ORDER BY 1;
+SELECT good, count(*) FROM (SELECT good FROM facts WHERE id % 3 = 0 INTERSECT ALL SELECT nullif(grp < 200, true) FROM facts) s GROUP BY 1 ORDER BY 1;
+SELECT * FROM (SELECT bo, i4 FROM special EXCEPT ALL SELECT bo, i4 FROM special WHERE n % 3 = 0) s ORDER BY 1, 2;
+SELECT * FROM (SELECT f8 FROM special INTERSECT ALL SELECT f4 FROM special) s WHERE f8 <> 0 ORDER BY 1;
+-- Casts that keep the bits.
+SELECT n, i4::oid, i2::oid::int8, i4::oid::int4 FROM special WHERE i4::oid <> 7 ORDER BY n;

@@ -5,6 +5,7 @@
 
 mod cache;
 mod sources;
+mod spilling;
 
 use redoubt_conformance::{Server, metrics, plain_number, scratch_dir, unused_port};
 use std::fs;
@@ -131,18 +132,24 @@ fn a_million_rows_in_both_executors() {
         SELECT count(*) FROM facts a JOIN facts b ON a.grp = b.grp AND a.id + b.id < 0";
     let error = server.try_psql(sql).expect_err("it cannot be done in that time");
     assert!(error.contains("canceling statement due to statement timeout"), "{error}");
+    check_memory_bound(&server);
+}
 
-    // Memory has a bound: what can spill does, what cannot fails, and the server goes on.
+/// What can spill does, what cannot fails, and the server goes on.
+fn check_memory_bound(server: &Server) {
     let few = "SET redoubt.executor = datafusion; SET redoubt.datafusion_mem = '8MB';";
     let sql = format!("{few} SELECT count(*), sum(n) FROM (SELECT id, count(*) n FROM facts GROUP BY id) s");
     assert_eq!(server.psql(&sql), "1000000|1000000");
     let sql = format!("{few} SELECT count(*) FROM facts a JOIN facts b ON a.id = b.id");
-    let error = server.try_psql(&sql).expect_err("the hash table does not fit");
+    assert_eq!(server.psql(&sql), "1000000");
+    let sql = format!("{few} SELECT max(n) FROM (SELECT rank() OVER (ORDER BY id) n FROM facts) s");
+    let error = server.try_psql(&sql).expect_err("the window does not fit");
     assert!(error.contains("out of memory"), "{error}");
     assert_eq!(server.psql("SELECT 1"), "1");
 
     // Chosen by an estimate that was wrong (one row in 200 where it is all of them), it is left to the rows.
-    let sql = "SELECT count(*) FROM facts a JOIN facts b ON a.id = b.id WHERE b.id % 1 = b.id % 1 + 0";
+    let sql =
+        "SELECT max(n) FROM (SELECT rank() OVER (ORDER BY id) n FROM facts WHERE id % 1 = id % 1 + 0) s";
     let few = "SET redoubt.datafusion_mem = '8MB'; SET redoubt.datafusion_above_cost = 0;";
     assert!(server.psql(&format!("{few} EXPLAIN {sql}")).contains("DataFusion"));
     assert_eq!(server.psql(&format!("{few} {sql}")), "1000000");
@@ -191,7 +198,7 @@ fn what_datafusion_cannot_run_is_refused() {
         ("SELECT a FROM t WHERE 1 / a > 0 LIMIT 1", "LIMIT without ORDER BY"),
         ("SELECT string_agg(b, ','), count(DISTINCT b) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
         ("SELECT array_agg(a ORDER BY b COLLATE \"en-x-icu\") FROM t", "a language's collation"),
-        ("SELECT a FROM t INTERSECT ALL SELECT a FROM t", "INTERSECT and EXCEPT"),
+        ("SELECT FROM t INTERSECT ALL SELECT FROM t", "INTERSECT and EXCEPT"),
         (
             "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 3) SELECT * FROM r",
             "WITH",

@@ -67,6 +67,7 @@ fn queries() -> Vec<String> {
         "SELECT k % 3, t, count(*) FROM p GROUP BY ROLLUP (1, 2)",
         "SELECT id FROM a ORDER BY k DESC, id LIMIT 7 OFFSET 3",
         "SELECT k FROM a EXCEPT SELECT k FROM b",
+        "SELECT k FROM a EXCEPT ALL SELECT k FROM b",
         "SELECT id, rank() OVER (PARTITION BY t ORDER BY k) FROM a",
         "SELECT count(*) FROM a WHERE k NOT IN (SELECT k FROM b WHERE k > 0) AND n > (SELECT avg(n) FROM b)",
         "SELECT count(*) FROM a WHERE k = ANY ('{1,2,3,5,8,13,21,34,55,89,144}') OR lower(t) = 'ä7'",
@@ -118,7 +119,14 @@ fn readers_answer_as_the_row_executor_does() {
         }
         assert_eq!(clients[0].readers_of(&query), 3, "{query}");
     }
-    let [mut client, _] = clients;
+    let [mut client, mut spilling] = clients;
+    spilling.run("SET redoubt.datafusion_mem = '1MB'");
+    for join in ["JOIN", "LEFT JOIN"] {
+        let query = format!(
+            "SELECT count(*), min(x.t), sum(y.n) FROM a x {join} a y ON x.id = y.id + 9 AND x.t < y.t"
+        );
+        assert_eq!((spilling.run(&query), spilling.readers_of(&query)), (by_rows.run(&query), 3), "{query}");
+    }
     let plan =
         client.run("EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM a WHERE id <= 30000");
     assert!(plan.contains("Seq Scan on a (actual rows=10000 loops=3)"), "{plan}");

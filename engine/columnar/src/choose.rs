@@ -4,9 +4,7 @@ use crate::evaluate::Surroundings;
 use crate::repr::is_opaque;
 use crate::run::DataFusion;
 use crate::transition::sort_keys;
-use crate::translate::{
-    Refusal, Translator, builds_outer, depends_on_order, is_independent, is_supplied, only_copies,
-};
+use crate::translate::{Refusal, Translator, depends_on_order, is_independent, is_supplied, only_copies};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
@@ -249,10 +247,10 @@ fn pays(plan: &Plan, node: NodeId) -> bool {
         || children(kind).into_iter().any(|child| pays(plan, child))
 }
 
-/// About how much memory a subtree holds at once that cannot be spilled: the tables of its joins, windows, and groups whose
-/// states have no form outside.
+/// About how much memory a subtree holds at once that cannot be spilled: the tables of its nested loops, windows, and groups
+/// whose states have no form outside.
 fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
-    /// Per row of a join's table: its hash and chain.
+    /// Per row that is held, beside its columns.
     const ROW_BYTES: f64 = 32.0;
     /// Per group and call.
     const STATE_BYTES: f64 = 240.0;
@@ -262,8 +260,6 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
     };
     let kind = &plan.nodes[node.index()].kind;
     let own = match kind {
-        NodeKind::HashJoin(join) if builds_outer(plan, join) => table(join.outer),
-        NodeKind::HashJoin(join) => table(join.inner),
         NodeKind::NestedLoop(join) => table(join.inner),
         NodeKind::Window(window) => {
             2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES

@@ -16,6 +16,7 @@ use crate::subquery::Answer;
 use crate::translate::{Refusal, Translator};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
+use datafusion_common::config::ConfigNonZeroUsize;
 use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
 use datafusion_execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -92,7 +93,8 @@ pub(crate) fn runtime() -> PgResult<&'static Runtime> {
 
 /// The memory and the temporary files of a subtree, or of a reader's task.
 pub(crate) fn environment(memory_bytes: usize, work: Work) -> PgResult<Arc<RuntimeEnv>> {
-    let disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles(work))));
+    let disk =
+        DiskManagerBuilder::default().with_mode(DiskManagerMode::Custom(Arc::new(SpillFiles::new(work))));
     RuntimeEnvBuilder::new()
         .with_memory_pool(Arc::new(Pool::new(memory_bytes)))
         .with_disk_manager_builder(disk)
@@ -101,12 +103,10 @@ pub(crate) fn environment(memory_bytes: usize, work: Work) -> PgResult<Arc<Runti
 }
 
 pub(crate) fn configure(config: SessionConfig, memory_bytes: usize) -> SessionConfig {
-    // What a sort keeps back for merging what it has spilled.
-    let for_merging = (memory_bytes / 16).clamp(64 << 10, 10 << 20);
-    let mut config = config
-        .with_batch_size(BATCH_ROWS)
-        .with_target_partitions(threads())
-        .with_sort_spill_reservation_bytes(for_merging);
+    let mut config = config.with_batch_size(BATCH_ROWS).with_target_partitions(threads());
+    // Threads that repartition rows deadlock if a batch goes to another open file than the one that is being read.
+    config.options_mut().execution.max_spill_file_size_bytes =
+        ConfigNonZeroUsize::try_new(1).expect("not zero");
     // An array of four bytes a key is still smaller than most tables, and looked up faster.
     config.options_mut().execution.perfect_hash_join_small_build_threshold =
         (memory_bytes >> 10).min(1 << 18);
@@ -238,7 +238,7 @@ impl Offload for DataFusion {
         Ok(Box::new(running))
     }
 
-    /// Joins and groups that do not fit in memory here go to files there. Their sizes were estimates.
+    /// Windows and groups that do not fit in memory here go to files there. Their sizes were estimates.
     fn may_run_by_rows(&self, error: &PgError) -> bool {
         !self.forced && error.code() == code::OUT_OF_MEMORY
     }

@@ -1,12 +1,12 @@
 //! DataFusion's temporary files are the row executor's: without names, counted against `temp_file_limit`, encrypted if the
-//! cluster is.
+//! cluster is. All files of a subtree are lists of blocks in one of those, so that any number can be open.
 
 use crate::error::to_datafusion;
 use bytes::Bytes;
 use datafusion_common::Result;
 use datafusion_execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
 use futures_util::{Stream, stream};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use redoubt_error::PgResult;
 use redoubt_exec::{TempFile, Work};
 use std::io;
@@ -15,32 +15,45 @@ use std::sync::Arc;
 
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// Makes a statement's files.
-pub(crate) struct SpillFiles(pub Work);
+/// Makes a subtree's files.
+pub(crate) struct SpillFiles(Arc<Store>);
+
+/// The blocks of all files. Its size is the most that they have had together.
+struct Store {
+    work: Work,
+    /// With its number of blocks, from the first of them on.
+    file: RwLock<Option<(TempFile, u64)>>,
+    free: Mutex<Vec<u64>>,
+}
 
 /// One file, which may be read while it grows.
 #[derive(Clone)]
 struct Spill(Arc<Mutex<Blocks>>);
 
 struct Blocks {
-    file: TempFile,
-    /// Whole blocks, which are in the file.
-    count: usize,
-    /// What follows them.
+    store: Arc<Store>,
+    numbers: Vec<u64>,
+    /// What follows them, until the file is finished.
     tail: Vec<u8>,
+    bytes: usize,
+}
+
+impl SpillFiles {
+    pub(crate) fn new(work: Work) -> SpillFiles {
+        SpillFiles(Arc::new(Store { work, file: RwLock::default(), free: Mutex::default() }))
+    }
 }
 
 impl TempFileFactory for SpillFiles {
     fn create_temp_file(&self, _description: &str) -> Result<Arc<dyn SpillFile>> {
-        let file = self.0.make_file(BLOCK_BYTES).map_err(to_datafusion)?;
-        Ok(Arc::new(Spill(Arc::new(Mutex::new(Blocks { file, count: 0, tail: Vec::new() })))))
+        let blocks = Blocks { store: self.0.clone(), numbers: Vec::new(), tail: Vec::new(), bytes: 0 };
+        Ok(Arc::new(Spill(Arc::new(Mutex::new(blocks)))))
     }
 }
 
 impl SpillFile for Spill {
     fn size(&self) -> Option<u64> {
-        let blocks = self.0.lock();
-        Some((blocks.count * BLOCK_BYTES + blocks.tail.len()) as u64)
+        Some(self.0.lock().bytes as u64)
     }
 
     fn read_stream(&self) -> Result<Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>> {
@@ -70,8 +83,30 @@ impl io::Write for Spill {
 
 impl SpillWriter for Spill {
     fn finish(&mut self) -> Result<()> {
-        self.0.lock().tail.shrink_to_fit();
+        let mut blocks = self.0.lock();
+        blocks.write_tail().map_err(to_datafusion)?;
+        blocks.tail = Vec::new();
         Ok(())
+    }
+}
+
+impl Store {
+    fn allocate(&self) -> PgResult<u64> {
+        if let Some(number) = self.free.lock().pop() {
+            return Ok(number);
+        }
+        let mut file = self.file.write();
+        let (file, count) = match &mut *file {
+            Some(file) => file,
+            none => none.insert((self.work.make_file(BLOCK_BYTES)?, 0)),
+        };
+        file.extend(BLOCK_BYTES as u64)?;
+        *count += 1;
+        Ok(*count - 1)
+    }
+
+    fn with_file(&self, action: impl FnOnce(&TempFile) -> PgResult<()>) -> PgResult<()> {
+        action(&self.file.read().as_ref().expect("a block has been allocated").0)
     }
 }
 
@@ -79,22 +114,37 @@ impl Blocks {
     /// Takes what fits into a block; returns how much that is.
     fn append(&mut self, bytes: &[u8]) -> PgResult<usize> {
         if self.tail.len() == BLOCK_BYTES {
-            self.file.write(self.count as u64, &self.tail)?;
-            self.count += 1;
-            self.tail.clear();
+            self.write_tail()?;
         }
         let taken = bytes.len().min(BLOCK_BYTES - self.tail.len());
-        self.file.extend(taken as u64)?;
         self.tail.extend_from_slice(&bytes[..taken]);
+        self.bytes += taken;
         Ok(taken)
     }
 
-    fn rest_of_block(&self, at: usize) -> PgResult<Bytes> {
-        if let Some(in_tail) = at.checked_sub(self.count * BLOCK_BYTES) {
-            return Ok(Bytes::copy_from_slice(&self.tail[in_tail..]));
+    fn write_tail(&mut self) -> PgResult<()> {
+        if !self.tail.is_empty() {
+            let number = self.store.allocate()?;
+            self.store.with_file(|file| file.write(number, &self.tail))?;
+            self.numbers.push(number);
+            self.tail.clear();
         }
-        let mut block = vec![0; BLOCK_BYTES];
-        self.file.read((at / BLOCK_BYTES) as u64, &mut block)?;
-        Ok(Bytes::from(block).slice(at % BLOCK_BYTES..))
+        Ok(())
+    }
+
+    fn rest_of_block(&self, at: usize) -> PgResult<Bytes> {
+        let (start, within) = (at - at % BLOCK_BYTES, at % BLOCK_BYTES);
+        let Some(&number) = self.numbers.get(at / BLOCK_BYTES) else {
+            return Ok(Bytes::copy_from_slice(&self.tail[at - self.numbers.len() * BLOCK_BYTES..]));
+        };
+        let mut block = vec![0; BLOCK_BYTES.min(self.bytes - start)];
+        self.store.with_file(|file| file.read(number, &mut block))?;
+        Ok(Bytes::from(block).slice(within..))
+    }
+}
+
+impl Drop for Blocks {
+    fn drop(&mut self) {
+        self.store.free.lock().extend(self.numbers.iter().rev());
     }
 }

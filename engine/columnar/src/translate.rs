@@ -14,7 +14,6 @@ mod supplied;
 mod window;
 
 pub(crate) use group::depends_on_order;
-pub(crate) use join::builds_outer;
 pub(crate) use sort::only_copies;
 pub(crate) use subqueries::is_independent;
 pub(crate) use supplied::is_supplied;

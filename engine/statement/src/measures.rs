@@ -32,7 +32,12 @@ impl Measures {
             "Time from a commit until a write quorum had it, where somebody waited."
         );
         describe_counter!("redoubt_datafusion_subtrees_total", "Parts of plans that DataFusion has run.");
-        // It is there before the first one.
+        describe_counter!(
+            "redoubt_datafusion_spilled_joins_total",
+            "Hash joins that DataFusion has spilled."
+        );
+        // They are there before the first one.
+        counter!("redoubt_datafusion_spilled_joins_total").increment(0);
         counter!("redoubt_datafusion_subtrees_total").increment(0);
         Measures {
             commits: counter!("redoubt_commits_total"),

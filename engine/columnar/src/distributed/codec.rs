@@ -12,8 +12,10 @@ use crate::heap_scan::{HeapScanExec, Hold, Share, Source};
 use crate::key_filter::KeyFilter;
 use crate::predicate::Predicate;
 use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
+use crate::repeat::RepeatExec;
 use crate::repr::Repr;
 use crate::rerun::RerunExec;
+use crate::spilling::SpillingExec;
 use crate::subquery::Answer;
 use datafusion_common::{DataFusionError, Result, internal_datafusion_err, internal_err};
 use datafusion_distributed::{DistributedCodec, DistributedTaskContext};
@@ -68,6 +70,10 @@ enum Node {
     },
     Meter(u32),
     Rerun,
+    Spilling,
+    Repeat {
+        intersects: bool,
+    },
     /// One of the library's, in its bytes.
     Network(Vec<u8>),
 }
@@ -268,6 +274,10 @@ impl PhysicalExtensionCodec for NodeCodec {
             Node::Meter(meter.node.0)
         } else if node.is::<RerunExec>() {
             Node::Rerun
+        } else if node.is::<SpillingExec>() {
+            Node::Spilling
+        } else if let Some(&RepeatExec { intersects, .. }) = node.downcast_ref() {
+            Node::Repeat { intersects }
         } else {
             let mut bytes = Vec::new();
             DistributedCodec.try_encode(node, &mut bytes, converter)?;
@@ -296,6 +306,10 @@ impl PhysicalExtensionCodec for NodeCodec {
                 meters: receiver.meters.clone(),
             }),
             (Node::Rerun, [input]) => RerunExec::over(input.clone()),
+            (Node::Spilling, [node]) => SpillingExec::over(node.clone()),
+            (Node::Repeat { intersects }, [input]) => {
+                Arc::new(RepeatExec { input: input.clone(), intersects })
+            }
             (Node::Network(bytes), _) => DistributedCodec.try_decode(&bytes, inputs, context, converter)?,
             _ => return internal_err!("a node has {} inputs", inputs.len()),
         })

@@ -5,7 +5,9 @@ use super::sort::Ordering;
 use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::aggregate::{Kind, PgAggregate, result_repr};
 use crate::program_exec::{Output, Work};
+use crate::repeat::RepeatExec;
 use crate::repr::Repr;
+use crate::spilling::SpillingExec;
 use crate::transition::{EXACT, sort_keys};
 use datafusion_common::ScalarValue;
 use datafusion_expr::{AggregateUDF, Operator};
@@ -257,14 +259,18 @@ impl Translator<'_> {
         Ok(Built { exec: self.union(inputs)?, columns })
     }
 
-    /// INTERSECT and EXCEPT: the least and the greatest flag of a group say which inputs have its row.
+    /// INTERSECT and EXCEPT: the least and the greatest flag of a group say which inputs have its row. With ALL,
+    /// the number of flags and their sum say how often.
     pub(super) fn set_operation(&mut self, node: &SetOperationNode) -> Translated<Built> {
-        if node.all || !node.hashed || node.keys.is_empty() {
+        if !node.hashed || node.keys.is_empty() {
             return refuse("this form of INTERSECT and EXCEPT");
         }
         let (built, mut grouping) = (self.node(node.child)?, Grouping::default());
         for key in &node.keys {
             grouping.key(self.plan, key, self.layout_or_any(key.slot), key.slot)?;
+        }
+        if node.all {
+            return self.repeated(node, built, grouping);
         }
         let flag = grouping.push(Output::Wide(node.flag));
         let extreme =
@@ -278,6 +284,20 @@ impl Translator<'_> {
             _ => BinaryExpr::new(greatest, Operator::Eq, Arc::new(Literal::new(ScalarValue::Int64(Some(0))))),
         };
         Ok(Built { exec: Arc::new(FilterExec::try_new(Arc::new(test), exec)?), columns })
+    }
+
+    fn repeated(
+        &mut self,
+        node: &SetOperationNode,
+        built: Built,
+        mut grouping: Grouping,
+    ) -> Translated<Built> {
+        let flag = (grouping.push(Output::Slot(node.flag, Repr::Int4)), Repr::Int4);
+        let count = |kind| Call { kind, args: vec![flag], filter: None, result: Repr::Int8, out: None };
+        grouping.calls.extend([Kind::CountValues, Kind::SumInt8].map(count));
+        let Built { exec, columns } = self.grouped(built, grouping, true)?;
+        let exec = RepeatExec { input: exec, intersects: matches!(node.op, SetOp::Intersect) };
+        Ok(Built { exec: Arc::new(exec), columns })
     }
 
     /// Checks an aggregate call, and gives its arguments.
@@ -408,19 +428,23 @@ impl Translator<'_> {
             AggregateExec::try_new(mode, by, functions.clone(), filters, input, schema.clone())
         };
         let in_parts = calls.iter().all(|call| call.kind.has_parts());
+        let spilling = |groups: AggregateExec| match by_keys && in_parts {
+            true => SpillingExec::over(Arc::new(groups)),
+            false => Arc::new(groups),
+        };
         if by_keys && (are_many || !in_parts) && self.partitions > 1 {
             let hash = by.expr().iter().map(|(expr, _)| expr.clone()).collect();
             let spread =
                 Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(hash, self.partitions))?);
             return Ok(Built {
-                exec: Arc::new(make(AggregateMode::SinglePartitioned, by, filters, spread)?),
+                exec: spilling(make(AggregateMode::SinglePartitioned, by, filters, spread)?),
                 columns,
             });
         }
         if input.output_partitioning().partition_count() <= 1 || !in_parts {
             let input = one_partition(Built { exec: input, columns: Vec::new() }).exec;
             let exec = make(AggregateMode::Single, by, filters, input)?;
-            return Ok(Built { exec: Arc::new(exec), columns });
+            return Ok(Built { exec: spilling(exec), columns });
         }
         let final_by = by.as_final();
         let partial: Arc<dyn ExecutionPlan> = Arc::new(make(AggregateMode::Partial, by, filters, input)?);
@@ -433,7 +457,7 @@ impl Translator<'_> {
             let one = Arc::new(CoalescePartitionsExec::new(partial));
             make(AggregateMode::Final, final_by, no_filters, one)?
         };
-        Ok(Built { exec: Arc::new(exec), columns })
+        Ok(Built { exec: spilling(exec), columns })
     }
 }
 

@@ -7,6 +7,7 @@ use crate::predicate::Predicate;
 use crate::program_exec::{Output, Work, schema_of_types};
 use crate::repr::Repr;
 use crate::rerun::RerunExec;
+use crate::spilling::SpillingExec;
 use crate::steps;
 use datafusion_common::{JoinSide, JoinType as DataFusionJoin, NullEquality};
 use datafusion_physical_expr::PhysicalExpr;
@@ -76,7 +77,7 @@ impl Translator<'_> {
         let (mode, nulls) = (PartitionMode::CollectLeft, NullEquality::NullEqualsNothing);
         let exec =
             HashJoinExec::try_new(table, probing, on, filter, &kind, Some(projection), mode, nulls, false)?;
-        Ok(Built { exec: Arc::new(exec), columns })
+        Ok(Built { exec: SpillingExec::over(Arc::new(exec)), columns })
     }
 
     /// Has the scans of the probing side drop rows by the table's keys. Returns what collects those.
@@ -191,7 +192,7 @@ impl Translator<'_> {
 }
 
 /// Whether a semi or anti join makes its table of the outer side, which the planner cannot choose.
-pub(crate) fn builds_outer(plan: &Plan, join: &HashJoin) -> bool {
+fn builds_outer(plan: &Plan, join: &HashJoin) -> bool {
     let rows = |id: NodeId| plan.nodes[id.index()].estimate.rows;
     matches!(join.join, JoinType::Semi | JoinType::Anti) && rows(join.outer) < rows(join.inner)
 }

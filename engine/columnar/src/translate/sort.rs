@@ -3,6 +3,7 @@
 use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::program_exec::Output;
 use crate::repr::Repr;
+use crate::spilling::SpillingExec;
 use arrow::compute::SortOptions;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
@@ -97,6 +98,7 @@ impl Translator<'_> {
         let is_divided = exec.output_partitioning().partition_count() > 1;
         let sort =
             Arc::new(SortExec::new(order.clone(), exec).with_preserve_partitioning(true).with_fetch(fetch));
+        let sort = if fetch.is_none() { SpillingExec::over(sort) } else { sort };
         if !is_divided {
             return Ok(Built { exec: sort, columns });
         }

@@ -1,0 +1,199 @@
+//! Hash joins, groups and sorts within the subtree's memory.
+//!
+//! DataFusion's join does not spill, and its groups and sorts fail when another node has taken the memory that they need
+//! to merge. So these nodes decide what goes to files, and give DataFusion only what fits.
+
+mod buckets;
+mod groups;
+mod integer_keys;
+mod join;
+mod sort;
+
+use crate::memory::limit_of;
+use arrow::datatypes::SchemaRef;
+use buckets::Batches;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_common::{Result, internal_err};
+use datafusion_execution::memory_pool::{MemoryReservation, UnboundedMemoryPool};
+use datafusion_execution::runtime_env::RuntimeEnv;
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::aggregates::AggregateExec;
+use datafusion_physical_plan::joins::HashJoinExec;
+use datafusion_physical_plan::metrics::{
+    BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder, MetricValue, MetricsSet, Time,
+};
+use datafusion_physical_plan::sorts::sort::SortExec;
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use datafusion_physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+};
+use futures_util::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+
+type Exec = Arc<dyn ExecutionPlan>;
+
+pub(crate) struct SpillingExec {
+    /// Says what is computed, and is never run. As a child it is rewritten and sent like any other.
+    node: Exec,
+    join: join::Starts,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl SpillingExec {
+    /// Takes a hash join, a sort without a limit, or the final groups by keys of calls that all have parts.
+    pub(crate) fn over(node: Exec) -> Exec {
+        Arc::new(SpillingExec {
+            node,
+            join: join::Starts::default(),
+            metrics: ExecutionPlanMetricsSet::new(),
+        })
+    }
+}
+
+/// One run of a node.
+struct Run {
+    node: Exec,
+    context: Arc<TaskContext>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl Run {
+    fn partitions(&self) -> usize {
+        self.node.output_partitioning().partition_count()
+    }
+
+    fn limit_bytes(&self) -> usize {
+        limit_of(&**self.context.memory_pool())
+    }
+
+    /// Reserves for groups or for rows to sort. A partition gets a little even if the memory is used up.
+    fn reserves(&self, memory: &MemoryReservation, bytes: usize) -> bool {
+        if bytes <= self.limit_bytes() / 16 / self.partitions() {
+            memory.resize(bytes);
+        }
+        memory.try_resize(bytes).is_ok()
+    }
+
+    /// A timer whose time EXPLAIN counts as the node's.
+    fn time(&self) -> Time {
+        MetricBuilder::new(&self.metrics).elapsed_compute(0)
+    }
+
+    /// Starts all partitions of a node over [`leaf`] inputs. Its memory is reserved already.
+    fn in_library(&self, node: &dyn ExecutionPlan) -> Result<Vec<Batches>> {
+        let memory_pool = Arc::new(UnboundedMemoryPool::default());
+        let env = Arc::new(RuntimeEnv { memory_pool, ..(*self.context.runtime_env()).clone() });
+        let config = self.context.session_config().clone();
+        let none = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
+        let context =
+            Arc::new(TaskContext::new(None, String::new(), config, none.0, none.1, none.2, none.3, env));
+        let start = |partition| Ok(node.execute(partition, context.clone())?.boxed());
+        let started = (0..node.output_partitioning().partition_count()).map(start).collect();
+        for metric in node.metrics().unwrap_or_default().iter() {
+            if matches!(metric.value(), MetricValue::ElapsedCompute(_)) {
+                self.metrics.register(metric.clone());
+            }
+        }
+        started
+    }
+}
+
+/// Keeps memory reserved until the last batch has been taken.
+fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batches {
+    batches
+        .inspect(move |_| {
+            let _held = &memory;
+        })
+        .boxed()
+}
+
+/// A node of inputs that run already.
+fn leaf(schema: SchemaRef, partitions: Vec<Batches>) -> Result<Exec> {
+    let started = |batches| Arc::new(Started(schema.clone(), Mutex::new(Some(batches)))) as _;
+    let partitions = partitions.into_iter().map(started).collect();
+    Ok(Arc::new(StreamingTableExec::try_new(schema, partitions, None, [], false, None)?))
+}
+
+struct Started(SchemaRef, Mutex<Option<Batches>>);
+
+impl fmt::Debug for Started {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Started")
+    }
+}
+
+impl PartitionStream for Started {
+    fn schema(&self) -> &SchemaRef {
+        &self.0
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let batches = self.1.lock().take().expect("each input is read once");
+        Box::pin(RecordBatchStreamAdapter::new(self.0.clone(), batches))
+    }
+}
+
+impl fmt::Debug for SpillingExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl DisplayAs for SpillingExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for SpillingExec {
+    fn name(&self) -> &str {
+        "SpillingExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.node.properties()
+    }
+
+    fn children(&self) -> Vec<&Exec> {
+        vec![&self.node]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Exec>) -> Result<Exec> {
+        Ok(SpillingExec::over(children.swap_remove(0)))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let run = Run { node: self.node.clone(), context, metrics: self.metrics.clone() };
+        let input = |run: &Run| {
+            Result::<_>::Ok(run.node.children()[0].execute(partition, run.context.clone())?.boxed())
+        };
+        let batches = if self.node.is::<HashJoinExec>() {
+            self.join.execute(run, partition)?
+        } else if self.node.is::<AggregateExec>() {
+            groups::execute(input(&run)?, run)?
+        } else if self.node.is::<SortExec>() {
+            sort::execute(input(&run)?, run)
+        } else {
+            return internal_err!("{} does not spill", self.node.name());
+        };
+        let metrics = BaselineMetrics::new(&self.metrics, partition);
+        let batches = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}

@@ -1,0 +1,178 @@
+//! Rows in temporary files, by the hash of their keys.
+
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, UInt32Array};
+use arrow::buffer::NullBuffer;
+use arrow::compute::{concat_batches, take};
+use arrow::datatypes::SchemaRef;
+use arrow::ipc::writer::StreamWriter;
+use datafusion_common::Result;
+use datafusion_common::hash_utils::{RandomState, create_hashes};
+use datafusion_common::utils::memory::get_record_batch_memory_size;
+use datafusion_execution::memory_pool::MemoryConsumer;
+use datafusion_execution::runtime_env::RuntimeEnv;
+use datafusion_execution::spill_file::{SpillFile, SpillWriter};
+use datafusion_physical_expr::PhysicalExprRef;
+use datafusion_physical_plan::SpillManager;
+use datafusion_physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics, Time};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tokio::task::yield_now;
+
+pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+/// Rows that agree in one hash must not agree in the next: those of tables, and of partitions, have other seeds.
+const SEED: u64 = 0x6275_636b_6574_7300;
+
+/// What rows are divided.
+#[derive(Clone)]
+pub(super) struct Division {
+    pub env: Arc<RuntimeEnv>,
+    pub schema: SchemaRef,
+    pub keys: Vec<PhysicalExprRef>,
+    /// Whether rows with a NULL key may go to any bucket.
+    pub spreads_nulls: bool,
+    pub time: Time,
+}
+
+/// Buckets that are being written, by any number of threads.
+pub(super) struct Buckets {
+    division: Division,
+    state: RandomState,
+    files: Vec<Mutex<Option<Writing>>>,
+}
+
+struct Writing {
+    file: Arc<dyn SpillFile>,
+    writer: StreamWriter<Box<dyn SpillWriter>>,
+    rows: usize,
+}
+
+#[derive(Clone)]
+pub(super) struct Bucket {
+    manager: Arc<SpillManager>,
+    /// None without rows.
+    file: Option<Arc<dyn SpillFile>>,
+    pub rows: usize,
+}
+
+pub(super) fn evaluate(exprs: &[PhysicalExprRef], batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
+    exprs.iter().map(|expr| expr.evaluate(batch)?.into_array(batch.num_rows())).collect()
+}
+
+/// The rows in which no key is NULL; nothing for all.
+pub(super) fn without_nulls(keys: &[ArrayRef]) -> Option<NullBuffer> {
+    keys.iter().fold(None, |nulls, key| NullBuffer::union(nulls.as_ref(), key.nulls()))
+}
+
+impl Buckets {
+    /// `level` says how often the rows have been divided before.
+    pub(super) fn new(division: Division, level: u64, count: usize) -> Buckets {
+        let files = (0..count).map(|_| Mutex::default()).collect();
+        Buckets { division, state: RandomState::with_seed(SEED + level), files }
+    }
+
+    /// Writes an input, so many bytes at a time.
+    pub(super) async fn add(&self, mut input: Batches, buffer_bytes: usize) -> Result<()> {
+        let memory = MemoryConsumer::new("rows to spill").register(&self.division.env.memory_pool);
+        memory.grow(buffer_bytes);
+        let (mut batches, mut bytes) = (Vec::new(), 0);
+        while let Some(batch) = input.try_next().await? {
+            bytes += get_record_batch_memory_size(&batch);
+            batches.push(batch);
+            if bytes >= buffer_bytes {
+                self.write(&concat_batches(&self.division.schema, &std::mem::take(&mut batches))?)?;
+                bytes = 0;
+                yield_now().await;
+            }
+        }
+        self.write(&concat_batches(&self.division.schema, &batches)?)
+    }
+
+    pub(super) fn write(&self, all: &RecordBatch) -> Result<()> {
+        let _timer = self.division.time.timer();
+        for (rows, file) in
+            self.divide(all)?.into_iter().zip(&self.files).filter(|(rows, _)| !rows.is_empty())
+        {
+            let rows = UInt32Array::from(rows);
+            let columns =
+                all.columns().iter().map(|column| Ok(with_own_bytes(take(column, &rows, None)?, 0)));
+            let batch = RecordBatch::try_new(self.division.schema.clone(), columns.collect::<Result<_>>()?)?;
+            let mut file = file.lock();
+            let writing = match &mut *file {
+                Some(writing) => writing,
+                none => none.insert(self.create()?),
+            };
+            writing.writer.write(&batch)?;
+            writing.rows += rows.len();
+        }
+        Ok(())
+    }
+
+    /// The rows of each bucket.
+    fn divide(&self, batch: &RecordBatch) -> Result<Vec<Vec<u32>>> {
+        let (keys, count) = (evaluate(&self.division.keys, batch)?, self.files.len());
+        let (mut hashes, hashed) =
+            (vec![0; batch.num_rows()], without_nulls(&keys).filter(|_| self.division.spreads_nulls));
+        create_hashes(&keys, &self.state, &mut hashes)?;
+        let mut buckets: Vec<_> =
+            (0..count).map(|_| Vec::with_capacity(hashes.len() * 5 / 4 / count)).collect();
+        for (row, hash) in hashes.into_iter().enumerate() {
+            let is_free = hashed.as_ref().is_some_and(|rows| rows.is_null(row));
+            let bucket = if is_free { row % count } else { (((hash >> 32) * count as u64) >> 32) as usize };
+            buckets[bucket].push(row as u32);
+        }
+        Ok(buckets)
+    }
+
+    fn create(&self) -> Result<Writing> {
+        let file = self.division.env.disk_manager.create_tmp_file("a bucket")?;
+        Ok(Writing {
+            writer: StreamWriter::try_new(file.open_writer()?, &self.division.schema)?,
+            file,
+            rows: 0,
+        })
+    }
+
+    /// Ends the writing.
+    pub(super) fn finish(&self) -> Result<Vec<Bucket>> {
+        let Division { env, schema, .. } = &self.division;
+        let unread = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), 0);
+        let manager = Arc::new(SpillManager::new(env.clone(), unread, schema.clone()));
+        let finish = |file: &Mutex<Option<Writing>>| {
+            let mut bucket = Bucket { manager: manager.clone(), file: None, rows: 0 };
+            if let Some(Writing { file, writer, rows }) = file.lock().take() {
+                writer.into_inner()?.finish()?;
+                (bucket.rows, bucket.file) = (rows, Some(file));
+            }
+            Ok(bucket)
+        };
+        self.files.iter().map(finish).collect()
+    }
+}
+
+impl Bucket {
+    pub(super) fn bytes(&self) -> usize {
+        self.file.as_ref().and_then(|file| file.size()).unwrap_or(0) as usize
+    }
+
+    /// Yields before each batch, so that a join without results can be stopped.
+    pub(super) fn read(self) -> Batches {
+        let batches = self.file.map(|file| self.manager.read_spill_as_stream_unbuffered(file, None));
+        let after_yield = |batch| async {
+            yield_now().await;
+            batch
+        };
+        stream::iter(batches).try_flatten().then(after_yield).boxed()
+    }
+}
+
+/// Copies the values of views that point into more than so many buffers.
+pub(super) fn with_own_bytes(array: ArrayRef, max_buffers: usize) -> ArrayRef {
+    match (array.as_string_view_opt(), array.as_binary_view_opt()) {
+        (Some(views), _) if views.data_buffers().len() > max_buffers => Arc::new(views.gc()),
+        (_, Some(views)) if views.data_buffers().len() > max_buffers => Arc::new(views.gc()),
+        _ => array,
+    }
+}

@@ -1,0 +1,208 @@
+//! A partition's groups. When the memory is used up, their states go to buckets and the table starts empty. At the end each
+//! bucket is grouped by itself in the same way.
+
+use super::buckets::{Batches, Bucket, Buckets, Division, evaluate};
+use super::integer_keys::table_of;
+use super::{Exec, Run};
+use crate::program_exec::schema_of_types;
+use crate::run::BATCH_ROWS;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
+use arrow::compute::take_record_batch;
+use arrow::datatypes::SchemaRef;
+use datafusion_common::Result;
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion_expr::{EmitTo, GroupsAccumulator};
+use datafusion_physical_expr::expressions::Column;
+use datafusion_physical_plan::aggregates::group_values::GroupValues;
+use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::sync::Arc;
+
+/// So many groups stay in the processor's cache.
+const FEW_GROUPS: usize = 1 << 15;
+/// So many are never divided: an empty table takes memory too.
+const MIN_GROUPS: usize = 256;
+const BUCKETS: usize = 32;
+
+pub(super) fn execute(input: Batches, run: Run) -> Result<Batches> {
+    Ok(stream::try_unfold(Grouping::new(input, run)?, Grouping::next).try_flatten().boxed())
+}
+
+fn described(groups: &Exec) -> &AggregateExec {
+    groups.downcast_ref().expect("an aggregate")
+}
+
+/// The groups in memory.
+struct Table {
+    keys: Box<dyn GroupValues>,
+    /// Each with the number of its state's columns.
+    calls: Vec<(Box<dyn GroupsAccumulator>, usize)>,
+    /// The group of each row of the last batch.
+    of_rows: Vec<usize>,
+}
+
+impl Table {
+    fn add_rows(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
+        self.keys.intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.of_rows)?;
+        for (((call, _), function), filter) in
+            self.calls.iter_mut().zip(groups.aggr_expr()).zip(groups.filter_expr())
+        {
+            let (args, filter) =
+                (evaluate(&function.expressions(), batch)?, evaluate(filter.as_slice(), batch)?);
+            let filter = filter.first().map(|flags| flags.as_boolean());
+            call.update_batch(&args, &self.of_rows, filter, self.keys.len())?;
+        }
+        Ok(())
+    }
+
+    /// The keys are followed by the states.
+    fn add_states(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
+        let (keys, mut states) = batch.columns().split_at(groups.group_expr().expr().len());
+        self.keys.intern(keys, &mut self.of_rows)?;
+        for (call, width) in &mut self.calls {
+            let own = states.split_off(..*width).expect("every call has its columns");
+            call.merge_batch(own, &self.of_rows, self.keys.len())?;
+        }
+        Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        self.keys.size() + self.calls.iter().map(|(call, _)| call.size()).sum::<usize>()
+    }
+
+    /// Whether most of the last rows are of groups that are new, as when keys are unique or lie together.
+    fn is_past_old_groups(&self) -> bool {
+        let old = self.keys.len().saturating_sub(FEW_GROUPS);
+        self.of_rows.iter().filter(|group| **group < old).count() * 2 < self.of_rows.len()
+    }
+
+    /// Empties it: the keys, and what `emit` gives for each call.
+    fn take(
+        &mut self,
+        schema: &SchemaRef,
+        emit: fn(&mut dyn GroupsAccumulator) -> Result<Vec<ArrayRef>>,
+    ) -> Result<RecordBatch> {
+        let mut columns = self.keys.emit(EmitTo::All)?;
+        self.keys.clear_shrink(0);
+        for (call, _) in &mut self.calls {
+            columns.extend(emit(call.as_mut())?);
+        }
+        Ok(RecordBatch::try_new(schema.clone(), columns)?)
+    }
+}
+
+struct Grouping {
+    run: Run,
+    table: Table,
+    states: Division,
+    memory: MemoryReservation,
+    /// What is still to be grouped, and how often it has been divided.
+    inputs: Vec<(Batches, u64)>,
+}
+
+impl Grouping {
+    fn new(input: Batches, run: Run) -> Result<Grouping> {
+        let (groups, context) = (&run.node, &run.context);
+        let (count, schema) = (described(groups).group_expr().expr().len(), groups.schema());
+        let mut types: Vec<_> = schema.fields()[..count].iter().map(|key| key.data_type().clone()).collect();
+        let (keys, mut calls) = (table_of(schema_of_types(types.clone()))?, Vec::new());
+        for function in described(groups).aggr_expr() {
+            let state = function.state_fields()?;
+            types.extend(state.iter().map(|field| field.data_type().clone()));
+            calls.push((function.create_groups_accumulator()?, state.len()));
+        }
+        let states = Division {
+            env: context.runtime_env(),
+            schema: schema_of_types(types),
+            keys: (0..count).map(|at| Arc::new(Column::new(&format!("c{at}"), at)) as _).collect(),
+            spreads_nulls: false,
+            time: run.time(),
+        };
+        Ok(Grouping {
+            table: Table { keys, calls, of_rows: Vec::new() },
+            states,
+            memory: MemoryConsumer::new("groups").with_can_spill(true).register(context.memory_pool()),
+            inputs: vec![(input, 0)],
+            run,
+        })
+    }
+
+    /// Some more of the results; nothing at the end.
+    async fn next(mut self) -> Result<Option<(Batches, Grouping)>> {
+        self.memory.free();
+        while let Some((input, level)) = self.inputs.pop() {
+            let buckets = self.group(input, level).await?.into_iter().filter(|bucket| bucket.rows > 0);
+            self.inputs.extend(buckets.map(|bucket| (bucket.read(), level + 1)));
+            if !self.table.keys.is_empty() {
+                let timer = self.states.time.timer();
+                let all =
+                    self.table.take(&self.run.node.schema(), |call| Ok(vec![call.evaluate(EmitTo::All)?]))?;
+                timer.done();
+                self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
+                return Ok(Some((in_batches(all), self)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Leaves an input's groups in the table, or else returns them in buckets.
+    async fn group(&mut self, mut input: Batches, level: u64) -> Result<Vec<Bucket>> {
+        let has_states = level > 0 || *described(&self.run.node).mode() == AggregateMode::FinalPartitioned;
+        let add = if has_states { Table::add_states } else { Table::add_rows };
+        let (mut buckets, mut max_groups) = (None, usize::MAX);
+        while let Some(batch) = input.try_next().await? {
+            let timer = self.states.time.timer();
+            add(&mut self.table, described(&self.run.node), &batch)?;
+            timer.done();
+            if self.table.keys.len() <= max_groups && self.holds_table() {
+                continue;
+            }
+            if buckets.is_none() && self.table.is_past_old_groups() {
+                max_groups = FEW_GROUPS;
+            }
+            self.spill(buckets.get_or_insert_with(|| Buckets::new(self.states.clone(), level, BUCKETS)))
+                .await?;
+        }
+        let Some(buckets) = buckets else { return Ok(Vec::new()) };
+        self.spill(&buckets).await?;
+        buckets.finish()
+    }
+
+    fn holds_table(&self) -> bool {
+        let bytes = self.table.bytes();
+        if self.table.keys.len() <= MIN_GROUPS {
+            self.memory.resize(bytes);
+        }
+        self.run.reserves(&self.memory, bytes)
+    }
+
+    async fn spill(&mut self, buckets: &Buckets) -> Result<()> {
+        if self.table.keys.is_empty() {
+            return Ok(());
+        }
+        let timer = self.states.time.timer();
+        let all = self.table.take(&self.states.schema, |call| call.state(EmitTo::All))?;
+        timer.done();
+        let parts = all.num_rows().div_ceil(2 * FEW_GROUPS);
+        for part in 0..parts {
+            let [start, end] = [part, part + 1].map(|at| all.num_rows() * at / parts);
+            buckets.write(&all.slice(start, end - start))?;
+            tokio::task::yield_now().await;
+        }
+        self.memory.free();
+        Ok(())
+    }
+}
+
+/// Copies, because a slice is charged for the whole.
+fn in_batches(all: RecordBatch) -> Batches {
+    let count = all.num_rows();
+    if count <= BATCH_ROWS {
+        return stream::iter([Ok(all)]).boxed();
+    }
+    let batch = move |start: usize| {
+        let rows = UInt32Array::from_iter_values(start as u32..count.min(start + BATCH_ROWS) as u32);
+        Ok(take_record_batch(&all, &rows)?)
+    };
+    stream::iter((0..count).step_by(BATCH_ROWS)).map(batch).boxed()
+}

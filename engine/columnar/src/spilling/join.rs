@@ -1,0 +1,141 @@
+//! A hash join.
+//!
+//! The table's rows are collected first. If they fit, all partitions probe one hash table. If not, both sides go to
+//! files by the hash of their keys, and the partitions join those files pair by pair.
+
+mod existence;
+mod spilled;
+mod table;
+
+use super::buckets::{Batches, Buckets, Division};
+use super::{Exec, Run, holding};
+use datafusion_common::{DataFusionError, Result, internal_datafusion_err};
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion_physical_plan::joins::HashJoinExec;
+use futures_util::future::{BoxFuture, Shared};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
+use table::{Size, Table, keys_of};
+use tokio::task::JoinSet;
+
+/// Buckets for an input of unknown size.
+const FIRST_BUCKETS: usize = 32;
+/// What an input collects before it writes to the buckets, if there is plenty of memory.
+const MAX_BUFFER_BYTES: usize = 2 << 20;
+
+/// One thing for each partition, which takes it.
+struct Handout<T>(Mutex<Vec<Option<T>>>);
+
+impl<T> Handout<T> {
+    fn of(things: impl IntoIterator<Item = T>) -> Self {
+        Handout(Mutex::new(things.into_iter().map(Some).collect()))
+    }
+
+    fn take(&self, partition: usize) -> Result<T> {
+        let thing = self.0.lock().get_mut(partition).and_then(Option::take);
+        thing.ok_or_else(|| internal_datafusion_err!("partition {partition} of a join is run twice"))
+    }
+}
+
+/// Whichever partition is asked for rows does the work that comes before them.
+type Start = Shared<BoxFuture<'static, Result<Arc<Handout<Batches>>, Arc<DataFusionError>>>>;
+
+#[derive(Default)]
+pub(super) struct Starts(OnceLock<Handout<Start>>);
+
+impl Starts {
+    pub(super) fn execute(&self, run: Run, partition: usize) -> Result<Batches> {
+        let starts = self.0.get_or_init(|| {
+            let partitions = run.partitions();
+            let start =
+                Arc::new(run).start().map(|started| started.map(Handout::of).map(Arc::new).map_err(Arc::new));
+            Handout::of(std::iter::repeat_n(start.boxed().shared(), partitions))
+        });
+        let start = starts.take(partition)?;
+        let own = async move { start.await.map_err(DataFusionError::Shared)?.take(partition) };
+        Ok(stream::once(own).try_flatten().boxed())
+    }
+}
+
+fn as_join(join: &Exec) -> &HashJoinExec {
+    join.downcast_ref().expect("a hash join")
+}
+
+impl Run {
+    fn reservation(&self) -> MemoryReservation {
+        MemoryConsumer::new("a hash join").register(self.context.memory_pool())
+    }
+
+    /// Reserves for a table that stays in memory. Large ones leave half of it to joins that spill, groups and sorts.
+    fn holds(&self, memory: &MemoryReservation, size: Size) -> bool {
+        let (bytes, limit_bytes) = (size.table_bytes(), self.limit_bytes());
+        let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
+        (bytes <= limit_bytes / 32 || of_others + bytes <= limit_bytes / 2)
+            && memory.try_resize(bytes).is_ok()
+    }
+
+    /// For the table's side, 0, or for the other.
+    fn buckets(&self, side: usize, level: u64, count: usize) -> Buckets {
+        let (schema, keys) = (self.node.children()[side].schema(), keys_of(as_join(&self.node), side));
+        let (env, time) = (self.context.runtime_env(), self.time());
+        Buckets::new(Division { env, schema, keys, spreads_nulls: true, time }, level, count)
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        (self.limit_bytes() / 16 / self.partitions()).min(MAX_BUFFER_BYTES)
+    }
+
+    fn probes(&self) -> Result<Vec<Batches>> {
+        let probe =
+            |partition| Ok(as_join(&self.node).right().execute(partition, self.context.clone())?.boxed());
+        (0..self.partitions()).map(probe).collect()
+    }
+
+    /// Reads the table's side, and if that spills the other one too. Returns the rows of each partition.
+    async fn start(self: Arc<Self>) -> Result<Vec<Batches>> {
+        let (join, memory) = (as_join(&self.node), self.reservation());
+        let (mut input, mut table) =
+            (join.left().execute(0, self.context.clone())?.boxed(), Table::new(join));
+        while let Some(batch) = input.try_next().await? {
+            table.push(batch)?;
+            if !self.holds(&memory, table.size) {
+                return self.spill(table, input, memory).await;
+            }
+        }
+        self.in_memory(table.into_batches(), memory).await
+    }
+
+    async fn in_memory(&self, table: Batches, memory: MemoryReservation) -> Result<Vec<Batches>> {
+        let (joined, memory) = (self.joined(&self.node, table, self.probes()?).await?, Arc::new(memory));
+        Ok(joined.into_iter().map(|batches| holding(batches, memory.clone())).collect())
+    }
+
+    async fn spill(
+        self: &Arc<Self>,
+        begun: Table,
+        rest: Batches,
+        memory: MemoryReservation,
+    ) -> Result<Vec<Batches>> {
+        let (tables, buffer_bytes) = (self.buckets(0, 0, FIRST_BUCKETS), self.buffer_bytes());
+        tables.add(begun.into_batches(), buffer_bytes).await?;
+        memory.free();
+        tables.add(rest, buffer_bytes).await?;
+        let tables = tables.finish()?;
+        // It may have been the table's own input that held the memory.
+        if self.holds(&memory, Size::of(&tables)) {
+            let batches = stream::iter(tables).flat_map(|bucket| bucket.read()).boxed();
+            return self.in_memory(batches, memory).await;
+        }
+        let (probes, mut tasks) = (Arc::new(self.buckets(1, 0, FIRST_BUCKETS)), JoinSet::new());
+        for input in self.probes()? {
+            let probes = probes.clone();
+            tasks.spawn(async move { probes.add(input, buffer_bytes).await });
+        }
+        while let Some(ended) = tasks.join_next().await {
+            ended.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))??;
+        }
+        metrics::counter!("redoubt_datafusion_spilled_joins_total").increment(1);
+        Ok(self.in_pairs(tables, probes.finish()?))
+    }
+}

@@ -1,0 +1,254 @@
+//! Semi and anti joins, which stop at a row's first match. DataFusion's go through all pairs of rows with equal keys.
+
+use super::as_join;
+use super::table::keys_of;
+use crate::repr::widen;
+use crate::run::BATCH_ROWS;
+use crate::spilling::Exec;
+use crate::spilling::buckets::{Batches, evaluate, without_nulls};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::kernels::cmp::eq;
+use arrow::compute::{filter, filter_record_batch, take};
+use datafusion_common::hash_utils::{RandomState, create_hashes};
+use datafusion_common::{JoinSide, JoinType, Result};
+use datafusion_physical_plan::joins::utils::ColumnIndex;
+use datafusion_physical_plan::metrics::Time;
+use futures_util::{StreamExt, TryStreamExt, future, stream};
+use hashbrown::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
+
+/// The end of a chain.
+const END: u32 = u32::MAX;
+/// A search yields after so many rounds.
+const ROUNDS_PER_TURN: usize = 16;
+
+pub(super) fn is_existence(kind: JoinType) -> bool {
+    matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::RightSemi | JoinType::RightAnti)
+}
+
+/// Rows with the same tag, linked in their order.
+struct Chains {
+    first: HashMap<u64, u32>,
+    next: Vec<AtomicU32>,
+}
+
+impl Chains {
+    fn of(tags: impl DoubleEndedIterator<Item = (u32, u64)>, rows: usize) -> Chains {
+        let mut first = HashMap::with_capacity(rows);
+        let mut next: Vec<_> = (0..rows).map(|_| AtomicU32::new(END)).collect();
+        for (row, tag) in tags.rev() {
+            *next[row as usize].get_mut() = first.insert(tag, row).unwrap_or(END);
+        }
+        Chains { first, next }
+    }
+
+    fn after(&self, row: u32) -> u32 {
+        self.next[row as usize].load(Relaxed)
+    }
+}
+
+/// The rows of one side.
+struct Side {
+    rows: RecordBatch,
+    keys: Vec<ArrayRef>,
+}
+
+impl Side {
+    /// Whether equal tags mean equal keys.
+    fn is_exact(&self) -> bool {
+        matches!(&self.keys[..], [key] if key.data_type().is_signed_integer())
+    }
+
+    /// The rows that can match, each with its one integer key or the hash of its keys.
+    fn tags(&self) -> Result<impl DoubleEndedIterator<Item = (u32, u64)> + use<>> {
+        let mut tags = vec![0; self.rows.num_rows()];
+        if self.is_exact() {
+            tags.iter_mut()
+                .zip(widen(&self.keys[0]).values())
+                .for_each(|(tag, key)| *tag = key.cast_unsigned());
+        } else {
+            create_hashes(&self.keys, &RandomState::with_seed(END.into()), &mut tags)?;
+        }
+        let matchable = without_nulls(&self.keys);
+        let can_match =
+            move |(row, _): &(u32, u64)| matchable.as_ref().is_none_or(|rows| rows.is_valid(*row as usize));
+        Ok((0..tags.len() as u32).zip(tags).filter(can_match))
+    }
+}
+
+struct Existence {
+    join: Exec,
+    table: Side,
+    chains: Chains,
+    /// If the result is the table's rows: which of them have a match.
+    found: Option<Vec<AtomicBool>>,
+    /// Probing inputs that have not ended.
+    open: AtomicUsize,
+    time: Time,
+}
+
+/// The result for each probing input. If it is the table's rows, the last input to end has all of it.
+pub(super) fn probe_each(
+    join: &Exec,
+    rows: RecordBatch,
+    probes: Vec<Batches>,
+    time: Time,
+) -> Result<Vec<Batches>> {
+    let (described, _timer) = (as_join(join), time.timer());
+    let (count, kind) = (rows.num_rows(), *described.join_type());
+    if count == 0 && kind != JoinType::RightAnti {
+        return Ok(probes.iter().map(|_| stream::empty().boxed()).collect());
+    }
+    let table = Side { keys: evaluate(&keys_of(described, 0), &rows)?, rows };
+    let is_left = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti);
+    let shared = Arc::new(Existence {
+        join: join.clone(),
+        chains: Chains::of(table.tags()?, count),
+        table,
+        found: is_left.then(|| (0..count).map(|_| AtomicBool::new(false)).collect()),
+        open: AtomicUsize::new(probes.len()),
+        time: time.clone(),
+    });
+    let result = |probe: Batches| {
+        let (probing, ending) = (shared.clone(), shared.clone());
+        let probed = probe.try_filter_map(move |batch| probing.clone().probe(batch));
+        let rest = stream::once(async { stream::iter(ending.end()) }).flatten();
+        probed.chain(rest).try_filter(|batch| future::ready(batch.num_rows() > 0)).boxed()
+    };
+    Ok(probes.into_iter().map(result).collect())
+}
+
+impl Existence {
+    fn end(self: Arc<Self>) -> impl Iterator<Item = Result<RecordBatch>> {
+        let is_last = self.open.fetch_sub(1, AcqRel) == 1;
+        let count = self.found.as_ref().filter(|_| is_last).map_or(0, Vec::len);
+        (0..count).step_by(BATCH_ROWS).map(move |start| {
+            let (found, rows) = (self.found.as_deref().unwrap_or_default(), BATCH_ROWS.min(count - start));
+            let matched = BooleanBuffer::collect_bool(rows, |row| found[start + row].load(Relaxed));
+            self.result(&self.table.rows.slice(start, rows), matched)
+        })
+    }
+
+    fn result(&self, rows: &RecordBatch, matched: BooleanBuffer) -> Result<RecordBatch> {
+        let join = as_join(&self.join);
+        let is_semi = matches!(join.join_type(), JoinType::LeftSemi | JoinType::RightSemi);
+        let wanted = BooleanArray::from(if is_semi { matched } else { !&matched });
+        let rows =
+            join.projection.as_ref().map_or_else(|| Ok(rows.clone()), |columns| rows.project(columns))?;
+        Ok(filter_record_batch(&rows, &wanted)?)
+    }
+
+    async fn probe(self: Arc<Self>, rows: RecordBatch) -> Result<Option<RecordBatch>> {
+        let (join, timer) = (as_join(&self.join), self.time.timer());
+        let probe = Side { keys: evaluate(&keys_of(join, 1), &rows)?, rows };
+        let hits =
+            probe.tags()?.filter_map(|(row, tag)| Some((row, *self.chains.first.get(&tag)?))).collect();
+        timer.done();
+        let is_decided = probe.is_exact() && join.filter().is_none();
+        let Some(found) = &self.found else {
+            let mut matched = vec![false; probe.rows.num_rows()];
+            let searched = if is_decided { hits } else { self.search(&probe, 1, hits, &self.chains).await? };
+            searched.into_iter().for_each(|(row, _)| matched[row as usize] = true);
+            return self.result(&probe.rows, matched.into()).map(Some);
+        };
+        let heads = hits.iter().map(|&(row, head)| (row, u64::from(head)));
+        if is_decided {
+            for (_, head) in heads {
+                self.each_unfound(found, head as u32, |row| found[row as usize].store(true, Relaxed));
+            }
+            return Ok(None);
+        }
+        let (candidates, mut askers) = (Chains::of(heads, probe.rows.num_rows()), Vec::new());
+        for (&head, &first) in &candidates.first {
+            self.each_unfound(found, head as u32, |row| askers.push((row, first)));
+        }
+        for askers in askers.chunks(BATCH_ROWS) {
+            for (row, _) in self.search(&probe, 0, askers.to_vec(), &candidates).await? {
+                found[row as usize].store(true, Relaxed);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Unlinks the others on its way. Threads may do so at once: any link that they store skips found rows only.
+    fn each_unfound(&self, found: &[AtomicBool], head: u32, mut visit: impl FnMut(u32)) {
+        let (mut kept, mut row) = (head, head);
+        while row != END {
+            let next = self.chains.after(row);
+            if !found[row as usize].load(Relaxed) {
+                visit(row);
+                kept = row;
+            } else if row != head {
+                self.chains.next[kept as usize].store(next, Relaxed);
+            }
+            row = next;
+        }
+    }
+
+    /// Takes rows of one side, each with its first candidate on the other, and returns those that have a match. Every round
+    /// tries twice as many candidates as the one before.
+    async fn search(
+        &self,
+        probe: &Side,
+        side: usize,
+        mut askers: Vec<(u32, u32)>,
+        candidates: &Chains,
+    ) -> Result<Vec<(u32, u32)>> {
+        let (mut matched, mut step, mut rounds) = (Vec::new(), 1, 0);
+        while !askers.is_empty() {
+            let timer = self.time.timer();
+            let (mut places, mut pairs) = (Vec::new(), [Vec::new(), Vec::new()]);
+            for (place, (row, candidate)) in askers.iter_mut().enumerate() {
+                let end = places.len() + step;
+                while places.len() < end && *candidate != END {
+                    places.push(place as u32);
+                    pairs[side].push(*row);
+                    pairs[1 - side].push(*candidate);
+                    *candidate = candidates.after(*candidate);
+                }
+            }
+            let [of_table, of_probe] = pairs;
+            let passing = self.passing(probe, [of_table, of_probe, places].map(UInt32Array::from))?;
+            for place in passing.values().chunk_by(PartialEq::eq).map(|same| same[0] as usize) {
+                matched.push(askers[place]);
+                askers[place].1 = END;
+            }
+            askers.retain(|(_, candidate)| *candidate != END);
+            step = (step * 2).min(BATCH_ROWS / askers.len().max(1)).max(1);
+            timer.done();
+            rounds += 1;
+            if rounds % ROUNDS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(matched)
+    }
+
+    /// Takes rows of the table, rows of the probe and labels, and returns the labels of the pairs that match.
+    fn passing(&self, probe: &Side, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
+        let those = |rows: &UInt32Array, wanted: &BooleanArray| -> Result<UInt32Array> {
+            Ok(filter(rows, wanted)?.as_primitive().clone())
+        };
+        for (left, right) in self.table.keys.iter().zip(&probe.keys).filter(|_| !probe.is_exact()) {
+            let equal = eq(&take(left, &pairs[0], None)?, &take(right, &pairs[1], None)?)?;
+            for rows in &mut pairs {
+                *rows = those(rows, &equal)?;
+            }
+        }
+        let [of_table, of_probe, labels] = pairs;
+        let Some(condition) = as_join(&self.join).filter().filter(|_| !labels.is_empty()) else {
+            return Ok(labels);
+        };
+        let column = |&ColumnIndex { index, side }| match side {
+            JoinSide::Left => take(self.table.rows.column(index), &of_table, None),
+            _ => take(probe.rows.column(index), &of_probe, None),
+        };
+        let columns = condition.column_indices().iter().map(column).collect::<Result<_, _>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some(labels.len()));
+        let batch = RecordBatch::try_new_with_options(condition.schema().clone(), columns, &options)?;
+        those(&labels, condition.expression().evaluate(&batch)?.into_array(labels.len())?.as_boolean())
+    }
+}

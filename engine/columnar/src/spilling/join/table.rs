@@ -1,0 +1,121 @@
+//! A join whose table is in memory, and how much of that it takes.
+
+use super::as_join;
+use super::existence::{is_existence, probe_each};
+use crate::repr::widen;
+use crate::spilling::buckets::{Batches, Bucket, with_own_bytes};
+use crate::spilling::{Exec, Run, leaf};
+use arrow::array::RecordBatch;
+use arrow::compute::{concat_batches, max, min};
+use arrow::datatypes::SchemaRef;
+use datafusion_common::Result;
+use datafusion_common::utils::memory::RecordBatchMemoryCounter;
+use datafusion_physical_expr::PhysicalExprRef;
+use datafusion_physical_plan::joins::HashJoinExec;
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+/// DataFusion indexes an array by the key if at least one in so many values of its range occurs.
+const MAX_SPAN_PER_ROW: u64 = 6;
+/// Each batch of results gets a copy of the list of buffers that the table's views point into.
+const MAX_BUFFERS: usize = 8;
+
+/// The keys of the table's side, 0, or of the other.
+pub(super) fn keys_of(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> {
+    join.on().iter().map(|(left, right)| [left, right][side].clone()).collect()
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Size {
+    pub rows: usize,
+    column_bytes: usize,
+    /// The least and the greatest key, where an array could be indexed by it.
+    bounds: Option<(i64, i64)>,
+}
+
+impl Size {
+    pub(super) fn of(buckets: &[Bucket]) -> Size {
+        let rows = buckets.iter().map(|bucket| bucket.rows).sum();
+        Size { rows, column_bytes: buckets.iter().map(Bucket::bytes).sum(), bounds: None }
+    }
+
+    /// With the index, and a link to the next row of the same key.
+    pub(super) fn table_bytes(self) -> usize {
+        let span = self.bounds.map(|(least, greatest)| greatest.abs_diff(least));
+        let index_bytes = match span.filter(|span| span / MAX_SPAN_PER_ROW < self.rows as u64) {
+            Some(span) => span as usize * size_of::<u32>(),
+            None => (self.rows * 8 / 7).next_power_of_two() * (size_of::<(u64, u32)>() + 1),
+        };
+        self.column_bytes + index_bytes + self.rows * size_of::<u32>()
+    }
+}
+
+/// The rows of a table so far.
+pub(super) struct Table {
+    batches: Vec<RecordBatch>,
+    pub size: Size,
+    counter: RecordBatchMemoryCounter,
+    /// The key whose bounds matter.
+    key: Option<PhysicalExprRef>,
+}
+
+impl Table {
+    pub(super) fn new(join: &HashJoinExec) -> Table {
+        let key = match join.on() {
+            [(key, _)] if !is_existence(*join.join_type()) => Some(key.clone()),
+            _ => None,
+        };
+        let is_integer = |key: &PhysicalExprRef| {
+            key.data_type(&join.left().schema()).is_ok_and(|data_type| data_type.is_signed_integer())
+        };
+        let (size, counter) = (Size::default(), RecordBatchMemoryCounter::new());
+        Table { batches: Vec::new(), size, counter, key: key.filter(is_integer) }
+    }
+
+    pub(super) fn push(&mut self, batch: RecordBatch) -> Result<()> {
+        if batch.num_rows() == 0 {
+            return Ok(());
+        }
+        if let Some(key) = &self.key {
+            let keys = widen(&key.evaluate(&batch)?.into_array(batch.num_rows())?);
+            let bounds = min(&keys).zip(max(&keys)).into_iter().chain(self.size.bounds);
+            self.size.bounds = bounds.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        }
+        self.size.rows += batch.num_rows();
+        self.size.column_bytes += self.counter.count_batch(&batch);
+        self.batches.push(batch);
+        Ok(())
+    }
+
+    pub(super) fn into_batches(self) -> Batches {
+        stream::iter(self.batches).map(Ok).boxed()
+    }
+}
+
+impl Run {
+    /// Joins each of the probing inputs with a table, for which memory has been reserved.
+    pub(super) async fn joined(
+        &self,
+        join: &Exec,
+        table: Batches,
+        probes: Vec<Batches>,
+    ) -> Result<Vec<Batches>> {
+        let (described, batches) = (as_join(join), table.try_collect().await?);
+        let table = self.whole(&described.left().schema(), batches)?;
+        if is_existence(*described.join_type()) {
+            return probe_each(join, table, probes, self.time());
+        }
+        let table = stream::iter([Ok(table)]).boxed();
+        let inputs =
+            vec![leaf(described.left().schema(), vec![table])?, leaf(described.right().schema(), probes)?];
+        // The description would share its table with every copy.
+        self.in_library(&described.builder().reset_state().with_new_children(inputs)?.build()?)
+    }
+
+    fn whole(&self, schema: &SchemaRef, batches: Vec<RecordBatch>) -> Result<RecordBatch> {
+        let time = self.time();
+        let (_timer, whole) = (time.timer(), concat_batches(schema, &batches)?);
+        drop(batches);
+        let columns = whole.into_parts().1.into_iter().map(|column| with_own_bytes(column, MAX_BUFFERS));
+        Ok(RecordBatch::try_new(schema.clone(), columns.collect())?)
+    }
+}

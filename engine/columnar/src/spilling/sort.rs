@@ -1,0 +1,106 @@
+//! A partition's sort: what fits is sorted and written as a run, and runs are merged.
+
+use super::buckets::{Batches, Bucket, Buckets, Division};
+use super::{Run, holding, leaf};
+use crate::run::BATCH_ROWS;
+use arrow::array::RecordBatch;
+use datafusion_common::Result;
+use datafusion_common::utils::memory::RecordBatchMemoryCounter;
+use datafusion_execution::memory_pool::MemoryConsumer;
+use datafusion_physical_expr::LexOrdering;
+use datafusion_physical_plan::sorts::sort::SortExec;
+use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::sync::Arc;
+
+/// So many runs are merged at once.
+const FAN_IN: usize = 32;
+const MIN_BATCH_ROWS: usize = 64;
+/// Sorting and merging take so many times the memory of the rows that they hold.
+const COPIES: usize = 2;
+
+/// Sorted rows in a file.
+struct Sorted {
+    rows: Bucket,
+    /// So few that a merge takes less memory than the run did.
+    batch_rows: usize,
+    /// How often its rows have been merged.
+    level: usize,
+}
+
+pub(super) fn execute(input: Batches, run: Run) -> Batches {
+    stream::once(run.sort(input)).try_flatten().boxed()
+}
+
+impl Run {
+    async fn sort(self, mut input: Batches) -> Result<Batches> {
+        let memory = MemoryConsumer::new("a sort").with_can_spill(true).register(self.context.memory_pool());
+        let (mut batches, mut counter, mut runs) = (Vec::new(), RecordBatchMemoryCounter::new(), Vec::new());
+        while let Some(batch) = input.try_next().await? {
+            counter.count_batch(&batch);
+            batches.push(batch);
+            if !self.reserves(&memory, COPIES * counter.memory_usage()) {
+                self.add_run(&mut runs, std::mem::take(&mut batches)).await?;
+                counter = RecordBatchMemoryCounter::new();
+                memory.free();
+            }
+        }
+        drop(input);
+        if runs.is_empty() {
+            return Ok(holding(self.sorted(batches)?, Arc::new(memory)));
+        }
+        self.add_run(&mut runs, batches).await?;
+        while runs.len() > FAN_IN {
+            self.merge_last(&mut runs).await?;
+        }
+        let batch_bytes = |run: &Sorted| run.rows.bytes() / run.rows.rows.div_ceil(run.batch_rows);
+        memory.resize(COPIES * runs.iter().map(batch_bytes).sum::<usize>());
+        Ok(holding(self.merged(runs)?, Arc::new(memory)))
+    }
+
+    async fn add_run(&self, runs: &mut Vec<Sorted>, batches: Vec<RecordBatch>) -> Result<()> {
+        let count: usize = batches.iter().map(RecordBatch::num_rows).sum();
+        if count == 0 {
+            return Ok(());
+        }
+        let batch_rows = (count / 2 / FAN_IN).clamp(MIN_BATCH_ROWS, BATCH_ROWS);
+        runs.push(self.written(self.sorted(batches)?, batch_rows, 0).await?);
+        while runs.len() >= FAN_IN && runs[runs.len() - FAN_IN].level == runs[runs.len() - 1].level {
+            self.merge_last(runs).await?;
+        }
+        Ok(())
+    }
+
+    async fn merge_last(&self, runs: &mut Vec<Sorted>) -> Result<()> {
+        let last = runs.split_off(runs.len() - FAN_IN);
+        let (batch_rows, level) = (last[0].batch_rows, last[0].level + 1);
+        runs.push(self.written(self.merged(last)?, batch_rows, level).await?);
+        Ok(())
+    }
+
+    async fn written(&self, mut sorted: Batches, batch_rows: usize, level: usize) -> Result<Sorted> {
+        let (env, schema, time) = (self.context.runtime_env(), self.node.schema(), self.time());
+        let file = Buckets::new(Division { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1);
+        while let Some(batch) = sorted.try_next().await? {
+            for start in (0..batch.num_rows()).step_by(batch_rows) {
+                file.write(&batch.slice(start, batch_rows.min(batch.num_rows() - start)))?;
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(Sorted { rows: file.finish()?.swap_remove(0), batch_rows, level })
+    }
+
+    fn order(&self) -> LexOrdering {
+        self.node.downcast_ref::<SortExec>().expect("a sort").expr().clone()
+    }
+
+    fn sorted(&self, batches: Vec<RecordBatch>) -> Result<Batches> {
+        let input = leaf(self.node.schema(), vec![stream::iter(batches).map(Ok).boxed()])?;
+        Ok(self.in_library(&SortExec::new(self.order(), input))?.swap_remove(0))
+    }
+
+    fn merged(&self, runs: Vec<Sorted>) -> Result<Batches> {
+        let input = leaf(self.node.schema(), runs.into_iter().map(|run| run.rows.read()).collect())?;
+        Ok(self.in_library(&SortPreservingMergeExec::new(self.order(), input))?.swap_remove(0))
+    }
+}
