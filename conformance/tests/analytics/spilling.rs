@@ -148,6 +148,9 @@ fn semi_and_anti_joins_stop_at_the_first_match() {
             ));
         }
     }
+    // Rows of one key find their matches in different batches, or none.
+    let late = "EXISTS (SELECT FROM y WHERE x.k = y.k AND x.id * 7 % 53 - y.id / 10000 = 0)";
+    queries.push(format!("SELECT count(*), sum(id) FROM x WHERE id < 100 AND {late}"));
     let (by_rows, by_columns) = (answers(&server, "row", &queries), answers(&server, "datafusion", &queries));
     for ((query, rows), columns) in queries.iter().zip(&by_rows).zip(&by_columns) {
         assert!(rows == columns && !rows[0].contains("ERROR"), "{query}: {rows:?}, {columns:?}");
