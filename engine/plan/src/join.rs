@@ -23,6 +23,13 @@ pub enum JoinType {
     Anti,
 }
 
+impl JoinType {
+    /// Whether DataFusion makes a hash join's table of the outer side, which no plan node says.
+    pub fn hashes_outer(self, outer_rows: f64, inner_rows: f64) -> bool {
+        matches!(self, JoinType::Semi | JoinType::Anti) && outer_rows < inner_rows
+    }
+}
+
 /// For each outer row, the inner rows.
 #[derive(Debug)]
 pub struct NestedLoop {

@@ -140,6 +140,7 @@ impl Transaction<'_> {
             enable_sort: true,
             groups_subqueries: true,
             filters_probes: true,
+            hashes_smaller_side: true,
             joins_row_lists: false,
             work_mem_kb: self.settings.int(Parameter::RedoubtDatafusionMem) / 2,
             ..self.planner_settings()

@@ -77,6 +77,7 @@ impl<'s> Transaction<'s> {
             },
             groups_subqueries: false,
             filters_probes: false,
+            hashes_smaller_side: false,
             joins_row_lists: true,
             inlines_shared_ctes: false,
         }

@@ -30,7 +30,8 @@ struct Side {
 
 impl Translator<'_> {
     pub(super) fn hash_join(&mut self, id: NodeId, join: &HashJoin) -> Translated<Built> {
-        let is_turned = !self.in_order && builds_outer(self.plan, join);
+        let rows = |id| self.plan_node(id).estimate.rows;
+        let is_turned = !self.in_order && join.join.hashes_outer(rows(join.outer), rows(join.inner));
         let mut collecting = self.ask_scans(join, is_turned);
         let (mut outer, mut inner) = (self.node(join.outer)?, self.node(join.inner)?);
         let (mut outer_keys, mut inner_keys) = (Vec::new(), Vec::new());
@@ -189,12 +190,6 @@ impl Translator<'_> {
             Predicate { around: self.around.clone(), program: condition.program.clone(), columns };
         Ok(Some(JoinFilter::new(Arc::new(predicate), indices, schema)))
     }
-}
-
-/// Whether a semi or anti join makes its table of the outer side, which the planner cannot choose.
-fn builds_outer(plan: &Plan, join: &HashJoin) -> bool {
-    let rows = |id: NodeId| plan.nodes[id.index()].estimate.rows;
-    matches!(join.join, JoinType::Semi | JoinType::Anti) && rows(join.outer) < rows(join.inner)
 }
 
 /// The scan and the column that a node's slot comes from, if dropping a row there only drops rows with that value here.

@@ -39,9 +39,10 @@ pub struct PlannerSettings {
     pub constraint_exclusion: ConstraintExclusion,
     /// Correlated aggregates become joins with their groups, where they can.
     pub groups_subqueries: bool,
-    /// Scans drop the rows that a hash table lacks, so that a probe costs the same with any number of keys. Semi and anti
-    /// joins make their table of the smaller side.
+    /// Scans drop the rows that a hash table lacks, so that a probe costs the same with any number of keys.
     pub filters_probes: bool,
+    /// Semi and anti joins make their table of the smaller side.
+    pub hashes_smaller_side: bool,
     /// Long lists of rows in IN become joins with VALUES.
     pub joins_row_lists: bool,
     /// A WITH query over tables is computed again for each reference, unless it says MATERIALIZED.
@@ -91,6 +92,7 @@ impl Default for PlannerSettings {
             constraint_exclusion: ConstraintExclusion::Partition,
             groups_subqueries: false,
             filters_probes: false,
+            hashes_smaller_side: false,
             joins_row_lists: true,
             inlines_shared_ctes: false,
         }

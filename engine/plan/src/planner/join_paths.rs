@@ -101,7 +101,8 @@ impl LevelPlanner<'_, '_> {
         let Some(unique) = self.unique_path(right, special)? else { return Ok(()) };
         // A table of the left side spares grouping the right one.
         let max_rows = self.join_rels[right].rows.min(unique.rows * DISTINCT_ERROR);
-        if is_direct && self.builder.ctx.settings.filters_probes && self.join_rels[left].rows < max_rows {
+        if is_direct && self.builder.ctx.settings.hashes_smaller_side && self.join_rels[left].rows < max_rows
+        {
             return Ok(());
         }
         let left_paths = self.join_rels[left].paths.clone();
@@ -477,8 +478,7 @@ impl LevelPlanner<'_, '_> {
             anti: pair.join == JoinType::Anti,
         };
         let costing = JoinCosting { settings, quals, single: pair.factors, indexed: false };
-        let is_existence = matches!(pair.join, JoinType::Semi | JoinType::Anti);
-        let mut cost = if settings.filters_probes && is_existence && outer.rows < inner.rows {
+        let mut cost = if settings.hashes_smaller_side && pair.join.hashes_outer(outer.rows, inner.rows) {
             let hash = HashCosting { key_cost: 0.0, key_matches: outer.rows, ..hash };
             let turned = join_cost::hash_join(&JoinCosting { single: None, ..costing }, &hash, inner, outer);
             Cost { startup: turned.total, ..turned }
