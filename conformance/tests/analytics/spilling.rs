@@ -1,4 +1,4 @@
-//! Hash joins, groups and sorts that do not fit in memory, and semi and anti joins over keys that repeat.
+//! Hash joins, groups, sorts and windows that do not fit in memory, and semi and anti joins over keys that repeat.
 
 use crate::answers;
 use redoubt_conformance::{Server, metrics, scratch_dir, unused_port};
@@ -117,6 +117,95 @@ fn groups_spill() {
     assert!(error.is_err_and(|error| error.contains("exceeds temp_file_limit")));
 }
 
+/// Each query needs a temporary file with the first size of memory, and has the row executor's answer with all.
+fn check_spilling(server: &Server, memories: &[&str], queries: &[String]) {
+    let with = |settings: &str| -> Vec<String> {
+        queries.iter().map(|query| format!("SET {settings}; {query}")).collect()
+    };
+    let expected = answers(server, "row", &with("work_mem = '512MB'"));
+    for memory in memories {
+        let all = answers(server, "datafusion", &with(&format!("redoubt.datafusion_mem = '{memory}'")));
+        for ((query, expected), got) in queries.iter().zip(&expected).zip(&all) {
+            let is_right = got == expected && !got[0].contains("ERROR");
+            assert!(is_right, "{memory}: {query}: {:?}", &got[..got.len().min(3)]);
+        }
+    }
+    let no_file = with(&format!("temp_file_limit = 1; SET redoubt.datafusion_mem = '{}'", memories[0]));
+    for (query, got) in queries.iter().zip(answers(server, "datafusion", &no_file)) {
+        assert!(got[0].contains("exceeds temp_file_limit"), "{query}");
+    }
+}
+
+/// A query that runs out of memory in DataFusion after some of its results are known.
+fn check_left_to_rows(server: &Server, query: &str) {
+    let little = "SET redoubt.datafusion_mem = '4MB'; SET redoubt.datafusion_above_cost = 0";
+    assert!(server.psql(&format!("{little}; EXPLAIN {query}")).starts_with("Custom Scan"), "auto chooses it");
+    let run = |executor| answers(server, executor, &[format!("{little}; {query}")]).swap_remove(0);
+    assert!(run("datafusion").iter().any(|line| line.contains("out of memory")));
+    assert!(run("auto") == run("row"));
+}
+
+/// All rows, where the planner expects one in 200.
+const UNDERESTIMATED: &str = "id % 1 = id % 1 + 0";
+
+#[test]
+fn groups_without_parts_spill() {
+    let server = Server::start(&scratch_dir("analytics-whole-groups").join("data"));
+    server.psql(SKEWED);
+    let query = |(calls, keys)| {
+        format!("SELECT count(*), sum(hashtext(s)) FROM (SELECT concat({calls}) s FROM x GROUP BY {keys}) s")
+    };
+    // The digits of the floats depend on the order of a group's rows.
+    let fixed = "sum(1 / id::float8), stddev(k::float8), max(id / 4.0), max(pad::char(40)), count(*)";
+    let distinct = "count(DISTINCT k), ' ', count(DISTINCT pad) FILTER (WHERE id % 3 > 0), ' ', sum(id)";
+    let cases = [
+        (fixed, "id % 30011"),
+        (fixed, "k"),
+        (fixed, "left(pad, 4), nullif(id % 2, 0)"),
+        (fixed, "id % 30000 / 2.0"),
+        ("string_agg(pad, ',' ORDER BY id), array_agg(k ORDER BY id DESC)", "id / 3"),
+        ("count(DISTINCT k / 2), max(id / 4.0)", "id % 30011"),
+        (distinct, "()"),
+        (distinct, "id % 3"),
+        (distinct, "k % 50021"),
+        ("count(DISTINCT id % 150000), ' ', count(DISTINCT pad) FILTER (WHERE id < 0)", "()"),
+    ];
+    check_spilling(&server, &["1MB", "8MB", "256MB"], &cases.map(query));
+
+    let little = "SET redoubt.executor = datafusion; SET redoubt.datafusion_mem = '1MB'";
+    let check = |query: &str, expect: &str| assert_eq!(server.psql(&format!("{little}; {query}")), expect);
+    check("SELECT count(DISTINCT k), sum(id::float8) FROM x WHERE id < 0", "0|");
+    check("SELECT max(lpad(id::text, 40, '0')::char(40))::int FROM x", "200000");
+    let late = "SELECT least(id, 50000), length(string_agg(repeat(pad, 9), '')) FROM x";
+    check_left_to_rows(&server, &format!("{late} WHERE {UNDERESTIMATED} GROUP BY 1"));
+}
+
+#[test]
+fn windows_spill() {
+    let server = Server::start(&scratch_dir("analytics-windows").join("data"));
+    server.psql(SKEWED);
+    let calls = "id, row_number() OVER w, lag(pad) OVER w, sum(k) OVER w, count(*) OVER (w ROWS 2 PRECEDING)";
+    // Partitions of a few rows, of exactly one batch, and of several.
+    let keys = ["id % 30011", "left(pad, 2), k % 2", "id % 7000 / 2.0", "(id - 1) / 8192", "k % 10"];
+    let query = |keys| {
+        let rows =
+            format!("SELECT concat({calls}) s FROM x WINDOW w AS (PARTITION BY {keys} ORDER BY id DESC)");
+        format!("SELECT count(*), sum(hashtext(s)) FROM ({rows}) s")
+    };
+    check_spilling(&server, &["24MB"], &keys.map(query));
+    check_spilling(&server, &["1MB"], &[query(keys[0])]);
+    let late = "SELECT id, rank() OVER (PARTITION BY least(id, 50000) ORDER BY id) FROM x";
+    check_left_to_rows(&server, &format!("{late} WHERE {UNDERESTIMATED}"));
+
+    let is_chosen = |keys: &str| {
+        let query =
+            format!("SELECT max(n) FROM (SELECT rank() OVER (PARTITION BY {keys} ORDER BY id) n FROM x) s");
+        let little = "SET redoubt.datafusion_mem = '4MB'; SET redoubt.datafusion_above_cost = 0";
+        server.psql(&format!("{little}; EXPLAIN {query}")).starts_with("Custom Scan")
+    };
+    assert!(is_chosen("k") && !is_chosen("k > 0"));
+}
+
 /// With 1 MB there are more runs than one merge takes.
 #[test]
 fn sorts_spill() {
@@ -128,6 +217,10 @@ fn sorts_spill() {
         let little = format!("SET redoubt.executor = datafusion; SET redoubt.datafusion_mem = '{memory}'");
         assert!(server.psql(&format!("{little}; {query}")) == expected, "{memory}");
     }
+    // The last row would fail.
+    let first =
+        "SELECT id, 1 / (700000 - id) FROM (SELECT id FROM t ORDER BY id / 2, id LIMIT 9 OFFSET 699990) s";
+    check_spilling(&server, &["1MB"], &[format!("{query} LIMIT 9 OFFSET 500000"), first.into()]);
 }
 
 /// There are tens of billions of pairs with equal keys.

@@ -121,11 +121,13 @@ fn readers_answer_as_the_row_executor_does() {
     }
     let [mut client, mut spilling] = clients;
     spilling.run("SET redoubt.datafusion_mem = '1MB'");
-    for join in ["JOIN", "LEFT JOIN"] {
-        let query = format!(
-            "SELECT count(*), min(x.t), sum(y.n) FROM a x {join} a y ON x.id = y.id + 9 AND x.t < y.t"
-        );
+    let joins = ["JOIN", "LEFT JOIN"].map(|join| {
+        format!("SELECT count(*), min(x.t), sum(y.n) FROM a x {join} a y ON x.id = y.id + 9 AND x.t < y.t")
+    });
+    for query in joins.into_iter().chain(["SELECT count(DISTINCT t || id) FROM a".into()]) {
         assert_eq!((spilling.run(&query), spilling.readers_of(&query)), (by_rows.run(&query), 3), "{query}");
+        let without_files = format!("SET LOCAL temp_file_limit = 1; {query}");
+        spilling.check(&without_files, "53400 temporary file size exceeds temp_file_limit (1kB)");
     }
     let plan =
         client.run("EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM a WHERE id <= 30000");

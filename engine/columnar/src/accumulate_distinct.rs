@@ -1,9 +1,11 @@
 //! `count(DISTINCT x)` of integers and texts. All rows of a group have to come to one accumulator.
 
-use crate::accumulate::{emit, passes};
+use crate::accumulate::passes;
+use crate::program_exec::schema_of_types;
 use crate::repr::widen;
+use crate::run::BATCH_ROWS;
 use crate::transition::no_parts;
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringViewArray};
 use datafusion_common::Result;
 use datafusion_expr::{EmitTo, GroupsAccumulator};
 use hashbrown::{HashMap, HashSet};
@@ -12,8 +14,6 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct DistinctCounts {
     counts: Vec<i64>,
-    /// Groups that were emitted: the numbers of the others have moved down by so many.
-    emitted: usize,
     /// Group and value.
     seen: HashSet<(usize, i64)>,
     /// A number for each text.
@@ -28,6 +28,37 @@ impl DistinctCounts {
             self.texts.insert(text.into(), self.texts.len() as i64 + 1);
             self.texts.len() as i64
         })
+    }
+
+    pub(crate) fn seen_bytes(&self) -> usize {
+        self.seen.allocation_size() + self.texts.allocation_size() + self.text_bytes
+    }
+
+    /// Starts anew, and returns what it had counted: groups' numbers and values.
+    pub(crate) fn take_seen(&mut self) -> impl Iterator<Item = RecordBatch> + use<> {
+        let empty = DistinctCounts { counts: vec![0; self.counts.len()], ..DistinctCounts::default() };
+        let DistinctCounts { seen, texts: numbers, .. } = std::mem::replace(self, empty);
+        let mut texts = vec![Box::default(); numbers.len()];
+        numbers.into_iter().for_each(|(text, number)| texts[number as usize - 1] = text);
+        let mut seen = seen.into_iter();
+        std::iter::from_fn(move || {
+            let (groups, numbers): (Vec<_>, Vec<_>) =
+                seen.by_ref().take(BATCH_ROWS).map(|(group, number)| (group as i64, number)).unzip();
+            let text_of = |number: &i64| &*texts[*number as usize - 1];
+            let values: ArrayRef = match texts.is_empty() {
+                true => Arc::new(Int64Array::from(numbers)),
+                false => Arc::new(StringViewArray::from_iter_values(numbers.iter().map(text_of))),
+            };
+            let columns = vec![Arc::new(Int64Array::from(groups)) as ArrayRef, values];
+            let schema = schema_of_types(columns.iter().map(|column| column.data_type().clone()));
+            Some(RecordBatch::try_new(schema, columns).expect("its own types"))
+                .filter(|batch| batch.num_rows() > 0)
+        })
+    }
+
+    /// Counts a value for each of these groups.
+    pub(crate) fn count_once(&mut self, groups: &Int64Array) {
+        groups.values().iter().for_each(|group| self.counts[*group as usize] += 1);
     }
 }
 
@@ -47,16 +78,15 @@ impl GroupsAccumulator for DistinctCounts {
         };
         for (row, &group) in groups.iter().enumerate() {
             if numbers.is_valid(row) && passes(filter, row) {
-                self.counts[group] += i64::from(self.seen.insert((self.emitted + group, numbers.value(row))));
+                self.counts[group] += i64::from(self.seen.insert((group, numbers.value(row))));
             }
         }
         Ok(())
     }
 
     fn evaluate(&mut self, to: EmitTo) -> Result<ArrayRef> {
-        let counts = emit(&mut self.counts, to);
-        self.emitted += counts.len();
-        Ok(Arc::new(Int64Array::from(counts)))
+        assert!(to == EmitTo::All, "groups do not come sorted");
+        Ok(Arc::new(Int64Array::from(std::mem::take(self).counts)))
     }
 
     fn state(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -72,9 +102,6 @@ impl GroupsAccumulator for DistinctCounts {
     }
 
     fn size(&self) -> usize {
-        self.counts.capacity() * size_of::<i64>()
-            + self.seen.allocation_size()
-            + self.texts.allocation_size()
-            + self.text_bytes
+        self.counts.capacity() * size_of::<i64>() + self.seen_bytes()
     }
 }

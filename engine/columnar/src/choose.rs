@@ -3,7 +3,7 @@
 use crate::evaluate::Surroundings;
 use crate::repr::is_opaque;
 use crate::run::DataFusion;
-use crate::transition::sort_keys;
+use crate::transition::{collects, sort_keys};
 use crate::translate::{Refusal, Translator, depends_on_order, is_independent, is_supplied, only_copies};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
@@ -213,13 +213,13 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
 /// Whether a subtree leaves partitions out when it runs, which only the row executor does, or collects documents or
 /// arrays, which would be taken apart once more here.
 fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
-    let collects = |call: &AggCall| {
+    let nests = |call: &AggCall| {
         is_opaque(call.result_type)
             && matches!(&call.expr, Expr::Aggregate(call) if call.arg_types.iter().copied().any(is_opaque))
     };
     match &plan.nodes[node.index()].kind {
         NodeKind::Append { pruning: Some(_), .. } => true,
-        NodeKind::Aggregate(groups) if groups.calls.iter().any(collects) => true,
+        NodeKind::Aggregate(groups) if groups.calls.iter().any(nests) => true,
         kind => children(kind).into_iter().any(|child| is_better_by_rows(plan, child)),
     }
 }
@@ -247,11 +247,13 @@ fn pays(plan: &Plan, node: NodeId) -> bool {
         || children(kind).into_iter().any(|child| pays(plan, child))
 }
 
-/// About how much memory a subtree holds at once that cannot be spilled: the tables of its nested loops, windows, and groups
-/// whose states have no form outside.
+/// About how much memory a subtree holds at once that cannot be spilled: the tables of its nested loops, a partition of
+/// each window, and groups whose states grow.
 fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
     /// Per row that is held, beside its columns.
     const ROW_BYTES: f64 = 32.0;
+    /// The largest partition of a window against their mean.
+    const SKEW: f64 = 8.0;
     /// Per group and call.
     const STATE_BYTES: f64 = 240.0;
     let table = |inner: NodeId| {
@@ -262,11 +264,13 @@ fn held_bytes(plan: &Plan, node: NodeId) -> f64 {
     let own = match kind {
         NodeKind::NestedLoop(join) => table(join.inner),
         NodeKind::Window(window) => {
-            2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES
+            let all = 2.0 * table(window.child) + plan.nodes[node.index()].estimate.rows * ROW_BYTES;
+            all * (SKEW / window.partitions).min(1.0)
         }
         NodeKind::Aggregate(aggregation) if depends_on_order(plan, node, aggregation) => {
             let sorting = aggregation.calls.iter().filter(|call| !sort_keys(call).is_empty()).count();
-            aggregation.groups.max(1.0) * aggregation.calls.len() as f64 * STATE_BYTES
+            let growing = aggregation.calls.iter().filter(|call| collects(call) || call.distinct.is_some());
+            aggregation.groups.max(1.0) * growing.count() as f64 * STATE_BYTES
                 + 2.0 * sorting as f64 * table(aggregation.child)
         }
         kind if is_supplied(kind) => table(node),

@@ -46,6 +46,7 @@ mod time_kernels;
 mod transition;
 mod translate;
 mod verified;
+mod views;
 mod waiting;
 mod window;
 

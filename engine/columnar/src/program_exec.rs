@@ -8,7 +8,8 @@ use crate::heap_scan::check_pending;
 use crate::key_filter::KeyFilter;
 use crate::packed::Packed;
 use crate::repr::{Reader, Repr, widen};
-use arrow::array::{Array, ArrayRef, AsArray, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
+use crate::views::compact;
+use arrow::array::{Array, ArrayRef, LargeBinaryBuilder, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -336,24 +337,6 @@ fn run_arguments(
         arrays.push(Arc::new(passing.flags(batch.rows())));
     }
     Ok(arrays)
-}
-
-/// Views keep, and are charged for, all of the buffers that they point into. Those that use little of them get their
-/// own, and so do those with many: every join would multiply the list.
-fn compact(array: ArrayRef) -> ArrayRef {
-    let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
-        let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
-        buffers > 8 || held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
-    };
-    match (array.as_string_view_opt(), array.as_binary_view_opt()) {
-        (Some(views), _) if is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()) => {
-            Arc::new(views.gc())
-        }
-        (_, Some(views)) if is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()) => {
-            Arc::new(views.gc())
-        }
-        _ => array,
-    }
 }
 
 fn wide(batch: &Batch<'_>, slot: Slot, rows: &Rows) -> PgResult<ArrayRef> {

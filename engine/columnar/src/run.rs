@@ -238,7 +238,7 @@ impl Offload for DataFusion {
         Ok(Box::new(running))
     }
 
-    /// Windows and groups that do not fit in memory here go to files there. Their sizes were estimates.
+    /// What does not fit in memory here goes to files there. Its size was an estimate.
     fn may_run_by_rows(&self, error: &PgError) -> bool {
         !self.forced && error.code() == code::OUT_OF_MEMORY
     }

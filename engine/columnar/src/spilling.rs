@@ -5,13 +5,14 @@
 
 mod buckets;
 mod groups;
-mod integer_keys;
 mod join;
 mod sort;
 
+pub(crate) use buckets::{Batches, Buckets};
+pub(crate) use sort::sorted;
+
 use crate::memory::limit_of;
 use arrow::datatypes::SchemaRef;
-use buckets::Batches;
 use datafusion_common::tree_node::TreeNodeRecursion;
 use datafusion_common::{Result, internal_err};
 use datafusion_execution::memory_pool::{MemoryReservation, UnboundedMemoryPool};
@@ -37,6 +38,9 @@ use std::sync::Arc;
 
 type Exec = Arc<dyn ExecutionPlan>;
 
+/// What an input collects before it writes to buckets, if there is plenty of memory.
+const MAX_BUFFER_BYTES: usize = 2 << 20;
+
 pub(crate) struct SpillingExec {
     /// Says what is computed, and is never run. As a child it is rewritten and sent like any other.
     node: Exec,
@@ -45,7 +49,7 @@ pub(crate) struct SpillingExec {
 }
 
 impl SpillingExec {
-    /// Takes a hash join, a sort without a limit, or the final groups by keys of calls that all have parts.
+    /// Takes a hash join, a sort without a limit, or final groups.
     pub(crate) fn over(node: Exec) -> Exec {
         Arc::new(SpillingExec {
             node,
@@ -56,6 +60,7 @@ impl SpillingExec {
 }
 
 /// One run of a node.
+#[derive(Clone)]
 struct Run {
     node: Exec,
     context: Arc<TaskContext>,
@@ -77,6 +82,22 @@ impl Run {
             memory.resize(bytes);
         }
         memory.try_resize(bytes).is_ok()
+    }
+
+    /// A table of this size may always stay in memory.
+    fn small_bytes(&self) -> usize {
+        self.limit_bytes() / 32
+    }
+
+    /// Reserves for a table that stays in memory. Large ones leave half of it to joins that spill, groups and sorts.
+    fn holds(&self, memory: &MemoryReservation, bytes: usize) -> bool {
+        let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
+        (bytes <= self.small_bytes() || of_others + bytes <= self.limit_bytes() / 2)
+            && memory.try_resize(bytes).is_ok()
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        (self.limit_bytes() / 16 / self.partitions()).min(MAX_BUFFER_BYTES)
     }
 
     /// A timer whose time EXPLAIN counts as the node's.
@@ -104,7 +125,7 @@ impl Run {
 }
 
 /// Keeps memory reserved until the last batch has been taken.
-fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batches {
+pub(crate) fn holding(batches: Batches, memory: Arc<MemoryReservation>) -> Batches {
     batches
         .inspect(move |_| {
             let _held = &memory;

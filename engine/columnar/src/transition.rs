@@ -2,9 +2,9 @@
 //!
 //! Rows are taken in as they come, so these plans read their tables in one partition: what depends on the
 //! order of rows (float sums, `array_agg`) comes out as in the row executor. Their states have no form
-//! outside this process, so they can be neither merged nor spilled; memory that runs out is an error.
+//! outside this process, so they can be neither merged nor spilled: the rows of groups that find no room are.
 
-use crate::accumulate::{emit, passes};
+use crate::accumulate::passes;
 use crate::error::to_datafusion;
 use crate::evaluate::Surroundings;
 use crate::repr::{Collector, Reader, Repr, is_opaque};
@@ -15,7 +15,7 @@ use datafusion_expr::{EmitTo, GroupsAccumulator};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::AggState;
-use redoubt_functions::{CallContext, Datum, Oid, key};
+use redoubt_functions::{CallContext, Datum, Oid, key, types};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Transition};
 use redoubt_plan::node::SortKey;
 use redoubt_plan::window::WindowFunction;
@@ -32,6 +32,12 @@ pub(crate) fn sort_keys(call: &AggCall) -> &[SortKey] {
         Expr::Aggregate(aggregate) if EXACT.contains(&aggregate.proc_oid) => &[],
         _ => &call.order,
     }
+}
+
+/// Whether a call's state grows with its rows, as those of `array_agg` and `string_agg` do.
+pub(crate) fn collects(call: &AggCall) -> bool {
+    let is_string = matches!(call.result_type, types::TEXT | types::BYTEA);
+    is_opaque(call.result_type) || is_string && matches!(call.transition, Transition::State(_))
 }
 
 /// One group's state of one call.
@@ -112,8 +118,7 @@ impl Transitions {
         // The state goes before the arguments of an ordinary function.
         let mut args = vec![Datum::Null; count + 1];
         let mut scratch = Vec::new();
-        // `array_agg`, `jsonb_agg` and their kin.
-        let keeps_rows = is_opaque(call.result_type);
+        let keeps_rows = collects(call);
         let kept_bytes = |arg: &Datum| size_of::<Datum>() + arg.payload_bytes();
         let order = sort_keys(call);
         for (row, &group) in groups.iter().enumerate() {
@@ -147,7 +152,7 @@ impl Transitions {
                 continue;
             }
             match args.get(1) {
-                Some(Datum::Text(text)) => self.bytes += text.len(),
+                Some(Datum::Text(text)) if keeps_rows || state.blank => self.bytes += text.len(),
                 _ if keeps_rows => self.bytes += args[1..].iter().map(kept_bytes).sum::<usize>(),
                 _ => {}
             }
@@ -157,20 +162,20 @@ impl Transitions {
     }
 
     fn finish(&mut self, to: EmitTo) -> PgResult<ArrayRef> {
-        let states = emit(&mut self.states, to);
+        assert!(to == EmitTo::All, "groups do not come sorted");
+        let (states, mut waiting) = (std::mem::take(&mut self.states), std::mem::take(&mut self.waiting));
         let around = self.around.clone();
         let call = call_of(&around, self.node, self.at)?;
         let mut collector = Collector::new(self.result, states.len());
-        let (context, done) = (around.context(call.transition_site), states.len());
+        let context = around.context(call.transition_site);
         let mut args = vec![Datum::Null; usize::from(call.count) + 1];
-        self.waiting.sort();
+        waiting.sort();
         for (group, mut state) in states.into_iter().enumerate() {
-            while self.waiting.pop(group, &mut args[1..])? {
+            while waiting.pop(group, &mut args[1..])? {
                 take_in(call, &context, &mut state, &mut args)?;
             }
             collector.push(&result(&around, call, &mut state.state)?)?;
         }
-        self.waiting.renumber(done);
         Ok(collector.finish())
     }
 }
@@ -272,9 +277,6 @@ impl GroupsAccumulator for Transitions {
     }
 }
 
-/// DataFusion asks for a state's parts here only to spill groups that do not fit in memory.
 pub(crate) fn no_parts() -> datafusion_common::DataFusionError {
-    datafusion_common::DataFusionError::ResourcesExhausted(
-        "The groups of an aggregate whose state cannot be spilled do not fit in memory.".into(),
-    )
+    datafusion_common::internal_datafusion_err!("an aggregate without parts is asked for one")
 }

@@ -47,12 +47,4 @@ impl Waiting {
         let mut values = Values::new(&self.bytes[row.args_at..]);
         args.iter_mut().try_for_each(|arg| values.read().map(|value| *arg = value)).map(|()| true)
     }
-
-    /// So many groups have had their results, and the others are numbered from 0.
-    pub(crate) fn renumber(&mut self, done: usize) {
-        self.rows.iter_mut().for_each(|row| row.group -= done);
-        if self.rows.is_empty() {
-            *self = Waiting::default();
-        }
-    }
 }

@@ -1,11 +1,12 @@
 //! Window functions: a node that takes in all rows, sorts them, and computes each function for all at once.
 //!
 //! It sorts by the row executor's algorithm, so that both number equal rows alike when they get them in the same order.
-//! It does not spill.
+//! What does not fit in memory is computed by [`spilled`].
 
 mod frame;
 mod functions;
 mod sliding;
+mod spilled;
 
 pub(crate) use frame::{Edge, Frame};
 pub(crate) use functions::Function;
@@ -14,8 +15,10 @@ use crate::error::to_datafusion;
 use crate::heap_scan::check_pending;
 use crate::program_exec::schema_of_types;
 use crate::run::BATCH_ROWS;
+use crate::spilling::{Batches, holding};
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, take};
+use arrow::datatypes::SchemaRef;
 use arrow::row::{RowConverter, SortField};
 use datafusion_common::Result;
 use datafusion_common::tree_node::TreeNodeRecursion;
@@ -24,11 +27,11 @@ use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_execution::{SendableRecordBatchStream, TaskContext};
 use datafusion_physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
 use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, ReplaceChildrenOptions};
-use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, Time};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use frame::Peers;
-use futures_util::{TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use redoubt_error::PgResult;
 use redoubt_txn::Backend;
 use std::fmt;
@@ -88,11 +91,10 @@ impl Window {
         Ok(UInt32Array::from_iter_values(entries.iter().map(|entry| entry.1)))
     }
 
-    /// The order of the rows, and each function's results in it.
-    fn compute(&self, all: &RecordBatch) -> Result<(UInt32Array, Vec<ArrayRef>)> {
-        let order = self.order(all)?;
+    /// Each function's results for whole partitions, in the order of the keys.
+    fn compute(&self, all: &RecordBatch, order: &UInt32Array) -> Result<Vec<ArrayRef>> {
         let sorted = |columns: Range<usize>| -> Result<Vec<ArrayRef>> {
-            columns.map(|at| Ok(take(all.column(at), &order, None)?)).collect()
+            columns.map(|at| Ok(take(all.column(at), order, None)?)).collect()
         };
         let peers = Peers::new(&sorted(self.keys.clone())?, self.partition_keys, all.num_rows())?;
         let mut results = Vec::with_capacity(self.functions.len());
@@ -100,7 +102,7 @@ impl Window {
             self.check_pending().map_err(to_datafusion)?;
             results.push(function.compute(&sorted(function.columns.clone())?, &peers, self.frame)?);
         }
-        Ok((order, results))
+        Ok(results)
     }
 }
 
@@ -140,14 +142,57 @@ impl WindowExec {
     }
 }
 
-/// All rows in one batch. The parts and the whole exist together for a moment.
-async fn collect(mut input: SendableRecordBatchStream, memory: &MemoryReservation) -> Result<RecordBatch> {
-    let mut batches = Vec::new();
-    while let Some(batch) = input.try_next().await? {
-        memory.try_grow(2 * get_record_batch_memory_size(&batch) + ROW_BYTES * batch.num_rows())?;
-        batches.push(batch);
+/// The parts and the whole exist together for a moment.
+fn needed_bytes(batch: &RecordBatch) -> usize {
+    2 * get_record_batch_memory_size(batch) + ROW_BYTES * batch.num_rows()
+}
+
+/// One run of the node.
+struct Run {
+    window: Arc<Window>,
+    input_schema: SchemaRef,
+    schema: SchemaRef,
+    context: Arc<TaskContext>,
+    metrics: ExecutionPlanMetricsSet,
+    time: Time,
+    memory: MemoryReservation,
+}
+
+impl Run {
+    async fn results(self, mut input: Batches) -> Result<Batches> {
+        let mut batches = Vec::new();
+        while let Some(batch) = input.try_next().await? {
+            let reserved = self.memory.try_grow(needed_bytes(&batch));
+            batches.push(batch);
+            if reserved.is_err() && self.window.partition_keys > 0 {
+                return self.spilled(stream::iter(batches).map(Ok).chain(input).boxed()).await;
+            }
+            reserved?;
+        }
+        drop(input);
+        let results = self.computed(batches, Window::order)?;
+        Ok(holding(results, Arc::new(self.memory)))
     }
-    Ok(concat_batches(&input.schema(), &batches)?)
+
+    /// The results of whole partitions.
+    fn computed(
+        &self,
+        batches: Vec<RecordBatch>,
+        order: fn(&Window, &RecordBatch) -> Result<UInt32Array>,
+    ) -> Result<Batches> {
+        let (_timer, all) = (self.time.timer(), concat_batches(&self.input_schema, &batches)?);
+        drop(batches);
+        let order = order(&self.window, &all)?;
+        let (results, count) = (self.window.compute(&all, &order)?, order.len());
+        let (passed, schema, time) = (self.window.passed, self.schema.clone(), self.time.clone());
+        let batch_at = move |start: usize| {
+            let (_timer, rows) = (time.timer(), order.slice(start, BATCH_ROWS.min(count - start)));
+            let passed = all.columns()[..passed].iter().map(|column| take(column, &rows, None));
+            let columns = passed.chain(results.iter().map(|result| Ok(result.slice(start, rows.len()))));
+            Ok(RecordBatch::try_new(schema.clone(), columns.collect::<Result<_, _>>()?)?)
+        };
+        Ok(stream::iter((0..count).step_by(BATCH_ROWS).map(batch_at)).boxed())
+    }
 }
 
 impl fmt::Debug for WindowExec {
@@ -198,27 +243,20 @@ impl ExecutionPlan for WindowExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let memory = MemoryConsumer::new("a window").register(context.memory_pool());
-        let (input, window, schema) =
-            (self.input.execute(partition, context)?, self.window.clone(), self.schema());
+        let input = self.input.execute(partition, context.clone())?.boxed();
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        let batches = async move {
-            let all = collect(input, &memory).await?;
-            let timer = metrics.elapsed_compute().timer();
-            let (order, results) = window.compute(&all)?;
-            timer.done();
-            let count = order.len();
-            let batch_at = move |start: usize| -> Result<RecordBatch> {
-                let (_held, _timer) = (&memory, metrics.elapsed_compute().timer());
-                let rows = order.slice(start, BATCH_ROWS.min(order.len() - start));
-                let passed = all.columns()[..window.passed].iter().map(|column| take(column, &rows, None));
-                let columns = passed.chain(results.iter().map(|result| Ok(result.slice(start, rows.len()))));
-                metrics.record_output(rows.len());
-                Ok(RecordBatch::try_new(schema.clone(), columns.collect::<Result<_, _>>()?)?)
-            };
-            Result::<_>::Ok(stream::iter((0..count).step_by(BATCH_ROWS).map(batch_at)))
+        let run = Run {
+            window: self.window.clone(),
+            input_schema: self.input.schema(),
+            schema: self.schema(),
+            memory: MemoryConsumer::new("a window").register(context.memory_pool()),
+            context,
+            metrics: self.metrics.clone(),
+            time: metrics.elapsed_compute().clone(),
         };
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::once(batches).try_flatten())))
+        let batches = stream::once(run.results(input)).try_flatten();
+        let batches = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

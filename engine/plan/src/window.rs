@@ -18,6 +18,8 @@ pub struct Windowing {
     pub child: NodeId,
     /// PARTITION BY.
     pub partition: Vec<GroupKey>,
+    /// The estimated number of partitions.
+    pub partitions: f64,
     /// ORDER BY: rows equal by these are peers.
     pub order: Vec<GroupKey>,
     /// ORDER BY with directions, for RANGE with offset.

@@ -1,6 +1,7 @@
 //! Rows in temporary files, by the hash of their keys.
 
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, UInt32Array};
+use crate::views::with_own_bytes;
+use arrow::array::{Array, ArrayRef, RecordBatch, UInt32Array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::{concat_batches, take};
 use arrow::datatypes::SchemaRef;
@@ -15,12 +16,12 @@ use datafusion_physical_expr::PhysicalExprRef;
 use datafusion_physical_plan::SpillManager;
 use datafusion_physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics, Time};
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::task::yield_now;
 
-pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+pub(crate) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 /// Rows that agree in one hash must not agree in the next: those of tables, and of partitions, have other seeds.
 const SEED: u64 = 0x6275_636b_6574_7300;
@@ -37,7 +38,7 @@ pub(super) struct Division {
 }
 
 /// Buckets that are being written, by any number of threads.
-pub(super) struct Buckets {
+pub(crate) struct Buckets {
     division: Division,
     state: RandomState,
     files: Vec<Mutex<Option<Writing>>>,
@@ -73,8 +74,17 @@ impl Buckets {
         Buckets { division, state: RandomState::with_seed(SEED + level), files }
     }
 
+    /// One bucket, which keeps the order of its rows.
+    pub(crate) fn single(env: Arc<RuntimeEnv>, schema: SchemaRef, time: Time) -> Buckets {
+        Buckets::new(Division { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1)
+    }
+
     /// Writes an input, so many bytes at a time.
-    pub(super) async fn add(&self, mut input: Batches, buffer_bytes: usize) -> Result<()> {
+    pub(crate) async fn add(
+        &self,
+        mut input: impl Stream<Item = Result<RecordBatch>> + Unpin,
+        buffer_bytes: usize,
+    ) -> Result<()> {
         let memory = MemoryConsumer::new("rows to spill").register(&self.division.env.memory_pool);
         memory.grow(buffer_bytes);
         let (mut batches, mut bytes) = (Vec::new(), 0);
@@ -96,8 +106,7 @@ impl Buckets {
             self.divide(all)?.into_iter().zip(&self.files).filter(|(rows, _)| !rows.is_empty())
         {
             let rows = UInt32Array::from(rows);
-            let columns =
-                all.columns().iter().map(|column| Ok(with_own_bytes(take(column, &rows, None)?, 0)));
+            let columns = all.columns().iter().map(|column| Ok(with_own_bytes(take(column, &rows, None)?)));
             let batch = RecordBatch::try_new(self.division.schema.clone(), columns.collect::<Result<_>>()?)?;
             let mut file = file.lock();
             let writing = match &mut *file {
@@ -150,6 +159,11 @@ impl Buckets {
         };
         self.files.iter().map(finish).collect()
     }
+
+    /// Ends the writing, and reads one bucket after the other.
+    pub(crate) fn into_batches(self) -> Result<Batches> {
+        Ok(stream::iter(self.finish()?).flat_map(Bucket::read).boxed())
+    }
 }
 
 impl Bucket {
@@ -165,14 +179,5 @@ impl Bucket {
             batch
         };
         stream::iter(batches).try_flatten().then(after_yield).boxed()
-    }
-}
-
-/// Copies the values of views that point into more than so many buffers.
-pub(super) fn with_own_bytes(array: ArrayRef, max_buffers: usize) -> ArrayRef {
-    match (array.as_string_view_opt(), array.as_binary_view_opt()) {
-        (Some(views), _) if views.data_buffers().len() > max_buffers => Arc::new(views.gc()),
-        (_, Some(views)) if views.data_buffers().len() > max_buffers => Arc::new(views.gc()),
-        _ => array,
     }
 }

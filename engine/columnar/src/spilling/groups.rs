@@ -1,9 +1,13 @@
 //! A partition's groups. When the memory is used up, their states go to buckets and the table starts empty. At the end each
 //! bucket is grouped by itself in the same way.
 
+mod distinct;
+mod keys;
+mod without_parts;
+
 use super::buckets::{Batches, Bucket, Buckets, Division, evaluate};
-use super::integer_keys::table_of;
 use super::{Exec, Run};
+use crate::aggregate::PgAggregate;
 use crate::program_exec::schema_of_types;
 use crate::run::BATCH_ROWS;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
@@ -12,10 +16,12 @@ use arrow::datatypes::SchemaRef;
 use datafusion_common::Result;
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_expr::{EmitTo, GroupsAccumulator};
+use datafusion_physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_plan::aggregates::group_values::GroupValues;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use keys::table_of;
 use std::sync::Arc;
 
 /// So many groups stay in the processor's cache.
@@ -25,7 +31,13 @@ const MIN_GROUPS: usize = 256;
 const BUCKETS: usize = 32;
 
 pub(super) fn execute(input: Batches, run: Run) -> Result<Batches> {
-    Ok(stream::try_unfold(Grouping::new(input, run)?, Grouping::next).try_flatten().boxed())
+    let has_parts = |function: &Arc<AggregateFunctionExpr>| {
+        function.fun().inner().downcast_ref::<PgAggregate>().is_some_and(|ours| ours.kind.has_parts())
+    };
+    Ok(match described(&run.node).aggr_expr().iter().all(has_parts) {
+        true => Grouping::new(run)?.results(vec![(input, 0)]),
+        false => without_parts::execute(input, run),
+    })
 }
 
 fn described(groups: &Exec) -> &AggregateExec {
@@ -42,7 +54,18 @@ struct Table {
 }
 
 impl Table {
+    fn new(groups: &Exec) -> Result<Table> {
+        let (count, schema) = (described(groups).group_expr().expr().len(), groups.schema());
+        let keys = schema_of_types(schema.fields()[..count].iter().map(|key| key.data_type().clone()));
+        let call = |function: &Arc<AggregateFunctionExpr>| {
+            Ok((function.create_groups_accumulator()?, function.state_fields()?.len()))
+        };
+        let calls = described(groups).aggr_expr().iter().map(call).collect::<Result<_>>()?;
+        Ok(Table { keys: table_of(keys)?, calls, of_rows: Vec::new() })
+    }
+
     fn add_rows(&mut self, groups: &AggregateExec, batch: &RecordBatch) -> Result<()> {
+        self.of_rows.resize(batch.num_rows(), 0);
         self.keys.intern(&evaluate(&groups.group_expr().input_exprs(), batch)?, &mut self.of_rows)?;
         for (((call, _), function), filter) in
             self.calls.iter_mut().zip(groups.aggr_expr()).zip(groups.filter_expr())
@@ -89,6 +112,10 @@ impl Table {
         }
         Ok(RecordBatch::try_new(schema.clone(), columns)?)
     }
+
+    fn take_results(&mut self, groups: &Exec) -> Result<RecordBatch> {
+        self.take(&groups.schema(), |call| Ok(vec![call.evaluate(EmitTo::All)?]))
+    }
 }
 
 struct Grouping {
@@ -101,15 +128,12 @@ struct Grouping {
 }
 
 impl Grouping {
-    fn new(input: Batches, run: Run) -> Result<Grouping> {
+    fn new(run: Run) -> Result<Grouping> {
         let (groups, context) = (&run.node, &run.context);
         let (count, schema) = (described(groups).group_expr().expr().len(), groups.schema());
         let mut types: Vec<_> = schema.fields()[..count].iter().map(|key| key.data_type().clone()).collect();
-        let (keys, mut calls) = (table_of(schema_of_types(types.clone()))?, Vec::new());
         for function in described(groups).aggr_expr() {
-            let state = function.state_fields()?;
-            types.extend(state.iter().map(|field| field.data_type().clone()));
-            calls.push((function.create_groups_accumulator()?, state.len()));
+            types.extend(function.state_fields()?.iter().map(|field| field.data_type().clone()));
         }
         let states = Division {
             env: context.runtime_env(),
@@ -119,12 +143,16 @@ impl Grouping {
             time: run.time(),
         };
         Ok(Grouping {
-            table: Table { keys, calls, of_rows: Vec::new() },
+            table: Table::new(groups)?,
             states,
             memory: MemoryConsumer::new("groups").with_can_spill(true).register(context.memory_pool()),
-            inputs: vec![(input, 0)],
+            inputs: Vec::new(),
             run,
         })
+    }
+
+    fn results(self, inputs: Vec<(Batches, u64)>) -> Batches {
+        stream::try_unfold(Grouping { inputs, ..self }, Grouping::next).try_flatten().boxed()
     }
 
     /// Some more of the results; nothing at the end.
@@ -135,8 +163,7 @@ impl Grouping {
             self.inputs.extend(buckets.map(|bucket| (bucket.read(), level + 1)));
             if !self.table.keys.is_empty() {
                 let timer = self.states.time.timer();
-                let all =
-                    self.table.take(&self.run.node.schema(), |call| Ok(vec![call.evaluate(EmitTo::All)?]))?;
+                let all = self.table.take_results(&self.run.node)?;
                 timer.done();
                 self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
                 return Ok(Some((in_batches(all), self)));

@@ -21,8 +21,6 @@ use tokio::task::JoinSet;
 
 /// Buckets for an input of unknown size.
 const FIRST_BUCKETS: usize = 32;
-/// What an input collects before it writes to the buckets, if there is plenty of memory.
-const MAX_BUFFER_BYTES: usize = 2 << 20;
 
 /// One thing for each partition, which takes it.
 struct Handout<T>(Mutex<Vec<Option<T>>>);
@@ -67,23 +65,11 @@ impl Run {
         MemoryConsumer::new("a hash join").register(self.context.memory_pool())
     }
 
-    /// Reserves for a table that stays in memory. Large ones leave half of it to joins that spill, groups and sorts.
-    fn holds(&self, memory: &MemoryReservation, size: Size) -> bool {
-        let (bytes, limit_bytes) = (size.table_bytes(), self.limit_bytes());
-        let of_others = self.context.memory_pool().reserved().saturating_sub(memory.size());
-        (bytes <= limit_bytes / 32 || of_others + bytes <= limit_bytes / 2)
-            && memory.try_resize(bytes).is_ok()
-    }
-
     /// For the table's side, 0, or for the other.
     fn buckets(&self, side: usize, level: u64, count: usize) -> Buckets {
         let (schema, keys) = (self.node.children()[side].schema(), keys_of(as_join(&self.node), side));
         let (env, time) = (self.context.runtime_env(), self.time());
         Buckets::new(Division { env, schema, keys, spreads_nulls: true, time }, level, count)
-    }
-
-    fn buffer_bytes(&self) -> usize {
-        (self.limit_bytes() / 16 / self.partitions()).min(MAX_BUFFER_BYTES)
     }
 
     fn probes(&self) -> Result<Vec<Batches>> {
@@ -99,7 +85,7 @@ impl Run {
             (join.left().execute(0, self.context.clone())?.boxed(), Table::new(join));
         while let Some(batch) = input.try_next().await? {
             table.push(batch)?;
-            if !self.holds(&memory, table.size) {
+            if !self.holds(&memory, table.size.table_bytes()) {
                 return self.spill(table, input, memory).await;
             }
         }
@@ -123,7 +109,7 @@ impl Run {
         tables.add(rest, buffer_bytes).await?;
         let tables = tables.finish()?;
         // It may have been the table's own input that held the memory.
-        if self.holds(&memory, Size::of(&tables)) {
+        if self.holds(&memory, Size::of(&tables).table_bytes()) {
             let batches = stream::iter(tables).flat_map(|bucket| bucket.read()).boxed();
             return self.in_memory(batches, memory).await;
         }

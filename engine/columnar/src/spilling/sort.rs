@@ -1,13 +1,17 @@
 //! A partition's sort: what fits is sorted and written as a run, and runs are merged.
 
-use super::buckets::{Batches, Bucket, Buckets, Division};
+use super::buckets::{Batches, Bucket, Buckets};
 use super::{Run, holding, leaf};
 use crate::run::BATCH_ROWS;
 use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
 use datafusion_common::Result;
 use datafusion_common::utils::memory::RecordBatchMemoryCounter;
+use datafusion_execution::TaskContext;
 use datafusion_execution::memory_pool::MemoryConsumer;
 use datafusion_physical_expr::LexOrdering;
+use datafusion_physical_plan::empty::EmptyExec;
+use datafusion_physical_plan::metrics::ExecutionPlanMetricsSet;
 use datafusion_physical_plan::sorts::sort::SortExec;
 use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -30,6 +34,17 @@ struct Sorted {
 
 pub(super) fn execute(input: Batches, run: Run) -> Batches {
     stream::once(run.sort(input)).try_flatten().boxed()
+}
+
+/// The same within another node, whose time it counts as.
+pub(crate) fn sorted(
+    (input, schema): (Batches, SchemaRef),
+    order: LexOrdering,
+    context: Arc<TaskContext>,
+    metrics: ExecutionPlanMetricsSet,
+) -> Batches {
+    let node = Arc::new(SortExec::new(order, Arc::new(EmptyExec::new(schema))));
+    execute(input, Run { node, context, metrics })
 }
 
 impl Run {
@@ -79,8 +94,7 @@ impl Run {
     }
 
     async fn written(&self, mut sorted: Batches, batch_rows: usize, level: usize) -> Result<Sorted> {
-        let (env, schema, time) = (self.context.runtime_env(), self.node.schema(), self.time());
-        let file = Buckets::new(Division { env, schema, keys: Vec::new(), spreads_nulls: false, time }, 0, 1);
+        let file = Buckets::single(self.context.runtime_env(), self.node.schema(), self.time());
         while let Some(batch) = sorted.try_next().await? {
             for start in (0..batch.num_rows()).step_by(batch_rows) {
                 file.write(&batch.slice(start, batch_rows.min(batch.num_rows() - start)))?;

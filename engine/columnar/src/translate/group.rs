@@ -428,7 +428,7 @@ impl Translator<'_> {
             AggregateExec::try_new(mode, by, functions.clone(), filters, input, schema.clone())
         };
         let in_parts = calls.iter().all(|call| call.kind.has_parts());
-        let spilling = |groups: AggregateExec| match by_keys && in_parts {
+        let spilling = |groups: AggregateExec| match by_keys || !in_parts {
             true => SpillingExec::over(Arc::new(groups)),
             false => Arc::new(groups),
         };

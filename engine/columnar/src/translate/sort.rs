@@ -19,6 +19,9 @@ use redoubt_plan::program::{Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
 use std::sync::Arc;
 
+/// Up to so many first rows are kept in a heap, which does not spill.
+const MAX_HEAP_ROWS: usize = 1 << 16;
+
 /// A key to sort by: a slot and how it orders.
 pub(super) struct Ordering {
     pub slot: Slot,
@@ -96,10 +99,12 @@ impl Translator<'_> {
             self.program(if self.in_order { one_partition(built) } else { built }, Vec::new(), outputs);
         let Some(order) = LexOrdering::new(order) else { return Ok(one_partition(Built { exec, columns })) };
         let is_divided = exec.output_partitioning().partition_count() > 1;
-        let sort =
-            Arc::new(SortExec::new(order.clone(), exec).with_preserve_partitioning(true).with_fetch(fetch));
-        let sort = if fetch.is_none() { SpillingExec::over(sort) } else { sort };
-        if !is_divided {
+        let heap_rows = fetch.filter(|rows| *rows <= MAX_HEAP_ROWS);
+        let sort = Arc::new(
+            SortExec::new(order.clone(), exec).with_preserve_partitioning(true).with_fetch(heap_rows),
+        );
+        let sort = if heap_rows.is_none() { SpillingExec::over(sort) } else { sort };
+        if !is_divided && heap_rows == fetch {
             return Ok(Built { exec: sort, columns });
         }
         Ok(Built { exec: Arc::new(SortPreservingMergeExec::new(order, sort).with_fetch(fetch)), columns })

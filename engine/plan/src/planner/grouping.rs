@@ -396,11 +396,12 @@ impl LevelPlanner<'_, '_> {
         let mut columns: Vec<(usize, Expr)> = Vec::new();
         let mut factor: f64 = 1.0;
         for expr in exprs {
+            let expr = self.underlying(expr);
             if expr.ty().type_oid == redoubt_functions::types::BOOL && !matches!(expr, Expr::Var(_)) {
                 factor *= 2.0;
                 continue;
             }
-            self.add_group_keys(&self.underlying(expr), &mut columns)?;
+            self.add_group_keys(&expr, &mut columns)?;
         }
         if columns.is_empty() {
             return Ok(clamp_rows(factor.min(rows.max(1.0))));

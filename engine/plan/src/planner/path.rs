@@ -308,6 +308,7 @@ pub(crate) struct WindowSpec {
     pub filter: Vec<Expr>,
     pub range: usize,
     pub partition: Vec<SortItem>,
+    pub partitions: f64,
     pub order: Vec<SortItem>,
     pub frame: redoubt_analyze::query::WindowFrame,
     pub calls: Vec<redoubt_analyze::query::WindowFunc>,

@@ -106,6 +106,8 @@ impl LevelPlanner<'_, '_> {
             definition.partition_by.iter().map(item).collect(),
             definition.order_by.iter().map(item).collect(),
         );
+        let by: Vec<Expr> = partition.iter().map(|key| key.expr.clone()).collect();
+        let partitions = self.estimate_groups(&by, paths.first().map_or(1.0, |path| path.rows))?;
         let range = self.new_computed_range(outputs.clone())?;
         for at in 0..self.query.target_list.len() {
             let mut expr = self.query.target_list[at].expr.clone();
@@ -122,6 +124,7 @@ impl LevelPlanner<'_, '_> {
             filter,
             run_conditions,
             partition,
+            partitions,
             order: ordering,
             frame: definition.frame,
             calls,

@@ -3,8 +3,9 @@
 use super::as_join;
 use super::existence::{is_existence, probe_each};
 use crate::repr::widen;
-use crate::spilling::buckets::{Batches, Bucket, with_own_bytes};
+use crate::spilling::buckets::{Batches, Bucket};
 use crate::spilling::{Exec, Run, leaf};
+use crate::views::compact;
 use arrow::array::RecordBatch;
 use arrow::compute::{concat_batches, max, min};
 use arrow::datatypes::SchemaRef;
@@ -16,8 +17,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 /// DataFusion indexes an array by the key if at least one in so many values of its range occurs.
 const MAX_SPAN_PER_ROW: u64 = 6;
-/// Each batch of results gets a copy of the list of buffers that the table's views point into.
-const MAX_BUFFERS: usize = 8;
 
 /// The keys of the table's side, 0, or of the other.
 pub(super) fn keys_of(join: &HashJoinExec, side: usize) -> Vec<PhysicalExprRef> {
@@ -115,7 +114,7 @@ impl Run {
         let time = self.time();
         let (_timer, whole) = (time.timer(), concat_batches(schema, &batches)?);
         drop(batches);
-        let columns = whole.into_parts().1.into_iter().map(|column| with_own_bytes(column, MAX_BUFFERS));
+        let columns = whole.into_parts().1.into_iter().map(compact);
         Ok(RecordBatch::try_new(schema.clone(), columns.collect())?)
     }
 }

@@ -38,6 +38,7 @@ impl Builder<'_> {
             is_top,
             child,
             partition,
+            partitions: spec.partitions,
             order,
             order_keys,
             frame,

@@ -1,5 +1,5 @@
-//! The groups of one integer key. DataFusion's table keeps keys beside it, which costs a second miss of the processor's
-//! cache for each row, and looks up every row of a run of equal keys.
+//! Tables of groups' keys. For one integer key, DataFusion's table keeps keys beside it, which costs a second miss of the
+//! processor's cache for each row, and looks up every row of a run of equal keys.
 
 use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
@@ -15,10 +15,40 @@ use std::sync::Arc;
 /// The table for keys of any types.
 pub(super) fn table_of(keys: SchemaRef) -> Result<Box<dyn GroupValues>> {
     Ok(match keys.fields().iter().map(|key| key.data_type()).collect::<Vec<_>>()[..] {
+        [] => Box::new(NoKeys),
         [DataType::Int32] => Box::new(IntegerKeys::<Int32Type>::new()),
         [DataType::Int64] => Box::new(IntegerKeys::<Int64Type>::new()),
         _ => new_group_values(keys, &GroupOrdering::None)?,
     })
+}
+
+/// One group, also without rows.
+struct NoKeys;
+
+impl GroupValues for NoKeys {
+    /// `groups` has a place for each row already.
+    fn intern(&mut self, _: &[ArrayRef], groups: &mut Vec<usize>) -> Result<()> {
+        groups.fill(0);
+        Ok(())
+    }
+
+    fn size(&self) -> usize {
+        0
+    }
+
+    fn is_empty(&self) -> bool {
+        false
+    }
+
+    fn len(&self) -> usize {
+        1
+    }
+
+    fn emit(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
+        Ok(Vec::new())
+    }
+
+    fn clear_shrink(&mut self, _: usize) {}
 }
 
 struct IntegerKeys<T: ArrowPrimitiveType> {

@@ -1,0 +1,164 @@
+//! Groups with a call whose state cannot be written out. When the memory is used up, the table keeps the groups that it has,
+//! and the rows of all others go to buckets, in their order. Each bucket is then grouped by itself in the same way.
+
+use super::distinct::Distincts;
+use super::{BUCKETS, Table, described, in_batches};
+use crate::spilling::buckets::{Batches, Bucket, Buckets, Division, evaluate};
+use crate::spilling::{Run, holding};
+use arrow::array::{BooleanArray, RecordBatch};
+use arrow::compute::{filter_record_batch, not};
+use datafusion_common::hash_utils::{RandomState, create_hashes};
+use datafusion_common::{Result, resources_err};
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion_physical_plan::metrics::Time;
+use futures_util::{StreamExt, TryStreamExt, future, stream};
+use hashbrown::HashSet;
+use std::sync::Arc;
+
+const SEED: u64 = 0x6b6e_6f77_6e00_0000;
+
+pub(super) fn execute(input: Batches, run: Run) -> Batches {
+    stream::once(results(input, run)).try_flatten().boxed()
+}
+
+/// A later bucket may fail for lack of memory, and the row executor takes over only before the first row. So all results
+/// wait in a file.
+async fn results(input: Batches, run: Run) -> Result<Batches> {
+    let time = run.time();
+    let (groups, mut waiting) = Pass::new(&run, &time, 0)?.group(input).await?;
+    if waiting.is_empty() {
+        return Ok(groups);
+    }
+    let file = Buckets::single(run.context.runtime_env(), run.node.schema(), time.clone());
+    file.add(groups, 0).await?;
+    while let Some((bucket, level)) = waiting.pop() {
+        let (groups, more) = Pass::new(&run, &time, level)?.group(bucket.read()).await?;
+        file.add(groups, 0).await?;
+        waiting.extend(more);
+    }
+    file.into_batches()
+}
+
+/// One table, and its way through an input.
+struct Pass {
+    run: Run,
+    table: Table,
+    distincts: Distincts,
+    rows: Division,
+    /// How often the input has been divided.
+    level: u64,
+    /// Of each group's keys, while new groups are taken. A group that shares its hash with one of these stays in memory too.
+    hashes: Vec<u64>,
+    memory: MemoryReservation,
+}
+
+impl Pass {
+    fn new(run: &Run, time: &Time, level: u64) -> Result<Pass> {
+        let (groups, mut table) = (described(&run.node), Table::new(&run.node)?);
+        for (call, _) in &mut table.calls {
+            call.update_batch(&[], &[], None, table.keys.len())?;
+        }
+        let rows = Division {
+            env: run.context.runtime_env(),
+            schema: groups.input().schema(),
+            keys: groups.group_expr().input_exprs(),
+            spreads_nulls: false,
+            time: time.clone(),
+        };
+        let memory = MemoryConsumer::new("groups").register(run.context.memory_pool());
+        let distincts = Distincts::default();
+        Ok(Pass { run: run.clone(), table, distincts, rows, level, hashes: Vec::new(), memory })
+    }
+
+    /// The results of the groups that fit, and the rows of the others, with their level.
+    async fn group(mut self, mut input: Batches) -> Result<(Batches, Vec<(Bucket, u64)>)> {
+        let mut others = Vec::new();
+        while let Some(batch) = input.try_next().await? {
+            if !self.add_any(&batch)? {
+                others = self.close(input).await?;
+                break;
+            }
+        }
+        self.distincts.finish(&mut self.table).await?;
+        let timer = self.rows.time.timer();
+        let all = self.table.take_results(&self.run.node)?;
+        timer.done();
+        self.memory.resize(self.memory.size().min(all.get_array_memory_size()));
+        let others = others.into_iter().filter(|bucket| bucket.rows > 0);
+        let others = others.map(|bucket| (bucket, self.level + 1)).collect();
+        Ok((holding(in_batches(all), Arc::new(self.memory)), others))
+    }
+
+    /// Says whether there is room for more groups.
+    fn add_any(&mut self, batch: &RecordBatch) -> Result<bool> {
+        let timer = self.rows.time.timer();
+        self.table.add_rows(described(&self.run.node), batch)?;
+        if self.hashes.len() < self.table.keys.len() {
+            self.hashes.resize(self.table.keys.len(), 0);
+            for (group, hash) in self.table.of_rows.iter().zip(self.hashes_of(batch)?) {
+                self.hashes[*group] = hash;
+            }
+        }
+        timer.done();
+        self.holds_table()
+    }
+
+    /// Spills what it can, if need be.
+    fn holds_table(&mut self) -> Result<bool> {
+        if self.bytes() <= self.run.small_bytes() {
+            self.memory.resize(self.bytes());
+            return Ok(true);
+        }
+        if self.run.holds(&self.memory, self.bytes()) {
+            return Ok(true);
+        }
+        self.distincts.spill(&self.run, &mut self.table)?;
+        Ok(self.run.holds(&self.memory, self.bytes()))
+    }
+
+    /// With the set of hashes that it may come to need.
+    fn bytes(&self) -> usize {
+        self.table.bytes() + 3 * size_of_val(&*self.hashes)
+    }
+
+    /// Takes the rest of the input without making new groups.
+    async fn close(&mut self, rest: Batches) -> Result<Vec<Bucket>> {
+        let known: HashSet<u64> = self.hashes.iter().copied().collect();
+        // So much is taken even if the memory is used up.
+        let granted_bytes = 2 * self.bytes() + self.run.small_bytes();
+        self.memory.resize(self.bytes());
+        let (buckets, buffer_bytes) =
+            (Buckets::new(self.rows.clone(), self.level, BUCKETS), self.run.buffer_bytes());
+        let others = rest.map(|batch| self.add_known(&batch?, &known, granted_bytes));
+        buckets.add(others.try_filter(|batch| future::ready(batch.num_rows() > 0)), buffer_bytes).await?;
+        buckets.finish()
+    }
+
+    /// Returns the other rows.
+    fn add_known(
+        &mut self,
+        batch: &RecordBatch,
+        known: &HashSet<u64>,
+        granted_bytes: usize,
+    ) -> Result<RecordBatch> {
+        let timer = self.rows.time.timer();
+        let are_known: Vec<_> = self.hashes_of(batch)?.iter().map(|hash| known.contains(hash)).collect();
+        let are_known = BooleanArray::from(are_known);
+        self.table.add_rows(described(&self.run.node), &filter_record_batch(batch, &are_known)?)?;
+        let others = filter_record_batch(batch, &not(&are_known)?)?;
+        timer.done();
+        if !self.holds_table()? && self.memory.try_resize(self.bytes()).is_err() {
+            if self.bytes() > granted_bytes {
+                return resources_err!("The values that an aggregate collects do not fit in memory.");
+            }
+            self.memory.resize(self.bytes());
+        }
+        Ok(others)
+    }
+
+    fn hashes_of(&self, batch: &RecordBatch) -> Result<Vec<u64>> {
+        let mut hashes = vec![0; batch.num_rows()];
+        create_hashes(&evaluate(&self.rows.keys, batch)?, &RandomState::with_seed(SEED), &mut hashes)?;
+        Ok(hashes)
+    }
+}

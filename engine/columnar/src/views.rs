@@ -1,0 +1,30 @@
+//! Views of texts and bytes keep, and are charged for, all of the buffers that they point into.
+
+use arrow::array::{Array, ArrayRef, AsArray};
+use std::sync::Arc;
+
+/// Each batch of a join's results gets a copy of the list of buffers.
+const MAX_BUFFERS: usize = 8;
+
+/// Copies the values of views into a buffer of their own.
+pub(crate) fn with_own_bytes(array: ArrayRef) -> ArrayRef {
+    match (array.as_string_view_opt(), array.as_binary_view_opt()) {
+        (Some(views), _) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
+        (_, Some(views)) if !views.data_buffers().is_empty() => Arc::new(views.gc()),
+        _ => array,
+    }
+}
+
+/// The same, but only if they have many buffers or use little of them.
+pub(crate) fn compact(array: ArrayRef) -> ArrayRef {
+    let is_sparse = |buffers: usize, used_bytes: &dyn Fn() -> usize| {
+        let held_bytes = array.get_buffer_memory_size().saturating_sub(array.len() * 16);
+        buffers > MAX_BUFFERS || held_bytes > 16 << 10 && held_bytes > 4 * used_bytes()
+    };
+    let is_copied = match (array.as_string_view_opt(), array.as_binary_view_opt()) {
+        (Some(views), _) => is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()),
+        (_, Some(views)) => is_sparse(views.data_buffers().len(), &|| views.total_buffer_bytes_used()),
+        _ => false,
+    };
+    if is_copied { with_own_bytes(array) } else { array }
+}

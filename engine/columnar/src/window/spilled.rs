@@ -1,0 +1,63 @@
+//! A window whose rows do not fit in memory. They are sorted in files, and computed some partitions at a time. A partition
+//! has to fit.
+
+use super::{Run, needed_bytes};
+use crate::memory::limit_of;
+use crate::spilling::{Batches, Buckets, sorted};
+use crate::views::compact;
+use arrow::array::RecordBatch;
+use arrow::compute::{concat, partition};
+use datafusion_common::Result;
+use datafusion_physical_expr::expressions::Column;
+use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
+use futures_util::TryStreamExt;
+use std::sync::Arc;
+
+impl Run {
+    /// A later partition may not fit, and the row executor takes over only before the first row. So all results wait in a file.
+    pub(super) async fn spilled(self, input: Batches) -> Result<Batches> {
+        // Before the sort takes all of it.
+        let room_bytes = limit_of(&**self.context.memory_pool()) / 4;
+        self.memory.resize(room_bytes);
+        let file = Buckets::single(self.context.runtime_env(), self.schema.clone(), self.time.clone());
+        let (mut input, mut begun, mut bytes) = (self.sorted(input), Vec::new(), 0);
+        while let Some(batch) = input.try_next().await? {
+            let (schema, columns, count) = batch.into_parts();
+            if count == 0 {
+                continue;
+            }
+            let batch = RecordBatch::try_new(schema, columns.into_iter().map(compact).collect())?;
+            let Some(start) = self.last_start(begun.last(), &batch)? else {
+                bytes += needed_bytes(&batch);
+                self.memory.try_resize(bytes.max(room_bytes))?;
+                begun.push(batch);
+                continue;
+            };
+            begun.push(batch.slice(0, start));
+            self.write(std::mem::replace(&mut begun, vec![batch.slice(start, count - start)]), &file).await?;
+            bytes = 0;
+        }
+        self.write(begun, &file).await?;
+        file.into_batches()
+    }
+
+    fn sorted(&self, input: Batches) -> Batches {
+        let column = |at: usize| Arc::new(Column::new(self.input_schema.field(at).name(), at));
+        let keys = self.window.sort.iter().map(|&(at, options)| PhysicalSortExpr::new(column(at), options));
+        let Some(order) = LexOrdering::new(keys) else { return input };
+        sorted((input, self.input_schema.clone()), order, self.context.clone(), self.metrics.clone())
+    }
+
+    /// The last row of a batch that follows another partition's.
+    fn last_start(&self, before: Option<&RecordBatch>, batch: &RecordBatch) -> Result<Option<usize>> {
+        let previous = before.map_or_else(|| batch.slice(0, 1), |rows| rows.slice(rows.num_rows() - 1, 1));
+        let keys = self.window.keys.clone().take(self.window.partition_keys);
+        let keys = keys.map(|at| concat(&[previous.column(at), batch.column(at)]));
+        let runs = partition(&keys.collect::<Result<Vec<_>, _>>()?)?.ranges();
+        Ok(runs.last().and_then(|run| run.start.checked_sub(1)))
+    }
+
+    async fn write(&self, partitions: Vec<RecordBatch>, file: &Buckets) -> Result<()> {
+        file.add(self.computed(partitions, |_, all| Ok((0..all.num_rows() as u32).collect()))?, 0).await
+    }
+}
