@@ -249,3 +249,18 @@ fn semi_and_anti_joins_stop_at_the_first_match() {
         assert!(rows == columns && !rows[0].contains("ERROR"), "{query}: {rows:?}, {columns:?}");
     }
 }
+
+#[test]
+fn a_semi_join_hashes_its_smaller_side() {
+    let server = Server::start(&scratch_dir("analytics-smaller-side").join("data"));
+    server.psql(
+        "CREATE TABLE x AS SELECT generate_series(1, 20000) AS id;
+         CREATE TABLE y AS SELECT id / 4 AS id FROM generate_series(1, 400000) id; ANALYZE",
+    );
+    let plan = server.psql(
+        "SET redoubt.executor = datafusion;
+         EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM x WHERE id IN (SELECT id FROM y)",
+    );
+    // The larger side is not grouped, and its scan drops rows by the other's keys.
+    assert!(!plan.contains("HashAggregate") && plan.contains("Seq Scan on y (actual rows=80000 "), "{plan}");
+}

@@ -122,7 +122,8 @@ fn readers_answer_as_the_row_executor_does() {
     let [mut client, mut spilling] = clients;
     spilling.run("SET redoubt.datafusion_mem = '1MB'");
     let joins = ["JOIN", "LEFT JOIN"].map(|join| {
-        format!("SELECT count(*), min(x.t), sum(y.n) FROM a x {join} a y ON x.id = y.id + 9 AND x.t < y.t")
+        let on = "x.id = y.id + 900 AND repeat(x.t, 30) = repeat(y.t, 30) AND x.k < y.k";
+        format!("SELECT count(*), min(x.t), sum(y.n) FROM a x {join} a y ON {on}")
     });
     for query in joins.into_iter().chain(["SELECT count(DISTINCT t || id) FROM a".into()]) {
         assert_eq!((spilling.run(&query), spilling.readers_of(&query)), (by_rows.run(&query), 3), "{query}");
