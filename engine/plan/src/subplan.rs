@@ -60,6 +60,8 @@ pub enum SubPlanKind {
         any: bool,
         /// Computes the left sides, before the subquery runs.
         left: Program,
+        /// Where they are.
+        left_slots: Vec<Slot>,
         /// Compares the left sides with the current row.
         test: Value,
     },
@@ -67,6 +69,8 @@ pub enum SubPlanKind {
     RowCompare {
         /// Computes the left sides.
         left: Program,
+        /// Where they are.
+        left_slots: Vec<Slot>,
         /// The comparison.
         test: Value,
     },

@@ -94,7 +94,7 @@ impl Pass<'_> {
         let mut own = Effect::default();
         let subplan = std::mem::replace(&mut self.plan.subplans[at].kind, SubPlanKind::Exists);
         match &subplan {
-            SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test } => {
+            SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test, .. } => {
                 self.program(left, &mut own);
                 self.value(test, &mut own);
             }

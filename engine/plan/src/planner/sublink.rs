@@ -7,13 +7,14 @@ use super::path;
 use super::relset::RelSet;
 use crate::builder::Builder;
 use crate::facts::operator_call;
-use crate::node::NodeId;
+use crate::node::{NodeId, NodeKind};
 use crate::program::Value;
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{HashedKey, SubPlan, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Oid};
 
 /// The init plans in the conditions on a tree. Each of its tables has a copy of the conditions, but a subquery runs once.
 #[derive(Default)]
@@ -98,6 +99,8 @@ impl Builder<'_> {
         let root = self.create(&planned.level, &path)?;
         let columns = self.output_slots(root, &planned)?;
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
+        let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
+        let root = if is_read_again && !correlated { self.keeping_rows(root) } else { root };
         // Subqueries inside it have got their numbers before.
         self.subplan_numbers += 1;
         let number = self.subplan_numbers;
@@ -123,6 +126,21 @@ impl Builder<'_> {
             tests: link.tests.iter().map(|test| Expr::Call(Box::new(test.call.clone()))).collect(),
         });
         Ok(SubPlanId(self.subplans.len() as u32 - 1))
+    }
+
+    /// A node that has the rows of this one, and computes them once.
+    fn keeping_rows(&mut self, child: NodeId) -> NodeId {
+        let node = self.node_mut(child);
+        let (estimate, output) = (node.estimate, node.output.clone());
+        let has_them =
+            matches!(node.kind, NodeKind::Sort { .. } | NodeKind::FunctionScan(_) | NodeKind::CteScan(_));
+        if has_them || !self.ctx.settings.enable_material {
+            return child;
+        }
+        let material = self.node(NodeKind::Material(child));
+        let node = self.node_mut(material);
+        (node.estimate, node.output) = (estimate, output);
+        material
     }
 
     fn sublink_kind(
@@ -174,8 +192,8 @@ impl Builder<'_> {
         }
         let test = self.row_test(&conditions, columns)?;
         Ok(match link.kind {
-            SubLinkKind::RowCompare => SubPlanKind::RowCompare { left, test },
-            kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left, test },
+            SubLinkKind::RowCompare => SubPlanKind::RowCompare { left, left_slots, test },
+            kind => SubPlanKind::Quantified { any: kind == SubLinkKind::Any, left, left_slots, test },
         })
     }
 
@@ -297,16 +315,24 @@ pub(crate) fn simplify_exists(query: &mut Query) {
     if !plain {
         return;
     }
-    use redoubt_functions::Datum;
-    match &query.limit_count {
-        None | Some(Expr::Const { value: Datum::Null, .. }) => query.limit_count = None,
-        Some(Expr::Const { value: Datum::Int8(count), .. }) if *count > 0 => query.limit_count = None,
-        Some(_) => return,
+    if !query.limit_count.as_ref().is_none_or(lets_a_row_pass) {
+        return;
     }
+    query.limit_count = None;
     query.target_list.clear();
     query.group_by.clear();
     query.distinct = None;
     query.sort.clear();
+}
+
+/// Whether a LIMIT is known not to be zero. Its casts are not folded yet.
+fn lets_a_row_pass(limit: &Expr) -> bool {
+    const INT4_TO_INT8: Oid = 481;
+    match limit {
+        Expr::Const { value, .. } => matches!(value, Datum::Null | Datum::Int4(1..) | Datum::Int8(1..)),
+        Expr::Call(cast) if cast.proc_oid == INT4_TO_INT8 => lets_a_row_pass(&cast.args[0]),
+        _ => false,
+    }
 }
 
 /// Range-table entries outside of the query that it refers to.
