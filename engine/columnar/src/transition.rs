@@ -6,7 +6,8 @@
 
 use crate::accumulate::passes;
 use crate::error::to_datafusion;
-use crate::evaluate::Surroundings;
+use crate::evaluate::{Batch, Column, Surroundings};
+use crate::flow::Rows;
 use crate::repr::{Collector, Reader, Repr, is_opaque};
 use crate::waiting::Waiting;
 use arrow::array::{ArrayRef, BooleanArray};
@@ -169,12 +170,13 @@ impl Transitions {
         let mut collector = Collector::new(self.result, states.len());
         let context = around.context(call.transition_site);
         let mut args = vec![Datum::Null; usize::from(call.count) + 1];
+        let direct = direct_arguments(&around, call)?;
         waiting.sort();
         for (group, mut state) in states.into_iter().enumerate() {
             while waiting.pop(group, &mut args[1..])? {
                 take_in(call, &context, &mut state, &mut args)?;
             }
-            collector.push(&result(&around, call, &mut state.state)?)?;
+            collector.push(&result(&around, call, &mut state.state, &direct)?)?;
         }
         Ok(collector.finish())
     }
@@ -217,7 +219,19 @@ fn take_in(call: &AggCall, context: &CallContext<'_>, state: &mut State, args: &
     }
 }
 
-fn result(around: &Surroundings, call: &AggCall, state: &mut AggState) -> PgResult<Datum> {
+/// What the final function gets beside the state: the direct arguments, which are constants, and dummy NULLs.
+fn direct_arguments(around: &Surroundings, call: &AggCall) -> PgResult<Vec<Datum>> {
+    let Some(finalizer) = &call.finalizer else { return Ok(Vec::new()) };
+    let mut batch = Batch::new(around, 1);
+    batch.run(&finalizer.direct, Rows::All)?;
+    let value = |at| match batch.get(finalizer.args.plus(at), &Rows::All)? {
+        Column::Same(value) => Ok(value),
+        Column::Each(repr, array) => Reader::new(repr, &array).get(0),
+    };
+    (1..=usize::from(finalizer.count)).map(value).collect()
+}
+
+fn result(around: &Surroundings, call: &AggCall, state: &mut AggState, direct: &[Datum]) -> PgResult<Datum> {
     let Some(finalizer) = &call.finalizer else {
         return match state {
             AggState::Value(value) => Ok(value.clone()),
@@ -229,17 +243,14 @@ fn result(around: &Surroundings, call: &AggCall, state: &mut AggState) -> PgResu
     if finalizer.strict && state.is_null() {
         return Ok(Datum::Null);
     }
-    let count = usize::from(finalizer.count);
     let context = around.context(finalizer.site);
     match finalizer.function {
-        FinalFunction::State(function) => function(&context, state, &vec![Datum::Null; count]),
+        FinalFunction::State(function) => function(&context, state, direct),
         FinalFunction::Scalar(function) => {
             let AggState::Value(value) = state else {
                 return Err(PgError::internal("an ordinary final function got an internal state"));
             };
-            let mut args = vec![Datum::Null; count + 1];
-            args[0] = value.clone();
-            function(&context, &args)
+            function(&context, &[std::slice::from_ref(value), direct].concat())
         }
     }
 }

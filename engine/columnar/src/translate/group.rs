@@ -311,15 +311,17 @@ impl Translator<'_> {
         if call.collated && !only_counts {
             return refuse(format!("aggregate {} under a language's collation", aggregate.name));
         }
-        if aggregate.direct_args > 0 {
-            return refuse(format!("ordered-set aggregate {}", aggregate.name));
+        let is_constant = |arg: &Expr| matches!(arg, Expr::Const { .. } | Expr::Param { .. });
+        if call.hypothetical || !aggregate.args[..aggregate.direct_args].iter().all(is_constant) {
+            return refuse(format!("ordered-set aggregate {} with these direct arguments", aggregate.name));
         }
         self.learn(&call.program)?;
         if let Some(filter) = &call.filter {
             self.learn(&filter.program)?;
         }
         let mut args = Vec::with_capacity(usize::from(call.count));
-        for (arg, type_oid) in (1..=usize::from(call.count)).zip(&aggregate.arg_types) {
+        let arg_types = aggregate.arg_types.iter().skip(aggregate.direct_args);
+        for (arg, type_oid) in (1..=usize::from(call.count)).zip(arg_types) {
             let slot = call.args.plus(arg);
             let repr = match self.layout(slot) {
                 Some(repr) => repr,
@@ -367,21 +369,19 @@ impl Translator<'_> {
     }
 
     /// Drops duplicates of sorted rows: groups by the keys, with the other columns of each group's first row.
-    pub(super) fn unique(&mut self, child: NodeId, keys: &[GroupKey]) -> Translated<Built> {
-        let NodeKind::Sort { child, keys: order, bound: None } = &self.plan_node(child).kind else {
+    pub(super) fn unique(&mut self, sort: NodeId, keys: &[GroupKey]) -> Translated<Built> {
+        let NodeKind::Sort { child, keys: order, bound: None } = &self.plan_node(sort).kind else {
             return refuse("dropping duplicates of rows that come sorted");
         };
         // DISTINCT ON takes the first row in the order of keys that are not compared.
-        if order.len() > keys.len() {
-            return refuse("DISTINCT ON");
-        }
-        let order: Vec<Ordering> = order.iter().map(Ordering::of).collect::<Translated<_>>()?;
-        let built = self.node(*child)?;
+        let child = if order.len() > keys.len() { sort } else { *child };
+        let order = order.iter().take(keys.len()).map(Ordering::of).collect::<Translated<Vec<_>>>()?;
+        let built = self.node(child)?;
         let mut grouping = Grouping::default();
         for key in keys {
             grouping.key(self.plan, key, self.layout_or_any(key.slot), key.slot)?;
         }
-        for slot in &self.plan_node(*child).live {
+        for slot in &self.plan_node(child).live {
             if !keys.iter().any(|key| key.slot == *slot) {
                 grouping.first(*slot, self.layout_or_any(*slot), *slot);
             }

@@ -4,6 +4,7 @@ use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::program_exec::Output;
 use crate::repr::Repr;
 use crate::spilling::SpillingExec;
+use crate::transition::EXACT;
 use arrow::compute::SortOptions;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
@@ -11,11 +12,12 @@ use datafusion_physical_plan::ExecutionPlanProperties;
 use datafusion_physical_plan::limit::GlobalLimitExec;
 use datafusion_physical_plan::sorts::sort::SortExec;
 use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, SqlState, code};
 use redoubt_functions::{Datum, types};
-use redoubt_plan::aggregate::AggStrategy;
+use redoubt_plan::aggregate::{AggCall, AggStrategy};
 use redoubt_plan::node::{Bound, Limit, SortKey};
-use redoubt_plan::program::{Step, Value};
+use redoubt_plan::program::{Program, Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
 use std::sync::Arc;
 
@@ -170,11 +172,15 @@ impl Translator<'_> {
 /// Whether a node computes nothing after its first row, so that none of its later rows can fail.
 pub(crate) fn only_copies(plan: &Plan, id: NodeId) -> bool {
     let node = &plan.nodes[id.index()];
+    let copies = |program: &Program| program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
     let has_rows = match &node.kind {
+        NodeKind::Aggregate(groups) if groups.strategy == AggStrategy::Sorted => {
+            let is_exact = |call: &AggCall| matches!(&call.expr, Expr::Aggregate(call) if call.star || EXACT.contains(&call.proc_oid));
+            let is_plain = |call| is_exact(call) && call.filter.is_none() && copies(&call.program);
+            groups.calls.iter().all(is_plain) && only_copies(plan, groups.child)
+        }
         NodeKind::Aggregate(groups) => matches!(groups.strategy, AggStrategy::Hashed | AggStrategy::Plain),
         kind => matches!(kind, NodeKind::SeqScan(_) | NodeKind::Sort { .. }),
     };
-    has_rows
-        && node.filter.is_none()
-        && node.project.steps.iter().all(|step| matches!(step, Step::Copy { .. }))
+    has_rows && node.filter.is_none() && copies(&node.project)
 }
