@@ -6,6 +6,7 @@
 mod cache;
 mod sources;
 mod spilling;
+mod subqueries;
 
 use redoubt_conformance::{Server, metrics, plain_number, scratch_dir, unused_port};
 use std::fs;
@@ -193,6 +194,9 @@ fn what_datafusion_cannot_run_is_refused() {
         ("SELECT ctid FROM t", "system columns"),
         ("SELECT t FROM t", "whole-row references"),
         ("SELECT (SELECT max(a) FROM t WHERE a < o.a) FROM t o", "correlated subqueries in expressions"),
+        ("SELECT rank(1) WITHIN GROUP (ORDER BY a) FROM t", "ordered-set aggregate rank"),
+        ("SELECT percentile_disc(a / 2) WITHIN GROUP (ORDER BY b) FROM t GROUP BY a", "direct arguments"),
+        ("SELECT (a, a, a, a, a) IN (SELECT a, a, a, a, a FROM t) FROM t", "more than 4 columns"),
         ("SELECT * FROM random()", "volatile functions in FROM"),
         ("VALUES (0), (random())", "function random"),
         ("SELECT a FROM t WHERE 1 / a > 0 LIMIT 1", "LIMIT without ORDER BY"),

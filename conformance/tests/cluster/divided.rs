@@ -70,6 +70,8 @@ fn queries() -> Vec<String> {
         "SELECT k FROM a EXCEPT ALL SELECT k FROM b",
         "SELECT id, rank() OVER (PARTITION BY t ORDER BY k) FROM a",
         "SELECT count(*) FROM a WHERE k NOT IN (SELECT k FROM b WHERE k > 0) AND n > (SELECT avg(n) FROM b)",
+        "SELECT (nullif(k % 9, 0), n) IN (SELECT k % 7, n FROM s), n > ALL (SELECT n FROM s), count(*) FROM a GROUP BY 1, 2",
+        "SELECT count(*) FROM a WHERE k = ANY (ARRAY(SELECT k FROM s)) OR EXISTS (SELECT FROM b WHERE b.id = a.k)",
         "SELECT count(*) FROM a WHERE k = ANY ('{1,2,3,5,8,13,21,34,55,89,144}') OR lower(t) = 'ä7'",
         "SELECT to_char(timestamptz '2020-01-01' + id * interval '1 s', 'DD HH24 TZ'), count(*) FROM a GROUP BY 1",
         "SELECT count(*), sum(a.id) FROM a, s WHERE a.k < s.k",

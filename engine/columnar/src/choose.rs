@@ -3,12 +3,14 @@
 use crate::evaluate::Surroundings;
 use crate::repr::is_opaque;
 use crate::run::DataFusion;
+use crate::subquery::is_read_in_part;
 use crate::transition::{collects, sort_keys};
 use crate::translate::{Refusal, Translator, depends_on_order, is_independent, is_supplied, only_copies};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
 use redoubt_plan::aggregate::{AggCall, AggStrategy};
+use redoubt_plan::node::Estimate;
 use redoubt_plan::program::{Program, Step};
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::SeqScan;
@@ -22,6 +24,9 @@ pub const NAME: &str = "DataFusion";
 /// What the planner's estimate of a subtree is multiplied by when DataFusion runs it: over cached columns, and over pages.
 const CACHED_FACTOR: f64 = 0.05;
 const UNCACHED_FACTOR: f64 = 0.5;
+/// What the estimate of finding rows by an index is multiplied by to compare it with scans: it expects a disk, and
+/// the pages may well be in memory.
+pub const INDEX_FACTOR: f64 = 0.025;
 /// About what the cache needs for each unit of a scan's cost.
 const BYTES_PER_COST: f64 = 1000.0;
 /// What handing one row to the row executor costs.
@@ -74,18 +79,19 @@ pub fn offload_parts(plan: Plan, min_cost: f64, executor: &DataFusion, uses_inde
 
 /// The roots of the statement and of its subqueries that run once, and whether each is read to its end.
 fn run_once(plan: &Plan) -> impl Iterator<Item = (NodeId, bool)> {
-    let is_whole = |kind: &SubPlanKind| matches!(kind, SubPlanKind::Scalar | SubPlanKind::HashedAny { .. });
     let subplans = plan
         .subplans
         .iter()
-        .filter(|subplan| is_kept(subplan))
-        .map(move |subplan| (subplan.root, is_whole(&subplan.kind)));
+        .filter(|subplan| is_kept(plan, subplan))
+        .map(|subplan| (subplan.root, !is_read_in_part(&subplan.kind)));
     let others = subplans.chain(plan.ctes.iter().flatten().map(|cte| (cte.root, false)));
     others.filter(|(root, _)| is_independent(plan, *root)).chain([(plan.root, true)])
 }
 
-fn is_kept(subplan: &SubPlan) -> bool {
-    subplan.init || matches!(subplan.kind, SubPlanKind::HashedAny { .. })
+fn is_kept(plan: &Plan, subplan: &SubPlan) -> bool {
+    subplan.init
+        || matches!(subplan.kind, SubPlanKind::HashedAny { .. })
+        || matches!(plan.nodes[subplan.root.index()].kind, NodeKind::Material(_))
 }
 
 /// The estimated cost of a plan with its subqueries that run once.
@@ -95,29 +101,69 @@ pub fn total_cost(plan: &Plan) -> f64 {
 
 /// Whether a plan runs no subquery again and again. One that does needs its indexes.
 pub fn runs_subqueries_once(plan: &Plan) -> bool {
-    plan.subplans.iter().all(|subplan| is_kept(subplan) && is_independent(plan, subplan.root))
+    plan.subplans.iter().all(|subplan| is_kept(plan, subplan) && is_independent(plan, subplan.root))
 }
 
-/// The least that it costs to run, for row after row, the subqueries that no index serves. Estimates leave that out.
-pub fn rescans_cost(plan: &Plan) -> f64 {
-    let rescans = |(at, subplan): (usize, &SubPlan)| {
-        if !matches!(subplan.kind, SubPlanKind::Scalar) || subplan.init || has_index(plan, subplan.root) {
-            return 0.0;
+/// The least that it costs to run correlated subqueries for row after row. Estimates leave that out.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rescans {
+    /// Of those that no index serves.
+    pub scans: f64,
+    /// Of the others, at [`INDEX_FACTOR`].
+    pub look_ups: f64,
+}
+
+impl Rescans {
+    /// Those of a plan.
+    pub fn of(plan: &Plan) -> Rescans {
+        let is_rescanned = |(_, subplan): &(usize, &SubPlan)| {
+            matches!(subplan.kind, SubPlanKind::Scalar | SubPlanKind::Exists) && !subplan.init
+        };
+        let (mut rescans, mut fetched) = (Rescans::default(), Vec::new());
+        for (at, subplan) in plan.subplans.iter().enumerate().filter(is_rescanned) {
+            if fetched.is_empty() {
+                fetched = vec![1.0; plan.nodes.len()];
+                run_once(plan).for_each(|(root, _)| note_fetched(plan, root, 1.0, &mut fetched));
+            }
+            let nodes = plan.nodes.iter().zip(&fetched).filter(|(node, _)| has_outer_rows(node, at, subplan));
+            let calls = nodes.map(|(node, share)| node.estimate.rows * share).reduce(f64::min).unwrap_or(1.0);
+            let Estimate { startup, total, rows, .. } = plan.nodes[subplan.root.index()].estimate;
+            let read = if is_read_in_part(&subplan.kind) { 1.0 / rows.max(1.0) } else { 1.0 };
+            let cost = calls * (startup + (total - startup) * read);
+            if has_index(plan, subplan.root) {
+                rescans.look_ups += cost * INDEX_FACTOR;
+            } else {
+                rescans.scans += cost;
+            }
         }
-        let calls = |program: &Program| {
-            program.steps.iter().any(|step| matches!(step, Step::SubPlan { id, .. } if id.index() == at))
-        };
-        let has_its_rows = |node: &&PlanNode| {
-            let feeds = subplan
-                .external
-                .iter()
-                .any(|slot| node.live.contains(&slot) && !node.external.contains(slot));
-            feeds || calls(&node.project) || node.filter.as_ref().is_some_and(|filter| calls(&filter.program))
-        };
-        let rows = plan.nodes.iter().filter(has_its_rows).map(|node| node.estimate.rows).reduce(f64::min);
-        rows.unwrap_or(1.0) * plan.nodes[subplan.root.index()].estimate.total
+        rescans
+    }
+}
+
+/// Whether a node asks the subquery of this number, or delivers a value that it depends on.
+fn has_outer_rows(node: &PlanNode, at: usize, subplan: &SubPlan) -> bool {
+    let calls = |program: &Program| {
+        program.steps.iter().any(|step| matches!(step, Step::SubPlan { id, .. } if id.index() == at))
     };
-    plan.subplans.iter().enumerate().map(rescans).sum()
+    subplan.external.iter().any(|slot| node.live.contains(&slot) && !node.external.contains(slot))
+        || calls(&node.project)
+        || node.filter.as_ref().is_some_and(|filter| calls(&filter.program))
+}
+
+/// Notes for each node of a subtree which share of its rows is asked for.
+fn note_fetched(plan: &Plan, id: NodeId, share: f64, fetched: &mut [f64]) {
+    fetched[id.index()] = share;
+    let node = &plan.nodes[id.index()];
+    for child in children(&node.kind) {
+        let share = match &node.kind {
+            NodeKind::Limit(_) => {
+                share * node.estimate.rows / plan.nodes[child.index()].estimate.rows.max(1.0)
+            }
+            kind if blocks(kind) => 1.0,
+            _ => share,
+        };
+        note_fetched(plan, child, share, fetched);
+    }
 }
 
 /// Whether a plan finds any rows by an index.

@@ -41,7 +41,7 @@ pub(crate) struct Surroundings {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Code {
     pub call_sites: Vec<CallSite>,
-    /// By subquery: what IN looks up in it, as a program and the slots that this writes. Empty for other kinds.
+    /// By subquery: what is compared with its rows, as a program and the slots that this writes. Empty for other kinds.
     pub look_ups: Vec<(Program, Vec<Slot>)>,
     array_caches: u32,
 }
@@ -52,6 +52,8 @@ impl Surroundings {
             SubPlanKind::HashedAny { left, keys, .. } => {
                 (left.clone(), keys.iter().map(|key| key.left).collect())
             }
+            SubPlanKind::Quantified { left, left_slots, .. }
+            | SubPlanKind::RowCompare { left, left_slots, .. } => (left.clone(), left_slots.clone()),
             _ => Default::default(),
         });
         let (call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_caches);

@@ -53,7 +53,7 @@ mod window;
 pub use cache::{CachedTable, cached_tables, tables_in_use};
 pub use cache_file::cache_columns_in_file;
 pub use choose::{
-    NAME, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost, uses_indexes,
+    INDEX_FACTOR, NAME, Rescans, offload_all, offload_parts, runs_subqueries_once, total_cost, uses_indexes,
 };
 pub use distributed::{Peers, Readers, Sharing};
 pub use run::DataFusion;

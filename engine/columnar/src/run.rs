@@ -12,7 +12,7 @@ use crate::heap_scan::{Hold, Holders, Source};
 use crate::memory::Pool;
 use crate::repr::{Reader, Repr};
 use crate::spill::SpillFiles;
-use crate::subquery::Answer;
+use crate::subquery::{Answer, Reading, is_read_in_part};
 use crate::translate::{Refusal, Translator};
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
@@ -200,9 +200,16 @@ impl DataFusion {
             let mut rows = self.start(plan, subplan.root, ctx, &around.frame, &mut |_, _| {
                 Err(PgError::internal("a subquery has rows supplied"))
             })?;
-            match Answer::of(subplan, &mut *rows, &mut around.frame.clone(), self.memory_bytes) {
-                // What is not about the rows, or the room for them, ends the statement in any case.
-                Err(error) if !matches!(class(&error).as_str(), "21" | "22" | "53") => return Err(error),
+            let reading =
+                Reading { rows: &mut *rows, frame: around.frame.clone(), memory_bytes: self.memory_bytes };
+            match Answer::of(subplan, reading) {
+                Err(error) if is_read_in_part(&subplan.kind) && is_about_rows(&error) => {
+                    return Err(crate::choose::unsupported(
+                        "a subquery that fails in a row that may not be needed",
+                    )
+                    .detail(error.message()));
+                }
+                Err(error) if !is_about_rows(&error) => return Err(error),
                 answer => around.answers[id.index()].get_or_init(|| answer),
             };
             rows.measured(&mut |node, stats| measured.push((node, stats)));
@@ -213,6 +220,11 @@ impl DataFusion {
 
 fn class(error: &PgError) -> String {
     error.code().as_str()[..2].to_owned()
+}
+
+/// Whether an error is about rows, or the room for them. Any other ends the statement in any case.
+fn is_about_rows(error: &PgError) -> bool {
+    matches!(class(error).as_str(), "21" | "22" | "53")
 }
 
 impl Offload for DataFusion {
@@ -238,9 +250,10 @@ impl Offload for DataFusion {
         Ok(Box::new(running))
     }
 
-    /// What does not fit in memory here goes to files there. Its size was an estimate.
+    /// What does not fit in memory here goes to files there. Its size was an estimate. Whether a subquery is
+    /// supported can depend on its rows.
     fn may_run_by_rows(&self, error: &PgError) -> bool {
-        !self.forced && error.code() == code::OUT_OF_MEMORY
+        !self.forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
     }
 }
 

@@ -130,7 +130,7 @@ pub(crate) fn compute(
         }
         Step::SubPlan { id, .. } => {
             let answer = around.answers[id.index()].get().expect("subqueries have run before");
-            answer.as_ref().map_err(PgError::clone)?.apply(operands, rows)
+            answer.as_ref().map_err(PgError::clone)?.apply(around, operands, rows)
         }
         _ => Err(not_here(&format!("{step:?}"))),
     }
@@ -163,7 +163,7 @@ pub(crate) fn by_rows(
     repr: Repr,
     operands: &[Column],
     rows: usize,
-    compute: impl Fn(&[Datum]) -> PgResult<Datum>,
+    mut compute: impl FnMut(&[Datum]) -> PgResult<Datum>,
 ) -> PgResult<Column> {
     let (mut values, mut readers) = (vec![Datum::Null; operands.len()], Vec::new());
     for (at, operand) in operands.iter().enumerate() {

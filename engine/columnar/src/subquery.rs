@@ -1,86 +1,118 @@
-//! Subqueries in expressions that do not depend on the row: a value, or the set that IN looks into.
+//! Subqueries in expressions that do not depend on the row: a value, or the rows that ANY and ALL look at.
 //!
 //! They run before the subtree does. The row executor might never come to one, so its error counts only when a row does.
 
-use crate::evaluate::Column;
+mod compared;
+mod set;
+
+pub(crate) use set::MAX_KEYS;
+
+use crate::evaluate::{Column, Surroundings};
 use crate::repr::Repr;
 use crate::steps::by_rows;
+use compared::Compared;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::OffloadedRows;
-use redoubt_functions::Datum;
+use redoubt_exec::{OffloadedRows, make_array};
+use redoubt_functions::{Datum, Oid, limits};
+use redoubt_plan::Slot;
 use redoubt_plan::subplan::{SubPlan, SubPlanKind};
 use serde::{Deserialize, Serialize};
+use set::Set;
 
 type HashSet<T> = std::collections::HashSet<T, hashbrown::DefaultHashBuilder>;
-
-/// What a member of a set takes beside its text.
-const MEMBER_BYTES: usize = 32;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Value(#[serde(with = "crate::distributed::stored")] Datum),
-    Set { integers: HashSet<i64>, texts: HashSet<Box<str>>, has_null: bool },
+    Set(Set),
+    Compared(Compared),
+}
+
+/// A subquery's rows while they are read.
+pub(crate) struct Reading<'a> {
+    pub rows: &'a mut dyn OffloadedRows,
+    pub frame: Vec<Datum>,
+    /// What the answer may still take.
+    pub memory_bytes: usize,
+}
+
+impl Reading<'_> {
+    fn next(&mut self) -> PgResult<bool> {
+        self.rows.next(&mut self.frame)
+    }
+
+    fn get(&self, slot: Slot) -> &Datum {
+        &self.frame[slot.index()]
+    }
+
+    fn keep(&mut self, bytes: usize) -> PgResult<()> {
+        let left = self.memory_bytes.checked_sub(bytes);
+        self.memory_bytes = left.ok_or_else(|| PgError::new(code::OUT_OF_MEMORY, "out of memory"))?;
+        Ok(())
+    }
+
+    /// What is made of the only row; NULL if there is none.
+    fn only(&mut self, answer: impl FnOnce(&Self) -> PgResult<Answer>) -> PgResult<Answer> {
+        if !self.next()? {
+            return Ok(Answer::Value(Datum::Null));
+        }
+        let answer = answer(self)?;
+        if self.next()? {
+            let message = "more than one row returned by a subquery used as an expression";
+            return Err(PgError::new(code::CARDINALITY_VIOLATION, message));
+        }
+        Ok(answer)
+    }
+
+    fn array(&mut self, column: Slot, element_type: Oid, multidim: bool) -> PgResult<Datum> {
+        let mut elements = Vec::new();
+        while self.next()? {
+            // The array is a copy.
+            self.keep(2 * size_of::<Datum>() + self.get(column).payload_bytes())?;
+            limits::reserve_elements(&mut elements, 1)?;
+            elements.push(self.get(column).clone());
+        }
+        make_array(&elements, element_type, multidim)
+    }
+}
+
+/// Whether the row executor stops reading a subquery when it knows the answer, and so may never meet a row that fails.
+pub(crate) fn is_read_in_part(kind: &SubPlanKind) -> bool {
+    matches!(kind, SubPlanKind::Exists | SubPlanKind::Quantified { .. })
 }
 
 impl Answer {
-    /// Reads a subquery's rows.
-    pub(crate) fn of(
-        subplan: &SubPlan,
-        rows: &mut dyn OffloadedRows,
-        frame: &mut [Datum],
-        mut memory_bytes: usize,
-    ) -> PgResult<Answer> {
-        let SubPlanKind::HashedAny { keys, .. } = &subplan.kind else {
-            if !rows.next(frame)? {
-                return Ok(Answer::Value(Datum::Null));
+    pub(crate) fn of(subplan: &SubPlan, mut rows: Reading<'_>) -> PgResult<Answer> {
+        let columns = &subplan.columns;
+        match &subplan.kind {
+            SubPlanKind::Exists => Ok(Answer::Value(Datum::Bool(rows.next()?))),
+            SubPlanKind::Scalar => rows.only(|row| Ok(Answer::Value(row.get(columns[0]).clone()))),
+            &SubPlanKind::Array { element_type, multidim } => {
+                rows.array(columns[0], element_type, multidim).map(Answer::Value)
             }
-            let value = frame[subplan.columns[0].index()].clone();
-            let message = "more than one row returned by a subquery used as an expression";
-            return if rows.next(frame)? {
-                Err(PgError::new(code::CARDINALITY_VIOLATION, message))
-            } else {
-                Ok(Answer::Value(value))
-            };
-        };
-        let (mut integers, mut texts, mut has_null) = (HashSet::default(), HashSet::default(), false);
-        while rows.next(frame)? {
-            let value = &frame[keys[0].right.index()];
-            let is_new = match value {
-                Datum::Null => !std::mem::replace(&mut has_null, true),
-                Datum::Text(text) => texts.insert(Box::from(&**text)),
-                other => integers.insert(integer(other)?),
-            };
-            let left = memory_bytes.checked_sub(usize::from(is_new) * (MEMBER_BYTES + value.payload_bytes()));
-            memory_bytes = left.ok_or_else(|| PgError::new(code::OUT_OF_MEMORY, "out of memory"))?;
+            SubPlanKind::HashedAny { keys, .. } => {
+                Ok(Set::of(keys, &mut rows)?.map_or(Answer::Value(Datum::Bool(false)), Answer::Set))
+            }
+            SubPlanKind::RowCompare { left_slots, test, .. } => rows.only(|row| {
+                let mut compared = Compared::new(true, left_slots, columns, test);
+                compared.add(row)?;
+                Ok(Answer::Compared(compared))
+            }),
+            SubPlanKind::Quantified { any, left_slots, test, .. } => {
+                Compared::new(*any, left_slots, columns, test).with_all(&mut rows).map(Answer::Compared)
+            }
         }
-        let is_empty = integers.is_empty() && texts.is_empty() && !has_null;
-        Ok(if is_empty {
-            Answer::Value(Datum::Bool(false))
-        } else {
-            Answer::Set { integers, texts, has_null }
-        })
     }
 
-    pub(crate) fn apply(&self, operands: &[Column], rows: usize) -> PgResult<Column> {
+    /// The subquery's value for each row of the left sides.
+    pub(crate) fn apply(&self, around: &Surroundings, lefts: &[Column], rows: usize) -> PgResult<Column> {
         match self {
             Answer::Value(value) => Ok(Column::Same(value.clone())),
-            Answer::Set { integers, texts, has_null } => by_rows(Repr::Bool, operands, rows, |values| {
-                let is_in = match &values[0] {
-                    Datum::Null => return Ok(Datum::Null),
-                    Datum::Text(text) => texts.contains(&**text),
-                    other => integers.contains(&integer(other)?),
-                };
-                Ok(if is_in || !has_null { Datum::Bool(is_in) } else { Datum::Null })
-            }),
+            Answer::Set(set) => {
+                let mut scratch = Vec::new();
+                by_rows(Repr::Bool, lefts, rows, |values| set.has(values, &mut scratch))
+            }
+            Answer::Compared(compared) => compared.apply(around, lefts, rows),
         }
-    }
-}
-
-fn integer(datum: &Datum) -> PgResult<i64> {
-    match *datum {
-        Datum::Int2(value) => Ok(value.into()),
-        Datum::Int4(value) => Ok(value.into()),
-        Datum::Int8(value) => Ok(value),
-        _ => Err(datum.mismatch("integer")),
     }
 }

@@ -28,6 +28,7 @@ pub(crate) mod implied;
 mod index_bounds;
 mod index_cost;
 mod index_paths;
+mod infallible;
 mod inheritance;
 pub(crate) mod inspect;
 mod join_cost;

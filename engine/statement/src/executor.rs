@@ -4,8 +4,8 @@ use crate::facts::Shared;
 use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
-    DataFusion, Peers, Sharing, offload_all, offload_parts, rescans_cost, runs_subqueries_once, total_cost,
-    uses_indexes,
+    DataFusion, INDEX_FACTOR, Peers, Rescans, Sharing, offload_all, offload_parts, runs_subqueries_once,
+    total_cost, uses_indexes,
 };
 use redoubt_error::PgResult;
 use redoubt_plan::Plan;
@@ -100,7 +100,8 @@ impl Transaction<'_> {
         if by_rows || in_part || !plan.read_only || !plan.has_pages || min_cost < 0.0 {
             return Ok(plan);
         }
-        let rescans = rescans_cost(&plan);
+        let Rescans { scans, look_ups } = Rescans::of(&plan);
+        let rescans = scans + look_ups;
         // It reads tables from end to end only.
         if total_cost(&plan) + rescans < min_cost || !self.planner_settings().enable_seqscan {
             return Ok(plan);
@@ -114,7 +115,9 @@ impl Transaction<'_> {
         let (other, other_saved) =
             offload_parts(replan(&self.columnar_settings())?, min_cost, &executor, has_indexes);
         let is_another = if rescans > 0.0 { runs_subqueries_once(&other) } else { other_saved > 0.0 };
-        let is_cheaper = total_cost(&other) - other_saved < total_cost(&plan) + rescans - saved;
+        // Look-ups are given up only if they would lose with all their pages in memory.
+        let factor = if look_ups > scans && has_indexes { INDEX_FACTOR } else { 1.0 };
+        let is_cheaper = total_cost(&other) - other_saved < (total_cost(&plan) - saved) * factor + rescans;
         Ok(if is_another && is_cheaper { other } else { plan })
     }
 

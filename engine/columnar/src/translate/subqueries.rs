@@ -1,9 +1,11 @@
 //! Which subqueries in expressions can run before the subtree that has them (`crate::subquery`).
 
+use super::layout::repr_of;
 use super::{Translated, Translator, refuse};
 use crate::repr::Repr;
-use redoubt_functions::types;
-use redoubt_plan::subplan::{SubPlanId, SubPlanKind};
+use crate::subquery::MAX_KEYS;
+use redoubt_plan::node::KeyEquality;
+use redoubt_plan::subplan::{HashedKey, SubPlanId, SubPlanKind};
 use redoubt_plan::{NodeId, Plan};
 
 /// Whether a subtree reads nothing from outside but the statement's parameters.
@@ -27,25 +29,34 @@ impl Translator<'_> {
         }
         self.subqueries.push(id);
         match &subplan.kind {
+            SubPlanKind::Exists => Ok(Some(Repr::Bool)),
             SubPlanKind::Scalar => Ok(inner.layout(subplan.columns[0])),
-            SubPlanKind::HashedAny { left, keys, .. } if keys.len() == 1 => {
+            SubPlanKind::Array { element_type, .. } => repr_of(*element_type).map(|_| Some(Repr::Encoded)),
+            SubPlanKind::HashedAny { keys, .. } if keys.len() > MAX_KEYS => {
+                refuse(format!("IN over a subquery of more than {MAX_KEYS} columns"))
+            }
+            SubPlanKind::HashedAny { left, keys, .. } => {
                 self.learn(left)?;
-                let (left, right, equality) = (
-                    self.layouts.get(&keys[0].left).copied(),
-                    inner.layouts.get(&keys[0].right).copied(),
-                    &keys[0].equality,
-                );
-                let is_plain = match left.zip(right) {
-                    Some((Repr::Text, Repr::Text)) => equality.type_oid != types::BPCHAR,
-                    both => both.is_some_and(|(left, right)| left.is_integer() && right.is_integer()),
-                };
-                if is_plain && equality.function.is_none() && equality.collator.is_none() {
+                if keys.iter().all(|key| is_by_key(key, self.layout(key.left), inner.layout(key.right))) {
                     Ok(Some(Repr::Bool))
                 } else {
                     refuse("IN over a subquery of this type")
                 }
             }
-            _ => refuse("subqueries in expressions of this kind"),
+            SubPlanKind::Quantified { left, test, .. } | SubPlanKind::RowCompare { left, test, .. } => {
+                self.learn(left)?;
+                for &column in &subplan.columns {
+                    inner.layout(column).map_or(Ok(()), |repr| self.set_layout(column, repr))?;
+                }
+                self.learn(&test.program).map(|()| Some(Repr::Bool))
+            }
         }
     }
+}
+
+/// Whether two values are equal if they are as integers, or if their bytes as keys are.
+fn is_by_key(key: &HashedKey, left: Option<Repr>, right: Option<Repr>) -> bool {
+    let KeyEquality { type_oid, function, collator } = &key.equality;
+    let are_integers = [left, right].into_iter().all(|repr| repr.is_some_and(Repr::is_integer));
+    are_integers || function.is_none() && collator.is_none() && Repr::of_type(*type_oid).is_some()
 }

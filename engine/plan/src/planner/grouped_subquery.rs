@@ -1,4 +1,5 @@
-//! An aggregate subquery that only equalities link with the outer row is computed for all keys at once, and joined.
+//! A subquery that only equalities link with the outer row is computed for all keys at once, and joined, if it has one
+//! answer for each: it aggregates, is asked whether it has a row, or finds its row by a unique key.
 //!
 //! That computes groups which nobody asks for, so nothing in the subquery may be able to fail.
 
@@ -7,14 +8,16 @@ use super::equivalence::strip_relabel;
 use super::inspect;
 use super::level::{JoinTree, LevelPlanner};
 use super::relset::RelSet;
-use super::sublink::outer_ranges;
+use super::sublink::{outer_ranges, simplify_exists};
 use crate::builder::{Builder, column_var};
+use crate::facts::IndexColumn;
 use crate::join::JoinType;
+use crate::range::RangeKind;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, Oid, types};
+use redoubt_functions::Datum;
 
 /// Strategy numbers.
 const LESS: u8 = 1;
@@ -22,12 +25,21 @@ const EQUAL: u8 = 3;
 
 /// A subquery taken apart.
 struct Grouped {
-    /// Its columns are the keys, then the aggregates.
+    /// Its columns are the keys, then what the value is made of.
     query: Query,
     /// For each key: its equality with an outer column, and which argument the key is.
     links: Vec<(Call, usize)>,
-    /// The subquery's value, over those aggregates.
-    value: Expr,
+    value: Value,
+}
+
+/// What a subquery gives for a key.
+enum Value {
+    /// An expression over aggregates, each of which is a column.
+    Aggregates(Expr),
+    /// Whether there is a row.
+    Exists,
+    /// The last column.
+    Unique,
 }
 
 impl LevelPlanner<'_, '_> {
@@ -38,10 +50,12 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let is_grouped = query.has_aggs || !query.group_by.is_empty() || query.grouping_sets.is_some();
+        let keys = keys_with_own_subqueries(query);
         let mut targets = std::mem::take(&mut self.query.target_list);
         let (mut known, mut done) = (Vec::new(), Ok(()));
         self.join_in_conditions(tree, &mut known)?;
-        for target in &mut targets {
+        for (at, target) in targets.iter_mut().enumerate() {
+            let is_grouped = is_grouped && !keys.contains(&at);
             visit::rewrite(&mut target.expr, 0, &mut |node, depth| {
                 let is_of_rows =
                     !is_grouped || matches!(node, Expr::Aggregate(own) if own.levels_up == depth);
@@ -98,17 +112,23 @@ impl LevelPlanner<'_, '_> {
         done
     }
 
-    fn join(&mut self, Grouped { query, links, mut value }: Grouped, tree: &mut JoinTree) -> Expr {
+    fn join(&mut self, Grouped { query, links, value }: Grouped, tree: &mut JoinTree) -> Expr {
         let columns: Vec<ColumnType> = query.target_list.iter().map(|entry| entry.expr.ty()).collect();
         let range = self.add_subquery(query, &columns, "EXPR_subquery");
         self.builder.used.insert(range, (1..=columns.len() as i16).collect());
         let mut next = (1..).zip(columns).map(|(attno, ty)| column_var(range, attno, ty));
+        let first_key = next.clone().next().expect("a subquery is linked by a key");
         let linked = links.into_iter().zip(next.by_ref()).map(|((mut call, side), key)| {
             call.args[side] = key;
             Expr::Call(Box::new(call))
         });
         let (quals, right) = (linked.collect(), Box::new(JoinTree::Rel(range)));
         *tree = JoinTree::Join { join: JoinType::Left, left: Box::new(take(tree)), right, quals };
+        let mut value = match value {
+            Value::Aggregates(value) => value,
+            Value::Exists => return Expr::IsNull { arg: Box::new(first_key), negated: true, row: false },
+            Value::Unique => return next.next().expect("the value has a column"),
+        };
         visit::rewrite(&mut value, 0, &mut |node, _| {
             let Expr::Aggregate(aggregate) = node else { return true };
             let (column, ty) = (next.next().expect("each aggregate has a column"), aggregate.ty);
@@ -127,45 +147,41 @@ impl LevelPlanner<'_, '_> {
 /// A subquery, and what stands for it.
 type Joined = (SubLink, Expr);
 
+/// The targets that a query groups by, unless another place could repeat a subquery of theirs: that has to stay equal.
+fn keys_with_own_subqueries(query: &Query) -> Vec<usize> {
+    let keys: Vec<_> = query.group_by.iter().map(|key| key.target).collect();
+    let others = query.target_list.iter().enumerate().filter(|(at, _)| !keys.contains(at));
+    let mut is_repeated = query.grouping_sets.is_some();
+    for expr in others.map(|(_, entry)| &entry.expr).chain(&query.having) {
+        visit::visit(expr, 0, &mut |node, _| {
+            is_repeated |= matches!(node, Expr::SubLink(_));
+            !is_repeated && !matches!(node, Expr::Aggregate(_))
+        });
+    }
+    if is_repeated { Vec::new() } else { keys }
+}
+
 fn take(tree: &mut JoinTree) -> JoinTree {
     std::mem::replace(tree, JoinTree::Rel(0))
 }
 
 impl Builder<'_> {
     fn grouped(&mut self, link: &SubLink, available: &RelSet) -> PgResult<Option<Grouped>> {
-        let outer = outer_ranges(&link.query);
-        if link.kind != SubLinkKind::Expr
-            || !is_one_row_of_tables(&link.query)
-            || outer.is_empty()
-            || !outer.is_subset_of(available)
-        {
+        let (outer, mut query) = (outer_ranges(&link.query), link.query.clone());
+        match link.kind {
+            SubLinkKind::Exists => simplify_exists(&mut query),
+            SubLinkKind::Expr => {}
+            _ => return Ok(None),
+        }
+        let has_its_targets = query.target_list.len() == usize::from(link.kind == SubLinkKind::Expr);
+        if !has_its_targets || !is_over_tables(&query) || outer.is_empty() || !outer.is_subset_of(available) {
             return Ok(None);
         }
-        let mut query = link.query.clone();
         self.fold_query(&mut query)?;
-        let value = query.target_list.remove(0).expr;
-        let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
-        query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));
-        for condition in conditions {
-            match self.key_of(&condition, &outer, links.len())? {
-                Some((call, side, key)) => {
-                    query.target_list.push(column(call.args[side].clone()));
-                    query.group_by.push(key);
-                    links.push((call.clone(), side));
-                }
-                None => rest.push(condition),
-            }
-        }
-        query.jointree.quals = (!rest.is_empty()).then_some(Expr::And(rest));
-        visit::visit(&value, 0, &mut |node, _| {
-            let is_aggregate = matches!(node, Expr::Aggregate(_));
-            query.target_list.extend(is_aggregate.then(|| column(node.clone())));
-            !is_aggregate
-        });
-        let has_subquery = visit::any(&value, &mut |node, _| matches!(node, Expr::SubLink(_)));
+        let target = query.target_list.pop().map(|entry| entry.expr);
+        let links = self.group_by_links(&mut query, &outer)?;
+        let Some(value) = self.value_of(target, &mut query)? else { return Ok(None) };
         if links.is_empty()
-            || has_subquery
-            || inspect::is_volatile(&value)
             || !outer_ranges(&query).is_empty()
             || visit::any_in_query(&query, &mut |node, _| !self.cannot_fail(node))
             // Two copies of one subquery would share the slots of its tables.
@@ -175,6 +191,75 @@ impl Builder<'_> {
         }
         self.grouped_subqueries.push(link.query.jointree.items.clone());
         Ok(Some(Grouped { query, links, value }))
+    }
+
+    /// Takes the equalities with outer columns out of a query without targets, and has it deliver their own sides.
+    fn group_by_links(&self, query: &mut Query, outer: &RelSet) -> PgResult<Vec<(Call, usize)>> {
+        let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
+        query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));
+        for condition in conditions {
+            match self.key_of(&condition, outer, links.len())? {
+                Some((call, side, key)) => {
+                    query.target_list.push(column(call.args[side].clone()));
+                    query.group_by.push(key);
+                    links.push((call.clone(), side));
+                }
+                None => rest.push(condition),
+            }
+        }
+        query.jointree.quals = (!rest.is_empty()).then_some(Expr::And(rest));
+        Ok(links)
+    }
+
+    /// Adds what a subquery's target needs to the columns of its keys.
+    fn value_of(&self, target: Option<Expr>, query: &mut Query) -> PgResult<Option<Value>> {
+        let Some(target) = target else { return Ok((!query.has_aggs).then_some(Value::Exists)) };
+        if !query.has_aggs {
+            let is_unique = self.has_unique_keys(query)?;
+            query.group_by.clear();
+            query.target_list.push(column(target));
+            return Ok(is_unique.then_some(Value::Unique));
+        }
+        visit::visit(&target, 0, &mut |node, _| {
+            let is_aggregate = matches!(node, Expr::Aggregate(_));
+            query.target_list.extend(is_aggregate.then(|| column(node.clone())));
+            !is_aggregate
+        });
+        let has_subquery = visit::any(&target, &mut |node, _| matches!(node, Expr::SubLink(_)));
+        Ok((!has_subquery && !inspect::is_volatile(&target)).then_some(Value::Aggregates(target)))
+    }
+
+    /// Whether a query reads one table, in which no two rows have equal targets.
+    fn has_unique_keys(&self, query: &Query) -> PgResult<bool> {
+        let &[FromItem::Rte(range)] = &query.jointree.items[..] else { return Ok(false) };
+        let RangeKind::Relation { relid, relkind: 'r' | 'm', .. } = self.ranges[range].kind else {
+            return Ok(false);
+        };
+        let (catalog, mut keys) = (self.ctx.catalog, Vec::new());
+        for TargetEntry { expr, .. } in &query.target_list {
+            if let Expr::Var(var) = strip_relabel(expr) {
+                keys.push((
+                    var.attno,
+                    catalog.default_btree_family(expr.ty().type_oid)?,
+                    expr.ty().collation,
+                ));
+            }
+        }
+        let is_key = |column: &IndexColumn| {
+            keys.iter().any(|&(attno, family, collation)| {
+                (attno, family) == (column.attno, column.family)
+                    && attno != 0
+                    && self.same_equality(collation, column.collation)
+            })
+        };
+        let is_covered = catalog.indexes(relid)?.iter().any(|index| {
+            index.unique
+                && index.immediate
+                && index.valid
+                && index.predicate.is_none()
+                && index.columns[..index.key_columns].iter().all(is_key)
+        });
+        Ok(is_covered && catalog.inheritance_tree(relid)?.is_none())
     }
 
     /// An equality of an own column with an outer one: which side is the own, and how to group by it as that target.
@@ -211,49 +296,15 @@ impl Builder<'_> {
         let key = SortGroup { target, descending: false, nulls_first: false, sort_operator, eq_operator };
         Ok((call.proc_oid < FIRST_NORMAL_OID).then_some((call, side, key)))
     }
-
-    /// Whether a node, its arguments aside, gives a value for every row.
-    fn cannot_fail(&self, node: &Expr) -> bool {
-        match node {
-            Expr::Var(_) | Expr::Const { .. } | Expr::Param { .. } | Expr::Coalesce { .. } => true,
-            Expr::And(_) | Expr::Or(_) | Expr::Not(_) | Expr::IsNull { .. } | Expr::BooleanTest { .. } => {
-                true
-            }
-            Expr::Relabel { ty, .. } => {
-                ty.type_oid < FIRST_NORMAL_OID && !std::ptr::eq(strip_relabel(node), node)
-            }
-            Expr::Call(call) | Expr::ScalarArrayOp { call, .. } => {
-                let is_plain = call.proc_oid < FIRST_NORMAL_OID && !call.arg_types.contains(&types::RECORD);
-                matches!(call.form, CallForm::Operator { oid, .. } if is_plain && self.compares(oid))
-            }
-            Expr::Aggregate(aggregate) => {
-                let is_exact = matches!(aggregate.ty.type_oid, types::INT8 | types::NUMERIC);
-                let is_known = match &*aggregate.name {
-                    "sum" | "avg" => is_exact,
-                    name => matches!(name, "count" | "min" | "max" | "bool_and" | "bool_or"),
-                };
-                is_known && aggregate.proc_oid < FIRST_NORMAL_OID && aggregate.levels_up == 0
-            }
-            _ => false,
-        }
-    }
-
-    fn compares(&self, operator: Oid) -> bool {
-        let catalog = self.ctx.catalog;
-        let negator = catalog.operator(operator).ok().flatten().map_or(operator, |facts| facts.negator);
-        [operator, negator].into_iter().any(|oid| catalog.btree_members(oid).is_ok_and(|all| !all.is_empty()))
-    }
 }
 
-/// Whether a query is one value from aggregates over tables, whatever these hold.
-fn is_one_row_of_tables(query: &Query) -> bool {
+/// Whether a query only filters, joins and perhaps aggregates tables.
+fn is_over_tables(query: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| {
         let is_own = matches!(entry.kind, RteKind::Relation { relkind: 'r' | 'p' | 'm', .. } | RteKind::Join);
         is_own && entry.sample.is_none()
     };
-    query.has_aggs
-        && super::pullup::is_plain(&Query { has_aggs: false, ..query.clone() })
-        && query.target_list.len() == 1
+    super::pullup::is_plain(&Query { has_aggs: false, ..query.clone() })
         && query.limit_count.is_none()
         && query.distinct.is_none()
         && query.sort.is_empty()

@@ -1,0 +1,139 @@
+//! Subqueries in expressions.
+
+use crate::{assert_same, run, text};
+use redoubt_conformance::{Server, scratch_dir};
+
+const FORCED: &str = "SET redoubt.executor = datafusion";
+/// `auto` gives away whatever it can.
+const EAGER: &str = "SET redoubt.datafusion_above_cost = 0";
+
+/// `o` has outer rows, `u` a unique key, and `v` rows that fail in a division, behind one that does not.
+const TABLES: &str = "
+    CREATE TABLE o AS SELECT id, id % 3 + 1 AS k, 'a'::char(2) AS c FROM generate_series(1, 100000) id;
+    CREATE TABLE u (k int PRIMARY KEY, x int); INSERT INTO u SELECT g, 9 - g FROM generate_series(1, 5000) g;
+    CREATE TABLE v AS SELECT * FROM (VALUES (1), (0)) v (x);
+    CREATE INDEX ON o (id); ANALYZE";
+
+fn start() -> Server {
+    let server = Server::start(&scratch_dir("analytics-subqueries").join("data"));
+    server.psql(TABLES);
+    server
+}
+
+/// The result, or the first line of the error.
+fn outcome(server: &Server, settings: &str, query: &str) -> String {
+    server.try_psql(&format!("{settings}; {query}")).unwrap_or_else(|error| {
+        let message = error.split_once("ERROR:  ").map_or(&*error, |(_, message)| message);
+        message.lines().next().unwrap_or_default().into()
+    })
+}
+
+#[test]
+fn every_kind_gives_postgresqls_answers() {
+    let server = Server::start(&scratch_dir("analytics-subquery-kinds").join("data"));
+    let tables = text("tables.sql");
+    server.psql(&tables[tables.find("CREATE TABLE dims").expect("the table is in the script")..]);
+    for setting in ["redoubt.executor=row", "redoubt.executor=datafusion", "redoubt.datafusion_above_cost=0"]
+    {
+        assert_same(&run(&server, &[setting], "subqueries.sql"), &text("subqueries.out"), setting);
+    }
+}
+
+#[test]
+fn rows_that_nobody_asks_for_do_not_fail() {
+    let server = start();
+    let check = |query: &str, expect: &str, refusal: &str| {
+        assert_eq!(outcome(&server, EAGER, query), expect, "{query}");
+        let forced = outcome(&server, FORCED, query);
+        assert!(forced.contains(refusal) && forced.contains("in DataFusion"), "{query}: {forced}");
+    };
+    let count = |condition: &str| format!("SELECT count(*) FROM o WHERE id = 0 OR {condition}");
+    check(&count("EXISTS (SELECT FROM v WHERE 1 / x = 1)"), "100000", "may not be needed");
+    check(&count("k >= ANY (SELECT 1 / x FROM v)"), "100000", "may not be needed");
+    check(&count("k > ANY (SELECT 1 / x FROM v)"), "division by zero", "may not be needed");
+    check(&count("k > ANY (SELECT x FROM u)"), "100000", "more than 1000 different rows");
+    check(&count("EXISTS (SELECT FROM u WHERE u.k = o.k AND 9 / x > 0)"), "100000", "correlated");
+    check(&count("0 < (SELECT 9 / x FROM u WHERE u.k = o.k)"), "100000", "correlated");
+    server.psql("CREATE TABLE huge AS SELECT 1 AS k, 1.0 AS n, 'a' AS t UNION ALL SELECT 9, 1e100000, 'ab'");
+    check(&count("0 < (SELECT sum(n * n) FROM huge h WHERE h.k = o.k)"), "33333", "correlated");
+    check(&count("0 < (SELECT count(t LIKE 'a\\') FROM huge h WHERE h.k = o.k)"), "33333", "correlated");
+}
+
+#[test]
+fn a_key_that_is_not_unique_has_more_than_one_row() {
+    const TWO_ROWS: &str = "more than one row returned by a subquery used as an expression";
+    let server = start();
+    for (table, condition) in [
+        ("(k int, x int, UNIQUE (k, x)); INSERT INTO t VALUES (1, 1), (1, 2)", "t.k = o.k"),
+        ("(k int, x int); CREATE INDEX ON t (k); INSERT INTO t VALUES (1, 1), (1, 2)", "t.k = o.k"),
+        (
+            "(k int, x int); CREATE UNIQUE INDEX ON t (k) WHERE x = 1; INSERT INTO t VALUES (1, 1), (1, 2)",
+            "t.k = o.k",
+        ),
+        ("(k int UNIQUE INITIALLY DEFERRED, x int); INSERT INTO t VALUES (1, 1), (1, 2)", "t.k = o.k"),
+        (
+            "(k int UNIQUE, x int); CREATE TABLE c () INHERITS (t); INSERT INTO c VALUES (1, 1), (1, 2)",
+            "t.k = o.k",
+        ),
+        ("(k varchar UNIQUE, x int); INSERT INTO t VALUES ('a', 1), ('a ', 2)", "t.k = o.c"),
+    ] {
+        let query = format!("SELECT count((SELECT x FROM t WHERE {condition})) FROM o");
+        let made = format!("BEGIN; CREATE TABLE t {table}");
+        assert_eq!(outcome(&server, &format!("{made}; {EAGER}"), &query), TWO_ROWS, "{table}");
+        assert!(outcome(&server, &format!("{made}; {FORCED}"), &query).starts_with("correlated"), "{table}");
+    }
+    let compared = "SELECT count(*) FROM o WHERE (k, k) = (SELECT x, x FROM v)";
+    assert_eq!(outcome(&server, FORCED, compared), TWO_ROWS);
+}
+
+#[test]
+fn policies_hold_in_a_subquery_that_is_joined() {
+    let server = start();
+    server.psql(
+        "CREATE ROLE r; GRANT SELECT ON o, u TO r; ALTER TABLE u ENABLE ROW LEVEL SECURITY; \
+         CREATE POLICY p ON u USING (k <> 2)",
+    );
+    let query = "SELECT count((SELECT x FROM u WHERE u.k = o.k)), \
+        count(*) FILTER (WHERE EXISTS (SELECT FROM u WHERE u.k = o.k)) FROM o";
+    assert_eq!(outcome(&server, &format!("SET ROLE r; {EAGER}"), query), "66666|66666");
+}
+
+#[test]
+fn auto_joins_a_subquery_that_many_rows_ask() {
+    let server = start();
+    let check = |query: &str, is_joined: bool| {
+        let plan = server.psql(&format!("EXPLAIN {query}"));
+        assert_eq!(!plan.contains("SubPlan"), is_joined, "{query}\n{plan}");
+    };
+    for subquery in ["(SELECT x FROM u WHERE u.k = o.id)", "EXISTS (SELECT FROM u WHERE u.k = o.id)"] {
+        check(&format!("SELECT count({subquery}) FROM o"), true);
+        check(&format!("SELECT {subquery}, count(*) FROM o GROUP BY 1"), true);
+        check(&format!("SELECT count({subquery}) FROM o WHERE id < 100"), false);
+        check(&format!("SELECT {subquery} FROM o ORDER BY id LIMIT 20"), false);
+        check(&format!("SELECT {subquery} FROM o ORDER BY k LIMIT 20"), false);
+    }
+}
+
+#[test]
+fn any_and_all_read_their_subquery_once() {
+    let server = start();
+    let query = "CREATE SEQUENCE s; SELECT count(*) FROM o WHERE id > ALL (SELECT nextval('s') FROM v)";
+    assert_eq!(server.psql(query), "99998");
+    let inside =
+        "SELECT sum((SELECT count(*) FROM v WHERE x < ALL (SELECT x + o.k FROM v))) FROM o WHERE id < 4";
+    assert_eq!(server.psql(inside), "5");
+}
+
+#[test]
+fn a_limit_does_not_keep_exists_from_being_a_join() {
+    let server = start();
+    let check = |limit: &str, is_joined: bool, expect: &str| {
+        let query =
+            format!("SELECT count(*) FROM o WHERE EXISTS (SELECT 1 FROM v WHERE x = k LIMIT {limit})");
+        let plan = server.psql(&format!("SET redoubt.executor = row; EXPLAIN {query}"));
+        assert_eq!((!plan.contains("SubPlan"), &*server.psql(&query)), (is_joined, expect), "{limit}");
+    };
+    check("1", true, "33333");
+    check("ALL", true, "33333");
+    check("0", false, "0");
+}

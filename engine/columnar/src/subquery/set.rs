@@ -1,0 +1,130 @@
+//! The rows that IN looks into.
+//!
+//! A row that is not among them may still be equal to one wherever neither has a NULL; then the answer is unknown. That
+//! is looked up as well: among the members as they are with NULL in the same places.
+
+use super::{HashSet, Reading};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid, key};
+use redoubt_plan::subplan::HashedKey;
+use serde::{Deserialize, Serialize};
+use std::sync::OnceLock;
+
+/// The most columns. Each choice of them can need a set of its own.
+pub(crate) const MAX_KEYS: usize = 4;
+/// What a member takes beside its bytes.
+const MEMBER_BYTES: usize = 32;
+/// Before each column of a member: the length of its bytes, which a NULL does not have.
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+/// A bit for each column that is NULL.
+type Nulls = usize;
+type Members = HashSet<Box<[u8]>>;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Set {
+    /// What each column is compared as.
+    types: Vec<Oid>,
+    /// The members that are one integer.
+    integers: HashSet<i64>,
+    others: Members,
+    /// Where members have NULLs, each choice once.
+    nulls: Vec<Nulls>,
+    /// The members with more NULLs, made when a row with those is asked for.
+    #[serde(skip)]
+    blanked: Box<[OnceLock<Members>; 1 << MAX_KEYS]>,
+}
+
+impl Set {
+    /// Nothing if there is no row.
+    pub(super) fn of(keys: &[HashedKey], rows: &mut Reading<'_>) -> PgResult<Option<Set>> {
+        let mut set = Set { types: keys.iter().map(|key| key.equality.type_oid).collect(), ..Set::default() };
+        let (mut values, mut bytes, copies) = (Vec::new(), Vec::new(), (1 << keys.len()) - 1);
+        while rows.next()? {
+            values.clear();
+            values.extend(keys.iter().map(|key| rows.get(key.right).clone()));
+            let nulls = nulls_of(&values);
+            if !set.nulls.contains(&nulls) {
+                set.nulls.push(nulls);
+            }
+            let is_new = if let Some(integer) = one_integer(&values) {
+                bytes.clear();
+                set.integers.insert(integer)
+            } else {
+                set.encode(&values, 0, &mut bytes)?;
+                !set.others.contains(&*bytes) && set.others.insert(bytes.as_slice().into())
+            };
+            rows.keep(usize::from(is_new) * copies * (MEMBER_BYTES + bytes.len()))?;
+        }
+        Ok((!set.nulls.is_empty()).then_some(set))
+    }
+
+    pub(super) fn has(&self, values: &[Datum], bytes: &mut Vec<u8>) -> PgResult<Datum> {
+        let (own, all) = (nulls_of(values), (1 << values.len()) - 1);
+        if own == all {
+            return Ok(Datum::Null);
+        }
+        let members = if own == 0 { &self.others } else { self.with_nulls(own) };
+        let mut is_unknown = false;
+        for nulls in self.nulls.iter().map(|theirs| theirs | own) {
+            let is_found = match one_integer(values) {
+                _ if nulls == all => true,
+                Some(integer) => self.integers.contains(&integer),
+                None => self.encode(values, nulls, bytes).map(|()| members.contains(&**bytes))?,
+            };
+            if is_found && nulls == 0 {
+                return Ok(Datum::Bool(true));
+            }
+            is_unknown |= is_found;
+        }
+        Ok(if is_unknown { Datum::Null } else { Datum::Bool(false) })
+    }
+
+    /// A row as a member, with some columns taken as NULL.
+    fn encode(&self, values: &[Datum], nulls: Nulls, bytes: &mut Vec<u8>) -> PgResult<()> {
+        bytes.clear();
+        for (at, (value, type_oid)) in values.iter().zip(&self.types).enumerate() {
+            let start = bytes.len() + LENGTH_BYTES;
+            bytes.resize(start, 0);
+            match integer(value) {
+                _ if value.is_null() || nulls >> at & 1 == 1 => {}
+                Some(integer) => bytes.extend(integer.to_le_bytes()),
+                None => key::encode(*type_oid, value, false, false, bytes)?,
+            }
+            let length = (bytes.len() - start) as u32;
+            bytes[start - LENGTH_BYTES..start].copy_from_slice(&length.to_le_bytes());
+        }
+        Ok(())
+    }
+
+    fn with_nulls(&self, nulls: Nulls) -> &Members {
+        let blank = |mut rest: &[u8]| {
+            let mut bytes = Vec::new();
+            for at in 0..self.types.len() {
+                let length = rest.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
+                let column = rest.split_off(..LENGTH_BYTES + length).unwrap_or_default();
+                bytes.extend(if nulls >> at & 1 == 1 { &[0; LENGTH_BYTES] } else { column });
+            }
+            bytes.into()
+        };
+        self.blanked[nulls].get_or_init(|| self.others.iter().map(|member| blank(member)).collect())
+    }
+}
+
+fn nulls_of(values: &[Datum]) -> Nulls {
+    values.iter().enumerate().map(|(at, value)| usize::from(value.is_null()) << at).sum()
+}
+
+fn one_integer(values: &[Datum]) -> Option<i64> {
+    if let [value] = values { integer(value) } else { None }
+}
+
+/// Integers of all widths are compared with each other.
+fn integer(datum: &Datum) -> Option<i64> {
+    match *datum {
+        Datum::Int2(value) => Some(value.into()),
+        Datum::Int4(value) | Datum::Date(value) => Some(value.into()),
+        Datum::Int8(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => Some(value),
+        _ => None,
+    }
+}
