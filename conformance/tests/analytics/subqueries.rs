@@ -87,7 +87,7 @@ fn a_key_that_is_not_unique_has_more_than_one_row() {
 }
 
 #[test]
-fn policies_hold_in_a_subquery_that_is_joined() {
+fn a_subquery_under_a_policy_is_not_joined() {
     let server = start();
     server.psql(
         "CREATE ROLE r; GRANT SELECT ON o, u TO r; ALTER TABLE u ENABLE ROW LEVEL SECURITY; \
@@ -96,6 +96,7 @@ fn policies_hold_in_a_subquery_that_is_joined() {
     let query = "SELECT count((SELECT x FROM u WHERE u.k = o.k)), \
         count(*) FILTER (WHERE EXISTS (SELECT FROM u WHERE u.k = o.k)) FROM o";
     assert_eq!(outcome(&server, &format!("SET ROLE r; {EAGER}"), query), "66666|66666");
+    assert!(outcome(&server, &format!("SET ROLE r; {FORCED}"), query).starts_with("row-level security"));
 }
 
 #[test]
@@ -136,4 +137,15 @@ fn a_limit_does_not_keep_exists_from_being_a_join() {
     check("1", true, "33333");
     check("ALL", true, "33333");
     check("0", false, "0");
+}
+
+#[test]
+fn a_limit_above_sorted_groups_needs_aggregates_that_cannot_fail() {
+    let server = start();
+    let query = |aggregate: &str| {
+        format!("SELECT id / 4, {aggregate} FROM o WHERE id < 20 GROUP BY 1 ORDER BY 1 LIMIT 1 OFFSET 1")
+    };
+    assert!(outcome(&server, FORCED, &format!("EXPLAIN {}", query("sum(k)"))).contains("GroupAggregate"));
+    assert_eq!(outcome(&server, FORCED, &query("count(*), sum(k)")), "1|4|8");
+    assert!(outcome(&server, FORCED, &query("sum(1 / (id - 19))")).starts_with("LIMIT"));
 }
