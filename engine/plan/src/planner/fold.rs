@@ -6,6 +6,7 @@
 //! constant-true condition or under a constant-false one are dropped unseen, and an error in a
 //! branch that remains is raised now.
 
+use super::inspect::replace_case_test;
 use crate::builder::Builder;
 use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
@@ -268,7 +269,7 @@ impl Builder<'_> {
         for value in &array.elems {
             let mut cast = element.clone();
             let ty = ColumnType { type_oid: array.elem_type, ..*from };
-            replace_case_test(&mut cast, &Expr::Const { value: value.clone(), ty });
+            replace_case_test(&mut cast, &mut |_| Expr::Const { value: value.clone(), ty });
             self.fold(&mut cast)?;
             let Expr::Const { value, .. } = cast else { return Ok(None) };
             elems.push(value);
@@ -346,7 +347,7 @@ impl Builder<'_> {
         let mut decided = None;
         for (mut condition, mut result) in std::mem::take(whens) {
             if let Some(constant) = &constant {
-                replace_case_test(&mut condition, constant);
+                replace_case_test(&mut condition, &mut |_| constant.clone());
             }
             self.fold(&mut condition)?;
             match super::inspect::constant_bool(&condition) {
@@ -474,19 +475,6 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
         .collect();
     let array = ArrayValue::from_elems(element_type, values?);
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
-}
-
-/// Puts a constant in the place of a simple CASE's test value.
-fn replace_case_test(expr: &mut Expr, constant: &Expr) {
-    visit::rewrite(expr, 0, &mut |node, _| match node {
-        Expr::CaseTest(_) => {
-            *node = constant.clone();
-            false
-        }
-        // Inner ones have test values of their own.
-        Expr::Case { arg: Some(_), .. } | Expr::ArrayCoerce { .. } | Expr::SubLink(_) => false,
-        _ => true,
-    });
 }
 
 /// Types whose text form depends on no setting.

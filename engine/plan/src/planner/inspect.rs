@@ -120,3 +120,19 @@ pub(crate) fn element_calls(call: &Call) -> Option<impl ExactSizeIterator<Item =
         call
     }))
 }
+
+/// Replaces the value under test in a WHEN of a simple CASE, a cast of an array's element, or a comparison with a
+/// subquery's column. Such expressions inside it have test values of their own.
+pub(crate) fn replace_case_test(expr: &mut Expr, value: &mut dyn FnMut(ColumnType) -> Expr) {
+    visit::rewrite(expr, 0, &mut |node, _| {
+        match node {
+            Expr::CaseTest(ty) => *node = value(*ty),
+            Expr::Case { arg: Some(arg), .. } | Expr::ArrayCoerce { arg, .. } => {
+                replace_case_test(arg, value)
+            }
+            Expr::SubLink(_) => {}
+            _ => return true,
+        }
+        false
+    });
+}

@@ -152,13 +152,8 @@ impl LevelPlanner<'_, '_> {
         let mut quals = Vec::with_capacity(link.tests.len());
         for (index, test) in link.tests.iter().enumerate() {
             let mut expr = Expr::Call(Box::new(test.call.clone()));
-            let column = column_var(range, index as i16 + 1, columns[index]);
-            visit::rewrite(&mut expr, 0, &mut |node, _| {
-                if matches!(node, Expr::CaseTest(_)) {
-                    *node = column.clone();
-                    return false;
-                }
-                true
+            inspect::replace_case_test(&mut expr, &mut |_| {
+                column_var(range, index as i16 + 1, columns[index])
             });
             self.builder.used.entry(range).or_default().insert(index as i16 + 1);
             quals.push(expr);

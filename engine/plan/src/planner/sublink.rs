@@ -202,16 +202,10 @@ impl Builder<'_> {
         let mut calls = Vec::with_capacity(conditions.len());
         for (call, &column) in conditions.iter().zip(columns) {
             let mut expr = Expr::Call(Box::new(call.clone()));
-            let ty = case_test_type(&expr);
-            let range = self.computed_range(vec![Expr::CaseTest(ty)]);
-            self.columns.insert((range, 1), column);
-            let var = self.computed_var(range, 0);
-            visit::rewrite(&mut expr, 0, &mut |node, _| {
-                if matches!(node, Expr::CaseTest(_)) {
-                    *node = var.clone();
-                    return false;
-                }
-                true
+            super::inspect::replace_case_test(&mut expr, &mut |ty| {
+                let range = self.computed_range(vec![Expr::CaseTest(ty)]);
+                self.columns.insert((range, 1), column);
+                self.computed_var(range, 0)
             });
             calls.push(expr);
         }
@@ -408,17 +402,6 @@ fn own_ranges(query: &Query, into: &mut RelSet) {
         }
         depth == 0
     });
-}
-
-fn case_test_type(expr: &Expr) -> ColumnType {
-    let mut found = BOOL_TYPE;
-    visit::visit(expr, 0, &mut |node, _| {
-        if let Expr::CaseTest(ty) = node {
-            found = *ty;
-        }
-        true
-    });
-    found
 }
 
 pub(super) fn symbol(call: &Call) -> &str {
