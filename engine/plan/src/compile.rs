@@ -131,7 +131,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
                 self.unary(target, |out| Step::BooleanTest { arg, value, negated, out })
             }
             Expr::CoerceViaIo { arg, ty, .. } => {
-                let (from, to, typmod) = (arg.ty().type_oid, ty.type_oid, ty.typmod);
+                let (from, to, typmod) = (self.builder.base_type(arg.ty().type_oid)?, ty.type_oid, ty.typmod);
                 let arg = self.value(arg, None)?;
                 self.unary(target, |out| Step::ViaText { arg, from, to, typmod, out })
             }
@@ -175,7 +175,7 @@ impl<'b, 'a> Compiler<'b, 'a> {
             }
             Expr::MinMax { greatest, args, ty } => {
                 let (first, count) = self.args(args)?;
-                let (greatest, type_oid) = (*greatest, ty.type_oid);
+                let (greatest, type_oid) = (*greatest, self.builder.base_type(ty.type_oid)?);
                 self.unary(target, |out| Step::MinMax { greatest, args: first, count, type_oid, out })
             }
             Expr::Array { elements, element_type, multidim, .. } => {

@@ -22,11 +22,19 @@ impl Builder<'_> {
         Ok(collator.filter(|_| !by_code_point))
     }
 
+    /// The type below a domain, by which its values compare; any other type itself.
+    pub(crate) fn base_type(&self, type_oid: Oid) -> PgResult<Oid> {
+        match self.ctx.env.type_info(type_oid)? {
+            Some(info) if info.basetype != 0 => self.base_type(info.basetype),
+            _ => Ok(type_oid),
+        }
+    }
+
     /// How the values of an expression are told apart.
     pub(crate) fn equality_for(&self, expr: &Expr) -> PgResult<KeyEquality> {
         let ColumnType { type_oid, collation, .. } = expr.ty();
         Ok(KeyEquality {
-            type_oid,
+            type_oid: self.base_type(type_oid)?,
             function: None,
             collator: collation::for_equality(self.ctx.env, collation)?,
         })

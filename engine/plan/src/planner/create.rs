@@ -213,7 +213,7 @@ impl Builder<'_> {
                 Ok(SortKey {
                     presorted: false,
                     slot,
-                    type_oid: item.expr.ty().type_oid,
+                    type_oid: self.base_type(item.expr.ty().type_oid)?,
                     descending: item.descending,
                     nulls_first: item.nulls_first,
                     less: self.special_less(item)?,

@@ -130,7 +130,7 @@ impl Builder<'_> {
             order.push(SortKey {
                 presorted: false,
                 slot,
-                type_oid: key.expr.ty().type_oid,
+                type_oid: self.base_type(key.expr.ty().type_oid)?,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 collator: self.sort_collator(&key.expr, key.sort_operator)?,
@@ -182,7 +182,7 @@ impl Builder<'_> {
                 order.push(SortKey {
                     presorted: false,
                     slot,
-                    type_oid: arg.ty().type_oid,
+                    type_oid: self.base_type(arg.ty().type_oid)?,
                     descending: false,
                     nulls_first: false,
                     collator: self.sort_collator(arg, 0)?,

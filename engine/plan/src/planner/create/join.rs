@@ -53,7 +53,8 @@ impl Builder<'_> {
         for clause in keys {
             let (outer_expr, inner_expr) = key_sides(clause, join)?;
             let equality = clause.equality.as_ref().expect("hash keys are equalities");
-            let (outer_type, inner_type) = (outer_expr.ty().type_oid, inner_expr.ty().type_oid);
+            let (outer_type, inner_type) =
+                (self.base_type(outer_expr.ty().type_oid)?, self.base_type(inner_expr.ty().type_oid)?);
             // The operator takes its operands as they were written; the outer one comes first here.
             let operator = match clause.joins(&join.outer.relids, &join.inner.relids) {
                 Some(false) if outer_type != inner_type => {
@@ -119,8 +120,8 @@ impl Builder<'_> {
             merge_keys.push(MergeKey {
                 outer: self.compile(&self.merge_value(outer_expr)?)?,
                 inner: self.compile(&self.merge_value(inner_expr)?)?,
-                outer_type: outer_expr.ty().type_oid,
-                inner_type: inner_expr.ty().type_oid,
+                outer_type: self.base_type(outer_expr.ty().type_oid)?,
+                inner_type: self.base_type(inner_expr.ty().type_oid)?,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
             });
@@ -150,7 +151,7 @@ impl Builder<'_> {
             keys.push(SortKey {
                 presorted: false,
                 slot,
-                type_oid: expr.ty().type_oid,
+                type_oid: self.base_type(expr.ty().type_oid)?,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 less: None,

@@ -87,7 +87,7 @@ impl Builder<'_> {
         offset: redoubt_functions::Oid,
     ) -> PgResult<(ScalarFn, crate::program::SiteId)> {
         let catalog = self.ctx.catalog;
-        let key_type = key.expr.ty().type_oid;
+        let key_type = self.base_type(key.expr.ty().type_oid)?;
         let family = catalog.btree_members(key.operator)?.first().map_or(0, |member| member.family);
         let source = catalog.in_range(family, key_type, offset)?.ok_or_else(|| {
             PgError::new(
