@@ -4,6 +4,7 @@
 //! `errors.out` are what PostgreSQL 15.18 answered (`psql -X -q -At`, C collation) to the scripts of those names.
 
 mod cache;
+mod shop;
 mod sources;
 mod spilling;
 mod subqueries;
@@ -185,7 +186,8 @@ fn what_datafusion_cannot_run_is_refused() {
     server.psql("INSERT INTO t (a, b, c) VALUES (1, 'x', '{1}'), (2, 'y', '{2}')");
     for (sql, what) in [
         ("SELECT generate_series(1, a) FROM t", "set-returning functions"),
-        ("SELECT sum(a) OVER (ORDER BY b RANGE CURRENT ROW EXCLUDE TIES) FROM t", "EXCLUDE"),
+        ("SELECT array_agg(a) OVER (ORDER BY b) FROM t", "a part of a partition"),
+        ("SELECT sum(1 / a) OVER (ROWS 1 PRECEDING EXCLUDE CURRENT ROW) FROM t", "for some rows only"),
         ("SELECT a, random() FROM t", "function random"),
         ("SELECT p FROM t", "columns of type tsvector"),
         ("SELECT c::int8[] FROM t", "casts of arrays"),
@@ -201,7 +203,7 @@ fn what_datafusion_cannot_run_is_refused() {
         ("VALUES (0), (random())", "function random"),
         ("SELECT a FROM t WHERE 1 / a > 0 LIMIT 1", "LIMIT without ORDER BY"),
         ("SELECT string_agg(b, ','), count(DISTINCT b) FROM t GROUP BY ROLLUP (a)", "GROUPING SETS"),
-        ("SELECT array_agg(a ORDER BY b COLLATE \"en-x-icu\") FROM t", "a language's collation"),
+        ("SELECT max(b COLLATE \"en-x-icu\") FROM t", "another collation"),
         ("SELECT FROM t INTERSECT ALL SELECT FROM t", "INTERSECT and EXCEPT"),
         (
             "WITH RECURSIVE r AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM r WHERE n < 3) SELECT * FROM r",

@@ -87,7 +87,7 @@ fn a_key_that_is_not_unique_has_more_than_one_row() {
 }
 
 #[test]
-fn a_subquery_under_a_policy_is_not_joined() {
+fn a_joined_subquery_keeps_its_policy() {
     let server = start();
     server.psql(
         "CREATE ROLE r; GRANT SELECT ON o, u TO r; ALTER TABLE u ENABLE ROW LEVEL SECURITY; \
@@ -96,7 +96,7 @@ fn a_subquery_under_a_policy_is_not_joined() {
     let query = "SELECT count((SELECT x FROM u WHERE u.k = o.k)), \
         count(*) FILTER (WHERE EXISTS (SELECT FROM u WHERE u.k = o.k)) FROM o";
     assert_eq!(outcome(&server, &format!("SET ROLE r; {EAGER}"), query), "66666|66666");
-    assert!(outcome(&server, &format!("SET ROLE r; {FORCED}"), query).starts_with("row-level security"));
+    assert_eq!(outcome(&server, &format!("SET ROLE r; {FORCED}"), query), "66666|66666");
 }
 
 #[test]

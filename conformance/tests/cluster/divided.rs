@@ -78,6 +78,8 @@ fn queries() -> Vec<String> {
         "SELECT count(*) FROM a, b WHERE b.id < 30",
         "SELECT (ARRAY[k, id])[id % 3] % 7, max(concat(t, n)) FROM a WHERE (k, t) > (9, 'Ä1') GROUP BY 1",
         "SELECT count(*), sum(k) FROM a WHERE now() > '2000-01-01'",
+        "SELECT count(*) FROM a WHERE current_date - k > current_date - 30",
+        "SELECT id FROM a ORDER BY chr(65 + k % 57) COLLATE \"en-x-icu\" DESC NULLS LAST, id LIMIT 7",
         "SELECT count(*) FROM (SELECT id, count(*) FROM a GROUP BY id) s WHERE now() < '2000-01-01'",
         "SELECT * FROM (SELECT max(id) FROM a) s WHERE now() < '2000-01-01' UNION ALL SELECT max(id) FROM b",
         "SELECT count(*), sum(k) FROM (SELECT k FROM a UNION ALL SELECT g FROM generate_series(1, 9) g) u",
@@ -143,6 +145,26 @@ fn readers_answer_as_the_row_executor_does() {
     );
     assert_eq!(client.readers_of("SELECT count(*) FROM s"), 0);
     assert_eq!(client.after("SET redoubt.max_readers_per_query = 2").readers_of("SELECT count(*) FROM a"), 2);
+    assert_eq!(cluster.retries(), 0);
+}
+
+#[test]
+fn readers_know_enums_and_policies_but_not_the_session() {
+    let cluster = Cluster::with_tables(&[]);
+    cluster.writer().after("SET synchronous_commit = remote_apply").run(
+        "CREATE TYPE size AS ENUM ('small', 'large'); ALTER TABLE a ADD size size DEFAULT 'small';
+         UPDATE a SET size = 'large' WHERE id % 100 = 0; CREATE ROLE r; GRANT SELECT ON a TO r;
+         ALTER TABLE a ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON a USING (id <= 30000)",
+    );
+    let mut client = cluster.dividing(cluster.writer()).after("SET ROLE r");
+    let mut check = |condition: &str, readers: usize| {
+        let query = format!("SELECT size, count(*) FROM a WHERE {condition} GROUP BY size");
+        assert_eq!((&*client.run(&query), client.readers_of(&query)), ("large|300", readers), "{condition}");
+    };
+    check("size > 'small'", 3);
+    check("size > 'small' AND t <> (SELECT current_user)", 3);
+    check("size > 'small' AND t <> current_user", 0);
+    check("size::text LIKE 'l%'", 0);
     assert_eq!(cluster.retries(), 0);
 }
 

@@ -77,8 +77,8 @@ impl Kind {
             (2114, Some(Repr::Numeric)) if plain => Kind::SumExact,
             (2103, Some(Repr::Numeric)) if plain => Kind::AverageExact,
             // DISTINCT makes no difference to the least and the greatest.
-            (oid, Some(repr)) if MINIMA.contains(&oid) && has_order(repr) => Kind::Min,
-            (oid, Some(repr)) if MAXIMA.contains(&oid) && has_order(repr) => Kind::Max,
+            (oid, Some(repr)) if MINIMA.contains(&oid) && has_order(repr) && !call.collated => Kind::Min,
+            (oid, Some(repr)) if MAXIMA.contains(&oid) && has_order(repr) && !call.collated => Kind::Max,
             _ => Kind::Call(node, at),
         }
     }
@@ -103,7 +103,7 @@ pub(crate) struct PgAggregate {
     pub kind: Kind,
     pub args: Vec<Repr>,
     pub result: Repr,
-    around: Arc<Surroundings>,
+    pub around: Arc<Surroundings>,
     signature: Signature,
 }
 
@@ -258,13 +258,5 @@ impl Accumulator for OneGroup {
 
     fn size(&self) -> usize {
         self.groups.lock().map_or(0, |groups| groups.size())
-    }
-}
-
-/// The layout of a call's result.
-pub(crate) fn result_repr(call: &AggCall) -> Option<Repr> {
-    match call.result_type {
-        types::UNKNOWN => None,
-        type_oid => Repr::of_type(type_oid),
     }
 }

@@ -6,6 +6,7 @@ use crate::run::DataFusion;
 use crate::subquery::is_read_in_part;
 use crate::transition::{collects, sort_keys};
 use crate::translate::{Refusal, Translator, depends_on_order, is_independent, is_supplied, only_copies};
+use crate::user_types::base_type;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::PlainEnv;
@@ -215,7 +216,8 @@ fn works_by_rows(plan: &Plan, node: NodeId) -> bool {
     if let NodeKind::SeqScan(SeqScan { scan, .. }) = kind
         && let RangeKind::Relation { desc, .. } = &plan.ranges[scan.range].kind
     {
-        return scan.columns.iter().any(|(attno, _)| is_opaque(desc.attrs[*attno as usize - 1].type_oid));
+        let mut types = scan.columns.iter().map(|(attno, _)| desc.attrs[*attno as usize - 1].type_oid);
+        return types.any(|type_oid| is_opaque(base_type(&plan.base_types, type_oid)));
     }
     is_supplied(kind) || children(kind).into_iter().any(|child| works_by_rows(plan, child))
 }
@@ -257,7 +259,7 @@ fn choose(plan: &Arc<Plan>, node: NodeId, is_whole: bool, limits: &Limits, chose
 }
 
 /// Whether a subtree leaves partitions out when it runs, which only the row executor does, or collects documents or
-/// arrays, which would be taken apart once more here.
+/// arrays, which would be taken apart once more here, or makes a sort key for each text where one comparison would do.
 fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
     let nests = |call: &AggCall| {
         is_opaque(call.result_type)
@@ -265,6 +267,7 @@ fn is_better_by_rows(plan: &Plan, node: NodeId) -> bool {
     };
     match &plan.nodes[node.index()].kind {
         NodeKind::Append { pruning: Some(_), .. } => true,
+        NodeKind::Sort { keys, bound: Some(_), .. } if keys.iter().any(|key| key.collator.is_some()) => true,
         NodeKind::Aggregate(groups) if groups.calls.iter().any(nests) => true,
         kind => children(kind).into_iter().any(|child| is_better_by_rows(plan, child)),
     }

@@ -3,12 +3,13 @@
 use crate::cache::ColumnId;
 use crate::repr::{Collector, Repr};
 use crate::run::BATCH_ROWS;
+use crate::user_types::{BaseTypes, base_type, base_types};
 use arrow::array::ArrayRef;
 use redoubt_access::value::{Values, encode};
 use redoubt_access::{Direction, Heap, HeapScan, Pushdown};
 use redoubt_buffer::BlockNo;
 use redoubt_error::PgResult;
-use redoubt_functions::{Datum, TupleDesc};
+use redoubt_functions::{Datum, Env, TupleDesc};
 use redoubt_txn::Snapshot;
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,14 +18,21 @@ use std::sync::Arc;
 const MAX_BATCH_BYTES: usize = 8 << 20;
 
 impl ColumnId {
+    /// Those of a table's columns that have a layout.
+    pub(crate) fn all(desc: &TupleDesc, env: &dyn Env) -> PgResult<Vec<ColumnId>> {
+        let attributes = (0..desc.attrs.len()).filter(|attribute| !desc.attrs[*attribute].dropped);
+        let bases = base_types(attributes.clone().map(|attribute| desc.attrs[attribute].type_oid), env)?;
+        Ok(attributes.filter_map(|attribute| ColumnId::of(desc, attribute, &bases)).collect())
+    }
+
     /// Nothing if the column's type has no layout.
-    pub(crate) fn of(desc: &TupleDesc, attribute: usize) -> Option<ColumnId> {
+    pub(crate) fn of(desc: &TupleDesc, attribute: usize, bases: &BaseTypes) -> Option<ColumnId> {
         let (attr, mut missing) = (&desc.attrs[attribute], Vec::new());
         encode(attr.missing.as_ref().filter(|_| !attr.dropped).unwrap_or(&Datum::Null), &mut missing).ok()?;
         let (attribute, repr) = if attr.dropped {
             (usize::MAX, Repr::Encoded)
         } else {
-            (attribute, Repr::of_type(attr.type_oid)?)
+            (attribute, Repr::of_type(base_type(bases, attr.type_oid))?)
         };
         Some(ColumnId { attribute, repr, missing: missing.into() })
     }

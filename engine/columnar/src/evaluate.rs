@@ -8,8 +8,10 @@
 use crate::flow::{Flow, Rows};
 use crate::packed::{Form, Packed};
 use crate::repr::{Repr, repeat};
+use crate::session_values::SessionValues;
 use crate::steps;
 use crate::subquery::Answer;
+use crate::user_types::below_domains;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::interleave;
@@ -35,6 +37,8 @@ pub(crate) struct Surroundings {
     pub sets: Vec<OnceLock<Option<ElementSet>>>,
     /// What subqueries have answered, before the subtree starts.
     pub answers: Vec<OnceLock<PgResult<Answer>>>,
+    /// What the session has answered by then.
+    pub of_session: OnceLock<SessionValues>,
 }
 
 /// What steps refer to in their plan.
@@ -44,6 +48,7 @@ pub(crate) struct Code {
     /// By subquery: what is compared with its rows, as a program and the slots that this writes. Empty for other kinds.
     pub look_ups: Vec<(Program, Vec<Slot>)>,
     array_caches: u32,
+    has_policies: bool,
 }
 
 impl Surroundings {
@@ -56,15 +61,19 @@ impl Surroundings {
             | SubPlanKind::RowCompare { left, left_slots, .. } => (left.clone(), left_slots.clone()),
             _ => Default::default(),
         });
-        let (call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_caches);
-        let code = Code { call_sites, look_ups: look_ups.collect(), array_caches };
+        let (mut call_sites, array_caches) = (plan.call_sites.to_vec(), plan.array_caches);
+        for type_oid in call_sites.iter_mut().flat_map(|site| &mut site.arg_types) {
+            *type_oid = below_domains(&plan.base_types, *type_oid);
+        }
+        let code =
+            Code { call_sites, look_ups: look_ups.collect(), array_caches, has_policies: plan.has_policies };
         Surroundings { plan: Some(plan.clone()), ..Self::of_code(code, frame.to_vec(), env) }
     }
 
     pub(crate) fn of_code(code: Code, frame: Vec<Datum>, env: PlainEnv) -> Self {
         let sets = (0..code.array_caches).map(|_| OnceLock::new()).collect();
         let answers = code.look_ups.iter().map(|_| OnceLock::new()).collect();
-        Surroundings { plan: None, code, frame, env, sets, answers }
+        Surroundings { plan: None, code, frame, env, sets, answers, of_session: OnceLock::new() }
     }
 }
 
@@ -233,6 +242,10 @@ impl<'s> Batch<'s> {
     /// Computes a step over one packed column and constants from the column's dictionary, or a comparison from its bounds.
     /// These have values of other rows too, so an error only means that it cannot be done this way.
     fn compute_packed(&self, step: &Step, operands: &[Written], rows: &Rows) -> Option<Written> {
+        // The time that a function takes would tell of the rows that a policy hides.
+        if self.around.code.has_policies && !steps::only_compares(&self.around.code, step) {
+            return None;
+        }
         let mut varying =
             operands.iter().filter(|operand| !matches!(operand, Written::Dense(Column::Same(_))));
         let (Some(Written::Whole(packed)), None) = (varying.next(), varying.next()) else { return None };
@@ -321,5 +334,53 @@ impl Written {
             Written::Dense(column) => column,
             Written::Whole(packed) => Column::Each(packed.repr, packed.unpack(rows)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::StringViewArray;
+    use redoubt_functions::{CallContext, types};
+    use redoubt_plan::program::SiteId;
+
+    fn tell(context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
+        let [Datum::Text(text)] = args else { panic!("one text") };
+        context.env.notice(PgError::internal(text.to_string()));
+        Ok(Datum::Null)
+    }
+
+    /// What a function is called with, for the first four rows of a cached column.
+    fn check(has_policies: bool, expect: &[&str]) {
+        let site = CallSite {
+            arg_types: [types::TEXT].into(),
+            result_type: types::TEXT,
+            result_desc: None,
+            collation: 0,
+            variadic: false,
+            proc_oid: 0,
+            name: "tell".into(),
+        };
+        let code = Code { call_sites: vec![site], look_ups: Vec::new(), array_caches: 0, has_policies };
+        let around = Surroundings::of_code(code, vec![Datum::Null; 2], PlainEnv::default());
+        let (mut batch, texts) =
+            (Batch::new(&around, 5), StringViewArray::from(vec!["a", "a", "a", "a", "hidden"]));
+        batch.set(Slot(0), Packed::new(Repr::Text, Arc::new(texts)));
+        let call = Step::Call {
+            function: tell,
+            args: Slot(0),
+            count: 1,
+            strict: true,
+            out: Slot(1),
+            site: SiteId(0),
+        };
+        batch.compute(&call, &Rows::of(vec![0, 1, 2, 3], 5)).expect("nothing fails");
+        assert_eq!(around.env.take_notices().iter().map(PgError::message).collect::<Vec<_>>(), expect);
+    }
+
+    #[test]
+    fn no_function_sees_what_a_policy_hides() {
+        check(false, &["a", "hidden"]);
+        check(true, &["a"; 4]);
     }
 }

@@ -71,6 +71,9 @@ pub(crate) fn call(proc_oid: Oid, operands: &[Column], rows: usize) -> PgResult<
                 .map(|comparison| apply(FastOp::Date(comparison), dates, &date, rows))
                 .transpose()?
         }
+        (3508..=3513, [left, right]) if left.repr() == right.repr() => comparison_of(proc_oid)
+            .map(|comparison| natively(FastOp::Int(comparison), comparison, Repr::Enum, left, right, rows))
+            .transpose()?,
         _ => numeric_kernels::call(proc_oid, operands, rows)
             .or_else(|| text_kernels::call(proc_oid, operands))
             .or_else(|| time_kernels::call(proc_oid, operands))
@@ -110,15 +113,15 @@ pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
     }
 }
 
-/// The comparisons of `char(n)`, of `numeric`, and of a date with a timestamp.
+/// The comparisons of `char(n)`, of `numeric`, of enums, and of a date with a timestamp.
 pub(crate) fn comparison_of(proc_oid: Oid) -> Option<Comparison> {
     Some(match proc_oid {
-        1048 | 1718 | 2340 => Comparison::Eq,
-        1053 | 1719 | 2343 => Comparison::Ne,
-        1049 | 1722 | 2338 => Comparison::Lt,
-        1050 | 1723 | 2339 => Comparison::Le,
-        1051 | 1720 | 2341 => Comparison::Gt,
-        1052 | 1721 | 2342 => Comparison::Ge,
+        1048 | 1718 | 2340 | 3508 => Comparison::Eq,
+        1053 | 1719 | 2343 | 3509 => Comparison::Ne,
+        1049 | 1722 | 2338 | 3510 => Comparison::Lt,
+        1050 | 1723 | 2339 | 3512 => Comparison::Le,
+        1051 | 1720 | 2341 | 3511 => Comparison::Gt,
+        1052 | 1721 | 2342 | 3513 => Comparison::Ge,
         _ => return None,
     })
 }

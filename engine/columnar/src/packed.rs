@@ -11,6 +11,7 @@ use arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
 use arrow::compute::take;
 use arrow::datatypes::ByteViewType;
 use hashbrown::HashMap;
+use std::hash::Hash;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -63,6 +64,9 @@ impl Packed {
             }),
             Repr::Int4 | Repr::Date | Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => {
                 distances(&widen(&array), 0)
+            }
+            Repr::Enum => {
+                distinct(&array, widen(&array).iter()).map(|(values, keys)| Form::Dictionary { values, keys })
             }
             _ => None,
         };
@@ -155,16 +159,25 @@ fn look_up(values: &ArrayRef, keys: ScalarBuffer<u8>) -> ArrayRef {
 }
 
 fn dictionary<T: ByteViewType>(array: &GenericByteViewArray<T>) -> Option<Form> {
+    let all = array.bytes_iter().enumerate().map(|(row, bytes)| array.is_valid(row).then_some(bytes));
+    let (values, keys) = distinct(array, all)?;
+    Some(Form::Dictionary { values: Arc::new(values.as_byte_view::<T>().gc()), keys })
+}
+
+/// An array's different values and each row's place among them, if they are few.
+fn distinct<V: Hash + Eq>(
+    array: &dyn Array,
+    all: impl Iterator<Item = V>,
+) -> Option<(ArrayRef, ScalarBuffer<u8>)> {
     let (mut known, mut firsts, mut keys) = (HashMap::new(), Vec::new(), Vec::with_capacity(array.len()));
-    for (row, bytes) in array.bytes_iter().enumerate() {
-        let key = *known.entry(array.is_valid(row).then_some(bytes)).or_insert_with(|| {
+    for (row, value) in all.enumerate() {
+        let key = *known.entry(value).or_insert_with(|| {
             firsts.push(row as u32);
             firsts.len() - 1
         });
         keys.push(u8::try_from(key).ok()?);
     }
-    let values = take(array, &UInt32Array::from(firsts), None).ok()?.as_byte_view::<T>().gc();
-    Some(Form::Dictionary { values: Arc::new(values), keys: keys.into() })
+    Some((take(array, &UInt32Array::from(firsts), None).ok()?, keys.into()))
 }
 
 fn distances(numbers: &Int64Array, scale: u32) -> Option<Form> {

@@ -23,6 +23,7 @@ use datafusion_physical_plan::{
 };
 use futures_util::StreamExt;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, Oid, key};
 use redoubt_plan::Slot;
 use redoubt_plan::program::{Program, Value};
@@ -58,9 +59,22 @@ pub(crate) enum Output {
     /// An integer slot of any width in 64 bits, to join by.
     Wide(Slot),
     /// A slot's bytes by which it sorts and compares (`redoubt_functions::key`).
-    Key { slot: Slot, type_oid: Oid, descending: bool, nulls_first: bool, keep_null: bool },
+    Key { slot: Slot, order: ValueOrder, descending: bool, nulls_first: bool, keep_null: bool },
     /// The arguments of the n-th aggregate call, and with a FILTER whether the row counts.
     Arguments(usize),
+}
+
+impl Output {
+    /// Bytes that are the same for equal values.
+    pub(crate) fn equality_key(slot: Slot, type_oid: Oid, keep_null: bool) -> Output {
+        Output::Key {
+            slot,
+            order: ValueOrder::plain(type_oid),
+            descending: false,
+            nulls_first: false,
+            keep_null,
+        }
+    }
 }
 
 /// The node.
@@ -280,11 +294,11 @@ impl Runner {
             match *output {
                 Output::Slot(slot, repr) => arrays.push(compact(batch.array(slot, repr, &rows)?)),
                 Output::Wide(slot) => arrays.push(wide(&batch, slot, &rows)?),
-                Output::Key { slot, type_oid, descending, nulls_first, keep_null } => {
+                Output::Key { slot, order, descending, nulls_first, keep_null } => {
                     arrays.push(keys(
                         batch.get(slot, &rows)?,
                         count,
-                        type_oid,
+                        order,
                         descending,
                         nulls_first,
                         keep_null,
@@ -349,7 +363,7 @@ fn wide(batch: &Batch<'_>, slot: Slot, rows: &Rows) -> PgResult<ArrayRef> {
 fn keys(
     column: Column,
     rows: usize,
-    type_oid: Oid,
+    order: ValueOrder,
     descending: bool,
     nulls_first: bool,
     keep_null: bool,
@@ -365,7 +379,7 @@ fn keys(
             continue;
         }
         bytes.clear();
-        key::encode(type_oid, &reader.get(row)?, descending, nulls_first, &mut bytes)?;
+        key::encode(order.type_oid, &order.stand_in(&reader.get(row)?), descending, nulls_first, &mut bytes)?;
         builder.append_value(&bytes);
     }
     Ok(Arc::new(builder.finish()))

@@ -6,6 +6,7 @@
 //! compute with it.
 
 use crate::decimal;
+use crate::user_types::{enum_member, enum_number};
 use arrow::array::*;
 use arrow::datatypes::{DataType, Int16Type, Int32Type};
 use redoubt_access::value::{self, Values};
@@ -30,6 +31,7 @@ pub(crate) enum Repr {
     Text,
     Bytea,
     Numeric,
+    Enum,
     /// Any other value in its stored form, tag included.
     Encoded,
 }
@@ -53,6 +55,7 @@ impl Repr {
             types::BYTEA => Repr::Bytea,
             types::NUMERIC => Repr::Numeric,
             types::INTERVAL | types::TIME | types::TIMETZ | types::CHAR => Repr::Encoded,
+            types::ANYENUM => Repr::Enum,
             types::JSON => Repr::Text,
             _ if is_opaque(type_oid) => Repr::Encoded,
             _ => return None,
@@ -77,6 +80,7 @@ impl Repr {
             Datum::Text(_) => Repr::Text,
             Datum::Bytea(_) => Repr::Bytea,
             Datum::Numeric(_) => Repr::Numeric,
+            Datum::Enum(_) => Repr::Enum,
             _ => Repr::Encoded,
         })
     }
@@ -87,7 +91,7 @@ impl Repr {
             Repr::Bool => DataType::Boolean,
             Repr::Int2 => DataType::Int16,
             Repr::Int4 | Repr::Date => DataType::Int32,
-            Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => DataType::Int64,
+            Repr::Int8 | Repr::Timestamp | Repr::TimestampTz | Repr::Enum => DataType::Int64,
             Repr::Float4 => DataType::Float32,
             Repr::Float8 => DataType::Float64,
             Repr::Oid => DataType::UInt32,
@@ -144,7 +148,7 @@ impl Collector {
             Repr::Bool => Collector::Bool(BooleanBuilder::with_capacity(rows)),
             Repr::Int2 => Collector::Int2(Int16Builder::with_capacity(rows)),
             Repr::Int4 | Repr::Date => Collector::Int4(Int32Builder::with_capacity(rows)),
-            Repr::Int8 | Repr::Timestamp | Repr::TimestampTz => {
+            Repr::Int8 | Repr::Timestamp | Repr::TimestampTz | Repr::Enum => {
                 Collector::Int8(Int64Builder::with_capacity(rows))
             }
             Repr::Float4 => Collector::Float4(Float32Builder::with_capacity(rows)),
@@ -174,6 +178,7 @@ impl Collector {
             (Collector::Int8(to), Datum::Timestamp(value) | Datum::TimestampTz(value)) => {
                 to.append_value(*value)
             }
+            (Collector::Int8(to), Datum::Enum(member)) => to.append_value(enum_number(*member)),
             (Collector::Float4(to), Datum::Float4(value)) => to.append_value(*value),
             (Collector::Float8(to), Datum::Float8(value)) => to.append_value(*value),
             (Collector::Oid(to), Datum::Oid(value)) => to.append_value(*value),
@@ -260,6 +265,7 @@ pub(crate) enum Reader<'a> {
     Date(&'a Int32Array),
     Timestamp(&'a Int64Array),
     TimestampTz(&'a Int64Array),
+    Enum(&'a Int64Array),
     Uuid(&'a FixedSizeBinaryArray),
     Text(&'a StringViewArray),
     Numeric(&'a BinaryViewArray),
@@ -284,6 +290,7 @@ impl<'a> Reader<'a> {
             Repr::Date => Reader::Date(typed(array)),
             Repr::Timestamp => Reader::Timestamp(typed(array)),
             Repr::TimestampTz => Reader::TimestampTz(typed(array)),
+            Repr::Enum => Reader::Enum(typed(array)),
             Repr::Uuid => Reader::Uuid(typed(array)),
             Repr::Text => Reader::Text(typed(array)),
             Repr::Numeric => Reader::Numeric(typed(array)),
@@ -319,6 +326,7 @@ impl<'a> Reader<'a> {
             Reader::Date(array) => read!(array, value => Datum::Date(value)),
             Reader::Timestamp(array) => read!(array, value => Datum::Timestamp(value)),
             Reader::TimestampTz(array) => read!(array, value => Datum::TimestampTz(value)),
+            Reader::Enum(array) => read!(array, value => Datum::Enum(enum_member(value))),
             Reader::Uuid(array) => read!(array, value => {
                 Datum::Uuid(value.try_into().expect("a uuid has 16 bytes"))
             }),

@@ -157,6 +157,8 @@ impl DataFusion {
                 return Err(translator.error.take().unwrap_or_else(|| crate::choose::unsupported(&what)));
             }
         };
+        let of_session = translator.questions.ask(ctx.env, around)?;
+        around.of_session.get_or_init(|| of_session);
         let of_subqueries = self.answer(plan, &translator.subqueries, ctx, around)?;
         let cut = translator.team.map_or(Ok(None), |team| team.cut(&built.exec));
         let cut = team.zip(cut.map_err(|error| from_datafusion(&error))?);
@@ -197,9 +199,8 @@ impl DataFusion {
         let mut measured = Vec::new();
         for id in subqueries.iter().filter(|id| around.answers[id.index()].get().is_none()) {
             let subplan = &plan.subplans[id.index()];
-            let mut rows = self.start(plan, subplan.root, ctx, &around.frame, &mut |_, _| {
-                Err(PgError::internal("a subquery has rows supplied"))
-            })?;
+            // All that a subquery has supplied is the one row of a SELECT without FROM.
+            let mut rows = self.start(plan, subplan.root, ctx, &around.frame, &mut |_, take| take(&[]))?;
             let reading =
                 Reading { rows: &mut *rows, frame: around.frame.clone(), memory_bytes: self.memory_bytes };
             match Answer::of(subplan, reading) {
@@ -222,9 +223,9 @@ fn class(error: &PgError) -> String {
     error.code().as_str()[..2].to_owned()
 }
 
-/// Whether an error is about rows, or the room for them. Any other ends the statement in any case.
+/// Whether an error is about rows, the names that they ask the session for, or the room for them. Any other ends the statement in any case.
 fn is_about_rows(error: &PgError) -> bool {
-    matches!(class(error).as_str(), "21" | "22" | "53")
+    matches!(class(error).as_str(), "21" | "22" | "42" | "53")
 }
 
 impl Offload for DataFusion {

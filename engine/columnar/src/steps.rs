@@ -6,7 +6,7 @@ use crate::kernels;
 use crate::repr::{Collector, Reader, Repr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ElementSet, compare_with_elements, make_array, subscript};
-use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare, io};
+use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare};
 use redoubt_plan::program::{ArrayOp, Comparison, FastOp, Program, SiteId, Step};
 use redoubt_plan::{Slot, SlotSet};
 
@@ -62,6 +62,17 @@ pub(crate) fn is_inequality(code: &Code, step: &Step) -> bool {
     !matches!(comparison, None | Some(Comparison::Eq | Comparison::Ne))
 }
 
+/// Whether a step does no more than compare or add values.
+pub(crate) fn only_compares(code: &Code, step: &Step) -> bool {
+    let site = match step {
+        Step::Call { site, .. } => site,
+        Step::ArrayOp(op) => &op.site,
+        _ => return matches!(step, Step::Fast { .. } | Step::IsNull { .. } | Step::Not { .. }),
+    };
+    let proc_oid = code.call_sites[site.0 as usize].proc_oid;
+    FastOp::of_function(proc_oid).is_some() || kernels::comparison_of(proc_oid).is_some()
+}
+
 /// A step's result for operands of `rows` rows each.
 pub(crate) fn compute(
     around: &Surroundings,
@@ -73,6 +84,7 @@ pub(crate) fn compute(
     let known = |datum: &Datum| if let Datum::Bool(value) = datum { Some(*value) } else { None };
     match *step {
         Step::Fast { op, .. } => kernels::apply(op, &operands[0], &operands[1], rows),
+        Step::Call { site, .. } if let Some(result) = around.session_result(site) => result.map(Column::Same),
         Step::Call { function, strict, site, .. } => {
             let (context, site) = (around.context(site), &around.code.call_sites[site.0 as usize]);
             if let Some(column) = kernels::call(site.proc_oid, operands, rows)? {
@@ -112,10 +124,8 @@ pub(crate) fn compute(
             Ok(best.cloned().unwrap_or(Datum::Null))
         }),
         Step::ViaText { from, to, typmod, .. } => {
-            by_rows(layout(to)?, operands, rows, |values| match &values[0] {
-                Datum::Null => Ok(Datum::Null),
-                value => io::input(to, typmod, &io::output_string(value, from, &around.env)?, &around.env),
-            })
+            let repr = if around.is_enum(to) { Repr::Enum } else { layout(to)? };
+            by_rows(repr, operands, rows, |values| around.via_text(&values[0], from, (to, typmod)))
         }
         Step::ArrayOp(ref op) => against_elements(around, op, operands, rows),
         Step::MakeArray { element_type, multidim, .. } => {

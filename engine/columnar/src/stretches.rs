@@ -11,7 +11,7 @@ use crate::splice::{other_rows, splice};
 use redoubt_access::{Heap, Pushdown};
 use redoubt_buffer::{BlockNo, Count, Lsn};
 use redoubt_error::PgResult;
-use redoubt_functions::TupleDesc;
+use redoubt_functions::{Env, TupleDesc};
 use redoubt_txn::{Backend, Snapshot};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -254,12 +254,11 @@ fn pieces(
 /// Those of reading the table, and cancelling.
 pub fn prewarm(
     heap: Arc<Heap>,
-    desc: &TupleDesc,
+    (desc, env): (&TupleDesc, &dyn Env),
     snapshot: &Snapshot,
     cache_bytes: usize,
 ) -> PgResult<BlockNo> {
-    let attributes = (0..desc.attrs.len()).filter(|attribute| !desc.attrs[*attribute].dropped);
-    let wanted = attributes.filter_map(|attribute| ColumnId::of(desc, attribute)).collect();
+    let wanted = ColumnId::all(desc, env)?.into();
     let blocks = heap.nblocks();
     let mut stretches = Stretches::new(heap, snapshot, wanted, 0..blocks, cache_bytes);
     stretches.renews = true;
@@ -276,18 +275,18 @@ pub fn prewarm(
 /// Those of reading the table, and cancelling.
 pub fn renew(
     heap: &Arc<Heap>,
-    desc: &TupleDesc,
+    (desc, env): (&TupleDesc, &dyn Env),
     snapshot: &Snapshot,
     cache_bytes: usize,
     is_idle: impl Fn() -> bool,
 ) -> PgResult<()> {
-    let (end, mut last_wanted) = (heap.nblocks(), None);
+    let (all, end, mut last_wanted) = (ColumnId::all(desc, env)?, heap.nblocks(), None);
     for first in (0..end).step_by(STRETCH_BLOCKS as usize).filter(|_| is_idle()) {
         redoubt_functions::interrupts::check()?;
         let (held, Room::Memory) = CACHE.lock().peek(heap, first, cache_bytes) else { break };
         if let Some(held) = &held {
-            let all = (0..desc.attrs.len()).filter_map(|attribute| ColumnId::of(desc, attribute));
-            last_wanted = Some(all.filter(|id| held.columns.contains_key(id)).collect::<Arc<[_]>>());
+            last_wanted =
+                Some(all.iter().filter(|id| held.columns.contains_key(*id)).cloned().collect::<Arc<[_]>>());
         }
         let Some(wanted) = last_wanted.clone() else { continue };
         let blocks = first..end.min(first.saturating_add(STRETCH_BLOCKS));

@@ -4,6 +4,10 @@
 //! order of rows (float sums, `array_agg`) comes out as in the row executor. Their states have no form
 //! outside this process, so they can be neither merged nor spilled: the rows of groups that find no room are.
 
+mod moving;
+
+pub(crate) use moving::Moving;
+
 use crate::accumulate::passes;
 use crate::error::to_datafusion;
 use crate::evaluate::{Batch, Column, Surroundings};
@@ -16,6 +20,7 @@ use datafusion_expr::{EmitTo, GroupsAccumulator};
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::aggregate::AggState;
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{CallContext, Datum, Oid, key, types};
 use redoubt_plan::aggregate::{AggCall, FinalFunction, Transition};
 use redoubt_plan::node::SortKey;
@@ -48,6 +53,16 @@ struct State {
     blank: bool,
     /// DISTINCT: the keys of the arguments that have been taken in.
     seen: HashSet<Box<[u8]>>,
+}
+
+impl State {
+    fn new(call: &AggCall) -> State {
+        State {
+            state: AggState::Value(call.initial.clone()),
+            blank: call.initial.is_null(),
+            seen: HashSet::new(),
+        }
+    }
 }
 
 /// The states of a call.
@@ -93,14 +108,8 @@ impl Transitions {
     }
 
     fn grow(&mut self, total: usize) -> PgResult<()> {
-        let (initial, blank) = {
-            let call = self.call()?;
-            (call.initial.clone(), call.initial.is_null())
-        };
-        while self.states.len() < total {
-            let state = AggState::Value(initial.clone());
-            self.states.push(State { state, blank, seen: HashSet::new() });
-        }
+        let call = call_of(&self.around, self.node, self.at)?;
+        self.states.resize_with(total.max(self.states.len()), || State::new(call));
         Ok(())
     }
 
@@ -147,7 +156,15 @@ impl Transitions {
             if !order.is_empty() {
                 scratch.clear();
                 for (by, reader) in order.iter().zip(&readers[count..]) {
-                    key::encode(by.type_oid, &reader.get(row)?, by.descending, by.nulls_first, &mut scratch)?;
+                    let (order, value) =
+                        (ValueOrder { type_oid: by.type_oid, collator: by.collator }, reader.get(row)?);
+                    key::encode(
+                        by.type_oid,
+                        &order.stand_in(&value),
+                        by.descending,
+                        by.nulls_first,
+                        &mut scratch,
+                    )?;
                 }
                 self.waiting.push(group, &scratch, &args[1..])?;
                 continue;
@@ -206,7 +223,16 @@ fn take_in(call: &AggCall, context: &CallContext<'_>, state: &mut State, args: &
         }
     }
     state.blank = false;
-    match call.transition {
+    apply(call.transition, context, state, args)
+}
+
+fn apply(
+    transition: Transition,
+    context: &CallContext<'_>,
+    state: &mut State,
+    args: &mut [Datum],
+) -> PgResult<()> {
+    match transition {
         Transition::State(function) => function(context, &mut state.state, &args[1..]),
         Transition::Scalar(function) => {
             let AggState::Value(value) = &mut state.state else {

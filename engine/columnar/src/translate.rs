@@ -8,6 +8,7 @@
 mod group;
 mod join;
 mod layout;
+mod session_values;
 mod sort;
 mod subqueries;
 mod supplied;
@@ -25,6 +26,7 @@ use crate::evaluate::Surroundings;
 use crate::heap_scan::{HeapScanExec, Source};
 use crate::program_exec::{Output, ProgramExec, Runner, Work, schema_of};
 use crate::repr::Repr;
+use crate::session_values::Questions;
 use crate::supplied::Supplied;
 use datafusion_common::DataFusionError;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -87,6 +89,8 @@ pub(crate) struct Translator<'a> {
     probes: HashMap<NodeId, Vec<Work>>,
     /// Subqueries that have to run first.
     pub subqueries: Vec<SubPlanId>,
+    /// What the session has to tell first.
+    pub questions: Questions,
     /// Rows that the row executor has to supply first, by their nodes' numbers.
     pub supplied: BTreeMap<u32, Arc<Supplied>>,
     /// The layouts of slots written in the subtree.
@@ -115,6 +119,7 @@ impl<'a> Translator<'a> {
             sets: 0,
             probes: HashMap::new(),
             subqueries: Vec::new(),
+            questions: Questions::default(),
             supplied: BTreeMap::new(),
             layouts: HashMap::new(),
             built: Vec::new(),
@@ -198,7 +203,7 @@ impl<'a> Translator<'a> {
         let mut slots = Vec::with_capacity(scan.columns.len());
         for &(attno, slot) in &scan.columns {
             let attribute = attno as usize - 1;
-            let Some(column) = ColumnId::of(desc, attribute) else {
+            let Some(column) = ColumnId::of(desc, attribute, &self.plan.base_types) else {
                 return refuse(format!("columns of {}", layout::type_name(desc.attrs[attribute].type_oid)));
             };
             self.set_layout(slot, column.repr)?;
@@ -311,7 +316,7 @@ fn needs_order(plan: &Plan, root: NodeId) -> bool {
         NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
         NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::is_by_bytes(plan, key)),
         NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
-            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(root, at, call).has_parts())
+            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(plan, root, at, call).has_parts())
         }),
         _ => false,
     };

@@ -105,9 +105,16 @@ const OF_OUTPUT: &[Oid] = &[
     384, 395, 3058, 3059, 3153, 3154, 3176, 3198, 3199, 3200, 3201, 3271, 3272, 3273, 3274, 3539, 3540, 3787,
 ];
 
+/// The comparisons of enums, which look at their values alone.
+pub(crate) const OF_ENUMS: &[Oid] = &[3508, 3509, 3510, 3511, 3512, 3513];
+
+/// Stable and strict ones that the session calls once, if their arguments are constant: `current_user`, `session_user`,
+/// `current_database`, `current_schema`, `current_setting`, `transaction_timestamp`, `statement_timestamp`, `pg_has_role`.
+pub(crate) const OF_SESSION: &[Oid] = &[745, 746, 861, 1402, 2077, 2647, 2648, 2709, 2710, 3294];
+
 /// Whether a function, by `pg_proc.oid`, may run outside a session.
 pub(crate) fn is_verified(proc_oid: Oid) -> bool {
-    [IMMUTABLE, OF_SETTINGS, OF_OUTPUT].iter().any(|list| list.binary_search(&proc_oid).is_ok())
+    [IMMUTABLE, OF_SETTINGS, OF_OUTPUT, OF_ENUMS].iter().any(|list| list.binary_search(&proc_oid).is_ok())
 }
 
 #[cfg(test)]

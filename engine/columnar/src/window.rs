@@ -5,11 +5,13 @@
 
 mod frame;
 mod functions;
+mod reach;
 mod sliding;
 mod spilled;
 
-pub(crate) use frame::{Edge, Frame};
+pub(crate) use frame::{Edge, Frame, Runs};
 pub(crate) use functions::Function;
+pub(crate) use reach::Reach;
 
 use crate::error::to_datafusion;
 use crate::heap_scan::check_pending;
@@ -30,7 +32,7 @@ use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, Replac
 use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, Time};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
-use frame::Peers;
+use frame::{Frames, Peers};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use redoubt_error::PgResult;
 use redoubt_txn::Backend;
@@ -97,10 +99,20 @@ impl Window {
             columns.map(|at| Ok(take(all.column(at), order, None)?)).collect()
         };
         let peers = Peers::new(&sorted(self.keys.clone())?, self.partition_keys, all.num_rows())?;
+        let reached = |edge: &Edge, is_start| match edge {
+            Edge::Range(reach) if self.functions.iter().any(Function::looks_at_frame) => reach
+                .rows(&take(all.column(reach.column), order, None)?, &peers, is_start)
+                .map_err(to_datafusion),
+            _ => Ok(Vec::new()),
+        };
+        let reached = [reached(&self.frame.start, true)?, reached(&self.frame.end, false)?];
+        let frames = Frames { frame: &self.frame, peers: &peers, reached };
         let mut results = Vec::with_capacity(self.functions.len());
         for function in &self.functions {
             self.check_pending().map_err(to_datafusion)?;
-            results.push(function.compute(&sorted(function.columns.clone())?, &peers, self.frame)?);
+            results.push(
+                function.compute(&sorted(function.columns.clone())?, &frames, || self.check_pending())?,
+            );
         }
         Ok(results)
     }

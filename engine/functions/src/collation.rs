@@ -208,11 +208,12 @@ pub(crate) fn check_deterministic(ctx: &CallContext<'_>, purpose: &str) -> PgRes
 ///
 /// The methods that take an [`Env`] give each field of a row its own collation. The others use the one collator for
 /// all strings in the value.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ValueOrder {
     /// The values' type.
     pub type_oid: Oid,
     /// None for the order of code points.
+    #[serde(with = "crate::by_name::collator")]
     pub collator: Option<&'static Collator>,
 }
 

@@ -72,6 +72,10 @@ pub struct Plan {
     pub prunable_partitions: usize,
     /// Some table of it had pages. The estimates take a new table for one of ten pages even while it has none.
     pub has_pages: bool,
+    /// Policies hide rows of its tables.
+    pub has_policies: bool,
+    /// For each domain among its columns' types the type below, and `anyenum` for each enum. Only filled for another executor.
+    pub base_types: std::collections::BTreeMap<Oid, Oid>,
     /// The other plans that rules have made of the statement.
     pub rewritten: Option<Box<redoubt_analyze::query::Rewritten<Arc<Plan>>>>,
 }

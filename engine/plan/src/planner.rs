@@ -187,6 +187,8 @@ impl<'a> Builder<'a> {
             planning: None.into(),
             prunable_partitions: self.prunable_partitions.get(),
             has_pages: self.has_pages.get(),
+            has_policies: false,
+            base_types: Default::default(),
             rewritten: None,
         };
         liveness::annotate(&mut plan, &fixed);

@@ -83,6 +83,8 @@ pub fn plan_row(exprs: &[Expr], desc: &TupleDesc, ctx: &PlannerContext<'_>) -> P
         planning: None.into(),
         prunable_partitions: 0,
         has_pages: false,
+        has_policies: false,
+        base_types: Default::default(),
         rewritten: None,
     };
     Ok(RowProgram { plan, program, row, columns: count, outputs })

@@ -53,7 +53,9 @@ fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId
             return Ok(());
         };
         let heap = redoubt_exec::Relations::open(&scope, relation)?.heap;
-        renew(&heap, &table.desc, &scope.snapshot, tx.column_cache_bytes(), || instance.is_idle())
+        renew(&heap, (&table.desc, &scope.env()), &scope.snapshot, tx.column_cache_bytes(), || {
+            instance.is_idle()
+        })
     })?;
     session.commit_unanswered().map(drop)
 }

@@ -5,9 +5,10 @@ use crate::settings::{Parameter, Settings};
 use crate::transaction::Transaction;
 use redoubt_columnar::{
     DataFusion, INDEX_FACTOR, Peers, Rescans, Sharing, offload_all, offload_parts, runs_subqueries_once,
-    total_cost, uses_indexes,
+    total_cost, uses_indexes, with_base_types,
 };
 use redoubt_error::PgResult;
+use redoubt_functions::Env;
 use redoubt_plan::Plan;
 use redoubt_plan::facts::PlannerSettings;
 use std::sync::Arc;
@@ -85,8 +86,10 @@ impl Transaction<'_> {
         self,
         plan: Plan,
         fraction: f64,
+        env: &dyn Env,
         replan: impl FnOnce(&PlannerSettings) -> PgResult<Plan>,
     ) -> PgResult<Plan> {
+        let replan = |settings: &PlannerSettings| with_base_types(replan(settings)?, env);
         if self.datafusion_only() {
             return offload_all(replan(&PlannerSettings {
                 inlines_shared_ctes: true,
@@ -107,7 +110,7 @@ impl Transaction<'_> {
             return Ok(plan);
         }
         let (executor, has_indexes) = (self.datafusion(), uses_indexes(&plan));
-        let (plan, saved) = offload_parts(plan, min_cost, &executor, false);
+        let (plan, saved) = offload_parts(with_base_types(plan, env)?, min_cost, &executor, false);
         if !runs_subqueries_once(&plan) && rescans == 0.0 {
             return Ok(plan);
         }

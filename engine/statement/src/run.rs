@@ -173,22 +173,18 @@ impl<'s> Transaction<'s> {
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
         let plan = |query, settings: &PlannerSettings| {
             self.with_planner(scope, settings, |context| {
-                redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })
+                let plan =
+                    redoubt_plan::plan(query, &PlannerContext { tuple_fraction: fraction, ..*context })?;
+                Ok(Plan { has_policies: applied, ..plan })
             })
         };
         let by_rows = plan(query, &self.planner_settings())?;
-        let chosen = match applied {
-            false => self.choose_executor(by_rows, fraction, |settings| {
-                let mut query = again()?;
-                inline_calls(&scope.env(), &mut query)?;
-                plan(query, settings)
-            })?,
-            // DataFusion computes conditions over whole batches, hidden rows included.
-            true if self.datafusion_only() => {
-                return Err(PgError::unsupported("row-level security in DataFusion"));
-            }
-            true => by_rows,
-        };
+        let chosen = self.choose_executor(by_rows, fraction, &scope.env(), |settings| {
+            let mut query = again()?;
+            inline_calls(&scope.env(), &mut query)?;
+            scope.env().apply_policies(&mut query)?;
+            plan(query, settings)
+        })?;
         Ok(Planned { only_for, ..self.described(scope, chosen, params, guarded_functions, began)? })
     }
 

@@ -1,14 +1,15 @@
 //! Grouping and aggregates.
 
-use super::layout::repr_of;
+use super::layout::type_name;
 use super::sort::Ordering;
 use super::{Built, Translated, Translator, one_partition, refuse};
-use crate::aggregate::{Kind, PgAggregate, result_repr};
+use crate::aggregate::{Kind, PgAggregate};
 use crate::program_exec::{Output, Work};
 use crate::repeat::RepeatExec;
 use crate::repr::Repr;
 use crate::spilling::SpillingExec;
 use crate::transition::{EXACT, sort_keys};
+use crate::user_types::{FIRST_USER_OID, base_type};
 use datafusion_common::ScalarValue;
 use datafusion_expr::{AggregateUDF, Operator};
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -20,7 +21,7 @@ use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::repartition::RepartitionExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use redoubt_analyze::query::{Expr, SetOp};
-use redoubt_functions::{Datum, Oid, types};
+use redoubt_functions::{Datum, Oid, collation, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::node::{GroupKey, SetOperationNode};
 use redoubt_plan::range::RangeKind;
@@ -46,8 +47,9 @@ fn arg_type(call: &AggCall) -> Option<Oid> {
     }
 }
 
-pub(super) fn kind_of(node: NodeId, at: usize, call: &AggCall) -> Kind {
-    let arg = arg_type(call).map(|type_oid| Repr::of_type(type_oid).unwrap_or(Repr::Encoded));
+pub(super) fn kind_of(plan: &Plan, node: NodeId, at: usize, call: &AggCall) -> Kind {
+    let arg = arg_type(call)
+        .map(|type_oid| Repr::of_type(base_type(&plan.base_types, type_oid)).unwrap_or(Repr::Encoded));
     Kind::of_call(call, proc_oid(call), arg, node, at)
 }
 
@@ -58,7 +60,7 @@ pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregat
             .calls
             .iter()
             .enumerate()
-            .any(|(at, call)| matches!(kind_of(node, at, call), Kind::Call(..)))
+            .any(|(at, call)| matches!(kind_of(plan, node, at, call), Kind::Call(..)))
 }
 
 /// Whether the order of its rows at most decides which of equal values a call shows.
@@ -77,7 +79,7 @@ pub(super) fn is_by_bytes(plan: &Plan, key: &GroupKey) -> bool {
         types::BPCHAR | types::NUMERIC => {
             key.expr.ty().type_oid == key.equality.type_oid && key.expr.ty().typmod >= 0
         }
-        type_oid => Repr::of_type(type_oid).is_some_and(Repr::is_identity),
+        type_oid => Repr::of_type(base_type(&plan.base_types, type_oid)).is_some_and(Repr::is_identity),
     }
 }
 
@@ -137,7 +139,7 @@ impl Grouping {
             self.keys.push((at, Some((out, repr))));
             return Ok(());
         }
-        let key = Output::Key { slot, type_oid, descending: false, nulls_first: false, keep_null: false };
+        let key = Output::equality_key(slot, type_oid, false);
         let at = self.push(key);
         self.keys.push((at, None));
         self.first(slot, repr, out);
@@ -306,10 +308,18 @@ impl Translator<'_> {
         if aggregate.proc_oid >= FIRST_USER_OID {
             return refuse(format!("aggregate {}", aggregate.name));
         }
+        if let Some(type_oid) = aggregate.arg_types.iter().find(|type_oid| **type_oid >= FIRST_USER_OID)
+            && !matches!(&*aggregate.name, "count" | "min" | "max")
+        {
+            return refuse(format!("aggregate {} of {}", aggregate.name, type_name(*type_oid)));
+        }
         let only_counts =
             &*aggregate.name == "count" && call.distinct.iter().flatten().all(|key| key.collator.is_none());
-        if call.collated && !only_counts {
-            return refuse(format!("aggregate {} under a language's collation", aggregate.name));
+        if call.collated && !only_counts && !collation::is_basic(aggregate.input_collation) {
+            return refuse(format!(
+                "aggregate {} under another collation than the database's",
+                aggregate.name
+            ));
         }
         let is_constant = |arg: &Expr| matches!(arg, Expr::Const { .. } | Expr::Param { .. });
         if call.hypothetical || !aggregate.args[..aggregate.direct_args].iter().all(is_constant) {
@@ -325,7 +335,7 @@ impl Translator<'_> {
             let slot = call.args.plus(arg);
             let repr = match self.layout(slot) {
                 Some(repr) => repr,
-                None => repr_of(*type_oid)?,
+                None => self.base_repr(*type_oid)?,
             };
             args.push((slot, repr));
         }
@@ -335,18 +345,14 @@ impl Translator<'_> {
     /// One aggregate call: checked, and its arguments added to the input.
     fn call(&mut self, id: NodeId, at: usize, call: &AggCall, grouping: &mut Grouping) -> Translated<()> {
         let Expr::Aggregate(aggregate) = &call.expr else { return refuse("an aggregate without a name") };
-        let (kind, mut args) = (kind_of(id, at, call), self.arguments(call)?);
+        let (kind, mut args) = (kind_of(self.plan, id, at, call), self.arguments(call)?);
         for key in sort_keys(call).iter().filter(|_| matches!(kind, Kind::Call(..))) {
-            let Ordering { slot, type_oid, .. } = Ordering::of(key)?;
-            repr_of(type_oid)?;
+            let Ordering { slot, order, .. } = Ordering::of(key)?;
+            self.base_repr(order.type_oid)?;
             args.push((slot, self.layout_or_any(slot)));
         }
-        let Some(result) = result_repr(call) else {
-            return refuse(format!(
-                "aggregate {} of {}",
-                aggregate.name,
-                super::layout::type_name(call.result_type)
-            ));
+        let Ok(result) = self.base_repr(call.result_type) else {
+            return refuse(format!("aggregate {} of {}", aggregate.name, type_name(call.result_type)));
         };
         self.set_layout(call.out, result)?;
         let number = grouping.work.len();
@@ -460,6 +466,3 @@ impl Translator<'_> {
         Ok(Built { exec: spilling(exec), columns })
     }
 }
-
-/// Objects with smaller OIDs are built in.
-const FIRST_USER_OID: Oid = 16384;

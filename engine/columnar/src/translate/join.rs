@@ -247,7 +247,7 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
         return refuse("a join of columns of different types");
     }
     let type_oid = key.outer_type;
-    Ok(Output::Key { slot, type_oid, descending: false, nulls_first: false, keep_null: true })
+    Ok(Output::equality_key(slot, type_oid, true))
 }
 
 /// With the outer input on DataFusion's right.

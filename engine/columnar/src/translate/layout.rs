@@ -2,7 +2,9 @@
 
 use super::{Refusal, Translated, Translator, refuse};
 use crate::repr::Repr;
-use crate::verified::is_verified;
+use crate::steps;
+use crate::user_types::base_type;
+use crate::verified::{OF_ENUMS, OF_SESSION, is_verified};
 use redoubt_functions::{Oid, builtin_type_name, types};
 use redoubt_plan::program::{CallSite, FastOp, Program, SiteId, Step, Value};
 use redoubt_plan::{Slot, can_relabel};
@@ -34,6 +36,11 @@ impl Translator<'_> {
         self.layout(slot).unwrap_or(Repr::Encoded)
     }
 
+    /// As [`repr_of`], for values that are only compared and passed on: they may be of a domain or an enum.
+    pub(super) fn base_repr(&self, type_oid: Oid) -> Translated<Repr> {
+        repr_of(base_type(&self.plan.base_types, type_oid))
+    }
+
     /// Checks a value's program and gives its layout.
     pub(super) fn learn_value(&mut self, value: &Value) -> Translated<Repr> {
         self.learn(&value.program)?;
@@ -42,14 +49,20 @@ impl Translator<'_> {
 
     /// Checks a program's steps, and notes the layouts of what it computes.
     pub(super) fn learn(&mut self, program: &Program) -> Translated<()> {
-        program.steps.iter().try_for_each(|step| self.learn_step(step))
+        program.steps.iter().try_for_each(|step| self.learn_step(step, program))
     }
 
-    fn learn_step(&mut self, step: &Step) -> Translated<()> {
+    fn learn_step(&mut self, step: &Step, program: &Program) -> Translated<()> {
         let boolean = |out: &Slot| Some((*out, Repr::Bool));
         let written = match step {
             Step::Copy { from, to } => self.layout(*from).map(|repr| (*to, repr)),
             Step::Fast { op, out, .. } => Some((*out, fast_repr(*op))),
+            Step::Call { function, out, site, .. }
+                if OF_SESSION.contains(&self.plan.call_sites[site.0 as usize].proc_oid) =>
+            {
+                let (args, _) = steps::slots(&self.around.code, step);
+                Some((*out, self.ask_call((*function, *site), args, program)?))
+            }
             Step::Call { out, site, .. } => Some((*out, self.call_repr(*site)?)),
             Step::And { out, .. } | Step::Or { out, .. } | Step::Not { out, .. } => boolean(out),
             Step::IsNull { out, .. } | Step::BooleanTest { out, .. } => boolean(out),
@@ -63,8 +76,8 @@ impl Translator<'_> {
             }
             Step::MinMax { type_oid, out, .. } => Some((*out, repr_of(*type_oid)?)),
             Step::ViaText { from, to, out, .. } => {
-                repr_of(*from)?;
-                Some((*out, repr_of(*to)?))
+                self.ask_text_form(*from)?;
+                Some((*out, self.ask_text_form(*to)?))
             }
             Step::ArrayOp(op) => {
                 let site = &self.plan.call_sites[op.site.0 as usize];
@@ -76,7 +89,7 @@ impl Translator<'_> {
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
             Step::SubPlan { id, out } => self.learn_subquery(*id)?.map(|repr| (*out, repr)),
             Step::MakeArray { element_type, out, .. } => {
-                repr_of(*element_type)?;
+                self.base_repr(*element_type)?;
                 Some((*out, Repr::Encoded))
             }
             Step::Subscript(op) => {
@@ -87,7 +100,7 @@ impl Translator<'_> {
                 return refuse("casts of arrays and assignments to their parts");
             }
             Step::MakeRow(_) | Step::Field { .. } | Step::RowIsNull { .. } => return refuse("row values"),
-            Step::CheckDomain { .. } => return refuse("domains"),
+            Step::CheckDomain { .. } => return refuse("casts to domains with constraints"),
             Step::Unsupported(what) => return refuse(what.to_string()),
         };
         match written {
@@ -97,7 +110,7 @@ impl Translator<'_> {
     }
 
     fn check_call(&self, site: SiteId) -> Translated<()> {
-        let site = &self.plan.call_sites[site.0 as usize];
+        let site = &self.around.code.call_sites[site.0 as usize];
         if !is_verified(site.proc_oid) || !redoubt_functions::collation::is_basic(site.collation) {
             return refuse(match &*site.name {
                 "" => format!("a cast to {}", type_name(site.result_type)),
@@ -107,7 +120,7 @@ impl Translator<'_> {
         // A literal that is passed for "any" has no type, and is a text.
         site.arg_types
             .iter()
-            .filter(|type_oid| **type_oid != types::UNKNOWN)
+            .filter(|type_oid| **type_oid != types::UNKNOWN && !OF_ENUMS.contains(&site.proc_oid))
             .try_for_each(|type_oid| repr_of(*type_oid).map(drop))
     }
 

@@ -14,6 +14,7 @@ use datafusion_physical_plan::sorts::sort::SortExec;
 use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, SqlState, code};
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy};
 use redoubt_plan::node::{Bound, Limit, SortKey};
@@ -27,21 +28,18 @@ const MAX_HEAP_ROWS: usize = 1 << 16;
 /// A key to sort by: a slot and how it orders.
 pub(super) struct Ordering {
     pub slot: Slot,
-    pub type_oid: redoubt_functions::Oid,
+    pub order: ValueOrder,
     pub descending: bool,
     pub nulls_first: bool,
 }
 
 impl Ordering {
     pub(super) fn of(key: &SortKey) -> Translated<Ordering> {
-        if key.collator.is_some() {
-            return refuse("sorting by a language's collation");
-        }
         if key.less.is_some() {
             return refuse("ORDER BY ... USING an operator of its own");
         }
-        let SortKey { slot, type_oid, descending, nulls_first, .. } = *key;
-        Ok(Ordering { slot, type_oid, descending, nulls_first })
+        let SortKey { slot, type_oid, collator, descending, nulls_first, .. } = *key;
+        Ok(Ordering { slot, order: ValueOrder { type_oid, collator }, descending, nulls_first })
     }
 }
 
@@ -115,12 +113,12 @@ impl Translator<'_> {
     /// Columns that Arrow orders as PostgreSQL does sort as they are, all others by their key bytes, in which direction
     /// and NULLs are already.
     pub(super) fn sort_column(&self, key: &Ordering) -> (Output, SortOptions) {
-        let &Ordering { slot, type_oid, descending, nulls_first } = key;
+        let &Ordering { slot, order, descending, nulls_first } = key;
         let repr = self.layout_or_any(slot);
-        if repr.is_identity() && type_oid != types::BPCHAR {
+        if repr.is_identity() && order.type_oid != types::BPCHAR && order.collator.is_none() {
             return (Output::Slot(slot, repr), SortOptions { descending, nulls_first });
         }
-        let key = Output::Key { slot, type_oid, descending, nulls_first, keep_null: false };
+        let key = Output::Key { slot, order, descending, nulls_first, keep_null: false };
         (key, SortOptions { descending: false, nulls_first: false })
     }
 

@@ -1,12 +1,11 @@
 //! Which subqueries in expressions can run before the subtree that has them (`crate::subquery`).
 
-use super::layout::repr_of;
 use super::{Translated, Translator, refuse};
 use crate::repr::Repr;
 use crate::subquery::MAX_KEYS;
 use redoubt_plan::node::KeyEquality;
 use redoubt_plan::subplan::{HashedKey, SubPlanId, SubPlanKind};
-use redoubt_plan::{NodeId, Plan};
+use redoubt_plan::{NodeId, NodeKind, Plan};
 
 /// Whether a subtree reads nothing from outside but the statement's parameters.
 pub(crate) fn is_independent(plan: &Plan, root: NodeId) -> bool {
@@ -24,20 +23,25 @@ impl Translator<'_> {
         let mut inner = Translator::new(&around, None, None, 1);
         inner.translate(subplan.root)?;
         // No row might come to it, and the row executor cannot go on after an error of its own.
-        if !inner.supplied.is_empty() {
+        let is_bare =
+            |id: &u32| matches!(self.plan_node(NodeId(*id)).kind, NodeKind::Result { once: None, .. });
+        if !inner.supplied.keys().all(is_bare) {
             return refuse("subqueries in expressions that read other rows than tables'");
         }
         self.subqueries.push(id);
         match &subplan.kind {
             SubPlanKind::Exists => Ok(Some(Repr::Bool)),
             SubPlanKind::Scalar => Ok(inner.layout(subplan.columns[0])),
-            SubPlanKind::Array { element_type, .. } => repr_of(*element_type).map(|_| Some(Repr::Encoded)),
+            SubPlanKind::Array { element_type, .. } => {
+                self.base_repr(*element_type).map(|_| Some(Repr::Encoded))
+            }
             SubPlanKind::HashedAny { keys, .. } if keys.len() > MAX_KEYS => {
                 refuse(format!("IN over a subquery of more than {MAX_KEYS} columns"))
             }
             SubPlanKind::HashedAny { left, keys, .. } => {
                 self.learn(left)?;
-                if keys.iter().all(|key| is_by_key(key, self.layout(key.left), inner.layout(key.right))) {
+                if keys.iter().all(|key| self.is_by_key(key, self.layout(key.left), inner.layout(key.right)))
+                {
                     Ok(Some(Repr::Bool))
                 } else {
                     refuse("IN over a subquery of this type")
@@ -52,11 +56,11 @@ impl Translator<'_> {
             }
         }
     }
-}
 
-/// Whether two values are equal if they are as integers, or if their bytes as keys are.
-fn is_by_key(key: &HashedKey, left: Option<Repr>, right: Option<Repr>) -> bool {
-    let KeyEquality { type_oid, function, collator } = &key.equality;
-    let are_integers = [left, right].into_iter().all(|repr| repr.is_some_and(Repr::is_integer));
-    are_integers || function.is_none() && collator.is_none() && Repr::of_type(*type_oid).is_some()
+    /// Whether two values are equal if they are as integers, or if their bytes as keys are.
+    fn is_by_key(&self, key: &HashedKey, left: Option<Repr>, right: Option<Repr>) -> bool {
+        let KeyEquality { type_oid, function, collator } = &key.equality;
+        let are_integers = [left, right].into_iter().all(|repr| repr.is_some_and(Repr::is_integer));
+        are_integers || function.is_none() && collator.is_none() && self.base_repr(*type_oid).is_ok()
+    }
 }

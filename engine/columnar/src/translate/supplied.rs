@@ -1,7 +1,6 @@
 //! Which nodes the row executor may run ahead of their subtree (`crate::supplied`). It may have to run them again, so they
 //! must have no effects.
 
-use super::layout::repr_of;
 use super::{Built, Translated, Translator, refuse};
 use crate::program_exec::Output;
 use crate::supplied::Supplied;
@@ -27,7 +26,7 @@ impl Translator<'_> {
         let (range, wanted) = self.supplied_columns(&self.plan_node(id).kind)?;
         let mut columns = Vec::with_capacity(wanted.len());
         for (at, slot) in wanted {
-            let repr = repr_of(self.plan.ranges[range].columns[at].type_oid)?;
+            let repr = self.base_repr(self.plan.ranges[range].columns[at].type_oid)?;
             self.set_layout(slot, repr)?;
             columns.push((slot, repr));
         }

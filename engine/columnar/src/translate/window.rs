@@ -1,18 +1,18 @@
 //! Window functions.
 
 use super::group::{is_by_bytes, kind_of};
-use super::layout::repr_of;
 use super::sort::Ordering;
 use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::aggregate::PgAggregate;
 use crate::program_exec::{Output, Work};
 use crate::repr::Repr;
-use crate::window::{Edge, Frame, Function, Window, WindowExec};
-use redoubt_analyze::query::{FrameExclude, FrameMode};
+use crate::transition::collects;
+use crate::window::{Edge, Frame, Function, Reach, Window, WindowExec};
+use redoubt_analyze::query::FrameMode;
 use redoubt_error::{PgError, code};
 use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
-use redoubt_plan::program::{Program, Step};
+use redoubt_plan::program::{Program, Step, Value};
 use redoubt_plan::window::{Bound, BuiltinWindow, WindowFunction, Windowing};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
 use std::sync::Arc;
@@ -56,10 +56,10 @@ impl Translator<'_> {
         for key in node.partition.iter().chain(&node.order) {
             input.push(self.equality_column(key)?);
         }
-        let (keys, frame) = (first_key..input.width, self.frame(node)?);
+        let (keys, frame) = (first_key..input.width, self.frame(node, &mut input)?);
         let mut functions = Vec::with_capacity(node.calls.len());
         for (at, call) in node.calls.iter().enumerate() {
-            let function = self.window_function((id, at), node, frame, &mut input)?;
+            let function = self.window_function((id, at), node, &frame, &mut input)?;
             self.set_layout(call.out, function.result)?;
             columns.push(Some((call.out, function.result)));
             functions.push(function);
@@ -89,48 +89,62 @@ impl Translator<'_> {
         Ok(if is_by_bytes(self.plan, key) {
             Output::Slot(slot, self.layout_or_any(slot))
         } else {
-            Output::Key { slot, type_oid, descending: false, nulls_first: false, keep_null: false }
+            Output::equality_key(slot, type_oid, false)
         })
     }
 
-    fn frame(&mut self, node: &Windowing) -> Translated<Frame> {
-        let frame = &node.frame;
-        if frame.exclude != FrameExclude::NoOthers || frame.in_range.is_some() {
-            return refuse("a frame with EXCLUDE, or RANGE with an offset,");
-        }
-        let edge = if frame.mode == FrameMode::Rows { Edge::Rows } else { Edge::Groups };
-        let (start, end) = (self.offset(&frame.start, "starting")?, self.offset(&frame.end, "ending")?);
-        Ok(Frame { start: start.map_or(Edge::Unbounded, edge), end: end.map_or(Edge::Unbounded, edge) })
+    fn frame(&mut self, node: &Windowing, input: &mut Input) -> Translated<Frame> {
+        let (start, end) = (self.edge(node, true, input)?, self.edge(node, false, input)?);
+        Ok(Frame { start, end, exclude: node.frame.exclude })
     }
 
-    /// From the current row; nothing if unbounded.
-    fn offset(&mut self, bound: &Bound, which: &str) -> Translated<Option<i64>> {
-        let (value, sign) = match bound {
-            Bound::UnboundedPreceding | Bound::UnboundedFollowing => return Ok(None),
-            Bound::CurrentRow => return Ok(Some(0)),
-            Bound::Preceding(value) => (value, -1),
-            Bound::Following(value) => (value, 1),
+    fn edge(&mut self, node: &Windowing, is_start: bool, input: &mut Input) -> Translated<Edge> {
+        let frame = &node.frame;
+        let (bound, which) = if is_start { (&frame.start, "starting") } else { (&frame.end, "ending") };
+        let counted = if frame.mode == FrameMode::Rows { Edge::Rows } else { Edge::Groups };
+        let (offset, precedes) = match bound {
+            Bound::UnboundedPreceding | Bound::UnboundedFollowing => return Ok(Edge::Unbounded),
+            Bound::CurrentRow => return Ok(counted(0)),
+            Bound::Preceding(value) => (self.offset(value, which)?, true),
+            Bound::Following(value) => (self.offset(value, which)?, false),
         };
-        match self.around.frame[value.slot.index()] {
-            Datum::Int8(offset @ 0..) if value.program.steps.is_empty() => Ok(Some(sign * offset)),
-            Datum::Int8(_) if value.program.steps.is_empty() => {
-                let message = format!("frame {which} offset must not be negative");
-                self.error = Some(PgError::new(code::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
-                refuse("a negative offset")
-            }
-            _ => refuse("a frame whose offset is no constant"),
+        let in_range = frame.in_range.as_ref().and_then(|both| if is_start { both.start } else { both.end });
+        let Some(in_range) = in_range else {
+            let Datum::Int8(count) = offset else { unreachable!("rows and groups are counted by a bigint") };
+            return Ok(counted(if precedes { -count } else { count }));
+        };
+        // Adding the offset might fail for a row that the row executor does not come to.
+        if node.run_condition.is_some() {
+            return refuse("RANGE with an offset in a window that ends early");
         }
+        let key = &node.order_keys[0];
+        let (repr, descending) = (self.base_repr(key.type_oid)?, key.descending);
+        let (column, around) = (input.push(Output::Slot(key.slot, repr)), self.around.clone());
+        Ok(Edge::Range(Reach { around, in_range, offset, precedes, column, repr, descending }))
+    }
+
+    fn offset(&mut self, value: &Value, which: &str) -> Translated<Datum> {
+        let (code, what) = match &self.around.frame[value.slot.index()] {
+            _ if !value.program.steps.is_empty() => return refuse("a frame whose offset is no constant"),
+            // A parameter has no value until the plan runs.
+            Datum::Null if self.open.is_none() => return Ok(Datum::Int8(0)),
+            Datum::Null => (code::NULL_VALUE_NOT_ALLOWED, "null"),
+            Datum::Int8(..0) => (code::INVALID_PRECEDING_OR_FOLLOWING_SIZE, "negative"),
+            offset => return Ok(offset.clone()),
+        };
+        self.error = Some(PgError::new(code, format!("frame {which} offset must not be {what}")));
+        refuse(format!("a {what} offset"))
     }
 
     fn window_function(
         &mut self,
         (id, at): (NodeId, usize),
         node: &Windowing,
-        frame: Frame,
+        frame: &Frame,
         input: &mut Input,
     ) -> Translated<Function> {
         let (call, first) = (&node.calls[at], input.width);
-        let result = repr_of(call.result_type)?;
+        let result = self.base_repr(call.result_type)?;
         // Arguments are computed for all rows, and must not fail where the row executor does not look.
         let require = |program: &Program, is_run_for_all: bool| {
             let copies = program.steps.iter().all(|step| matches!(step, Step::Copy { .. }));
@@ -156,8 +170,9 @@ impl Translator<'_> {
         for program in aggregate.filter.iter().map(|filter| &filter.program).chain([&aggregate.program]) {
             require(program, frame.has_current_row())?;
         }
-        let (kind, args) = (kind_of(id, at, aggregate), self.arguments(aggregate)?);
-        if !kind.has_parts() && !frame.is_partition() {
+        let (kind, args) = (kind_of(self.plan, id, at, aggregate), self.arguments(aggregate)?);
+        // Each row would keep a copy of a result of any size.
+        if !kind.has_parts() && !frame.is_partition() && (collects(aggregate) || result == Repr::Text) {
             return refuse("this aggregate over a part of a partition");
         }
         let is_filtered = aggregate.filter.is_some();

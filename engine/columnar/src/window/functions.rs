@@ -1,12 +1,13 @@
 //! One window function's results for all rows, from its arguments in the rows' order.
 
-use super::frame::{Frame, Peers, Place};
+use super::frame::{Frames, Peers, Place, Runs};
 use super::sliding::slide;
 use crate::accumulate::passes;
 use crate::accumulate_numeric::Sum;
 use crate::aggregate::{Kind, PgAggregate};
 use crate::error::to_datafusion;
 use crate::repr::{Collector, Repr, widen};
+use crate::transition::Moving;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, UInt32Array,
     make_comparator, new_null_array,
@@ -39,7 +40,6 @@ impl Function {
         Function { what: What::Builtin(kind), columns, result }
     }
 
-    /// Unless the frame is the whole partition, the aggregate must be one that has parts.
     pub(crate) fn aggregate(
         aggregate: PgAggregate,
         is_filtered: bool,
@@ -49,9 +49,20 @@ impl Function {
         Function { what: What::Aggregate { aggregate, is_filtered }, columns, result }
     }
 
-    pub(super) fn compute(&self, args: &[ArrayRef], peers: &Peers, frame: Frame) -> Result<ArrayRef> {
+    pub(super) fn looks_at_frame(&self) -> bool {
+        use BuiltinWindow::{FirstValue, LastValue, NthValue};
+        matches!(self.what, What::Aggregate { .. } | What::Builtin(FirstValue | LastValue | NthValue))
+    }
+
+    pub(super) fn compute(
+        &self,
+        args: &[ArrayRef],
+        frames: &Frames<'_>,
+        check_pending: impl Fn() -> PgResult<()>,
+    ) -> Result<ArrayRef> {
+        let Frames { frame, peers, .. } = frames;
         let (aggregate, is_filtered) = match &self.what {
-            What::Builtin(kind) => return builtin(*kind, args, peers, frame),
+            What::Builtin(kind) => return builtin(*kind, args, frames),
             What::Aggregate { aggregate, is_filtered } => (aggregate, *is_filtered),
         };
         let (args, filter) = args.split_at(args.len() - usize::from(is_filtered));
@@ -63,15 +74,19 @@ impl Function {
             let groups = UInt32Array::from_iter_values(groups.iter().map(|group| *group as u32));
             return Ok(take(&accumulator.evaluate(EmitTo::All)?, &groups, None)?);
         }
-        let frames = peers.places().map(|place| place.frame(frame));
+        let frames = frames.all();
         match aggregate.kind {
+            Kind::Call(node, at) => Moving::new(aggregate, (node, at), args, filter)
+                .and_then(|moving| moving.results(frames, check_pending))
+                .map_err(to_datafusion),
             kind @ (Kind::Min | Kind::Max) => extremes(kind == Kind::Max, &args[0], filter, frames),
             kind => sums(kind, args.first(), filter, frames, self.result).map_err(to_datafusion),
         }
     }
 }
 
-fn builtin(kind: BuiltinWindow, args: &[ArrayRef], peers: &Peers, frame: Frame) -> Result<ArrayRef> {
+fn builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Result<ArrayRef> {
+    let peers = frames.peers;
     let numbers = |of: fn(&Place<'_>) -> usize| -> ArrayRef {
         Arc::new(Int64Array::from_iter_values(peers.places().map(|place| of(&place) as i64 + 1)))
     };
@@ -80,9 +95,8 @@ fn builtin(kind: BuiltinWindow, args: &[ArrayRef], peers: &Peers, frame: Frame) 
             peers.places().map(|place| of(place.peers(), place.partition_rows())),
         ))
     };
-    let values = |of: fn(Range<usize>) -> Option<usize>| {
-        let rows: UInt32Array =
-            peers.places().map(|place| of(place.frame(frame)).map(|row| row as u32)).collect();
+    let values = |of: fn(Runs) -> Option<usize>| {
+        let rows: UInt32Array = frames.all().map(|runs| of(runs).map(|row| row as u32)).collect();
         take(&args[0], &rows, None)
     };
     Ok(match kind {
@@ -100,10 +114,10 @@ fn builtin(kind: BuiltinWindow, args: &[ArrayRef], peers: &Peers, frame: Frame) 
         }
         BuiltinWindow::Lag => shifted(args, peers, -1)?,
         BuiltinWindow::Lead => shifted(args, peers, 1)?,
-        BuiltinWindow::FirstValue => values(|mut rows| rows.next())?,
-        BuiltinWindow::LastValue => values(|mut rows| rows.next_back())?,
+        BuiltinWindow::FirstValue => values(|runs| runs.into_iter().flatten().next())?,
+        BuiltinWindow::LastValue => values(|runs| runs.into_iter().flatten().next_back())?,
         BuiltinWindow::NthValue => {
-            let rows = peers.places().map(|place| nth(place.frame(frame), integer(&args[1], place.row)));
+            let rows = frames.all().enumerate().map(|(row, runs)| nth(runs, integer(&args[1], row)));
             take(&args[0], &rows.collect::<PgResult<UInt32Array>>().map_err(to_datafusion)?, None)?
         }
     })
@@ -131,10 +145,12 @@ fn tile(place: &Place<'_>, buckets: Option<isize>) -> PgResult<Option<i32>> {
     Ok(Some(bucket as i32 + 1))
 }
 
-fn nth(mut rows: Range<usize>, number: Option<isize>) -> PgResult<Option<u32>> {
+fn nth([before, own, behind]: Runs, number: Option<isize>) -> PgResult<Option<u32>> {
     match number {
         None => Ok(None),
-        Some(number @ 1..) => Ok(rows.nth(number as usize - 1).map(|row| row as u32)),
+        Some(number @ 1..) => {
+            Ok(before.chain(own).chain(behind).nth(number as usize - 1).map(|row| row as u32))
+        }
         Some(_) => Err(PgError::new(
             code::INVALID_ARGUMENT_FOR_NTH_VALUE,
             "argument of nth_value must be greater than zero",
@@ -168,7 +184,7 @@ fn extremes(
     is_max: bool,
     values: &ArrayRef,
     filter: Option<&BooleanArray>,
-    frames: impl Iterator<Item = Range<usize>>,
+    frames: impl Iterator<Item = Runs>,
 ) -> Result<ArrayRef> {
     let compare = make_comparator(values, values, SortOptions { descending: is_max, nulls_first: false })?;
     let mut rows = Vec::with_capacity(values.len());
@@ -193,7 +209,7 @@ fn sums(
     kind: Kind,
     values: Option<&ArrayRef>,
     filter: Option<&BooleanArray>,
-    frames: impl Iterator<Item = Range<usize>>,
+    frames: impl Iterator<Item = Runs>,
     result: Repr,
 ) -> PgResult<ArrayRef> {
     let summed = values.filter(|_| !matches!(kind, Kind::CountRows | Kind::CountValues));

@@ -1,43 +1,69 @@
 //! An aggregate over a frame that moves forward, without an inverse: two stacks, so that each row is combined twice.
 
+use super::frame::Runs;
 use redoubt_error::PgResult;
 use std::ops::Range;
 
 /// Calls `emit` with the combination of each frame's rows. `combine` adds later rows to earlier ones.
 pub(super) fn slide<S: Clone + Default>(
-    frames: impl Iterator<Item = Range<usize>>,
+    frames: impl Iterator<Item = Runs>,
     of_row: impl Fn(usize) -> PgResult<S>,
     combine: impl Fn(&mut S, &S) -> PgResult<()>,
     mut emit: impl FnMut(&S) -> PgResult<()>,
 ) -> PgResult<()> {
-    // `front[n]` has the n + 1 rows before `middle`, `back` those from there up to `end`.
-    let (mut front, mut back, mut middle, mut end) = (Vec::<S>::new(), S::default(), 0, 0);
-    for frame in frames {
-        if frame.start >= end {
-            (back, middle, end) = (S::default(), frame.start, frame.start);
-        }
-        for row in end..frame.end {
-            combine(&mut back, &of_row(row)?)?;
-        }
-        end = frame.end;
-        if frame.start > middle {
-            front.clear();
-            for row in frame.clone().rev() {
-                let mut state = of_row(row)?;
-                front.last().map_or(Ok(()), |later| combine(&mut state, later))?;
-                front.push(state);
+    let mut stacks: [Stacks<S>; 3] = Default::default();
+    for runs in frames {
+        let mut all = None;
+        for (stacks, run) in stacks.iter_mut().zip(runs).filter(|(_, run)| !run.is_empty()) {
+            let state = stacks.over(run, &of_row, &combine)?;
+            match &mut all {
+                None => all = Some(state),
+                Some(earlier) => combine(earlier, &state)?,
             }
-            (back, middle) = (S::default(), end);
         }
-        if frame.start == middle {
-            emit(&back)?;
-        } else {
-            let mut state = front[middle - frame.start - 1].clone();
-            combine(&mut state, &back)?;
-            emit(&state)?;
-        }
+        emit(&all.unwrap_or_default())?;
     }
     Ok(())
+}
+
+/// `front[n]` has the n + 1 rows before `middle`, `back` those from there up to `end`.
+#[derive(Default)]
+struct Stacks<S> {
+    front: Vec<S>,
+    back: S,
+    middle: usize,
+    end: usize,
+}
+
+impl<S: Clone + Default> Stacks<S> {
+    fn over(
+        &mut self,
+        run: Range<usize>,
+        of_row: impl Fn(usize) -> PgResult<S>,
+        combine: impl Fn(&mut S, &S) -> PgResult<()>,
+    ) -> PgResult<S> {
+        if run.start >= self.end {
+            (self.back, self.middle, self.end) = (S::default(), run.start, run.start);
+        }
+        for row in self.end..run.end {
+            combine(&mut self.back, &of_row(row)?)?;
+        }
+        self.end = run.end;
+        if run.start > self.middle {
+            self.front.clear();
+            for row in run.clone().rev() {
+                let mut state = of_row(row)?;
+                self.front.last().map_or(Ok(()), |later| combine(&mut state, later))?;
+                self.front.push(state);
+            }
+            (self.back, self.middle) = (S::default(), self.end);
+        }
+        if run.start == self.middle {
+            return Ok(self.back.clone());
+        }
+        let mut state = self.front[self.middle - run.start - 1].clone();
+        combine(&mut state, &self.back).map(|()| state)
+    }
 }
 
 #[cfg(test)]
@@ -58,7 +84,8 @@ mod tests {
                 got.push(rows.clone());
                 Ok(())
             };
-            slide(frames.clone(), |row| Ok(vec![row]), join, keep).expect("nothing fails");
+            slide(frames.clone().map(|run| [run, 0..0, 0..0]), |row| Ok(vec![row]), join, keep)
+                .expect("nothing fails");
             assert_eq!(got, frames.map(Vec::from_iter).collect::<Vec<_>>(), "{before} {after}");
         }
     }

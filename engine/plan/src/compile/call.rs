@@ -128,17 +128,17 @@ impl Compiler<'_, '_> {
     ) -> PgResult<Slot> {
         use SqlValueFunction::*;
         let (source, scale) = match function {
-            CurrentDate => (Some("timestamptz_date"), None),
-            CurrentTime => (Some("timestamptz_timetz"), Some("timetz_scale")),
-            CurrentTimestamp => (None, Some("timestamptz_scale")),
-            LocalTime => (Some("timestamptz_time"), Some("time_scale")),
-            LocalTimestamp => (Some("timestamptz_timestamp"), Some("timestamp_scale")),
-            CurrentRole | CurrentUser | User => return self.session_call("current_user", ty, target),
-            SessionUser => return self.session_call("session_user", ty, target),
-            CurrentCatalog => return self.session_call("current_database", ty, target),
-            CurrentSchema => return self.session_call("current_schema", ty, target),
+            CurrentDate => (Some((1178, "timestamptz_date")), None),
+            CurrentTime => (Some((1388, "timestamptz_timetz")), Some((1969, "timetz_scale"))),
+            CurrentTimestamp => (None, Some((1967, "timestamptz_scale"))),
+            LocalTime => (Some((2019, "timestamptz_time")), Some((1968, "time_scale"))),
+            LocalTimestamp => (Some((2027, "timestamptz_timestamp")), Some((1961, "timestamp_scale"))),
+            CurrentRole | CurrentUser | User => return self.session_call((745, "current_user"), ty, target),
+            SessionUser => return self.session_call((746, "session_user"), ty, target),
+            CurrentCatalog => return self.session_call((861, "current_database"), ty, target),
+            CurrentSchema => return self.session_call((1402, "current_schema"), ty, target),
         };
-        let mut slot = self.internal_call("now", &[], &[], types::TIMESTAMPTZ, None)?;
+        let mut slot = self.internal_call((1299, "now"), &[], &[], types::TIMESTAMPTZ, None)?;
         if let Some(source) = source {
             slot = self.internal_call(source, &[slot], &[types::TIMESTAMPTZ], ty.type_oid, None)?;
         }
@@ -150,14 +150,14 @@ impl Compiler<'_, '_> {
         Ok(self.deliver(slot, target))
     }
 
-    fn session_call(&mut self, source: &str, ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
+    fn session_call(&mut self, source: (Oid, &str), ty: ColumnType, target: Option<Slot>) -> PgResult<Slot> {
         self.internal_call(source, &[], &[], ty.type_oid, target)
     }
 
-    /// Calls a built-in by its C symbol, outside of any call in the query.
+    /// Calls a built-in by its OID and C symbol, outside of any call in the query.
     fn internal_call(
         &mut self,
-        source: &str,
+        (proc_oid, source): (Oid, &str),
         inputs: &[Slot],
         arg_types: &[Oid],
         result_type: Oid,
@@ -179,7 +179,7 @@ impl Compiler<'_, '_> {
             result_desc: None,
             collation: 0,
             variadic: false,
-            proc_oid: 0,
+            proc_oid,
             name: Arc::from(source),
         });
         let count = inputs.len() as u16;

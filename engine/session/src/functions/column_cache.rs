@@ -28,7 +28,7 @@ fn prewarm(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgRes
     let heap = env.scope.open(relid)?.heap;
     let blocks = redoubt_statement::executor::prewarm(
         heap,
-        &relation.desc,
+        (&relation.desc, env),
         &env.scope.snapshot,
         env.tx.column_cache_bytes(),
     )?;

@@ -1,0 +1,27 @@
+\connect shop
+SELECT state, count(*), sum(total), avg(items), max(total), min(items) FROM orders GROUP BY state ORDER BY state;
+SELECT count(*) FILTER (WHERE state = 'paid'), count(*) FILTER (WHERE state < 'asked'), count(*) FILTER (WHERE 'new' <= state), count(*) FILTER (WHERE state <> later) FROM orders;
+SELECT state < earlier, state <= earlier, state = earlier, state >= earlier, state > earlier, count(*) FROM orders GROUP BY 1, 2, 3, 4, 5 ORDER BY 1, 2;
+SELECT count(*) FROM orders WHERE state IN ('draft', 'done') AND earlier <> ALL ('{new,asked}') AND state > 'quoted';
+SELECT count(*) FROM orders WHERE state = ANY (ARRAY[earlier, later]) OR state IS NOT DISTINCT FROM earlier;
+SELECT min(state), max(earlier), count(state), count(DISTINCT earlier), count(DISTINCT items), count(DISTINCT total) FROM orders;
+SELECT coalesce(nullif(state, 'paid'), earlier, 'done'), count(*) FROM orders GROUP BY 1 ORDER BY 1 DESC;
+SELECT upper(state::text), count(*) FROM orders WHERE earlier = 'new'::text::status GROUP BY 1 ORDER BY 1;
+SELECT state, days, count(id) FROM orders FULL JOIN steps USING (state) GROUP BY 1, 2 ORDER BY 1;
+SELECT count(*) FROM orders JOIN steps ON items = days;
+SELECT state IN (SELECT state FROM steps), state > ALL (SELECT state FROM steps WHERE days > 0), count(*) FROM orders GROUP BY 1, 2 ORDER BY 1, 2;
+SELECT state FROM orders EXCEPT SELECT earlier FROM orders ORDER BY 1;
+SELECT id, lag(state) OVER w, max(earlier) OVER w, first_value(total) OVER w FROM orders WHERE id < 10 WINDOW w AS (ORDER BY state, id) ORDER BY id;
+SELECT land, items > 5, count(*) FROM orders WHERE land <> 'de ' GROUP BY ROLLUP (1, 2) ORDER BY 1, 2, 3;
+SELECT total, items, count(*) FROM orders WHERE city LIKE 'Z%' GROUP BY 1, 2 ORDER BY 1 DESC, 2 LIMIT 3;
+SELECT count(*) FROM orders WHERE tenant = 0 AND note::status = state;
+SELECT concat(total, land), items::text, to_json(total), greatest(items, items), json_build_array(items, city) FROM orders WHERE id < 5 ORDER BY id;
+PREPARE by_state (status, text) AS SELECT count(*), min(state::text) FROM orders WHERE state = $1 AND earlier = $2::status;
+EXECUTE by_state ('done', 'new');
+EXECUTE by_state (NULL, 'new');
+BEGIN;
+ALTER TYPE status RENAME VALUE 'done' TO 'closed';
+ALTER TYPE status ADD VALUE 'secret';
+EXECUTE by_state ('closed', 'new');
+SELECT count(note::status) FROM orders WHERE tenant = 0;
+ROLLBACK;

@@ -1,0 +1,85 @@
+//! Reports over the tables of `conformance/analytics/shop.sql`. The `.out` of each script is PostgreSQL's answer.
+
+use crate::{assert_same, run, text};
+use redoubt_conformance::{Server, scratch_dir};
+
+fn start() -> Server {
+    let server = Server::start(&scratch_dir("analytics-shop").join("data"));
+    assert_eq!(run(&server, &[], "shop.sql"), "");
+    server
+}
+
+/// What psql prints, errors included.
+fn ask(server: &Server, sql: &str) -> String {
+    let output =
+        server.psql_command().args(["-qAt", "-dshop", "-c", sql]).output().expect("psql is installed");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().into()
+}
+
+fn check_script(name: &str) {
+    let (server, expect) = (start(), text(&format!("{name}.out")));
+    // Over pages, then over cached columns.
+    let forced = "redoubt.executor=datafusion";
+    for setting in ["redoubt.executor=row", forced, forced, "redoubt.datafusion_above_cost=0"] {
+        assert_same(&run(&server, &[setting], &format!("{name}.sql")), &expect, setting);
+    }
+}
+
+#[test]
+fn frames_of_every_kind() {
+    check_script("frames");
+}
+
+#[test]
+fn a_languages_order() {
+    check_script("collations");
+}
+
+#[test]
+fn enums_and_domains() {
+    check_script("user_types");
+}
+
+#[test]
+fn values_of_the_session_and_policies() {
+    check_script("session");
+}
+
+#[test]
+fn what_needs_the_catalog_or_changes_the_session_runs_by_rows() {
+    let server = start();
+    let check = |target: &str, expect: &str, refusal: &str| {
+        let query = format!("SET shop.sum = 0; SELECT {target} FROM orders WHERE id < 3");
+        assert_eq!(
+            ask(&server, &format!("SET redoubt.datafusion_above_cost = 0; {query}")),
+            expect,
+            "{target}"
+        );
+        let forced = ask(&server, &format!("SET redoubt.executor = datafusion; {query}"));
+        assert!(forced.contains(refusal) && forced.contains("in DataFusion"), "{target}: {forced}");
+    };
+    check("json_agg(state)", r#"["draft", "asked"]"#, "aggregate json_agg");
+    check("json_agg(ARRAY[items])", "[[1], \n [2]]", "aggregate json_agg");
+    check("max(concat(state, total))", "draft9.25", "values of the type");
+    check("sum(id::few)", "3", "casts to domains");
+    check("count(current_setting(note, true))", "0", "computed arguments");
+    check(
+        "max(set_config('shop.sum', (current_setting('shop.sum')::int + id)::text, true))",
+        "3",
+        "beside set_config",
+    );
+}
+
+#[test]
+fn enums_and_domains_are_prewarmed() {
+    let server = start();
+    let blocks_read =
+        || ask(&server, "SELECT blks_read FROM redoubt_column_cache() WHERE relid = 'orders'::regclass");
+    assert_eq!(ask(&server, "SELECT redoubt_prewarm('orders') > 0"), "t");
+    let before = blocks_read();
+    assert_eq!(
+        ask(&server, "SET redoubt.executor = datafusion; SELECT max(state), max(items) FROM orders"),
+        "done|9"
+    );
+    assert_eq!(blocks_read(), before);
+}

@@ -1,0 +1,112 @@
+//! What only the session knows: the results of calls like `current_setting('a.b')`, and the labels of enums.
+//!
+//! It is asked before the subtree starts. An error about a value counts only when a row comes to that value.
+
+use crate::evaluate::Surroundings;
+use hashbrown::HashMap;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::{CallContext, Datum, Env, Oid, ScalarFn, io};
+use redoubt_plan::Slot;
+use redoubt_plan::program::SiteId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// What a subtree needs.
+#[derive(Default)]
+pub(crate) struct Questions {
+    /// Calls of strict functions, with the constants and parameters that are their arguments.
+    pub calls: Vec<(ScalarFn, SiteId, Vec<Slot>)>,
+    /// Types that are cast to or from text.
+    pub enums: BTreeSet<Oid>,
+}
+
+#[derive(Default)]
+pub(crate) struct SessionValues {
+    /// By call site.
+    results: HashMap<u32, PgResult<Datum>>,
+    enums: HashMap<Oid, Labels>,
+}
+
+struct Labels {
+    type_name: String,
+    of_member: HashMap<Oid, Arc<str>>,
+    /// One that is not committed cannot be used.
+    members: HashMap<Arc<str>, PgResult<Datum>>,
+}
+
+impl Questions {
+    pub(crate) fn ask(&self, env: &dyn Env, around: &Surroundings) -> PgResult<SessionValues> {
+        let mut values = SessionValues::default();
+        for (function, site, args) in &self.calls {
+            let args: Vec<_> = args.iter().map(|slot| around.frame[slot.index()].clone()).collect();
+            let proc_oid = around.code.call_sites[site.0 as usize].proc_oid;
+            let context = CallContext { env, function: proc_oid, ..around.context(*site) };
+            let result =
+                if args.iter().any(Datum::is_null) { Ok(Datum::Null) } else { function(&context, &args) };
+            values.results.insert(site.0, put_off(result)?);
+        }
+        for &type_oid in &self.enums {
+            let (mut of_member, mut members) = (HashMap::new(), HashMap::new());
+            for member in env.enum_members(type_oid)? {
+                let label: Arc<str> = io::output_string(&Datum::Enum(member), type_oid, env)?.into();
+                members.insert(label.clone(), put_off(io::input(type_oid, -1, &label, env))?);
+                of_member.insert(member.oid, label);
+            }
+            values
+                .enums
+                .insert(type_oid, Labels { type_name: env.type_name(type_oid, -1)?, of_member, members });
+        }
+        Ok(values)
+    }
+}
+
+/// Keeps an error about a value or a name for later. Any other ends the statement.
+fn put_off(result: PgResult<Datum>) -> PgResult<PgResult<Datum>> {
+    match result {
+        Err(error) if !matches!(&error.code().as_str()[..2], "22" | "42" | "55") => Err(error),
+        result => Ok(result),
+    }
+}
+
+impl Surroundings {
+    /// The result of a call, if the session has made it.
+    pub(crate) fn session_result(&self, site: SiteId) -> Option<PgResult<Datum>> {
+        self.of_session.get()?.results.get(&site.0).cloned()
+    }
+
+    pub(crate) fn is_enum(&self, type_oid: Oid) -> bool {
+        self.labels(type_oid).is_some()
+    }
+
+    /// A cast by way of a value's text.
+    pub(crate) fn via_text(&self, value: &Datum, from: Oid, (to, typmod): (Oid, i32)) -> PgResult<Datum> {
+        let text = match (value, self.labels(from)) {
+            (Datum::Null, _) => return Ok(Datum::Null),
+            (Datum::Enum(member), Some(labels)) => labels.label(member.oid)?,
+            _ => &io::output_string(value, from, &self.env)?,
+        };
+        self.labels(to).map_or_else(|| io::input(to, typmod, text, &self.env), |labels| labels.member(text))
+    }
+
+    fn labels(&self, type_oid: Oid) -> Option<&Labels> {
+        self.of_session.get()?.enums.get(&type_oid)
+    }
+}
+
+impl Labels {
+    fn label(&self, member: Oid) -> PgResult<&str> {
+        self.of_member.get(&member).map(|label| &**label).ok_or_else(|| {
+            PgError::new(
+                code::INVALID_BINARY_REPRESENTATION,
+                format!("invalid internal value for enum: {member}"),
+            )
+        })
+    }
+
+    fn member(&self, label: &str) -> PgResult<Datum> {
+        self.members.get(label).cloned().unwrap_or_else(|| {
+            let message = format!("invalid input value for enum {}: \"{label}\"", self.type_name);
+            Err(PgError::new(code::INVALID_TEXT_REPRESENTATION, message))
+        })
+    }
+}

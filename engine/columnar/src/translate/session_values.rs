@@ -1,0 +1,54 @@
+//! Which steps the session can answer for (`crate::session_values`). Readers are not told its answers.
+
+use super::layout::repr_of;
+use super::{Translated, Translator, refuse};
+use crate::repr::Repr;
+use crate::steps;
+use redoubt_functions::{Oid, ScalarFn, types};
+use redoubt_plan::Slot;
+use redoubt_plan::program::{Program, SiteId, Step};
+
+/// It could change a setting or the role between two rows.
+const SET_CONFIG: Oid = 2078;
+
+impl Translator<'_> {
+    /// Checks a call of a function that needs the session, and gives the layout of its result.
+    pub(super) fn ask_call(
+        &mut self,
+        (function, id): (ScalarFn, SiteId),
+        args: Vec<Slot>,
+        program: &Program,
+    ) -> Translated<Repr> {
+        let site = &self.plan.call_sites[id.0 as usize];
+        let Some(args) = args.into_iter().map(|arg| self.constant_in(arg, program)).collect() else {
+            return refuse(format!("function {} with computed arguments", site.name));
+        };
+        if self.plan.call_sites.iter().any(|site| site.proc_oid == SET_CONFIG) {
+            return refuse(format!("function {} beside set_config", site.name));
+        }
+        self.team = None;
+        self.questions.calls.push((function, id, args));
+        repr_of(site.result_type)
+    }
+
+    /// Checks a type that is cast to or from text, and gives its layout.
+    pub(super) fn ask_text_form(&mut self, type_oid: Oid) -> Translated<Repr> {
+        if self.plan.base_types.get(&type_oid) != Some(&types::ANYENUM) {
+            return repr_of(type_oid);
+        }
+        self.team = None;
+        self.questions.enums.insert(type_oid);
+        Ok(Repr::Enum)
+    }
+
+    /// The slot of the constant or parameter that an argument is.
+    fn constant_in(&self, arg: Slot, program: &Program) -> Option<Slot> {
+        let mut writers =
+            program.steps.iter().filter(|step| steps::slots(&self.around.code, step).1 == Some(arg));
+        match (writers.next(), writers.next()) {
+            (None, _) => Some(arg),
+            (Some(&Step::Copy { from, .. }), None) => self.plan.params.contains(&Some(from)).then_some(from),
+            _ => None,
+        }
+    }
+}

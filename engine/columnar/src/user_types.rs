@@ -1,0 +1,79 @@
+//! Domains lie as the types below them, and enums as numbers in their order.
+//!
+//! There is no catalog here, so no function may see such a type that would look it up, as `to_json` does.
+
+use redoubt_error::PgResult;
+use redoubt_functions::{EnumValue, Env, Oid, types};
+use redoubt_plan::Plan;
+use std::collections::BTreeMap;
+
+/// Objects with smaller OIDs are built in.
+pub(crate) const FIRST_USER_OID: Oid = 16384;
+
+/// As [`Plan::base_types`].
+pub(crate) type BaseTypes = BTreeMap<Oid, Oid>;
+
+/// Fills in [`Plan::base_types`].
+///
+/// # Errors
+/// Those of reading the catalog.
+pub fn with_base_types(plan: Plan, env: &dyn Env) -> PgResult<Plan> {
+    let columns = plan.ranges.iter().flat_map(|range| &range.columns);
+    Ok(Plan { base_types: base_types(columns.map(|column| column.type_oid), env)?, ..plan })
+}
+
+pub(crate) fn base_types(of: impl Iterator<Item = Oid>, env: &dyn Env) -> PgResult<BaseTypes> {
+    let mut bases = BaseTypes::new();
+    for mut type_oid in of {
+        while type_oid >= FIRST_USER_OID && !bases.contains_key(&type_oid) {
+            let base = match env.type_info(type_oid)? {
+                Some(info) if info.typtype == 'd' => info.basetype,
+                Some(info) if info.typtype == 'e' => types::ANYENUM,
+                _ => break,
+            };
+            bases.insert(std::mem::replace(&mut type_oid, base), base);
+        }
+    }
+    Ok(bases)
+}
+
+/// The type whose layout a type has.
+pub(crate) fn base_type(bases: &BaseTypes, type_oid: Oid) -> Oid {
+    let type_oid = below_domains(bases, type_oid);
+    bases.get(&type_oid).copied().unwrap_or(type_oid)
+}
+
+/// The type that a function is told for an argument.
+pub(crate) fn below_domains(bases: &BaseTypes, mut type_oid: Oid) -> Oid {
+    while let Some(base) = bases.get(&type_oid).filter(|base| **base != types::ANYENUM) {
+        type_oid = *base;
+    }
+    type_oid
+}
+
+/// A member's position, which never changes, and then its OID.
+pub(crate) fn enum_number(member: EnumValue) -> i64 {
+    i64::from(ordered(member.sort.to_bits().cast_signed())) << 32 | i64::from(member.oid)
+}
+
+pub(crate) fn enum_member(number: i64) -> EnumValue {
+    EnumValue { oid: number as Oid, sort: f32::from_bits(ordered((number >> 32) as i32).cast_unsigned()) }
+}
+
+/// From a float's bits to an integer in the same order, and back.
+fn ordered(bits: i32) -> i32 {
+    if bits < 0 { bits ^ i32::MAX } else { bits }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_keep_members_and_their_order() {
+        let members = [(9, -2.0), (Oid::MAX, -1.5), (7, 0.0), (Oid::MAX, 0.5), (5, 1.0), (1, 300.0)];
+        let numbers = members.map(|(oid, sort)| enum_number(EnumValue { oid, sort }));
+        assert!(numbers.is_sorted());
+        assert_eq!(numbers.map(enum_member).map(|member| (member.oid, member.sort)), members);
+    }
+}

@@ -1,0 +1,53 @@
+//! RANGE with an offset: which keys are near enough, as their type's `in_range` function says.
+
+use super::frame::Peers;
+use crate::evaluate::Surroundings;
+use crate::repr::{Reader, Repr};
+use arrow::array::{Array, ArrayRef};
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, ScalarFn};
+use redoubt_plan::program::SiteId;
+use std::sync::Arc;
+
+/// How far one end of a frame is from the current row.
+pub(crate) struct Reach {
+    pub around: Arc<Surroundings>,
+    pub in_range: (ScalarFn, SiteId),
+    pub offset: Datum,
+    pub precedes: bool,
+    /// The key of ORDER BY in the input.
+    pub column: usize,
+    pub repr: Repr,
+    pub descending: bool,
+}
+
+impl Reach {
+    /// For each group of peers, the first row of its frame or the row behind it.
+    pub(super) fn rows(&self, keys: &ArrayRef, peers: &Peers, is_start: bool) -> PgResult<Vec<u32>> {
+        let (reader, (in_range, site)) = (Reader::new(self.repr, keys), self.in_range);
+        let (subtracts, is_less) = (self.precedes != self.descending, is_start == self.descending);
+        let mut args =
+            [Datum::Null, Datum::Null, self.offset.clone(), Datum::Bool(subtracts), Datum::Bool(is_less)];
+        let (context, mut rows) = (self.around.context(site), Vec::new());
+        for starts in peers.starts() {
+            // The NULLs are the first group or the last. They are near each other only.
+            let (groups, mut edge) = (starts.len() - 1, usize::from(keys.is_null(starts[0])));
+            for group in starts.windows(2) {
+                args[1] = reader.get(group[0])?;
+                if args[1].is_null() {
+                    rows.push(group[usize::from(!is_start)] as u32);
+                    continue;
+                }
+                while edge < groups && keys.is_valid(starts[edge]) {
+                    args[0] = reader.get(starts[edge])?;
+                    if matches!(in_range(&context, &args)?, Datum::Bool(true)) == is_start {
+                        break;
+                    }
+                    edge += 1;
+                }
+                rows.push(starts[edge] as u32);
+            }
+        }
+        Ok(rows)
+    }
+}
