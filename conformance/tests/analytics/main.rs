@@ -4,6 +4,7 @@
 //! `errors.out` are what PostgreSQL 15.18 answered (`psql -X -q -At`, C collation) to the scripts of those names.
 
 mod cache;
+mod order;
 mod shop;
 mod sources;
 mod spilling;

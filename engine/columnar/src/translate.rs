@@ -8,6 +8,7 @@
 mod group;
 mod join;
 mod layout;
+mod order;
 mod session_values;
 mod sort;
 mod subqueries;
@@ -39,7 +40,6 @@ use redoubt_plan::program::Program;
 use redoubt_plan::range::RangeKind;
 use redoubt_plan::scan::{ScanColumns, SeqScan};
 use redoubt_plan::subplan::SubPlanId;
-use redoubt_plan::window::WindowFunction;
 use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, Slot};
 use redoubt_txn::Backend;
 use std::collections::{BTreeMap, HashMap};
@@ -129,7 +129,7 @@ impl<'a> Translator<'a> {
 
     /// Translates the subtree under a node into a plan of one partition.
     pub(crate) fn translate(&mut self, root: NodeId) -> Translated<Built> {
-        if needs_order(self.plan, root) || !reorders(self.plan, root) {
+        if order::is_read_in_order(self.plan, root) {
             (self.in_order, self.partitions, self.team) = (true, 1, None);
         }
         let built = self.node(root)?;
@@ -307,34 +307,9 @@ pub(crate) fn one_partition(built: Built) -> Built {
     Built { exec: Arc::new(CoalescePartitionsExec::new(built.exec)), columns: built.columns }
 }
 
-/// Whether the answer of a subtree can depend on the order in which its rows are read: then it is read in
-/// the row executor's order, in one partition.
-fn needs_order(plan: &Plan, root: NodeId) -> bool {
-    let node = &plan.nodes[root.index()];
-    let here = match &node.kind {
-        NodeKind::Aggregate(aggregation) => depends_on_order(plan, root, aggregation),
-        NodeKind::Unique { .. } | NodeKind::Group { .. } => true,
-        NodeKind::SetOp(operation) => !operation.keys.iter().all(|key| group::is_by_bytes(plan, key)),
-        NodeKind::Window(window) => window.calls.iter().enumerate().any(|(at, call)| {
-            matches!(&call.function, WindowFunction::Aggregate(call) if !group::kind_of(plan, root, at, call).has_parts())
-        }),
-        _ => false,
-    };
-    here || redoubt_plan::children(&node.kind).into_iter().any(|child| needs_order(plan, child))
-}
-
 fn has_supplied(plan: &Plan, root: NodeId) -> bool {
     let kind = &plan.nodes[root.index()].kind;
     is_supplied(kind) || redoubt_plan::children(kind).into_iter().any(|child| has_supplied(plan, child))
-}
-
-/// Whether nobody would expect a subtree's rows in the order of its table.
-fn reorders(plan: &Plan, root: NodeId) -> bool {
-    let kind = &plan.nodes[root.index()].kind;
-    matches!(
-        kind,
-        NodeKind::Aggregate(_) | NodeKind::HashJoin(_) | NodeKind::SetOp(_) | NodeKind::Sort { .. }
-    ) || redoubt_plan::children(kind).into_iter().any(|child| reorders(plan, child))
 }
 
 /// What a node that has no translation is called in the message.

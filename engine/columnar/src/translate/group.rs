@@ -25,7 +25,7 @@ use redoubt_functions::{Datum, Oid, collation, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy, Aggregation, GroupingSets};
 use redoubt_plan::node::{GroupKey, SetOperationNode};
 use redoubt_plan::range::RangeKind;
-use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
+use redoubt_plan::{NodeId, Plan, Slot};
 use std::sync::Arc;
 
 /// More groups than these are divided among the threads at once, and not first made by each thread for its own rows.
@@ -161,37 +161,42 @@ impl Grouping {
 
 impl Translator<'_> {
     pub(super) fn aggregate(&mut self, id: NodeId, aggregation: &Aggregation) -> Translated<Built> {
-        // A sort below only brings equal keys together; what the order is worth above is restored after.
-        let (child, order) = match (&aggregation.strategy, &self.plan_node(aggregation.child).kind) {
-            (AggStrategy::Sorted | AggStrategy::Mixed, NodeKind::Sort { child, keys, bound: None }) => {
-                (*child, keys.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?)
+        let is_sorted = aggregation.strategy == AggStrategy::Sorted;
+        let order = if is_sorted { self.sort_below(aggregation.child)?.1 } else { &[] };
+        let mut order = order.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?;
+        // The groups are sorted afterwards. The sort's key may be another column that equals the group's.
+        let mut others = Vec::new();
+        for key in &mut order {
+            match aggregation.keys.iter().position(|group| group.slot == key.slot) {
+                Some(at) => key.slot = aggregation.key_outs[at],
+                None => others.push(key.slot),
             }
-            (AggStrategy::Sorted, _) => return refuse("grouping of rows that come sorted"),
-            _ => (aggregation.child, Vec::new()),
-        };
+        }
         let grouped = match &aggregation.sets {
-            Some(sets) => self.grouping_sets(id, aggregation, child, sets)?,
-            None => self.group_by(id, aggregation, child, &vec![true; aggregation.keys.len()])?,
+            Some(sets) => {
+                // The planner counts on no order of these.
+                order.retain(|key| !others.contains(&key.slot));
+                self.grouping_sets(id, aggregation, sets)?
+            }
+            None => self.group_by(id, aggregation, &others, &vec![true; aggregation.keys.len()])?,
         };
-        let order: Vec<Ordering> = order
-            .into_iter()
-            .map_while(|key| {
-                let at = aggregation.keys.iter().position(|group| group.slot == key.slot)?;
-                Some(Ordering { slot: aggregation.key_outs[at], ..key })
-            })
-            .collect();
         self.in_order(grouped, &order)
     }
 
-    /// The groups by those keys that are in `set`.
+    /// The groups by those keys that are in `set`, with their first rows' values of `other_sort_keys`.
     fn group_by(
         &mut self,
         id: NodeId,
         aggregation: &Aggregation,
-        child: NodeId,
+        other_sort_keys: &[Slot],
         set: &[bool],
     ) -> Translated<Built> {
-        let built = self.node(child)?;
+        let built = if aggregation.strategy == AggStrategy::Sorted {
+            let sees_order = !other_sort_keys.is_empty() && !aggregation.calls.iter().all(is_order_free);
+            self.rows_to_group(aggregation.child, sees_order)?
+        } else {
+            self.node(aggregation.child)?
+        };
         let mut grouping = Grouping { are_many: aggregation.groups > MANY_GROUPS, ..Grouping::default() };
         for ((key, out), is_in_set) in aggregation.keys.iter().zip(&aggregation.key_outs).zip(set) {
             let repr = self.layout_or_any(key.slot);
@@ -204,6 +209,9 @@ impl Translator<'_> {
             let repr = self.layout_or_any(*from);
             self.set_layout(*to, repr)?;
             grouping.first(*from, repr, *to);
+        }
+        for slot in other_sort_keys {
+            grouping.first(*slot, self.layout_or_any(*slot), *slot);
         }
         for (at, call) in aggregation.calls.iter().enumerate() {
             self.call(id, at, call, &mut grouping)?;
@@ -226,7 +234,6 @@ impl Translator<'_> {
         &mut self,
         id: NodeId,
         aggregation: &Aggregation,
-        child: NodeId,
         sets: &GroupingSets,
     ) -> Translated<Built> {
         self.sets += sets.sets.len();
@@ -249,7 +256,7 @@ impl Translator<'_> {
         }
         let mut inputs = Vec::new();
         for set in &sets.sets {
-            let groups = self.group_by(id, aggregation, child, set)?;
+            let groups = self.group_by(id, aggregation, &[], set)?;
             let absent = aggregation.key_outs.iter().zip(set).filter(|(_, is_in_set)| !**is_in_set);
             let mask = |keys: &[usize]| keys.iter().fold(0, |mask, key| mask << 1 | i32::from(!set[*key]));
             let masks = sets.groupings.iter().map(|(keys, slot)| Work::Set(*slot, Datum::Int4(mask(keys))));
@@ -376,21 +383,16 @@ impl Translator<'_> {
 
     /// Drops duplicates of sorted rows: groups by the keys, with the other columns of each group's first row.
     pub(super) fn unique(&mut self, sort: NodeId, keys: &[GroupKey]) -> Translated<Built> {
-        let NodeKind::Sort { child, keys: order, bound: None } = &self.plan_node(sort).kind else {
-            return refuse("dropping duplicates of rows that come sorted");
-        };
+        let order = self.sort_below(sort)?.1.iter().map(Ordering::of).collect::<Translated<Vec<_>>>()?;
+        let is_key = |slot: Slot| keys.iter().any(|key| key.slot == slot);
         // DISTINCT ON takes the first row in the order of keys that are not compared.
-        let child = if order.len() > keys.len() { sort } else { *child };
-        let order = order.iter().take(keys.len()).map(Ordering::of).collect::<Translated<Vec<_>>>()?;
-        let built = self.node(child)?;
+        let built = self.rows_to_group(sort, !order.iter().all(|key| is_key(key.slot)))?;
         let mut grouping = Grouping::default();
         for key in keys {
             grouping.key(self.plan, key, self.layout_or_any(key.slot), key.slot)?;
         }
-        for slot in &self.plan_node(child).live {
-            if !keys.iter().any(|key| key.slot == *slot) {
-                grouping.first(*slot, self.layout_or_any(*slot), *slot);
-            }
+        for &(slot, repr) in built.columns.iter().flatten().filter(|(slot, _)| !is_key(*slot)) {
+            grouping.first(slot, repr, slot);
         }
         let grouped = self.grouped(built, grouping, true)?;
         self.in_order(grouped, &order)

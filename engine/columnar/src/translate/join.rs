@@ -1,5 +1,6 @@
 //! Joins. DataFusion builds its table from the left input; ours from the inner one, so sides are swapped.
 
+use super::order::is_sorted;
 use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::evaluate::Code;
 use crate::key_filter::KeyFilter;
@@ -117,6 +118,9 @@ impl Translator<'_> {
     pub(super) fn nested_loop(&mut self, id: NodeId, join: &NestedLoop) -> Translated<Built> {
         if !join.params.is_empty() {
             return refuse("a nested loop whose inner side depends on the outer row");
+        }
+        if self.in_order && is_sorted(self.plan, join.outer) {
+            return refuse("a nested loop that has to keep its rows sorted");
         }
         let outer = self.node(join.outer)?;
         let inner = one_partition(self.node(join.inner)?);

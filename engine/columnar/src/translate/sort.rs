@@ -19,7 +19,7 @@ use redoubt_functions::{Datum, types};
 use redoubt_plan::aggregate::{AggCall, AggStrategy};
 use redoubt_plan::node::{Bound, Limit, SortKey};
 use redoubt_plan::program::{Program, Step, Value};
-use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
+use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
 /// Up to so many first rows are kept in a heap, which does not spill.
@@ -43,7 +43,28 @@ impl Ordering {
     }
 }
 
-impl Translator<'_> {
+impl<'a> Translator<'a> {
+    /// The input and the keys of the sort that brings a grouping's equal rows together.
+    pub(super) fn sort_below(&self, sort: NodeId) -> Translated<(NodeId, &'a [SortKey])> {
+        match &self.plan_node(sort).kind {
+            NodeKind::Sort { child, keys, bound: None } => Ok((*child, keys)),
+            _ => refuse("grouping of rows that come sorted"),
+        }
+    }
+
+    /// What such a sort delivers, with its keys. Groups are made by hashing, so it only runs if they see the order of their rows.
+    pub(super) fn rows_to_group(&mut self, sort: NodeId, sees_order: bool) -> Translated<Built> {
+        let ((child, keys), node) = (self.sort_below(sort)?, self.plan_node(sort));
+        let built = if sees_order { self.sort(child, keys, None)? } else { self.node(child)? };
+        let work = self.work_of(node, Vec::new())?;
+        let wanted: SlotSet = node.live.iter().copied().chain(keys.iter().map(|key| key.slot)).collect();
+        let columns: Vec<_> = wanted.iter().map(|slot| Some((slot, self.layout_or_any(slot)))).collect();
+        let outputs = columns.iter().flatten().map(|&(slot, repr)| Output::Slot(slot, repr)).collect();
+        let exec = self.program(built, work, outputs);
+        self.built.extend(sees_order.then(|| (sort, exec.clone())));
+        Ok(Built { exec, columns })
+    }
+
     pub(super) fn sort(
         &mut self,
         child: NodeId,

@@ -1,6 +1,7 @@
 //! Window functions.
 
 use super::group::{is_by_bytes, kind_of};
+use super::order::keeps_order;
 use super::sort::Ordering;
 use super::{Built, Translated, Translator, one_partition, refuse};
 use crate::aggregate::PgAggregate;
@@ -14,7 +15,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::node::GroupKey;
 use redoubt_plan::program::{Program, Step, Value};
 use redoubt_plan::window::{Bound, BuiltinWindow, WindowFunction, Windowing};
-use redoubt_plan::{NodeId, NodeKind, Plan, Slot};
+use redoubt_plan::{NodeId, NodeKind, Slot};
 use std::sync::Arc;
 
 /// What a window's input computes for it.
@@ -195,15 +196,5 @@ impl Translator<'_> {
         }
         input.push(Output::Slot(slot, repr));
         Ok(())
-    }
-}
-
-/// Whether a node's translation has whatever order the planner counts on. A nested loop's may not.
-fn keeps_order(plan: &Plan, id: NodeId) -> bool {
-    match &plan.nodes[id.index()].kind {
-        NodeKind::SubqueryScan { child, .. }
-        | NodeKind::Result { child: Some(child), .. }
-        | NodeKind::Material(child) => keeps_order(plan, *child),
-        kind => !matches!(kind, NodeKind::NestedLoop(_) | NodeKind::Append { .. }),
     }
 }

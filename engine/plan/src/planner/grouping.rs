@@ -100,7 +100,11 @@ impl LevelPlanner<'_, '_> {
         outputs.extend(carried.iter().cloned());
         outputs.extend(calls.iter().map(|call| Expr::Aggregate(Box::new(call.clone()))));
         outputs.extend(groupings.iter().map(|keys| Expr::Grouping { keys: keys.clone(), levels_up: 0 }));
-        let range = self.new_computed_range(outputs.clone())?;
+        let range = match self.query.grouping_sets {
+            // A key is NULL in the sets without it, whatever it was equal to.
+            Some(_) => self.new_unrelated_range(outputs.clone()),
+            None => self.new_computed_range(outputs.clone())?,
+        };
         self.replace_upper(&outputs, range);
         for call in &mut calls {
             call.args[..call.direct_args]
@@ -380,7 +384,11 @@ impl LevelPlanner<'_, '_> {
             })
             .collect();
         Ok(Path {
-            kind: PathKind::Distinct { sub: sub.clone(), keys, carried: Vec::new() },
+            kind: PathKind::Distinct {
+                sub: sub.clone(),
+                keys,
+                carried: self.sorted_columns_beside(exprs, sub)?,
+            },
             relids: sub.relids.clone(),
             outer: sub.outer.clone(),
             rows: groups,
@@ -389,6 +397,21 @@ impl LevelPlanner<'_, '_> {
             width: sub.width,
             order: Vec::new(),
         })
+    }
+
+    /// The columns other than these that ORDER BY reads: it may sort by anything that is known to equal its keys.
+    fn sorted_columns_beside(&mut self, known: &[Expr], sub: &Path) -> PgResult<Vec<Expr>> {
+        let (sort, targets) = (self.query.sort.clone(), self.query.target_list.clone());
+        let (order, mut columns) = (self.order_of(&sort, &targets)?.unwrap_or_default(), Vec::new());
+        for item in self.sort_items(&order, &sub.relids)? {
+            inspect::each_var(&item.expr, &mut |var| {
+                let is_it = |expr: &Expr| matches!(expr, Expr::Var(own) if (own.rt, own.attno) == (var.rt, var.attno));
+                if sub.relids.contains(var.rt) && !known.iter().chain(&columns).any(is_it) {
+                    columns.push(Expr::Var(*var));
+                }
+            });
+        }
+        Ok(columns)
     }
 
     /// How many groups these expressions form over `rows` rows (`estimate_num_groups`).

@@ -136,13 +136,19 @@ impl LevelPlanner<'_, '_> {
     /// Makes values that inner nodes compute into columns of a new range, replaces the expressions
     /// they stand for in `exprs`, and tells the equivalence classes.
     pub(crate) fn new_computed_range(&mut self, values: Vec<Expr>) -> PgResult<usize> {
-        let range = self.builder.computed_range(values.clone());
-        self.locals.insert(range);
+        let range = self.new_unrelated_range(values.clone());
         for (index, value) in values.iter().enumerate() {
             let var = self.builder.computed_var(range, index);
             self.add_alias_member(value, var);
         }
         Ok(range)
+    }
+
+    /// The same for columns that are not known to equal anything.
+    pub(crate) fn new_unrelated_range(&mut self, values: Vec<Expr>) -> usize {
+        let range = self.builder.computed_range(values);
+        self.locals.insert(range);
+        range
     }
 
     /// Where `expr` is a member of a class, `alias` becomes one too.
