@@ -6,6 +6,7 @@ mod conditions;
 mod documents;
 mod expressions;
 mod nesting;
+mod ordered;
 mod queries;
 mod repeated;
 

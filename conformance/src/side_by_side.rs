@@ -10,6 +10,9 @@ const QUERY_CANCELED: &str = "57014";
 /// What a subquery says that has too many rows for a value.
 const CARDINALITY_VIOLATION: &str = "21000";
 
+/// What is compared of an answer.
+type Rows = fn(&[Message]) -> Vec<String>;
+
 /// Two sessions over the same tables.
 pub struct SideBySide {
     ours: RawClient,
@@ -19,7 +22,7 @@ pub struct SideBySide {
 /// How two answers compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answers {
-    /// The same rows, in whatever order.
+    /// The same rows.
     Same,
     /// Both refuse, with the same SQLSTATE; or one met a subquery with too many rows: whether it is asked at all is up
     /// to the plan.
@@ -64,9 +67,19 @@ impl SideBySide {
 
     /// Runs a seed's first queries. An error when a server is gone.
     pub fn run(&mut self, seed: u64, count: usize) -> Result<Tally, String> {
+        self.tally(RandomQueries::new(seed).take(count), sorted_rows)
+    }
+
+    /// The same with queries whose rows have to come in the same order.
+    pub fn run_ordered(&mut self, seed: u64, count: usize) -> Result<Tally, String> {
+        let mut queries = RandomQueries::new(seed);
+        self.tally((0..count).map(|_| queries.ordered()), rows)
+    }
+
+    fn tally(&mut self, queries: impl Iterator<Item = String>, rows: Rows) -> Result<Tally, String> {
         let mut tally = Tally::default();
-        for query in RandomQueries::new(seed).take(count) {
-            match self.ask(&query)? {
+        for query in queries {
+            match self.ask(&query, rows)? {
                 Answers::Same => tally.same += 1,
                 Answers::Refused => tally.refused += 1,
                 Answers::Unsupported(_) => tally.unsupported += 1,
@@ -78,7 +91,7 @@ impl SideBySide {
     }
 
     /// One query to both.
-    pub fn ask(&mut self, query: &str) -> Result<Answers, String> {
+    fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
         let answer = |client: &mut RawClient, name: &str| {
             let messages = client.query(query);
             match messages.last() {
@@ -87,11 +100,11 @@ impl SideBySide {
             }
         };
         let (theirs, ours) = (answer(&mut self.theirs, "PostgreSQL")?, answer(&mut self.ours, "Redoubt")?);
-        Ok(compare(&theirs, &ours))
+        Ok(compare(&theirs, &ours, rows))
     }
 }
 
-fn compare(theirs: &[Message], ours: &[Message]) -> Answers {
+fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
     let error = |messages: &[Message]| messages.iter().find(|message| message.kind == b'E').cloned();
     let state = |error: &Message| error.field(b'C').unwrap_or_default();
     match (error(theirs), error(ours)) {
@@ -114,13 +127,17 @@ fn compare(theirs: &[Message], ours: &[Message]) -> Answers {
     }
 }
 
-/// The rows as text, sorted.
+/// The rows as text.
 fn rows(messages: &[Message]) -> Vec<String> {
-    let mut rows: Vec<String> = messages
+    messages
         .iter()
         .filter(|message| message.kind == b'D')
         .map(|row| row.values().into_iter().map(shown).collect::<Vec<_>>().join("|"))
-        .collect();
+        .collect()
+}
+
+fn sorted_rows(messages: &[Message]) -> Vec<String> {
+    let mut rows = rows(messages);
     rows.sort_unstable();
     rows
 }
@@ -141,12 +158,8 @@ pub fn plain_number(text: &str) -> &str {
 
 fn difference(theirs: &[String], ours: &[String]) -> String {
     let only = |these: &[String], others: &[String]| {
-        let found: Vec<&str> = these
-            .iter()
-            .filter(|row| others.binary_search(row).is_err())
-            .map(String::as_str)
-            .take(3)
-            .collect();
+        let found: Vec<&str> =
+            these.iter().filter(|row| !others.contains(row)).map(String::as_str).take(3).collect();
         found.join(" / ")
     };
     format!(

@@ -7,6 +7,7 @@ use redoubt_conformance::{
 
 const SEED: u64 = 7;
 const QUERIES: usize = 400;
+const ORDERED_QUERIES: usize = 3000;
 
 #[test]
 fn random_queries_have_postgresqls_answers() {
@@ -21,10 +22,14 @@ fn random_queries_have_postgresqls_answers() {
     theirs.start_fresh().expect("PostgreSQL starts");
     ours.start_fresh().expect("Redoubt starts");
     let mut both = SideBySide::new(ours.port, theirs.port).expect("the tables");
-    let Tally { same, refused, unsupported, timed_out, different } =
-        both.run(SEED, QUERIES).unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
-    assert!(different.is_empty(), "{different:#?}");
-    assert_eq!(same + refused + unsupported + timed_out, QUERIES);
-    // Queries that nobody answers would prove nothing.
-    assert!(same > QUERIES * 3 / 4, "{same} answered, {refused} refused, {unsupported} unsupported");
+    for (count, tally) in
+        [(QUERIES, both.run(SEED, QUERIES)), (ORDERED_QUERIES, both.run_ordered(SEED, ORDERED_QUERIES))]
+    {
+        let Tally { same, refused, unsupported, timed_out, different } =
+            tally.unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
+        assert!(different.is_empty(), "{different:#?}");
+        assert_eq!(same + refused + unsupported + timed_out, count);
+        // Queries that nobody answers would prove nothing.
+        assert!(same > count * 3 / 4, "{same} answered, {refused} refused, {unsupported} unsupported");
+    }
 }

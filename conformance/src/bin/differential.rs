@@ -57,8 +57,10 @@ fn run(seeds: std::ops::Range<u64>, queries: usize, in_both: bool) -> Result<boo
         ours.start_fresh()?;
         proxy.iter().for_each(|proxy| proxy.begin(&format!("seed {seed}")));
         let mut both = SideBySide::new(proxy.as_ref().map_or(ours.port, |proxy| proxy.port), theirs.port)?;
-        let tally = both.run(seed, queries).map_err(|error| format!("seed {seed}: {error}"))?;
-        clean &= report(seed, &tally);
+        for (name, tally) in [("", both.run(seed, queries)), (", ordered", both.run_ordered(seed, queries))] {
+            let seed = format!("{seed}{name}");
+            clean &= report(&seed, &tally.map_err(|error| format!("seed {seed}: {error}"))?);
+        }
     }
     if let Some(tally) = proxy.map(|proxy| proxy.tally()) {
         tally.disagreements.iter().for_each(|found| println!("{found}"));
@@ -68,7 +70,7 @@ fn run(seeds: std::ops::Range<u64>, queries: usize, in_both: bool) -> Result<boo
     Ok(clean)
 }
 
-fn report(seed: u64, tally: &Tally) -> bool {
+fn report(seed: &str, tally: &Tally) -> bool {
     for (query, what) in &tally.different {
         println!("seed {seed}: {what}\n  {query}");
     }

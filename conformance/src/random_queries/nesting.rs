@@ -9,7 +9,7 @@ const OPERATORS: &[&str] = &["=", "=", "=", "=", "<", ">=", "<>"];
 const MAX_DEPTH: usize = 3;
 
 /// PostgreSQL takes ours for a placeholder.
-const SETTINGS: &[&str] = &[
+pub(super) const SETTINGS: &[&str] = &[
     "",
     "",
     "SET enable_hashjoin = off;",
