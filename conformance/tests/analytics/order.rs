@@ -40,6 +40,7 @@ fn keys_that_equal_others() {
     let check = |query, expect| check_under(&server, &SETTINGS, query, expect);
     check("SELECT DISTINCT m.k FROM t JOIN many m ON t.id = m.k ORDER BY 1 DESC", "3 2 1");
     check("SELECT b.k, count(DISTINCT b.id) FROM t JOIN t b USING (k) GROUP BY 1 ORDER BY 1", "0|2 1|2 2|2");
+    check("SELECT DISTINCT ON (k) id FROM t ORDER BY k, id, k DESC", "3 1 2");
     check("SELECT DISTINCT ON (k, id / 9) id FROM t WHERE k = 1 ORDER BY k, id / 9, id DESC", "4");
 }
 

@@ -269,6 +269,11 @@ impl Analyzer<'_> {
         let mut skipped = false;
         for key in sort {
             match wanted.iter().find(|(index, _)| *index == key.target) {
+                // A key that is repeated in the other direction sorts nothing.
+                Some(_)
+                    if keys
+                        .iter()
+                        .any(|known| (known.target, known.eq_operator) == (key.target, key.eq_operator)) => {}
                 Some((_, position)) if skipped => return mismatch(*position),
                 Some(_) => keys.push(*key),
                 None => skipped = true,
