@@ -25,7 +25,7 @@ SELECT count(*), sum(a.x), sum(s.y)
     FROM a, LATERAL (SELECT b.x, c.y FROM b LEFT JOIN c ON b.y = c.y AND a.z = 1) s WHERE a.x < 3;
 
 -- Grouping sets of what is constant, sets of rows below DISTINCT, arrays without elements.
-SELECT 1 AS one, k, sum(pd) FROM parent GROUP BY GROUPING SETS (1, 2) ORDER BY 1, 2;
+SELECT 1 AS one, k, sum(pd) FROM parent GROUP BY GROUPING SETS (1, 2) ORDER BY 2;
 SELECT * FROM (SELECT 1 AS one, k, sum(pd) FROM parent GROUP BY GROUPING SETS (1, 2)) s WHERE one = 1 AND k = 1;
 SELECT DISTINCT ON (k) k, generate_series(1, 3) FROM parent;
 SELECT NULL::int >= ALL ('{}'), NULL::int = ANY ('{}'), NULL::int = ANY ('{1}'), 1 = ANY (NULL::int[]);
