@@ -10,6 +10,8 @@ mod ordered;
 mod queries;
 mod repeated;
 
+use crate::dice::Dice;
+
 /// Makes the tables that the queries read, in an empty database.
 pub const TABLES: &str =
     concat!(include_str!("random_queries/tables.sql"), include_str!("random_queries/documents.sql"));
@@ -68,32 +70,6 @@ pub struct RandomQueries {
     pending: Vec<String>,
 }
 
-/// A small generator (xorshift).
-struct Dice(u64);
-
-impl Dice {
-    /// Below `sides`.
-    fn roll(&mut self, sides: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) as usize % sides
-    }
-
-    fn in_hundred(&mut self, chances: usize) -> bool {
-        self.roll(100) < chances
-    }
-
-    /// From `low` to `high`, both included.
-    fn between(&mut self, low: i32, high: i32) -> i32 {
-        low + self.roll((high - low + 1) as usize) as i32
-    }
-
-    fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.roll(of.len())]
-    }
-}
-
 /// The columns that an expression may name.
 #[derive(Clone, Default)]
 struct Scope {
@@ -110,11 +86,7 @@ impl Scope {
 impl RandomQueries {
     /// The queries of a seed.
     pub fn new(seed: u64) -> RandomQueries {
-        let mut dice = Dice((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-        for _ in 0..8 {
-            dice.roll(2);
-        }
-        RandomQueries { dice, names: 0, pending: Vec::new() }
+        RandomQueries { dice: Dice::new(seed), names: 0, pending: Vec::new() }
     }
 
     fn name(&mut self) -> String {

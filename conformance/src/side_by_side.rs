@@ -1,7 +1,7 @@
 //! The same queries to Redoubt and to PostgreSQL, and what their answers say of each other.
 
+use crate::generators::Servers;
 use crate::raw_client::{Message, RawClient};
-use crate::{RandomQueries, TABLES};
 
 /// Settings of both sessions: no query may hold the run up.
 const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
@@ -11,12 +11,12 @@ const QUERY_CANCELED: &str = "57014";
 const CARDINALITY_VIOLATION: &str = "21000";
 
 /// What is compared of an answer.
-type Rows = fn(&[Message]) -> Vec<String>;
+pub type Rows = fn(&[Message]) -> Vec<String>;
 
 /// Two sessions over the same tables.
 pub struct SideBySide {
-    ours: RawClient,
-    theirs: RawClient,
+    pub ours: RawClient,
+    pub theirs: RawClient,
 }
 
 /// How two answers compare.
@@ -50,48 +50,57 @@ pub struct Tally {
     pub different: Vec<(String, String)>,
 }
 
-impl SideBySide {
-    /// Sessions with two servers, in whose `postgres` databases the tables are made.
-    pub fn new(our_port: u16, their_port: u16) -> Result<SideBySide, String> {
-        let mut both =
-            SideBySide { ours: RawClient::session(our_port), theirs: RawClient::session(their_port) };
-        for client in [&mut both.ours, &mut both.theirs] {
-            for text in [TABLES, SETTINGS] {
-                if let Some(error) = client.query(text).iter().find(|message| message.kind == b'E') {
-                    return Err(format!("{}: {text}", error.error()));
-                }
-            }
+impl Tally {
+    /// Counts one comparison. `case` is the text that repeats it.
+    pub(crate) fn record(&mut self, case: &str, answers: Answers) {
+        match answers {
+            Answers::Same => self.same += 1,
+            Answers::Refused => self.refused += 1,
+            Answers::Unsupported(_) => self.unsupported += 1,
+            Answers::TimedOut => self.timed_out += 1,
+            Answers::Different(what) => self.different.push((case.into(), what)),
         }
+    }
+
+    /// How many comparisons there were.
+    pub fn total(&self) -> usize {
+        self.same + self.refused + self.unsupported + self.timed_out + self.different.len()
+    }
+}
+
+impl SideBySide {
+    /// A session with each server, in its database `postgres`, after `set_up`.
+    pub fn new(servers: &Servers, set_up: &str) -> Result<SideBySide, String> {
+        let mut both = SideBySide {
+            ours: RawClient::session(servers.our_port),
+            theirs: RawClient::session(servers.their_port),
+        };
+        both.execute(set_up)?;
+        both.execute(SETTINGS)?;
         Ok(both)
     }
 
-    /// Runs a seed's first queries. An error when a server is gone.
-    pub fn run(&mut self, seed: u64, count: usize) -> Result<Tally, String> {
-        self.tally(RandomQueries::new(seed).take(count), sorted_rows)
+    /// Runs statements that must succeed on both.
+    pub fn execute(&mut self, text: &str) -> Result<(), String> {
+        for (name, client) in [("PostgreSQL", &mut self.theirs), ("Redoubt", &mut self.ours)] {
+            if let Some(error) = client.query(text).iter().find(|message| message.kind == b'E') {
+                return Err(format!("{name}: {}: {text}", error.error()));
+            }
+        }
+        Ok(())
     }
 
-    /// The same with queries whose rows have to come in the same order.
-    pub fn run_ordered(&mut self, seed: u64, count: usize) -> Result<Tally, String> {
-        let mut queries = RandomQueries::new(seed);
-        self.tally((0..count).map(|_| queries.ordered()), rows)
-    }
-
-    fn tally(&mut self, queries: impl Iterator<Item = String>, rows: Rows) -> Result<Tally, String> {
+    /// Asks both each query. An error when a server is gone.
+    pub fn tally(&mut self, queries: impl Iterator<Item = String>, rows: Rows) -> Result<Tally, String> {
         let mut tally = Tally::default();
         for query in queries {
-            match self.ask(&query, rows)? {
-                Answers::Same => tally.same += 1,
-                Answers::Refused => tally.refused += 1,
-                Answers::Unsupported(_) => tally.unsupported += 1,
-                Answers::TimedOut => tally.timed_out += 1,
-                Answers::Different(what) => tally.different.push((query, what)),
-            }
+            tally.record(&query, self.ask(&query, rows)?);
         }
         Ok(tally)
     }
 
     /// One query to both.
-    fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
+    pub fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
         let answer = |client: &mut RawClient, name: &str| {
             let messages = client.query(query);
             match messages.last() {
@@ -104,7 +113,7 @@ impl SideBySide {
     }
 }
 
-fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
+pub fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
     let error = |messages: &[Message]| messages.iter().find(|message| message.kind == b'E').cloned();
     let state = |error: &Message| error.field(b'C').unwrap_or_default();
     match (error(theirs), error(ours)) {
@@ -128,7 +137,7 @@ fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
 }
 
 /// The rows as text.
-fn rows(messages: &[Message]) -> Vec<String> {
+pub fn rows(messages: &[Message]) -> Vec<String> {
     messages
         .iter()
         .filter(|message| message.kind == b'D')
@@ -136,7 +145,7 @@ fn rows(messages: &[Message]) -> Vec<String> {
         .collect()
 }
 
-fn sorted_rows(messages: &[Message]) -> Vec<String> {
+pub fn sorted_rows(messages: &[Message]) -> Vec<String> {
     let mut rows = rows(messages);
     rows.sort_unstable();
     rows
@@ -162,8 +171,12 @@ fn difference(theirs: &[String], ours: &[String]) -> String {
             these.iter().filter(|row| !others.contains(row)).map(String::as_str).take(3).collect();
         found.join(" / ")
     };
+    let at = theirs.iter().zip(ours).take_while(|(a, b)| a == b).count();
     format!(
-        "PostgreSQL: {} rows, only there: {}; Redoubt: {} rows, only there: {}",
+        "row {}: {:?} against {:?}; PostgreSQL: {} rows, only there: {}; Redoubt: {} rows, only there: {}",
+        at + 1,
+        theirs.get(at),
+        ours.get(at),
         theirs.len(),
         only(theirs, ours),
         ours.len(),

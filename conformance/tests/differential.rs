@@ -1,19 +1,52 @@
-//! Random queries to Redoubt and to PostgreSQL, which have to give the same answers. `make differential` runs more of
-//! them. Without a network, and with no suite fetched before, the test says SKIPPED and why.
+//! One seed of each generator, for Redoubt and for PostgreSQL, which have to give the same answers. `make differential`
+//! runs more. Without a network, and with no suite fetched before, the test says SKIPPED and why.
 
+use redoubt_conformance::generators::{self, Servers};
 use redoubt_conformance::{
-    SideBySide, Suite, Tally, Target, readable_copy, redoubt_binary, say_skipped, scratch_dir, unused_port,
+    Suite, Target, readable_copy, redoubt_binary, say_skipped, scratch_dir, unused_port,
 };
 
 const SEED: u64 = 7;
-const QUERIES: usize = 400;
-const ORDERED_QUERIES: usize = 3000;
 
 #[test]
-fn random_queries_have_postgresqls_answers() {
+fn queries() {
+    check("queries");
+}
+
+#[test]
+fn ordered() {
+    check("ordered");
+}
+
+#[test]
+fn types() {
+    check("types");
+}
+
+#[test]
+fn changes() {
+    check("changes");
+}
+
+#[test]
+fn interleavings() {
+    check("interleavings");
+}
+
+#[test]
+fn rephrased() {
+    check("rephrased");
+}
+
+#[test]
+fn schemas() {
+    check("schemas");
+}
+
+fn check(name: &str) {
     let suite = match Suite::fetch() {
         Ok(suite) => suite,
-        Err(reason) => return say_skipped("random queries beside PostgreSQL", &reason),
+        Err(reason) => return say_skipped(&format!("generator {name} beside PostgreSQL"), &reason),
     };
     let home = scratch_dir("differential");
     let copy = readable_copy(&suite, &home).expect("a copy of the suite");
@@ -21,15 +54,12 @@ fn random_queries_have_postgresqls_answers() {
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.start_fresh().expect("PostgreSQL starts");
     ours.start_fresh().expect("Redoubt starts");
-    let mut both = SideBySide::new(ours.port, theirs.port).expect("the tables");
-    for (count, tally) in
-        [(QUERIES, both.run(SEED, QUERIES)), (ORDERED_QUERIES, both.run_ordered(SEED, ORDERED_QUERIES))]
-    {
-        let Tally { same, refused, unsupported, timed_out, different } =
-            tally.unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
-        assert!(different.is_empty(), "{different:#?}");
-        assert_eq!(same + refused + unsupported + timed_out, count);
-        // Queries that nobody answers would prove nothing.
-        assert!(same > count * 3 / 4, "{same} answered, {refused} refused, {unsupported} unsupported");
-    }
+    let generator = generators::named(name).expect("a generator");
+    let servers = Servers { our_port: ours.port, their_port: theirs.port, suite: &suite };
+    let tally = (generator.run)(&servers, SEED, generator.cases)
+        .unwrap_or_else(|error| panic!("{error}\n{}", ours.log_tail(40)));
+    assert!(tally.different.is_empty(), "{:#?}", tally.different);
+    assert!(tally.total() >= generator.cases, "{tally:?}");
+    // Statements that nobody answers would prove nothing.
+    assert!(tally.same > tally.total() * 3 / 4, "{tally:?}");
 }

@@ -1,18 +1,30 @@
-//! `make differential`: random queries to Redoubt and to PostgreSQL, which have to give the same answers.
+//! `make differential`: random work for Redoubt and for PostgreSQL, which have to give the same answers.
 //!
-//! `--seeds a..b` and `--queries n` say how many; each seed's tables are made anew. Every difference is printed with
-//! the query and ends the run with a failure. `--executor datafusion` also asks each in both of Redoubt's executors.
+//! `--only a,b` chooses generators. `--seeds a..b` and `--queries n` say how much each does, and `--minutes n` lets each
+//! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
+//! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
 
+use redoubt_conformance::generators::{self, Generator, Servers};
 use redoubt_conformance::{
-    BothExecutors, SideBySide, Suite, Tally, Target, readable_copy, redoubt_binary, scratch_dir, unused_port,
+    BothExecutors, Suite, Tally, Target, readable_copy, redoubt_binary, scratch_dir, unused_port,
 };
+use std::ops::Range;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 /// How many reasons for not running in DataFusion are shown.
 const REASONS: usize = 20;
 
+struct Options {
+    generators: Vec<&'static Generator>,
+    seeds: Range<u64>,
+    cases: Option<usize>,
+    at_least: Duration,
+    in_both_executors: bool,
+}
+
 fn main() -> ExitCode {
-    match arguments().and_then(|(seeds, queries, in_both)| run(seeds, queries, in_both)) {
+    match options().and_then(|options| run(&options)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -22,44 +34,60 @@ fn main() -> ExitCode {
     }
 }
 
-fn arguments() -> Result<(std::ops::Range<u64>, usize, bool), String> {
-    let (mut seeds, mut queries, mut in_both) = (0..5, 300, false);
+fn options() -> Result<Options, String> {
+    let mut options = Options {
+        generators: generators::ALL.iter().collect(),
+        seeds: 0..5,
+        cases: None,
+        at_least: Duration::ZERO,
+        in_both_executors: false,
+    };
     let mut arguments = std::env::args().skip(1);
     while let Some(option) = arguments.next() {
         let value = arguments.next().ok_or_else(|| format!("{option} wants a value"))?;
         let number = |text: &str| text.parse::<u64>().map_err(|error| format!("{option} {value}: {error}"));
         match option.as_str() {
+            "--only" => {
+                options.generators = value.split(',').map(generators::named).collect::<Result<_, _>>()?
+            }
             "--seeds" => {
                 let (from, to) = value.split_once("..").ok_or_else(|| format!("{option} wants a..b"))?;
-                seeds = number(from)?..number(to)?;
+                options.seeds = number(from)?..number(to)?;
             }
-            "--queries" => queries = number(&value)? as usize,
-            "--executor" if value == "datafusion" => in_both = true,
+            "--queries" => options.cases = Some(number(&value)? as usize),
+            "--minutes" => options.at_least = Duration::from_secs(number(&value)?.saturating_mul(60)),
+            "--executor" if value == "datafusion" => options.in_both_executors = true,
             _ => return Err(format!("{option} {value} is not an option")),
         }
     }
-    Ok((seeds, queries, in_both))
+    Ok(options)
 }
 
-fn run(seeds: std::ops::Range<u64>, queries: usize, in_both: bool) -> Result<bool, String> {
+fn run(options: &Options) -> Result<bool, String> {
     let suite = Suite::fetch()?;
     let home = scratch_dir("differential");
     let mut theirs =
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
-    let proxy = in_both
+    let proxy = options
+        .in_both_executors
         .then(|| BothExecutors::start(ours.port))
         .transpose()
         .map_err(|error| format!("the proxy: {error}"))?;
+    let our_port = proxy.as_ref().map_or(ours.port, |proxy| proxy.port);
+    let servers = Servers { our_port, their_port: theirs.port, suite: &suite };
     let mut clean = true;
-    for seed in seeds {
-        theirs.start_fresh()?;
-        ours.start_fresh()?;
-        proxy.iter().for_each(|proxy| proxy.begin(&format!("seed {seed}")));
-        let mut both = SideBySide::new(proxy.as_ref().map_or(ours.port, |proxy| proxy.port), theirs.port)?;
-        for (name, tally) in [("", both.run(seed, queries)), (", ordered", both.run_ordered(seed, queries))] {
-            let seed = format!("{seed}{name}");
-            clean &= report(&seed, &tally.map_err(|error| format!("seed {seed}: {error}"))?);
+    for generator in &options.generators {
+        let started = Instant::now();
+        let is_due = |seed: &u64| *seed < options.seeds.end || started.elapsed() < options.at_least;
+        for seed in (options.seeds.start..).take_while(is_due) {
+            theirs.start_fresh()?;
+            ours.start_fresh()?;
+            let name = format!("{}, seed {seed}", generator.name);
+            proxy.iter().for_each(|proxy| proxy.begin(&name));
+            let tally = (generator.run)(&servers, seed, options.cases.unwrap_or(generator.cases));
+            clean &=
+                report(&name, &tally.map_err(|error| format!("{name}: {error}\n{}", ours.log_tail(20)))?);
         }
     }
     if let Some(tally) = proxy.map(|proxy| proxy.tally()) {
@@ -70,12 +98,12 @@ fn run(seeds: std::ops::Range<u64>, queries: usize, in_both: bool) -> Result<boo
     Ok(clean)
 }
 
-fn report(seed: &str, tally: &Tally) -> bool {
+fn report(name: &str, tally: &Tally) -> bool {
     for (query, what) in &tally.different {
-        println!("seed {seed}: {what}\n  {query}");
+        println!("{name}: {what}\n  {query}");
     }
     println!(
-        "seed {seed}: {} same, {} refused by both, {} unsupported, {} timed out, {} different",
+        "{name}: {} same, {} refused by both, {} unsupported, {} timed out, {} different",
         tally.same,
         tally.refused,
         tally.unsupported,

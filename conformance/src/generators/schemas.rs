@@ -1,0 +1,4 @@
+use super::Generator;
+
+pub const GENERATOR: Generator =
+    Generator { name: "schemas", cases: 0, run: |_, _, _| Err("not built".into()) };
