@@ -1,4 +1,4 @@
-//! The suites that PostgreSQL's `contrib` has for the extensions that are built in here.
+//! The suites that PostgreSQL's `contrib` has for the extensions that are built in here, and that of PL/pgSQL.
 
 use crate::compare::{Expected, pair};
 use crate::recording::{load, save};
@@ -8,10 +8,10 @@ use crate::server::{redoubt_binary, scratch_dir, unused_port};
 use crate::suite::{Suite, read};
 use crate::target::Target;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Not `postgres_fdw`: PostgreSQL itself fails that suite in this harness.
-const EXTENSIONS: [&str; 14] = [
+const EXTENSIONS: [&str; 15] = [
     "btree_gin",
     "btree_gist",
     "citext",
@@ -23,6 +23,7 @@ const EXTENSIONS: [&str; 14] = [
     "pg_stat_statements",
     "pg_trgm",
     "pgcrypto",
+    "plpgsql",
     "tablefunc",
     "unaccent",
     "uuid-ossp",
@@ -40,7 +41,7 @@ impl Contrib {
     /// Those of all extensions that have one.
     pub fn all(suite: &Suite) -> Result<Vec<Contrib>, String> {
         let of = |name| {
-            let makefile = read(&suite.contrib().join(name).join("Makefile"))?;
+            let makefile = read(&directory(suite, name).join("Makefile"))?;
             Ok(Contrib { name, files: listed_files(&makefile) })
         };
         EXTENSIONS.into_iter().map(of).collect()
@@ -85,10 +86,14 @@ impl Contrib {
             target.settings = &["shared_preload_libraries=pg_stat_statements"];
         }
         let mut run = Run::start(suite, target, home.join("output"), "contrib_regression")?;
-        let directory = suite.contrib().join(self.name);
+        let directory = directory(suite, self.name);
         let runs = self.files.iter().map(|file| run.file_in(&directory, file)).collect::<Result<_, _>>()?;
         Ok((runs, run.differences()))
     }
+}
+
+fn directory(suite: &Suite, extension: &str) -> PathBuf {
+    if extension == "plpgsql" { suite.plpgsql() } else { suite.contrib().join(extension) }
 }
 
 /// The value of `REGRESS`, for a build with zlib.

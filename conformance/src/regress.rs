@@ -242,6 +242,7 @@ impl Run {
             (shown(&self.suite.regress()), "@inputdir@"),
             (shown(&self.suite.isolation()), "@inputdir@"),
             (shown(&self.suite.libraries()), "@libdir@"),
+            (shown(&self.suite.plpgsql()), "@inputdir@"),
             (shown(&self.suite.contrib()), "@inputdir@"),
         ]
     }

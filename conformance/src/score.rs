@@ -1,6 +1,7 @@
 //! The score: by file, in total, as a table and as JSON.
 
 use crate::compare::{Compared, Expected, compare};
+use crate::difference::Difference;
 use crate::recording::Exchange;
 use crate::regress::{FileRun, SpecRun};
 use serde_json::{Value, json};
@@ -18,6 +19,8 @@ pub struct FileScore {
     pub matched: usize,
     /// Statements in PostgreSQL's run.
     pub total: usize,
+    /// The kind of each answer that differs.
+    pub differences: Vec<Difference>,
     /// The server died or hung.
     pub crashed: bool,
     /// A statement got no answer in time.
@@ -55,6 +58,7 @@ pub struct Score {
 pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>) {
     let compared = compare(expected, &run.exchanges);
     let (mut matched, mut wrong_states, mut internal) = (0, 0, Vec::new());
+    let mut differences = Vec::new();
     let mut claimed = vec![false; run.exchanges.len()];
     // Before the first statement no transaction is open, here or there.
     let mut states_agreed = true;
@@ -64,7 +68,10 @@ pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>)
                 matched += 1;
                 at
             }
-            Compared::Differs(at) => at,
+            Compared::Differs(at) => {
+                differences.push(Difference::between(&expected.first, &run.exchanges[at]));
+                at
+            }
             Compared::Missing => {
                 states_agreed = false;
                 continue;
@@ -94,6 +101,7 @@ pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>)
         skipped,
         matched,
         total: expected.len(),
+        differences,
         crashed: run.crashed,
         hung: run.hung,
         internal,
@@ -139,6 +147,16 @@ impl Score {
         self.files.iter().map(of).sum()
     }
 
+    /// How many answers differ in each way.
+    fn differences(&self) -> [(&'static str, usize); Difference::ALL.len()] {
+        Difference::ALL.map(|kind| {
+            (
+                kind.name(),
+                self.counted(|file| file.differences.iter().filter(|found| **found == kind).count()),
+            )
+        })
+    }
+
     /// Crashes in files and specs.
     pub fn crashes(&self) -> usize {
         self.counted(|file| usize::from(file.crashed)) + self.spec_crashes
@@ -167,6 +185,7 @@ impl Score {
             "files_total": self.files.len(),
             "statements_matched": matched,
             "statements_total": total,
+            "differences": Value::from_iter(self.differences()),
             "specs_passed": self.specs_passed(),
             "specs_total": self.specs.len(),
             "crashes": self.crashes(),
@@ -219,7 +238,8 @@ impl Score {
             self.internal_errors(),
             self.counted(|file| file.wrong_states),
         );
-        out
+        let differences = self.differences().map(|(name, count)| format!("{name} {count}"));
+        out + &format!("differences: {}\n", differences.join(", "))
     }
 }
 

@@ -55,6 +55,11 @@ impl Suite {
         self.root.join("contrib")
     }
 
+    /// The sources of PL/pgSQL, with its suite.
+    pub fn plpgsql(&self) -> PathBuf {
+        self.root.join("src/pl/plpgsql/src")
+    }
+
     /// A directory that outlives a run, beside the suite, for what is worth keeping of it.
     pub fn kept(&self) -> PathBuf {
         self.root.parent().unwrap_or(&self.root).join("kept")

@@ -4,11 +4,11 @@
 //! With names of files, only these are run (after the schedule's first, which makes the tables that
 //! the others read) and every difference is shown. `--accept` writes the lists in `passing/`.
 //! `--executor=datafusion` asks every query of these files in both executors and compares the answers.
-//! `--contrib` runs the suites of the extensions instead, or of the named ones.
+//! `--contrib` runs the suites of PL/pgSQL and the other extensions alone, or of the named ones.
 
 use redoubt_conformance::{
-    BothExecutors, Compared, Contrib, Expected, FileRun, Reference, Run, Score, Suite, Target, Todo, draw,
-    judge, redoubt_binary, scratch_dir, unused_port,
+    BothExecutors, Compared, Contrib, Difference, Expected, FileRun, Reference, Run, Score, Suite, Target,
+    Todo, draw, judge, redoubt_binary, scratch_dir, unused_port,
 };
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -86,7 +86,7 @@ fn everything(accept: bool) -> Result<(), String> {
     print!("{}", reference.proof());
     let home = scratch_dir("conformance");
     let mut score = Score { version: suite.version.clone(), commit: commit(), ..Score::default() };
-    let mut todo = Todo::default();
+    let (mut todo, mut listing) = (Todo::default(), String::new());
     let mut run = start(&suite, &home, "regress", "regression")?;
     score.refused.clone_from(&run.refused);
     let files = suite.files()?;
@@ -104,10 +104,13 @@ fn everything(accept: bool) -> Result<(), String> {
         for internal in &judged.internal {
             println!("XX000 in {name}: {internal}");
         }
+        listing += &differences(&file, &expected, &compared);
         todo.add(name, &expected, &file.exchanges, &compared);
         score.files.push(judged);
     }
     drop(run);
+    let path = home.join("differences.txt");
+    std::fs::write(&path, listing).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut isolation = start(&suite, &home, "isolation", "isolation_regression")?;
     for name in suite.specs()? {
         progress(&format!("spec {name}"));
@@ -122,7 +125,10 @@ fn everything(accept: bool) -> Result<(), String> {
     write("score.svg", &draw(&score))?;
     write("todo.txt", &todo.list(100))?;
     println!("Everything is in {}", home.display());
-    if accept { accept_passing(&score) } else { Ok(()) }
+    if accept {
+        accept_passing(&score)?;
+    }
+    contrib(&[], accept)
 }
 
 /// What the server was asked last: what it died or hung of.
@@ -171,7 +177,7 @@ fn some(names: &[String]) -> Result<(), String> {
         let file = run.file(name)?;
         let expected = reference.file(name)?;
         let (score, compared) = judge(&file, &expected);
-        show_differences(&file, &expected, &compared);
+        print!("{}", differences(&file, &expected, &compared));
         let verdict = if score.passed { "passes whole" } else { "does not pass whole" };
         println!("{name}: {} of {} statements, {verdict}", score.matched, score.total);
         if score.crashed || score.hung {
@@ -185,17 +191,22 @@ fn some(names: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-fn show_differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) {
-    for (expected, compared) in expected.iter().zip(compared) {
+/// Each statement whose answer differs, with its file and the kind of difference.
+fn differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) -> String {
+    let describe = |(expected, compared): (&Expected, &Compared)| {
+        let (name, theirs) = (&file.name, &expected.first);
+        let statement = theirs.statement.trim();
         match *compared {
-            Compared::Same(_) => {}
-            Compared::Missing => println!("== never sent: {}", expected.first.statement.trim()),
+            Compared::Same(_) => String::new(),
+            Compared::Missing => format!("== {name}, never sent: {statement}\n"),
             Compared::Differs(at) => {
-                println!("== {}", expected.first.statement.trim());
-                print!("{}", differing(&expected.first.printed(), &file.exchanges[at].printed()));
+                let ours = &file.exchanges[at];
+                let kind = Difference::between(theirs, ours).name();
+                format!("== {name}, {kind}: {statement}\n{}", differing(&theirs.printed(), &ours.printed()))
             }
         }
-    }
+    };
+    expected.iter().zip(compared).map(describe).collect()
 }
 
 /// Runs the suites of all extensions; or of the named ones, and shows how each answer differs.
@@ -212,7 +223,7 @@ fn contrib(names: &[String], accept: bool) -> Result<(), String> {
         for (file, expected) in contrib.run(&suite)?.0.iter().zip(contrib.expected(&suite)?) {
             let (judged, compared) = judge(file, &expected);
             if !names.is_empty() {
-                show_differences(file, &expected, &compared);
+                print!("{}", differences(file, &expected, &compared));
             }
             if judged.crashed || judged.hung {
                 println!("CRASH or HANG at: {}\n{}", last_statement(file), file.log);

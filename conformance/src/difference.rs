@@ -1,0 +1,112 @@
+//! In what way two answers to one statement differ, so that the score can tell wrong rows from other plans.
+
+use crate::recording::Exchange;
+
+/// The kinds, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// Other rows, columns or row counts.
+    Rows,
+    /// The same, from a statement that names a system catalog, view or function.
+    CatalogRows,
+    /// Only PostgreSQL fails.
+    MissingError,
+    /// Only Redoubt fails.
+    Error,
+    /// The same rows in another order.
+    RowOrder,
+    /// Other notices, or both fail in other words.
+    Message,
+    /// EXPLAIN shows another plan or estimate.
+    PlanText,
+}
+
+impl Difference {
+    /// Every kind.
+    pub const ALL: [Difference; 7] = [
+        Difference::Rows,
+        Difference::CatalogRows,
+        Difference::MissingError,
+        Difference::Error,
+        Difference::RowOrder,
+        Difference::Message,
+        Difference::PlanText,
+    ];
+
+    /// The kind for two answers that are known to differ.
+    pub fn between(theirs: &Exchange, ours: &Exchange) -> Difference {
+        match (theirs.errors.is_empty(), ours.errors.is_empty()) {
+            (true, false) => return Difference::Error,
+            (false, true) => return Difference::MissingError,
+            _ => {}
+        }
+        let (mut their_results, mut our_results) = (results(theirs), results(ours));
+        if their_results == our_results {
+            return Difference::Message;
+        }
+        let statement = theirs.statement.to_lowercase();
+        // The suites also call EXPLAIN through functions, which have these words in their names.
+        if ["explain", "estimated_rows"].iter().any(|word| statement.contains(word)) {
+            return Difference::PlanText;
+        }
+        their_results.sort_unstable();
+        our_results.sort_unstable();
+        if their_results == our_results {
+            Difference::RowOrder
+        } else if ["pg_", "information_schema"].iter().any(|word| statement.contains(word)) {
+            Difference::CatalogRows
+        } else {
+            Difference::Rows
+        }
+    }
+
+    /// Its name in the score.
+    pub fn name(self) -> &'static str {
+        match self {
+            Difference::Rows => "rows",
+            Difference::CatalogRows => "catalog_rows",
+            Difference::MissingError => "missing_error",
+            Difference::Error => "error",
+            Difference::RowOrder => "row_order",
+            Difference::Message => "message",
+            Difference::PlanText => "plan_text",
+        }
+    }
+}
+
+fn results(exchange: &Exchange) -> Vec<&String> {
+    exchange
+        .answer
+        .iter()
+        .filter(|line| !line.starts_with("notice ") && !line.starts_with("error "))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(statement: &str, theirs: &str, ours: &str, expect: Difference) {
+        let exchange = |answer: &str| Exchange {
+            statement: statement.into(),
+            answer: answer.split(", ").map(str::to_string).collect(),
+            errors: answer.matches("error").map(|_| Default::default()).collect(),
+            ..Exchange::default()
+        };
+        assert_eq!(Difference::between(&exchange(theirs), &exchange(ours)), expect, "{theirs} / {ours}");
+    }
+
+    #[test]
+    fn wrong_rows_are_told_from_the_rest() {
+        check("TABLE t", "row 1, row 2", "row 2, row 1", Difference::RowOrder);
+        check("TABLE t", "row 1, row 1, row 2", "row 2, row 2, row 1", Difference::Rows);
+        check("TABLE t", "notice a, row 1", "notice b, row 2", Difference::Rows);
+        check("DELETE FROM t", "tag DELETE 1", "tag DELETE 2", Difference::Rows);
+        check("TABLE pg_am", "row 1", "row 2", Difference::CatalogRows);
+        check("TABLE t", "notice a, row 1", "row 1", Difference::Message);
+        check("TABLE t", "error a", "error b", Difference::Message);
+        check("TABLE t", "error a", "row 1", Difference::MissingError);
+        check("EXPLAIN TABLE t", "row Seq Scan", "error a", Difference::Error);
+        check("EXPLAIN TABLE t", "row Seq Scan", "row Result", Difference::PlanText);
+    }
+}
