@@ -1,4 +1,271 @@
-use super::Generator;
+//! Random INSERT, UPDATE, DELETE, MERGE and ON CONFLICT through views, partitions, triggers, rules and keys. Returned
+//! rows, row counts and then all tables are compared. No statement's effect depends on the order of its rows: a target
+//! row joins one source row at most, and keys move to where no other key is.
 
-pub const GENERATOR: Generator =
-    Generator { name: "changes", cases: 0, run: |_, _, _| Err("not built".into()) };
+use super::{Generator, Servers};
+use crate::Dice;
+use crate::raw_client::Message;
+use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
+
+pub const GENERATOR: Generator = Generator { name: "changes", cases: 1000, run };
+
+/// Statements after which the tables are filled anew.
+const ROUND: usize = 10;
+/// Referenced tables come first.
+const TABLES: &[&str] = &[
+    "plain",
+    "parted",
+    "listed",
+    "base",
+    "derived",
+    "triggered",
+    "cascading",
+    "nulling",
+    "grandchild",
+    "ruled",
+];
+const VIEWS: &[&str] = &["filtered", "checked", "barrier", "instead"];
+/// Targets in which `k` is unique.
+const KEYED: &[&str] = &["plain", "parted", "triggered", "filtered", "checked", "barrier"];
+const MERGED: &[&str] = &["plain", "parted", "listed", "base", "ONLY base", "triggered", "cascading"];
+const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let mut both = SideBySide::new(servers, include_str!("changes/tables.sql"))?;
+    let (mut changes, mut tally) = (Changes { dice: Dice::new(seed), key_shift: 0 }, Tally::default());
+    let read = |table| format!("SELECT tableoid::regclass, x::text FROM {table} x; ");
+    let contents = TABLES.iter().map(read).collect::<String>() + "DELETE FROM audit RETURNING *";
+    while tally.total() < cases {
+        let mut history = changes.refill();
+        both.execute(&history)?;
+        for step in 0..ROUND {
+            changes.key_shift = 100 << step;
+            let statement = changes.transaction();
+            history += &format!(";\n  {statement}");
+            let answers = ask(&mut both, &statement);
+            let answers = match (answers, both.ask(&contents, sorted_rows)?) {
+                (Answers::Same | Answers::Refused, Answers::Different(what)) => {
+                    Answers::Different(format!("the tables afterwards: {what}"))
+                }
+                (answers, _) => answers,
+            };
+            let goes_on = matches!(answers, Answers::Same | Answers::Refused);
+            tally.record(&history, answers);
+            if !goes_on {
+                break;
+            }
+        }
+    }
+    Ok(tally)
+}
+
+/// Of several rows that violate different constraints, either may be met first.
+fn ask(both: &mut SideBySide, statement: &str) -> Answers {
+    let (theirs, ours) = (both.theirs.query(statement), both.ours.query(statement));
+    let is_violation = |message: &Message| {
+        message.kind == b'E'
+            && message
+                .field(b'C')
+                .is_some_and(|code| ["22", "23", "44"].iter().any(|class| code.starts_with(class)))
+    };
+    if theirs.iter().any(is_violation) && ours.iter().any(is_violation) {
+        return Answers::Refused;
+    }
+    compare(&theirs, &ours, rows_and_tags)
+}
+
+fn rows_and_tags(messages: &[Message]) -> Vec<String> {
+    let tags = messages.iter().filter(|message| message.kind == b'C');
+    let tags = tags.map(|tag| String::from_utf8_lossy(&tag.body).replace('\0', ""));
+    tags.chain(sorted_rows(messages)).collect()
+}
+
+struct Changes {
+    dice: Dice,
+    /// More than any key so far.
+    key_shift: u32,
+}
+
+impl Changes {
+    fn refill(&mut self) -> String {
+        let (modulus, factor) = (self.dice.between(3, 9), self.dice.between(1, 6));
+        let fill = |table| {
+            format!(
+                "INSERT INTO {table} (k, a, t) SELECT i, nullif(i * {factor} % 7, 0), nullif(chr(97 + i % 5), 'e') \
+                 FROM generate_series(0, 24) i WHERE i % {modulus} > 0; "
+            )
+        };
+        let analyze = if self.dice.in_hundred(10) { "ANALYZE source, plain, parted, base; " } else { "" };
+        format!(
+            "TRUNCATE {}; {}{analyze}TRUNCATE audit",
+            TABLES.join(", "),
+            TABLES.iter().map(fill).collect::<String>()
+        )
+    }
+
+    fn transaction(&mut self) -> String {
+        let statement = match self.dice.roll(6) {
+            0 => self.merge(),
+            1 => format!(
+                "WITH c AS ({} RETURNING x.k, x.a) INSERT INTO audit SELECT concat(c, s) FROM c LEFT JOIN source s USING (k)",
+                self.change()
+            ),
+            2 => self.change(),
+            3 => format!("{} RETURNING x.*, x", self.change()),
+            _ => format!("{} RETURNING x.k, {}", self.change(), self.number(&["x"])),
+        };
+        match self.dice.roll(3) {
+            0 => format!("SET LOCAL enable_{} = off; {statement}", self.dice.pick(PLANNER_SWITCHES)),
+            _ => statement,
+        }
+    }
+
+    fn change(&mut self) -> String {
+        let target = match self.dice.roll(3) {
+            0 => *self.dice.pick(VIEWS),
+            _ => *self.dice.pick(TABLES),
+        };
+        let (own, joined) = (&["x"], &["x", "s"]);
+        match self.dice.roll(9) {
+            0 => self.insert(
+                target,
+                if target.ends_with("ing") || target == "grandchild" { 0 } else { self.key_shift },
+            ),
+            1 | 2 => self.upsert(),
+            3 | 4 => format!("UPDATE {target} x SET {} WHERE {}", self.assignments(own), self.filter(target)),
+            5 | 6 => format!(
+                "UPDATE {target} x SET {} FROM {} WHERE {} AND {}",
+                self.assignments(joined),
+                self.source(),
+                self.join(),
+                self.condition(joined)
+            ),
+            7 => format!("DELETE FROM {target} x WHERE {}", self.filter(target)),
+            _ => format!(
+                "DELETE FROM {target} x USING {} WHERE {} AND {}",
+                self.source(),
+                self.join(),
+                self.condition(joined)
+            ),
+        }
+    }
+
+    fn insert(&mut self, target: &str, shift: u32) -> String {
+        let (k, a) = (self.dice.between(0, 28), self.dice.between(0, 7));
+        let rows = match self.dice.roll(4) {
+            0 => format!("(k, a) VALUES ({k} + {shift}, {a})"),
+            1 => format!("(t, k, a) VALUES (DEFAULT, {k} + {shift}, {a}), ('b', {k} + 1 + {shift}, DEFAULT)"),
+            _ => format!(
+                "(k, a, t) SELECT s.k + {shift}, {}, s.t FROM {} WHERE {}",
+                self.number(&["s"]),
+                self.source(),
+                self.condition(&["s"])
+            ),
+        };
+        format!("INSERT INTO {target} AS x {rows}")
+    }
+
+    fn upsert(&mut self) -> String {
+        let (target, rows) = (*self.dice.pick(KEYED), &["x", "excluded"]);
+        let action = match self.dice.roll(4) {
+            0 => "DO NOTHING".into(),
+            1 => format!("(k) DO UPDATE SET {}", self.assignments(rows)),
+            _ => format!("(k) DO UPDATE SET {} WHERE {}", self.assignments(rows), self.condition(rows)),
+        };
+        format!("{} ON CONFLICT {action}", self.insert(target, 0))
+    }
+
+    fn merge(&mut self) -> String {
+        let (target, rows) = (*self.dice.pick(MERGED), &["x", "s"]);
+        let mut text = format!("MERGE INTO {target} x USING {} ON s.k = x.k", self.source());
+        for _ in 0..=self.dice.roll(4) {
+            text += &match self.dice.roll(6) {
+                0 => format!(" WHEN MATCHED AND {} THEN DELETE", self.condition(rows)),
+                1 => format!(" WHEN MATCHED AND {} THEN DO NOTHING", self.condition(rows)),
+                2 | 3 => format!(
+                    " WHEN MATCHED AND {} THEN UPDATE SET {}",
+                    self.condition(rows),
+                    self.assignments(rows)
+                ),
+                _ => format!(
+                    " WHEN NOT MATCHED AND {} THEN INSERT (a, k) VALUES ({}, s.k)",
+                    self.condition(&["s"]),
+                    self.number(&["s"])
+                ),
+            };
+        }
+        text
+    }
+
+    /// Rows called `s`, in which `k` is unique.
+    fn source(&mut self) -> String {
+        match self.dice.roll(7) {
+            0 | 1 => format!("{} s", self.dice.pick(KEYED)),
+            2 => format!(
+                "(SELECT k, max(a) a, min(t) t FROM {} WHERE k > 0 GROUP BY k) s",
+                self.dice.pick(TABLES)
+            ),
+            3 => "(VALUES (1, 2, 'v'), (4, NULL, 'a'), (12, 5, NULL), (27, 1, 'b')) s (k, a, t)".into(),
+            4 => {
+                "(SELECT l.k, coalesce(r.a, 1) a, 'j'::text t FROM source l LEFT JOIN plain r ON r.k = l.a) s"
+                    .into()
+            }
+            5 => "(SELECT * FROM source WHERE k < 9 UNION ALL SELECT * FROM parted WHERE k > 15) s".into(),
+            _ => "source s".into(),
+        }
+    }
+
+    fn join(&mut self) -> &'static str {
+        self.dice.pick::<&str>(&["s.k = x.k", "s.k = x.a", "s.k = x.k + 1", "s.k = 4"])
+    }
+
+    fn assignments(&mut self, rows: &[&str]) -> String {
+        let row = *self.dice.pick(rows);
+        match self.dice.roll(8) {
+            0 => format!("k = x.k + {}", self.key_shift),
+            1 => format!("k = x.k, t = {row}.t || 'u'"),
+            2 => "a = DEFAULT, t = DEFAULT".into(),
+            3 => format!("(t, a) = (SELECT i.t, i.a FROM source i WHERE i.k = {row}.a)"),
+            4 => format!("(a, t) = (length({row}.t), x.a)"),
+            _ => format!("a = {}", self.number(rows)),
+        }
+    }
+
+    /// A condition that may read the target again, as it was before the statement.
+    fn filter(&mut self, target: &str) -> String {
+        match self.dice.roll(6) {
+            0 => format!("x.k IN (SELECT i.a FROM {target} i WHERE {})", self.condition(&["i"])),
+            1 => format!("x.a < (SELECT avg(i.a) FROM {target} i WHERE i.t = x.t)"),
+            2 => format!("NOT EXISTS (SELECT FROM {target} i WHERE i.k = x.k - 1)"),
+            _ => self.condition(&["x"]),
+        }
+    }
+
+    fn condition(&mut self, rows: &[&str]) -> String {
+        let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
+        match self.dice.roll(11) {
+            0 => format!("{row}.k = {}", n * 3),
+            1 => format!("{row}.k BETWEEN {n} AND {}", n * 4),
+            2 => format!("{row}.a IS NULL"),
+            3 => format!("{row}.t > 'a'"),
+            4 => format!("{row}.a NOT IN (SELECT n.a FROM source n WHERE n.k < {n})"),
+            5 => format!("EXISTS (SELECT FROM source n WHERE n.a = {row}.k)"),
+            6 => format!("({} OR {})", self.condition(rows), self.condition(rows)),
+            7 => format!("({} AND NOT {})", self.condition(rows), self.condition(rows)),
+            8 => format!("{row}.a = ANY ('{{1, {n}}}')"),
+            _ => format!("{row}.a {} {}", self.dice.pick(&["<", "=", "<>", ">="]), self.number(rows)),
+        }
+    }
+
+    fn number(&mut self, rows: &[&str]) -> String {
+        let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
+        match self.dice.roll(6) {
+            0 => n.to_string(),
+            1 => format!("{row}.a + 1"),
+            2 => format!("{row}.k % 7"),
+            3 => format!("nullif({row}.a, {n})"),
+            4 => format!("(SELECT count(*) FROM source n WHERE n.a = {row}.a)"),
+            _ => format!("CASE WHEN {} THEN {n} ELSE {row}.a END", self.condition(rows)),
+        }
+    }
+}
