@@ -12,15 +12,18 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments bench-archive bench-costs bench-serverless package test-install test-console advisories
+.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments bench-archive bench-costs bench-serverless package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
 	@echo "make test           everything that must hold, in at most an hour on two cores"
 	@echo "make check          the quick one: format, clippy, unit tests, tidy"
+	@echo "make try            psql on a new server that is quick to build  (FILE=some.sql, PORT=)"
+	@echo "make campaigns      the long runs of which make test has a slice, one after the other: several hours"
 	@echo "make conformance    PostgreSQL's own suites against Redoubt, with a score  (FILE=int4 shows one file or spec, ACCEPT=1; CONTRIB=1 for the extensions; EXECUTOR=datafusion compares executors)"
 	@echo "make sqlsmith       random queries against PostgreSQL and Redoubt: 5,000 of each of three seeds  (SMITH=\"--queries=100 7\")"
-	@echo "make differential   random queries whose answers have to be PostgreSQL's  (SEEDS=a..b, QUERIES=n of each)"
+	@echo "make differential   random work whose answers have to be PostgreSQL's  (ONLY=types,changes, SEEDS=a..b, QUERIES=n, MINUTES= of each)"
+	@echo "make durability     every way of learning of a commit, with power failures  (SEED=, MINUTES=)"
 	@echo "make fuzz           damaged input for the parsers of SQL, PL/pgSQL, COPY, messages and values  (SEEDS=a..b)"
 	@echo "make clients        real drivers and mappers of six languages against a new server"
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
@@ -55,6 +58,13 @@ run:
 	@echo
 	@exec $(BIN) start -D $(DATA) -p $(PORT) -c redoubt.console_address=$(CONSOLE)
 
+try:
+	@tools/install-client
+	@PORT=$(PORT) tools/try $(FILE)
+
+campaigns:
+	$(MAKE) --keep-going --jobs=1 conformance differential durability sqlsmith fuzz sim soak faults failover moments MINUTES=$(MINUTES)
+
 package: $(if $(REDOUBT_BIN),,build)
 	@packaging/build $(or $(REDOUBT_BIN),$(BIN)) $(DIST)
 
@@ -88,7 +98,8 @@ differential: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) cargo run --quiet --release --package redoubt-conformance --bin differential -- \
 	    $(if $(filter-out file,$(origin SEEDS)),--seeds $(SEEDS)) $(if $(QUERIES),--queries $(QUERIES)) \
-	    $(if $(EXECUTOR),--executor $(EXECUTOR))
+	    $(if $(EXECUTOR),--executor $(EXECUTOR)) $(if $(ONLY),--only $(ONLY)) \
+	    $(if $(filter-out file,$(origin MINUTES)),--minutes $(MINUTES))
 
 fuzz: build
 	@tools/install-client

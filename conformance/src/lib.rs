@@ -14,6 +14,7 @@ pub mod members;
 mod messages;
 mod metrics;
 pub mod noting;
+mod ports;
 mod proxy;
 mod random_queries;
 pub mod raw_client;

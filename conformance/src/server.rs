@@ -1,8 +1,8 @@
 //! A Redoubt server as a user runs it: a process, a directory, a port.
 
+pub use crate::ports::unused_port;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -22,11 +22,6 @@ pub fn redoubt_binary() -> PathBuf {
     let binary = profile.expect("test binaries live in <profile>/deps").join("redoubt");
     assert!(binary.exists(), "{} is not built; run `make test`, or cargo build first", binary.display());
     binary
-}
-
-/// A port nobody listens on at the moment.
-pub fn unused_port() -> u16 {
-    TcpListener::bind(("127.0.0.1", 0)).and_then(|l| l.local_addr()).expect("a free port").port()
 }
 
 /// A fresh directory for one test. It stays, to be looked at; `make test` removes those of what has passed.
