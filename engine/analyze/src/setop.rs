@@ -219,7 +219,9 @@ impl Analyzer<'_> {
         union_of_sets: bool,
     ) -> PgResult<SetOperation> {
         let differs = |(own, (ty, _)): (&ColumnType, &(ColumnType, usize))| {
-            own.collation != ty.collation && may_be_nondeterministic(own.collation.max(ty.collation))
+            // Equal values of an extension's type may differ after a cast, as those of `citext` do.
+            own.type_oid != ty.type_oid && redoubt_functions::builtin_type(own.type_oid).is_none()
+                || own.collation != ty.collation && may_be_nondeterministic(own.collation.max(ty.collation))
         };
         let same_equality =
             !matches!(&tree, SetOperation::Node { columns: own, .. } if own.iter().zip(columns).any(differs));

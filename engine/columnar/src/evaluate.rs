@@ -33,8 +33,8 @@ pub(crate) struct Surroundings {
     pub frame: Vec<Datum>,
     /// The session's settings and times.
     pub env: PlainEnv,
-    /// Arrays of the frame that `= ANY` has hashed.
-    pub sets: Vec<OnceLock<Option<ElementSet>>>,
+    /// The first array that each `= ANY` has met for a whole batch, and its hashes.
+    pub sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
     /// What subqueries have answered, before the subtree starts.
     pub answers: Vec<OnceLock<PgResult<Answer>>>,
     /// What the session has answered by then.

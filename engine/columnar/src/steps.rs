@@ -4,11 +4,13 @@
 use crate::evaluate::{Code, Column, Surroundings};
 use crate::kernels;
 use crate::repr::{Collector, Reader, Repr};
+use redoubt_analyze::equal::same_datum;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ElementSet, compare_with_elements, make_array, subscript};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, compare};
 use redoubt_plan::program::{ArrayOp, Comparison, FastOp, Program, SiteId, Step};
 use redoubt_plan::{Slot, SlotSet};
+use std::sync::Arc;
 
 /// The slots that a step reads, and the one that it writes. None for a step without a translation.
 pub(crate) fn slots(code: &Code, step: &Step) -> (Vec<Slot>, Option<Slot>) {
@@ -159,8 +161,12 @@ fn against_elements(
         return Ok(column);
     }
     let set = match (op.hashed, &operands[1]) {
-        (Some((type_oid, cache)), Column::Same(Datum::Array(array))) => {
-            around.sets[cache as usize].get_or_init(|| ElementSet::new(type_oid, array)).as_ref()
+        (Some((type_oid, cache)), Column::Same(value @ Datum::Array(array))) => {
+            let (hashed, set) =
+                around.sets[cache as usize].get_or_init(|| (value.clone(), ElementSet::new(type_oid, array)));
+            // A CASE may choose another array for the next batch.
+            let is_shared = matches!(hashed, Datum::Array(hashed) if Arc::ptr_eq(hashed, array));
+            set.as_ref().filter(|_| is_shared || same_datum(0, hashed, value))
         }
         _ => None,
     };

@@ -5,9 +5,11 @@
 
 mod locale;
 pub(crate) mod ops;
+mod padding;
 
 pub(crate) use locale::collator;
 pub use ops::{greatest, least, stand_in_call};
+pub use padding::nests_bpchar_domain;
 
 use crate::text::bpchar_key;
 use crate::text::unicode::Letters;
@@ -26,6 +28,7 @@ pub const DEFAULT: Oid = 100;
 pub const C: Oid = 950;
 /// Stands for the collation of an expression whose inputs disagree. It is never stored.
 pub const INDETERMINATE: Oid = Oid::MAX;
+const FIRST_USER_OID: Oid = 16384;
 
 /// Whether a collation is known without the catalog: none, the database's, `"C"`, `"POSIX"`, `ucs_basic`.
 pub fn is_basic(oid: Oid) -> bool {
@@ -34,7 +37,6 @@ pub fn is_basic(oid: Oid) -> bool {
 
 /// Whether different strings may be equal under a collation. No built-in one allows that.
 pub fn may_be_nondeterministic(oid: Oid) -> bool {
-    const FIRST_USER_OID: Oid = 16384;
     oid >= FIRST_USER_OID
 }
 
@@ -218,7 +220,7 @@ pub struct ValueOrder {
 }
 
 /// Finds the collator of a row's field by the field's collation.
-type OfField<'a, E> = &'a dyn Fn(Oid) -> Result<Option<&'static Collator>, E>;
+type OfField<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>>;
 
 impl ValueOrder {
     /// By code point.
@@ -280,8 +282,7 @@ impl ValueOrder {
         if self.collator.is_none() {
             return Cow::Borrowed(value);
         }
-        let Ok(value) = self.replaced::<std::convert::Infallible>(None, value, &|_| Ok(self.collator));
-        value
+        self.replaced(None, value, &|_| Ok(self.collator)).expect("nothing is looked up")
     }
 
     /// As [`key::decode`], for the key of a stand-in under a deterministic collator.
@@ -308,12 +309,18 @@ impl ValueOrder {
         env: &dyn Env,
         a: &Datum,
         b: &Datum,
-        of_field: OfField<'_, PgError>,
+        of_field: OfField<'_>,
     ) -> PgResult<Ordering> {
         match (a, b) {
             (Datum::Record(a), Datum::Record(b)) => {
                 let (of_a, of_b) = (declared(env, a), declared(env, b));
-                for ((left, x), (right, y)) in live_fields(&of_a, a).zip(live_fields(&of_b, b)) {
+                for (at, ((left, x), (right, y))) in
+                    live_fields(&of_a, a).zip(live_fields(&of_b, b)).enumerate()
+                {
+                    if !x.is_null() && !y.is_null() && std::mem::discriminant(x) != std::mem::discriminant(y)
+                    {
+                        return Err(dissimilar_columns(env, [left.type_oid, right.type_oid], at + 1));
+                    }
                     let collator = of_fields(left, right, of_field)?;
                     let order = ValueOrder { type_oid: left.type_oid, collator }
                         .compare_nested(env, x, y, of_field)?;
@@ -336,18 +343,28 @@ impl ValueOrder {
                 }
                 Ok(a.elems.len().cmp(&b.elems.len()).then_with(|| compare::cmp_shapes(a, b)))
             }
+            (Datum::Text(x), Datum::Text(y)) if x.ends_with(' ') || y.ends_with(' ') => {
+                Ok(self.of_part(env)?.compare(a, b))
+            }
             _ => Ok(self.compare(a, b)),
         }
     }
 
     /// The stand-in; nothing is copied of a value that is its own.
-    fn replaced<'v, E>(
+    fn replaced<'v>(
         self,
         env: Option<&dyn Env>,
         value: &'v Datum,
-        of_field: OfField<'_, E>,
-    ) -> Result<Cow<'v, Datum>, E> {
+        of_field: OfField<'_>,
+    ) -> PgResult<Cow<'v, Datum>> {
         let new = match (value, self.collator) {
+            (Datum::Text(text), _)
+                if let Some(env) = env
+                    && text.ends_with(' ')
+                    && self.of_part(env)? != self =>
+            {
+                Some(self.stand_in(&Datum::text(bpchar_key(text))).into_owned())
+            }
             (Datum::Text(text), Some(collator)) => {
                 Some(Datum::Bytea(collator.sort_key(self.unpadded(text)).into()))
             }
@@ -383,12 +400,24 @@ impl ValueOrder {
 pub(crate) fn of_fields(
     a: &crate::Attribute,
     b: &crate::Attribute,
-    find: OfField<'_, PgError>,
+    find: OfField<'_>,
 ) -> PgResult<Option<&'static Collator>> {
     match (a.collation, b.collation) {
         (0 | DEFAULT, other) | (other, 0 | DEFAULT) if other != 0 => find(other),
         (a, b) if a == b || find(a)? == find(b)? => find(a),
         _ => Err(indeterminate("string comparison")),
+    }
+}
+
+/// The error of comparing rows whose fields, counted from 1, are of different types.
+#[cold]
+pub(crate) fn dissimilar_columns(env: &dyn Env, types: [Oid; 2], column: usize) -> PgError {
+    match types.map(|type_oid| env.type_name(type_oid, -1)) {
+        [Ok(left), Ok(right)] => PgError::new(
+            code::DATATYPE_MISMATCH,
+            format!("cannot compare dissimilar column types {left} and {right} at record column {column}"),
+        ),
+        [Err(error), _] | [_, Err(error)] => error,
     }
 }
 
@@ -413,12 +442,12 @@ fn live_fields<'r>(
 impl CallContext<'_> {
     /// How the call orders values of a type.
     pub(crate) fn order(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        Ok(ValueOrder { type_oid, collator: for_order(self.env, self.collation)? })
+        ValueOrder { type_oid, collator: for_order(self.env, self.collation)? }.of_part(self.env)
     }
 
     /// As [`CallContext::order`], where only equality is asked.
     #[inline]
     pub(crate) fn equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
-        Ok(ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? })
+        ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? }.of_part(self.env)
     }
 }

@@ -24,7 +24,7 @@ use redoubt_analyze::{AnalyzeContext, Params, TableShape, analyze_default};
 use redoubt_catalog::{BRIN, BTREE, CatalogView, GIN, GIST, HASH, HNSW, IVFFLAT, Index, Relation, SPGIST};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::extension::{self, Code, NearestMethod};
-use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, gin_class};
+use redoubt_functions::{Env, Oid, ScalarFn, SrfFn, collation, gin_class};
 use std::sync::Arc;
 
 /// What the planner asks that the catalogs do not know.
@@ -329,11 +329,17 @@ impl PlanCatalog for CatalogFacts<'_> {
         if relation.kind == 'p' {
             return Ok(Vec::new());
         }
-        self.view
-            .indexes_of(&relation)?
-            .iter()
-            .map(|index| self.index_facts(&relation, index).map(Arc::new))
-            .collect()
+        let mut all = Vec::new();
+        for index in self.view.indexes_of(&relation)?.iter() {
+            let mut facts = self.index_facts(&relation, index)?;
+            for column in &facts.columns[..facts.key_columns] {
+                let of_table = || column_type(&relation.desc, column.attno);
+                let indexed = column.expr.as_ref().map_or_else(of_table, Expr::ty);
+                facts.valid &= !collation::nests_bpchar_domain(self.env, indexed.type_oid)?;
+            }
+            all.push(Arc::new(facts));
+        }
+        Ok(all)
     }
 
     fn inheritance_tree(&self, relid: Oid) -> PgResult<Option<Vec<TreeTable>>> {

@@ -1,10 +1,10 @@
 //! Joins.
 
 use crate::node::{Filter, KeyEquality, NodeId};
-use crate::program::Value;
+use crate::program::{SiteId, Value};
 use crate::slot::SlotSet;
 use redoubt_analyze::query::Expr;
-use redoubt_functions::Oid;
+use redoubt_functions::{Oid, ScalarFn};
 
 /// Kinds of join that nodes perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -94,6 +94,8 @@ pub struct MergeKey {
     pub outer_type: Oid,
     /// The inner side's type.
     pub inner_type: Oid,
+    /// `outer < inner` and `outer = inner`, unless the sides are of one type or both integers.
+    pub operators: Option<[(ScalarFn, SiteId); 2]>,
     /// Both inputs are descending.
     pub descending: bool,
     /// Both have NULLs first.

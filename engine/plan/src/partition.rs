@@ -73,7 +73,11 @@ pub struct PartitionColumn {
 impl PartitionColumn {
     /// How its values compare.
     pub fn order(&self) -> ValueOrder {
-        ValueOrder { type_oid: self.type_oid, collator: self.collator }
+        let is_polymorphic = crate::planner::inspect::is_polymorphic(self.class_type);
+        ValueOrder {
+            type_oid: if is_polymorphic { self.type_oid } else { self.class_type },
+            collator: self.collator,
+        }
     }
 }
 

@@ -41,6 +41,14 @@ impl Translator<'_> {
         repr_of(base_type(&self.plan.base_types, type_oid))
     }
 
+    /// The layout of an array that is made here. Without the catalog, its keys would count a domain's trailing blanks.
+    pub(super) fn array_repr(&self, element: Oid) -> Translated<Repr> {
+        if element != types::BPCHAR && base_type(&self.plan.base_types, element) == types::BPCHAR {
+            return refuse("arrays of a domain over character");
+        }
+        self.base_repr(element).map(|_| Repr::Encoded)
+    }
+
     /// Checks a value's program and gives its layout.
     pub(super) fn learn_value(&mut self, value: &Value) -> Translated<Repr> {
         self.learn(&value.program)?;
@@ -88,10 +96,7 @@ impl Translator<'_> {
             }
             Step::Jump(_) | Step::JumpUnless { .. } | Step::JumpIfNotNull { .. } | Step::Require(_) => None,
             Step::SubPlan { id, out } => self.learn_subquery(*id)?.map(|repr| (*out, repr)),
-            Step::MakeArray { element_type, out, .. } => {
-                self.base_repr(*element_type)?;
-                Some((*out, Repr::Encoded))
-            }
+            Step::MakeArray { element_type, out, .. } => Some((*out, self.array_repr(*element_type)?)),
             Step::Subscript(op) => {
                 repr_of(op.container_type)?;
                 Some((op.out, repr_of(op.result_type)?))

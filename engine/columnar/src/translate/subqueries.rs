@@ -32,9 +32,7 @@ impl Translator<'_> {
         match &subplan.kind {
             SubPlanKind::Exists => Ok(Some(Repr::Bool)),
             SubPlanKind::Scalar => Ok(inner.layout(subplan.columns[0])),
-            SubPlanKind::Array { element_type, .. } => {
-                self.base_repr(*element_type).map(|_| Some(Repr::Encoded))
-            }
+            SubPlanKind::Array { element_type, .. } => self.array_repr(*element_type).map(Some),
             SubPlanKind::HashedAny { keys, .. } if keys.len() > MAX_KEYS => {
                 refuse(format!("IN over a subquery of more than {MAX_KEYS} columns"))
             }

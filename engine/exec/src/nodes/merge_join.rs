@@ -8,10 +8,12 @@
 
 use super::nested_loop::null_slots;
 use crate::exec::Exec;
+use crate::interpret::is_true;
 use crate::node::{Node, PlanState};
 use crate::rows::RowStore;
 use crate::spill::tuple_store::TupleStore;
 use redoubt_error::PgResult;
+use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{Datum, compare};
 use redoubt_plan::join::{JoinType, MergeJoin, MergeKey};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
@@ -114,7 +116,7 @@ impl MergeJoinState {
         }
         let same = self.group.len() > 0
             && !self.outer_keys.iter().any(Datum::is_null)
-            && compare_keys(&node.keys, &self.outer_keys, &self.group_keys).is_eq();
+            && compare_keys(x, &node.keys, &self.outer_keys, &self.group_keys)?.is_eq();
         self.at = 0;
         self.phase = if same { Phase::Group } else { Phase::FlushGroup };
         Ok(true)
@@ -182,7 +184,7 @@ impl MergeJoinState {
             self.fill_ahead(x)?;
             let Some(ahead) = &self.ahead else { return Ok(None) };
             let inner_null = ahead.keys.iter().any(Datum::is_null);
-            let order = compare_keys(&node.keys, &self.outer_keys, &ahead.keys);
+            let order = compare_keys(x, &node.keys, &self.outer_keys, &ahead.keys)?;
             if !inner_null && order.is_eq() {
                 self.gather(x)?;
                 (self.phase, self.at) = (Phase::Group, 0);
@@ -273,44 +275,40 @@ fn load(x: &mut Exec<'_>, id: NodeId, values: &[Datum]) {
 }
 
 /// Compares an outer row's keys with an inner row's, in the order of the inputs.
-fn compare_keys(keys: &[MergeKey], outer: &[Datum], inner: &[Datum]) -> Ordering {
+fn compare_keys(x: &Exec<'_>, keys: &[MergeKey], outer: &[Datum], inner: &[Datum]) -> PgResult<Ordering> {
     for (key, (outer, inner)) in keys.iter().zip(outer.iter().zip(inner)) {
-        let order = match (outer.is_null(), inner.is_null()) {
-            (true, true) => Ordering::Equal,
-            (true, false) => return if key.nulls_first { Ordering::Less } else { Ordering::Greater },
-            (false, true) => return if key.nulls_first { Ordering::Greater } else { Ordering::Less },
-            (false, false) => {
-                let order = compare_mixed(key.inner_type, outer, inner);
-                if key.descending { order.reverse() } else { order }
-            }
+        let (order, is_reversed) = match (outer.is_null(), inner.is_null()) {
+            (false, false) => (compare_sides(x, key, outer, inner)?, key.descending),
+            (outer_null, inner_null) => (outer_null.cmp(&inner_null), key.nulls_first),
         };
         if order.is_ne() {
-            return order;
+            return Ok(if is_reversed { order.reverse() } else { order });
         }
     }
-    Ordering::Equal
+    Ok(Ordering::Equal)
 }
 
-/// Compares values of one operator family: of one type, or numbers of two widths.
-fn compare_mixed(type_oid: u32, left: &Datum, right: &Datum) -> Ordering {
+/// Compares values of one operator family.
+fn compare_sides(x: &Exec<'_>, key: &MergeKey, outer: &Datum, inner: &Datum) -> PgResult<Ordering> {
+    if let Some(operators) = &key.operators {
+        let pair = [outer.clone(), inner.clone()];
+        for ((test, site), order) in operators.iter().zip([Ordering::Less, Ordering::Equal]) {
+            if is_true(&test(&x.call_context(*site), &pair)?) {
+                return Ok(order);
+            }
+        }
+        return Ok(Ordering::Greater);
+    }
     let int = |value: &Datum| match value {
         Datum::Int2(value) => Some(i64::from(*value)),
         Datum::Int4(value) => Some(i64::from(*value)),
         Datum::Int8(value) => Some(*value),
         _ => None,
     };
-    let float = |value: &Datum| match value {
-        Datum::Float4(value) => Some(f64::from(*value)),
-        Datum::Float8(value) => Some(*value),
-        _ => None,
-    };
-    if let (Some(left), Some(right)) = (int(left), int(right)) {
-        return left.cmp(&right);
+    match (int(outer), int(inner)) {
+        (Some(outer), Some(inner)) => Ok(outer.cmp(&inner)),
+        _ => ValueOrder::plain(key.inner_type).compare_in(x.ctx.env, outer, inner),
     }
-    if let (Some(left), Some(right)) = (float(left), float(right)) {
-        return compare::cmp_float(left, right);
-    }
-    compare::cmp(type_oid, left, right)
 }
 
 impl Node for MergeJoinState {

@@ -4,7 +4,7 @@ use crate::args::{arg, builtins};
 use crate::collation::ValueOrder;
 use crate::limits::{push_text, reserve_elements};
 use crate::text::ops::value_text;
-use crate::{ArrayValue, CallContext, Datum, compare, types};
+use crate::{ArrayValue, CallContext, Datum, Env, compare, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -67,15 +67,15 @@ fn array_smaller(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
 /// Every element of `b` occurs in `a`; NULLs match nothing.
 fn contains_all(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     let occurs = occurs_in(ctx, a, b)?;
-    crate::interrupts::all(&b.elems, |wanted| Ok(occurs(wanted)))
+    crate::interrupts::all(&b.elems, |wanted| occurs(wanted))
 }
 
 /// Tells whether an element of `b` is in `a`.
 fn occurs_in<'a>(
-    ctx: &CallContext<'_>,
+    ctx: &CallContext<'a>,
     a: &'a ArrayValue,
     b: &ArrayValue,
-) -> PgResult<impl Fn(&Datum) -> bool + use<'a>> {
+) -> PgResult<impl Fn(&Datum) -> PgResult<bool> + use<'a>> {
     /// So many look-ups in so many elements repay sorting them.
     const SORTED_ELEMENTS: usize = 32;
     /// Sorting more at a time would delay a cancel.
@@ -92,12 +92,13 @@ fn occurs_in<'a>(
         crate::interrupts::check()?;
         run.sort_unstable_by(|x, y| equality.compare(x, y));
     }
+    let env = ctx.env;
     Ok(move |wanted: &Datum| match &sorted {
-        _ if wanted.is_null() => false,
-        Some(sorted) => sorted
+        _ if wanted.is_null() => Ok(false),
+        Some(sorted) => Ok(sorted
             .chunks(RUN_ELEMENTS)
-            .any(|run| run.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok()),
-        None => a.elems.iter().any(|elem| same(equality, elem, wanted)),
+            .any(|run| run.binary_search_by(|elem| equality.compare(elem, wanted)).is_ok())),
+        None => matches(env, equality, a, wanted).next().transpose().map(|found| found.is_some()),
     })
 }
 
@@ -111,35 +112,19 @@ fn contained(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<
 
 fn overlap(ctx: &CallContext<'_>, a: &ArrayValue, b: &ArrayValue) -> PgResult<bool> {
     let occurs = occurs_in(ctx, a, b)?;
-    crate::interrupts::any(&b.elems, |wanted| Ok(occurs(wanted)))
+    crate::interrupts::any(&b.elems, |wanted| occurs(wanted))
 }
 
-/// Elements are equal, NULL to NULL too.
-fn same(equality: ValueOrder, a: &Datum, b: &Datum) -> bool {
-    match (a.is_null(), b.is_null()) {
-        (true, true) => true,
-        (false, false) => equality.compare(a, b).is_eq(),
-        _ => false,
-    }
-}
-
-/// The subscripts at which a value occurs, from a subscript on.
+/// The places of the elements that equal a value, from 0. NULL equals NULL.
 fn matches<'a>(
+    env: &'a dyn Env,
     equality: ValueOrder,
     array: &'a ArrayValue,
     wanted: &'a Datum,
-    from: Option<i32>,
-) -> impl Iterator<Item = i32> + 'a {
-    let lower = array.dims.first().map_or(1, |dim| dim.lower);
-    array
-        .elems
-        .iter()
-        .enumerate()
-        .map(move |(at, elem)| (lower + at as i32, elem))
-        .filter(move |(subscript, elem)| {
-            from.is_none_or(|from| *subscript >= from) && same(equality, wanted, elem)
-        })
-        .map(|(subscript, _)| subscript)
+) -> impl Iterator<Item = PgResult<usize>> + 'a {
+    let place =
+        move |(at, elem)| equality.equal_in(env, elem, wanted).map(|equal| equal.then_some(at)).transpose();
+    array.elems.iter().enumerate().filter_map(place)
 }
 
 fn searchable(ctx: &CallContext<'_>, array: &ArrayValue) -> PgResult<()> {
@@ -166,14 +151,21 @@ fn position(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
         Some(from) => Some(from.as_int4()?),
         None => None,
     };
-    Ok(matches(ctx.equality(array.elem_type)?, array, wanted, from).next().map_or(Datum::Null, Datum::Int4))
+    for at in matches(ctx.env, ctx.equality(array.elem_type)?, array, wanted) {
+        let subscript = array.dims[0].lower + at? as i32;
+        if from.is_none_or(|from| subscript >= from) {
+            return Ok(Datum::Int4(subscript));
+        }
+    }
+    Ok(Datum::Null)
 }
 
 fn positions(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some(array) = arg::<Option<&ArrayValue>>(args, 0)? else { return Ok(Datum::Null) };
     searchable(ctx, array)?;
-    let found =
-        matches(ctx.equality(array.elem_type)?, array, arg(args, 1)?, None).map(Datum::Int4).collect();
+    let found = matches(ctx.env, ctx.equality(array.elem_type)?, array, arg(args, 1)?)
+        .map(|at| Ok(Datum::Int4(array.dims[0].lower + at? as i32)))
+        .collect::<PgResult<_>>()?;
     Ok(Datum::Array(ArrayValue::from_elems(types::INT4, found).into()))
 }
 
@@ -191,7 +183,12 @@ fn remove(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
     compare::check_equality(array.elem_type, ctx.env)?;
     let equality = ctx.equality(array.elem_type)?;
-    let kept: Vec<Datum> = array.elems.iter().filter(|elem| !same(equality, elem, wanted)).cloned().collect();
+    let mut kept = Vec::new();
+    for elem in &array.elems {
+        if !equality.equal_in(ctx.env, elem, wanted)? {
+            kept.push(elem.clone());
+        }
+    }
     let lower = array.dims[0].lower;
     Ok(Datum::Array(ArrayValue::with_lower(array.elem_type, kept, lower).into()))
 }
@@ -203,7 +200,7 @@ fn replace(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let equality = ctx.equality(array.elem_type)?;
     let mut result = ArrayValue::clone(array);
     for elem in &mut result.elems {
-        if same(equality, elem, wanted) {
+        if equality.equal_in(ctx.env, elem, wanted)? {
             *elem = replacement.clone();
         }
     }

@@ -205,7 +205,7 @@ fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResul
         compare::check_ordered(type_oid, ctx.env)?;
         let collator =
             collation::of_fields(&of_a.attrs[i], &of_b.attrs[j], &|oid| collation::for_order(ctx.env, oid))?;
-        ValueOrder { type_oid, collator }.compare_in(ctx.env, &a.fields[i], &b.fields[j])
+        ValueOrder { type_oid, collator }.of_part(ctx.env)?.compare_in(ctx.env, &a.fields[i], &b.fields[j])
     })
 }
 
@@ -246,12 +246,7 @@ fn by_fields(
             (None, None) => return Ok(Ordering::Equal),
             (Some((i, x)), Some((j, y))) => {
                 if x.type_oid != y.type_oid {
-                    let name = |oid| ctx.env.type_name(oid, -1);
-                    return Err(mismatch(format!(
-                        "cannot compare dissimilar column types {} and {} at record column {column}",
-                        name(x.type_oid)?,
-                        name(y.type_oid)?
-                    )));
+                    return Err(collation::dissimilar_columns(ctx.env, [x.type_oid, y.type_oid], column));
                 }
                 let order = order_of(x.type_oid, i, j)?;
                 if order.is_ne() {

@@ -117,7 +117,10 @@ impl Compiler<'_, '_> {
                 && call.function.is_some()
                 && self.builder.is_deterministic(call.input_collation)
         });
-        Ok(equality.map(|operator| operator.left_type).filter(|type_oid| *type_oid != types::RECORD))
+        // The fields of rows have collations of their own.
+        Ok(equality
+            .map(|operator| operator.left_type)
+            .filter(|type_oid| !matches!(*type_oid, types::RECORD | types::ANYARRAY)))
     }
 
     pub(super) fn sql_value(

@@ -380,16 +380,22 @@ impl LevelPlanner<'_, '_> {
         let mut result = Vec::new();
         for key in order {
             let class = &level.classes[key.class];
-            let column = level.targets.iter().filter(|entry| !entry.junk).position(|entry| {
-                class.members.iter().any(|member| {
-                    !member.constant
-                        && crate::equal::same(&member.expr, super::equivalence::strip_relabel(&entry.expr))
-                })
-            });
-            let Some(column) = column.filter(|&column| used.contains(&(column as i16 + 1))) else { break };
+            let column =
+                level.targets.iter().filter(|entry| !entry.junk).enumerate().find_map(|(column, entry)| {
+                    let value = super::equivalence::strip_relabel(&entry.expr);
+                    let member = class
+                        .members
+                        .iter()
+                        .find(|member| !member.constant && crate::equal::same(&member.expr, value));
+                    Some((column, member?))
+                });
+            let Some((column, member)) = column.filter(|&(column, _)| used.contains(&(column as i16 + 1)))
+            else {
+                break;
+            };
             let ty = self.builder.ranges[range].columns[column];
             let var = crate::builder::column_var(range, column as i16 + 1, ty);
-            let class = self.class_for_sort(&var, key.family, class.collation)?;
+            let class = self.class_for_sort(&var, (key.family, member.type_oid), class.collation)?;
             let class = self.canonical_class(class);
             self.push_key(&mut result, PathKey { class, ..*key });
         }

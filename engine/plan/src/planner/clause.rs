@@ -42,12 +42,20 @@ pub(crate) struct Clause {
 #[derive(Clone, Debug)]
 pub(crate) struct Equality {
     pub operator: Oid,
+    /// The types that the operator is declared for.
     pub left_type: Oid,
     pub right_type: Oid,
     /// B-tree families in which the operator is equality: it can be merged by.
     pub families: Vec<Oid>,
     /// It can be hashed by.
     pub hashable: bool,
+}
+
+impl Equality {
+    /// The declared types of the outer and the inner operand.
+    pub(crate) fn types(&self, left_is_outer: bool) -> [Oid; 2] {
+        if left_is_outer { [self.left_type, self.right_type] } else { [self.right_type, self.left_type] }
+    }
 }
 
 impl Clause {

@@ -79,10 +79,11 @@ impl Builder<'_> {
         })
     }
 
-    /// Whether values of this type may need a collator: their own, or one of a field.
+    /// Whether values of this type may need a collator, their own or one of a field, or the catalog to be compared.
     pub(crate) fn may_be_collated(&self, ty: ColumnType) -> PgResult<bool> {
         if ty.collation != 0 {
-            return Ok(!self.is_by_code_point(ty.collation));
+            return Ok(!self.is_by_code_point(ty.collation)
+                || collation::nests_bpchar_domain(self.ctx.env, ty.type_oid)?);
         }
         let mut type_oid = ty.type_oid;
         while type_oid != 0
@@ -98,8 +99,9 @@ impl Builder<'_> {
 
     /// What a merge join compares by code point in the place of a key.
     pub(crate) fn merge_value(&self, key: &Expr) -> PgResult<Expr> {
-        Ok(match self.may_be_collated(key.ty())? {
-            true => collated_call(collation::stand_in_call, "sort key", vec![key.clone()], key.ty()),
+        let ty = ColumnType { type_oid: self.base_type(key.ty().type_oid)?, ..key.ty() };
+        Ok(match self.may_be_collated(ty)? {
+            true => collated_call(collation::stand_in_call, "sort key", vec![key.clone()], ty),
             false => key.clone(),
         })
     }

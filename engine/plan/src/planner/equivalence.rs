@@ -5,6 +5,8 @@
 //! b. After PostgreSQL's src/backend/optimizer/path/equivclass.c and the section on it in
 //! src/backend/optimizer/README. Sort keys are members too, each at least in a class of its own.
 
+pub(crate) mod key;
+
 use super::clause::{Clause, Equality};
 use super::level::LevelPlanner;
 use super::relset::RelSet;
@@ -45,7 +47,7 @@ pub(crate) struct Member {
     pub expr: Expr,
     pub relids: RelSet,
     pub constant: bool,
-    /// The type by which it is compared.
+    /// The type that its operators are declared for, such as `anyenum`.
     pub type_oid: Oid,
 }
 
@@ -87,10 +89,14 @@ impl LevelPlanner<'_, '_> {
         class
     }
 
-    /// The class of a sort expression, made if need be.
-    pub(crate) fn class_for_sort(&mut self, expr: &Expr, family: Oid, collation: Oid) -> PgResult<usize> {
+    /// The class of an expression that is sorted by a family's operators for a type, made if need be.
+    pub(crate) fn class_for_sort(
+        &mut self,
+        expr: &Expr,
+        (family, type_oid): (Oid, Oid),
+        collation: Oid,
+    ) -> PgResult<usize> {
         let expr = strip_relabel(expr);
-        let type_oid = expr.ty().type_oid;
         let volatile = super::inspect::is_volatile(expr);
         if !volatile && let Some(found) = self.find_class(expr, &[family], collation) {
             return Ok(found);
@@ -226,37 +232,23 @@ impl LevelPlanner<'_, '_> {
             }
             // That two constants are equal is a condition too. Below outer joins it must not empty more than its own
             // rows, so that a column is compared with both.
-            let other = match variable {
-                Some(variable) if self.classes[class].members[index].constant => {
-                    if self.special.is_empty() {
-                        let condition = self.constant_condition(class, index, constant)?;
-                        self.constants.extend(condition);
-                        continue;
-                    }
-                    variable
-                }
-                _ => constant,
+            let are_constants = self.classes[class].members[index].constant;
+            let is_gate = are_constants && self.special.is_empty();
+            let other = variable.filter(|_| are_constants && !is_gate).unwrap_or(constant);
+            let Some(clause) = self.equality_clause(class, index, other)? else {
+                self.classes[class].broken.set(true);
+                implied.extend(self.classes[class].sources.iter().cloned());
+                return Ok(());
             };
-            match self.equality_clause(class, index, other)? {
-                Some(clause) => implied.push(clause),
-                None => {
-                    self.classes[class].broken.set(true);
-                    implied.extend(self.classes[class].sources.iter().cloned());
-                    return Ok(());
-                }
+            if is_gate {
+                let mut condition = clause.expr.clone();
+                self.builder.fold(&mut condition)?;
+                self.constants.push(condition);
+            } else {
+                implied.push(clause);
             }
         }
         Ok(())
-    }
-
-    /// `constant = constant`, decided if it can be; nothing if the source clauses must say it.
-    fn constant_condition(&mut self, class: usize, left: usize, right: usize) -> PgResult<Option<Expr>> {
-        let Some(clause) = self.equality_clause(class, left, right)? else {
-            return Ok(None);
-        };
-        let mut condition = clause.expr.clone();
-        self.builder.fold(&mut condition)?;
-        Ok(Some(condition))
     }
 
     fn same_relation_restrictions(&mut self, class: usize, implied: &mut Vec<Rc<Clause>>) -> PgResult<()> {
@@ -296,27 +288,29 @@ impl LevelPlanner<'_, '_> {
             if !info.relids.overlaps(outer) || !info.relids.overlaps(inner) {
                 continue;
             }
-            if info.broken.get() {
+            let known = clauses.len();
+            if info.broken.get() || !self.class_join_clauses(class, outer, inner, &mut clauses)? {
+                self.classes[class].broken.set(true);
                 let fits = |clause: &&Rc<Clause>| {
                     clause.relids.is_subset_of(&joined)
                         && clause.relids.overlaps(outer)
                         && clause.relids.overlaps(inner)
                 };
-                clauses.extend(info.sources.iter().filter(fits).cloned());
-                continue;
+                clauses.truncate(known);
+                clauses.extend(self.classes[class].sources.iter().filter(fits).cloned());
             }
-            self.class_join_clauses(class, outer, inner, &mut clauses)?;
         }
         Ok(clauses)
     }
 
+    /// Adds those of one class. False if two members have no operator.
     fn class_join_clauses(
         &mut self,
         class: usize,
         outer: &RelSet,
         inner: &RelSet,
         clauses: &mut Vec<Rc<Clause>>,
-    ) -> PgResult<()> {
+    ) -> PgResult<bool> {
         let joined = outer.union(inner);
         let (mut outers, mut inners, mut new) = (Vec::new(), Vec::new(), Vec::new());
         for (index, member) in self.classes[class].members.iter().enumerate() {
@@ -331,34 +325,14 @@ impl LevelPlanner<'_, '_> {
                 new.push(index);
             }
         }
-        if let Some((left, right)) = self.best_pair(class, &outers, &inners)? {
-            match self.equality_clause(class, left, right)? {
-                Some(clause) => clauses.push(clause),
-                None => {
-                    self.classes[class].broken.set(true);
-                    let sources = self.classes[class].sources.iter();
-                    clauses.extend(
-                        sources
-                            .filter(|clause| {
-                                clause.relids.is_subset_of(&joined)
-                                    && clause.relids.overlaps(outer)
-                                    && clause.relids.overlaps(inner)
-                            })
-                            .cloned(),
-                    );
-                    return Ok(());
-                }
-            }
-        }
         // Members that need both sides must equal something too.
-        let mut previous = outers.first().or(inners.first()).copied();
-        for index in new {
-            if let Some(before) = previous {
-                clauses.extend(self.equality_clause(class, before, index)?);
-            }
-            previous = Some(index);
+        let chain = outers.first().or(inners.first()).into_iter().chain(&new).copied();
+        let links = chain.clone().zip(chain.skip(1));
+        for (left, right) in self.best_pair(class, &outers, &inners)?.into_iter().chain(links) {
+            let Some(clause) = self.equality_clause(class, left, right)? else { return Ok(false) };
+            clauses.push(clause);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// The pair to join by: plain columns and hashable operators are best.
@@ -423,7 +397,11 @@ impl LevelPlanner<'_, '_> {
             None => {
                 let Some(operator) = self.class_operator(class, left, right)? else { return Ok(None) };
                 let collation = info.collation;
-                let Some(expr) = self.operator_expr(operator, a.expr, b.expr, collation)? else {
+                let (a, b) = (
+                    self.builder.key_operand(a.expr, a.type_oid)?,
+                    self.builder.key_operand(b.expr, b.type_oid)?,
+                );
+                let Some(expr) = self.operator_expr(operator, a, b, collation)? else {
                     return Ok(None);
                 };
                 self.make_derived_clause(expr, class)?
@@ -452,35 +430,7 @@ impl LevelPlanner<'_, '_> {
 
     /// What makes an operator clause an equality to join by.
     pub(crate) fn equality_of(&self, call: &Call, operator: Oid) -> PgResult<Option<Equality>> {
-        let catalog = self.builder.ctx.catalog;
-        let Some(facts) = catalog.operator(operator)? else { return Ok(None) };
-        // Joins compare keys by their type, which a user's function need not agree with.
-        if !facts.can_merge && !facts.can_hash
-            || operator >= redoubt_catalog::memory::FIRST_NORMAL_OID && call.function.is_none()
-        {
-            return Ok(None);
-        }
-        let families: Vec<Oid> = if facts.can_merge {
-            let members = catalog.btree_members(operator)?;
-            let families = members.iter().filter(|member| member.strategy == 3).map(|member| member.family);
-            let deterministic = self.builder.is_deterministic(call.input_collation);
-            families
-                .filter(|family| deterministic || !redoubt_functions::collation::is_pattern_family(*family))
-                .collect()
-        } else {
-            Vec::new()
-        };
-        let declared = |declared: Oid, index: usize| {
-            // A polymorphic operator (array_eq, record_eq, enum_eq) compares by the actual type.
-            if super::inspect::is_polymorphic(declared) { call.args[index].ty().type_oid } else { declared }
-        };
-        Ok(Some(Equality {
-            operator,
-            left_type: declared(facts.left_type, 0),
-            right_type: declared(facts.right_type, 1),
-            families,
-            hashable: facts.can_hash,
-        }))
+        self.builder.resolve_equality(call, operator)
     }
 }
 

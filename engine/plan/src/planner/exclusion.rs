@@ -11,8 +11,10 @@ use crate::equal::same;
 use crate::facts::ConstraintExclusion;
 use crate::partition::SATISFIES_HASH;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
+use redoubt_functions::collation::nests_bpchar_domain;
 use std::cmp::Ordering;
 use std::rc::Rc;
 
@@ -57,6 +59,9 @@ impl LevelPlanner<'_, '_> {
         }
         let mut known = Vec::new();
         for constraint in self.builder.ctx.catalog.table_constraints(relid)? {
+            if !self.holds_for_stored_rows(&constraint.expr) {
+                continue;
+            }
             let expr = self.spelled_out(&over_range(&constraint.expr, range))?;
             if self.has_other_hash(&expr, &wanted)? {
                 return Ok(true);
@@ -66,6 +71,15 @@ impl LevelPlanner<'_, '_> {
         // Conditions may contradict each other as well.
         known.extend(wanted.iter().map(|expr| Known { expr: expr.clone(), never_null: true }));
         self.contradict(&known, &wanted, MAX_DEPTH)
+    }
+
+    /// Whether a constraint is true of the rows that once passed it. `expires > now()` need not be.
+    fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
+        !visit::any(constraint, &mut |node, _| match node {
+            Expr::SqlValue { .. } => true,
+            Expr::Var(var) => !matches!(nests_bpchar_domain(self.builder.ctx.env, var.type_oid), Ok(false)),
+            _ => visit::own_calls(node).any(|call| call.volatility != 'i'),
+        })
     }
 
     /// Whether a partition by hash codes cannot have rows with the values that conditions ask for.

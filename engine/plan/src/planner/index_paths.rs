@@ -2,6 +2,7 @@
 
 use super::clause::{Clause, operator_of};
 use super::cost::clamp_rows;
+use super::equivalence::key::have_one_order;
 use super::equivalence::strip_relabel;
 use super::inspect;
 use super::level::LevelPlanner;
@@ -9,7 +10,7 @@ use super::order::DISABLE_COST;
 use super::path::{IndexClause, IndexClauseTest, Path, PathKey, PathKind};
 use super::relset::RelSet;
 use crate::equal::same;
-use crate::facts::{IndexColumn, IndexFacts, IndexForm};
+use crate::facts::{IndexColumn, IndexFacts, IndexForm, OperatorFacts};
 use crate::planner::fold::bool_const;
 use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
@@ -164,7 +165,10 @@ impl LevelPlanner<'_, '_> {
             return Ok(None);
         }
         // Only an order needs values of one kind; else the operator family says what goes together.
-        if index.is_ordered() && !call.args.iter().all(|arg| fits_key(column, arg.ty().type_oid)) {
+        let fits = |facts: Arc<OperatorFacts>| {
+            fits_key(column, facts.left_type) && fits_key(column, facts.right_type)
+        };
+        if index.is_ordered() && !self.builder.ctx.catalog.operator(operator)?.is_some_and(fits) {
             return Ok(None);
         }
         let strategy = self.builder.ctx.catalog.strategy(operator, column.family)?;
@@ -505,27 +509,12 @@ pub(super) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
     }
 }
 
-/// Whether values of a type can be made keys of the column: they are of its type, or numbers or
-/// strings as it holds. Operator families also compare other types, which the filter does then.
-fn fits_key(column: &IndexColumn, type_oid: redoubt_functions::Oid) -> bool {
-    use redoubt_functions::{is_string_type, types};
-    let integer = |oid| matches!(oid, types::INT2 | types::INT4 | types::INT8);
-    let class = column.class_type;
-    let padded = class == types::BPCHAR || type_oid == types::BPCHAR;
-    let info = redoubt_functions::builtin_type(type_oid);
-    // The other operand of `= ANY` is an array of what is looked for.
-    let element = info.filter(|info| info.is_array()).map_or(0, |info| info.elem);
-    inspect::is_polymorphic(class)
-        || type_oid == class
-        || type_oid == column.type_oid
-        || info.is_none()
-        || integer(class) && (integer(type_oid) || integer(element))
-        || is_string_type(class) && is_string_type(type_oid) && !padded
-        || element == class && element != 0
-        || is_string_type(class)
-            && is_string_type(element)
-            && class != types::BPCHAR
-            && element != types::BPCHAR
+/// Whether an operator's operands of a type can be made keys of the column: they are of its operator class's type, or
+/// integers or strings as it holds. Operator families also compare other types, which the filter does then.
+fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
+    use redoubt_functions::types::{NAME, TEXT};
+    let types = [column.class_type, declared];
+    have_one_order(types) || matches!(types, [TEXT, NAME] | [NAME, TEXT])
 }
 
 /// An index's expression over its table (range-table entry 0) made one over this entry.

@@ -261,14 +261,14 @@ impl LevelPlanner<'_, '_> {
         if !matches!(base.kind, BaseKind::Table { .. }) {
             return Ok(false);
         }
-        let compared = |attno: i16, collation| {
+        let compared = |attno: i16, family, collation| {
             clauses.iter().chain(&base.restrictions).any(|clause| {
                 let Some(equality) = &clause.equality else { return false };
                 let Some((left, right)) = clause.sides() else { return false };
                 let is_column = |expr: &Expr| {
                     matches!(super::equivalence::strip_relabel(expr), Expr::Var(var) if var.rt == range && var.attno == attno)
                 };
-                !equality.families.is_empty()
+                equality.families.contains(&family)
                     && self.builder.same_equality(collation, clause.collation())
                     && ((is_column(left) && clause.right.is_subset_of(outer))
                         || (is_column(right) && clause.left.is_subset_of(outer)))
@@ -279,9 +279,9 @@ impl LevelPlanner<'_, '_> {
                 && index.immediate
                 && index.valid
                 && index.predicate.is_none()
-                && index.columns[..index.key_columns]
-                    .iter()
-                    .all(|column| column.attno != 0 && compared(column.attno, column.collation))
+                && index.columns[..index.key_columns].iter().all(|column| {
+                    column.attno != 0 && compared(column.attno, column.family, column.collation)
+                })
         }))
     }
 
@@ -526,12 +526,6 @@ impl LevelPlanner<'_, '_> {
         }
         Ok(clamp_rows(matches))
     }
-}
-
-/// Integers compare across widths, and so do floats.
-fn is_number(type_oid: redoubt_functions::Oid) -> bool {
-    use redoubt_functions::types;
-    matches!(type_oid, types::INT2 | types::INT4 | types::INT8)
 }
 
 fn without(clauses: &[Rc<Clause>], keys: &[Rc<Clause>]) -> Vec<Rc<Clause>> {

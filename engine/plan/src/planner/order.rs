@@ -50,7 +50,7 @@ impl LevelPlanner<'_, '_> {
                 key.sort_operator
             )));
         };
-        let class = self.class_for_sort(expr, member.family, expr.ty().collation)?;
+        let class = self.class_for_sort(expr, (member.family, member.left_type), expr.ty().collation)?;
         let class = self.canonical_class(class);
         Ok(Some(PathKey {
             class,
@@ -82,7 +82,10 @@ impl LevelPlanner<'_, '_> {
                 let operator =
                     catalog.btree_operator(key.family, strategy, member.type_oid, member.type_oid)?;
                 Ok(SortItem {
-                    expr: member.expr.clone().under(class.collation),
+                    expr: self
+                        .builder
+                        .key_operand(member.expr.clone(), member.type_oid)?
+                        .under(class.collation),
                     descending: key.descending,
                     nulls_first: key.nulls_first,
                     operator,

@@ -101,8 +101,8 @@ impl LevelPlanner<'_, '_> {
     fn set_keys(&mut self, keys: &[SortGroup], result: usize) -> Vec<(SortGroup, Expr)> {
         keys.iter()
             .map(|key| {
-                let collation = self.query.target_list[key.target].expr.ty().collation;
-                let ty = self.builder.ranges[result].columns[key.target].under(collation);
+                // The leftmost leaf's own type modifier says nothing of the other leaves' values.
+                let ty = self.query.target_list[key.target].expr.ty();
                 (*key, crate::builder::column_var(result, key.target as i16 + 1, ty))
             })
             .collect()

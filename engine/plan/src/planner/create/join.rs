@@ -2,17 +2,18 @@
 
 use crate::builder::Builder;
 use crate::join::*;
-use crate::node::{Estimate, KeyEquality, NodeId, NodeKind, SortKey};
+use crate::node::{Estimate, NodeId, NodeKind, SortKey};
 use crate::planner::clause::Clause;
 use crate::planner::cost::sort_cost;
+use crate::planner::equivalence::key::{EQUAL, LESS, have_one_order};
 use crate::planner::level::Level;
 use crate::planner::path::{JoinPath, Path, PathKey, PathKind};
-use crate::program::{CallSite, SiteId};
+use crate::program::SiteId;
 use crate::slot::SlotSet;
 use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::ScalarFn;
 use redoubt_functions::collation;
+use redoubt_functions::{Oid, ScalarFn};
 use std::rc::Rc;
 
 impl Builder<'_> {
@@ -53,14 +54,14 @@ impl Builder<'_> {
         for clause in keys {
             let (outer_expr, inner_expr) = key_sides(clause, join)?;
             let equality = clause.equality.as_ref().expect("hash keys are equalities");
-            let (outer_type, inner_type) =
-                (self.base_type(outer_expr.ty().type_oid)?, self.base_type(inner_expr.ty().type_oid)?);
+            let left_is_outer = clause.joins(&join.outer.relids, &join.inner.relids) == Some(true);
+            let declared = equality.types(left_is_outer);
+            let outer_type = self.compared_type(declared[0], outer_expr.ty().type_oid)?;
+            let inner_type = self.compared_type(declared[1], inner_expr.ty().type_oid)?;
             // The operator takes its operands as they were written; the outer one comes first here.
-            let operator = match clause.joins(&join.outer.relids, &join.inner.relids) {
-                Some(false) if outer_type != inner_type => {
-                    self.ctx.catalog.operator(equality.operator)?.map_or(0, |facts| facts.commutator)
-                }
-                _ => equality.operator,
+            let operator = match left_is_outer || declared[0] == declared[1] {
+                true => equality.operator,
+                false => self.ctx.catalog.operator(equality.operator)?.map_or(0, |facts| facts.commutator),
             };
             hash_keys.push(HashKey {
                 outer: self.compile(outer_expr)?,
@@ -116,8 +117,11 @@ impl Builder<'_> {
             self.nodes[inner.index()].estimate = self.nodes[child.index()].estimate;
         }
         let mut merge_keys = Vec::with_capacity(keys.len());
-        for ((outer_expr, inner_expr), key) in outer_keys.iter().zip(&inner_keys).zip(order) {
+        for (((outer_expr, inner_expr), key), clause) in
+            outer_keys.iter().zip(&inner_keys).zip(order).zip(keys)
+        {
             merge_keys.push(MergeKey {
+                operators: self.merge_operators(clause, join, key.family)?,
                 outer: self.compile(&self.merge_value(outer_expr)?)?,
                 inner: self.compile(&self.merge_value(inner_expr)?)?,
                 outer_type: self.base_type(outer_expr.ty().type_oid)?,
@@ -168,34 +172,23 @@ impl Builder<'_> {
         Ok(id)
     }
 
-    /// How two key values compare: by their type, or by the operator if the types differ.
-    pub(crate) fn key_equality(
+    /// As [`MergeKey::operators`].
+    fn merge_operators(
         &mut self,
-        operator: redoubt_functions::Oid,
-        left: redoubt_functions::Oid,
-        right: redoubt_functions::Oid,
-        collation: redoubt_functions::Oid,
-    ) -> PgResult<KeyEquality> {
-        if collation == collation::INDETERMINATE {
-            return Err(collation::indeterminate("string hashing"));
+        clause: &Clause,
+        join: &JoinPath,
+        family: Oid,
+    ) -> PgResult<Option<[(ScalarFn, SiteId); 2]>> {
+        let equality = clause.equality.as_ref().expect("merge keys are equalities");
+        let types = equality.types(clause.joins(&join.outer.relids, &join.inner.relids) == Some(true));
+        if have_one_order(types) {
+            return Ok(None);
         }
-        let collator = collation::for_equality(self.ctx.env, collation)?;
-        if left == right {
-            return Ok(KeyEquality { type_oid: left, function: None, collator });
-        }
-        let function: (ScalarFn, SiteId) = (
-            self.operator_function(operator)?,
-            self.site(CallSite {
-                arg_types: [left, right].into(),
-                result_type: redoubt_functions::types::BOOL,
-                result_desc: None,
-                collation,
-                variadic: false,
-                proc_oid: 0,
-                name: "".into(),
-            }),
-        );
-        Ok(KeyEquality { type_oid: left, function: Some(function), collator })
+        let mut test = |strategy| {
+            let operator = self.ctx.catalog.btree_operator(family, strategy, types[0], types[1])?;
+            self.key_test(operator, types, clause.collation())
+        };
+        Ok(Some([test(LESS)?, test(EQUAL)?]))
     }
 }
 

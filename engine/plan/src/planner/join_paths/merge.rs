@@ -1,6 +1,8 @@
 //! Merge joins: which orders to bring the inputs into, and what that costs.
 
 use super::*;
+use crate::planner::equivalence::key::{EQUAL, LESS, have_one_order};
+use redoubt_functions::Oid;
 
 impl LevelPlanner<'_, '_> {
     /// Merge joins of the cheapest inputs, sorted as far as they are not.
@@ -80,21 +82,39 @@ impl LevelPlanner<'_, '_> {
         let Some(equality) = &clause.equality else { return Ok(None) };
         let collation = clause.collation();
         let family = equality.families[0];
-        // Different types of one family are only compared here where they are numbers.
-        let (left_type, right_type) = (left.ty().type_oid, right.ty().type_oid);
-        if left_type != right_type && !(is_number(left_type) && is_number(right_type)) {
+        let left_is_outer = clause.joins(pair.outer, pair.inner) == Some(true);
+        let (outer, types) = (if left_is_outer { left } else { right }, equality.types(left_is_outer));
+        if !have_one_order(types)
+            && (equality.hashable || !self.merges_by_operators(pair, clause, family, types)?)
+        {
             return Ok(None);
         }
-        let outer = if clause.joins(pair.outer, pair.inner) == Some(true) { left } else { right };
         let class = match clause.class {
             Some(class) => class,
-            None => self.class_for_sort(outer, family, collation)?,
+            None => self.class_for_sort(outer, (family, types[0]), collation)?,
         };
         let class = self.canonical_class(class);
         let wanted = self.wanted_order.iter().find(|key| key.class == class);
         let (descending, nulls_first) =
             wanted.map_or((false, false), |key| (key.descending, key.nulls_first));
         Ok(Some(PathKey { class, family, descending, nulls_first }))
+    }
+
+    /// Whether keys of two types can be merged by calling the family's operators. Those that read the time zone are not
+    /// monotonic where clocks skip an hour, so that only a full join, which has no other way, uses them.
+    fn merges_by_operators(
+        &self,
+        pair: &Pair<'_>,
+        clause: &Clause,
+        family: Oid,
+        [outer, inner]: [Oid; 2],
+    ) -> PgResult<bool> {
+        let is_immutable = clause.operator().is_some_and(|(call, _)| call.volatility == 'i');
+        let operator = |strategy| self.builder.ctx.catalog.btree_operator(family, strategy, outer, inner);
+        Ok((is_immutable || pair.join == JoinType::Full)
+            && family < redoubt_catalog::memory::FIRST_NORMAL_OID
+            && operator(LESS)? != 0
+            && operator(EQUAL)? != 0)
     }
 
     fn merge_join(
@@ -122,7 +142,8 @@ impl LevelPlanner<'_, '_> {
             return Ok(());
         }
         let sort_outer = !path::order_satisfies(&outer.order, &order);
-        let sort_inner = !self.inner_order_satisfies(&inner.order, &order);
+        let sort_inner = !path::order_satisfies(&inner.order, &order)
+            || !keys.iter().all(|(key, clause)| self.has_both_sides(key.class, clause));
         let quals = self.exprs_cost(rest.iter().chain(&pair.filter).map(|clause| &clause.expr))?;
         let key_cost = self.exprs_cost(clauses.iter().map(|clause| &clause.expr))?.total;
         let merge = MergeCosting {
@@ -169,10 +190,13 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Equal keys have one class, so both sides' orders compare alike. (A clause that is in no class,
-    /// an outer join's, has its outer side's; the inner input is sorted then.)
-    fn inner_order_satisfies(&self, have: &[PathKey], want: &[PathKey]) -> bool {
-        path::order_satisfies(have, want)
+    /// Whether an order by the class is one by either side of the clause. A clause that is in no class, such as an outer
+    /// join's, has that of its outer side only.
+    fn has_both_sides(&self, class: usize, clause: &Clause) -> bool {
+        let has = |side| {
+            self.classes[class].members.iter().any(|member| equal::same(&member.expr, strip_relabel(side)))
+        };
+        clause.sides().is_some_and(|(left, right)| has(left) && has(right))
     }
 }
 

@@ -1,0 +1,48 @@
+//! Domains over `bpchar` as elements of arrays and fields of rows. Such a value knows only the domain's OID, so that it
+//! takes the catalog to tell that trailing blanks do not count. Values of a domain over `char(n)` all have one length.
+
+use super::{FIRST_USER_OID, ValueOrder};
+use crate::{Env, Oid, types};
+use redoubt_error::PgResult;
+
+impl ValueOrder {
+    /// The order of an element or a field: that of `bpchar` for a domain over it.
+    #[inline]
+    pub(crate) fn of_part(self, env: &dyn Env) -> PgResult<ValueOrder> {
+        let is_bpchar = self.type_oid >= FIRST_USER_OID && is_bpchar_domain(env, self.type_oid)?;
+        Ok(if is_bpchar { ValueOrder { type_oid: types::BPCHAR, ..self } } else { self })
+    }
+}
+
+/// Whether a type has an element or a field of a domain over `bpchar` without a length. Index keys and partition bounds,
+/// which are compared without the catalog, tell apart values of it that are equal.
+///
+/// # Errors
+/// Those of reading the catalog.
+pub fn nests_bpchar_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
+    if type_oid < FIRST_USER_OID {
+        return Ok(false);
+    }
+    let is_or_nests = |part| PgResult::Ok(is_bpchar_domain(env, part)? || nests_bpchar_domain(env, part)?);
+    match env.type_info(type_oid)? {
+        Some(info) if info.typtype == 'd' => nests_bpchar_domain(env, info.basetype),
+        Some(info) if info.typtype == 'c' => {
+            let desc = env.composite_desc(type_oid)?;
+            desc.attrs.iter().try_fold(false, |found, attr| Ok(found || is_or_nests(attr.type_oid)?))
+        }
+        Some(info) => is_or_nests(info.elem),
+        None => Ok(false),
+    }
+}
+
+fn is_bpchar_domain(env: &dyn Env, mut type_oid: Oid) -> PgResult<bool> {
+    while type_oid >= FIRST_USER_OID
+        && let Some(domain) = env.type_info(type_oid)?.filter(|info| info.typmod < 0)
+    {
+        type_oid = domain.basetype;
+        if type_oid == types::BPCHAR {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
