@@ -9,12 +9,16 @@ mod nesting;
 mod ordered;
 mod queries;
 mod repeated;
+mod varied;
 
 use crate::dice::Dice;
 
 /// Makes the tables that the queries read, in an empty database.
 pub const TABLES: &str =
     concat!(include_str!("random_queries/tables.sql"), include_str!("random_queries/documents.sql"));
+
+/// Stands before the parentheses of a condition that tries the planner's reasoning about NULL.
+pub const NULL_TEST: &str = "/* null test */";
 
 /// What an expression is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +72,8 @@ pub struct RandomQueries {
     names: u32,
     /// Statements that follow the last one, the next at the end.
     pending: Vec<String>,
+    /// Nested queries also have parameters and the forms of `varied`.
+    is_varied: bool,
 }
 
 /// The columns that an expression may name.
@@ -86,7 +92,7 @@ impl Scope {
 impl RandomQueries {
     /// The queries of a seed.
     pub fn new(seed: u64) -> RandomQueries {
-        RandomQueries { dice: Dice::new(seed), names: 0, pending: Vec::new() }
+        RandomQueries { dice: Dice::new(seed), names: 0, pending: Vec::new(), is_varied: false }
     }
 
     fn name(&mut self) -> String {

@@ -1,4 +1,142 @@
-use super::Generator;
+//! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
+//! however it is asked.
 
-pub const GENERATOR: Generator =
-    Generator { name: "rephrased", cases: 0, run: |_, _, _| Err("not built".into()) };
+use super::{Generator, Servers};
+use crate::dice::Dice;
+use crate::random_queries::{NULL_TEST, RandomQueries, TABLES};
+use crate::raw_client::{Message, RawClient};
+use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
+
+pub const GENERATOR: Generator = Generator { name: "rephrased", cases: 200, run };
+
+/// What `enable_` switches off.
+const METHODS: &[&str] = &[
+    "bitmapscan",
+    "hashagg",
+    "hashjoin",
+    "incremental_sort",
+    "indexonlyscan",
+    "indexscan",
+    "material",
+    "memoize",
+    "mergejoin",
+    "nestloop",
+    "partition_pruning",
+    "seqscan",
+    "sort",
+    "tidscan",
+];
+
+/// None of these changes what an existing view means.
+const UNRELATED_DDL: &[&str] = &[
+    "ALTER TABLE s2 RENAME b TO renamed; ALTER TABLE s2 RENAME renamed TO b",
+    "ALTER TABLE s1 RENAME a TO renamed",
+    "ALTER TABLE s3 RENAME TO renamed; CREATE TABLE s3 (a int, b int)",
+    "ALTER TABLE elder ADD x int; ALTER TABLE parts ADD y int",
+    "CREATE TEMP TABLE s1 (a int, b int)",
+    "CREATE TABLE c (a int, b int); CREATE TABLE w (a int, b int)",
+    "CREATE INDEX ON s2 (b) WHERE a IS NOT NULL; CREATE INDEX ON parts (b)",
+    "CREATE FUNCTION cardinality(int[]) RETURNS int LANGUAGE sql AS 'SELECT 9'",
+    "CREATE FUNCTION array_remove(int[], int) RETURNS int[] LANGUAGE sql AS 'SELECT ARRAY[1]'",
+    "CREATE OPERATOR + (FUNCTION = int4mi, LEFTARG = int, RIGHTARG = int); SET LOCAL search_path = public, pg_catalog",
+];
+
+/// What stands for `$1`, `$2` and `$3`.
+type Values = [&'static str; 3];
+
+/// One way to ask. It runs in a transaction that is rolled back.
+struct Phrasing {
+    set_up: String,
+    /// One for each of the first sets of values.
+    statements: Vec<String>,
+}
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let mut both = SideBySide::new(servers, TABLES)?;
+    let (mut queries, mut dice, mut tally) = (RandomQueries::new(seed), Dice::new(seed), Tally::default());
+    for _ in 0..cases {
+        let (query, values) = (queries.parameterized(), [(); 3].map(|()| values(&mut dice)));
+        let phrasings = phrasings(&query, &values, &mut dice);
+        // PostgreSQL 15 takes `(x = ANY ('{}')) IS FALSE` to reject NULLs. It does not look into a COALESCE.
+        let opaque = query.replace(NULL_TEST, "coalesce");
+        let expected = values.iter().map(|values| ask(&mut both.theirs, &with_values(&opaque, values)));
+        let expected = expected.collect::<Result<Vec<_>, _>>()?;
+        let (mut case, mut answers) = (String::new(), Answers::Same);
+        for phrasing in phrasings {
+            answers = phrasing.check(&mut both.ours, &expected)?;
+            if answers != Answers::Same {
+                case = format!("BEGIN; {}; {}; ROLLBACK", phrasing.set_up, phrasing.statements.join("; "));
+                break;
+            }
+        }
+        ask(&mut both.ours, "DEALLOCATE ALL")?;
+        tally.record(&case, answers);
+    }
+    Ok(tally)
+}
+
+fn values(dice: &mut Dice) -> Values {
+    let [a, b] = [(); 2].map(|()| *dice.pick(&["0", "1", "1", "2", "2", "3", "NULL::int"]));
+    [a, b, *dice.pick(&["'{}'::int[]", "'{}'::int[]", "'{1,2}'::int[]", "'{0,NULL}'::int[]", "NULL::int[]"])]
+}
+
+fn with_values(query: &str, [a, b, array]: &Values) -> String {
+    query.replace("$1", a).replace("$2", b).replace("$3", array)
+}
+
+fn phrasings(query: &str, values: &[Values], dice: &mut Dice) -> Vec<Phrasing> {
+    let plain = Vec::from_iter(values.iter().map(|values| with_values(query, values)));
+    let once = |set_up: String, statement: &str| Phrasing { set_up, statements: vec![statement.into()] };
+    let called = |set_up: String, call: &str| Phrasing {
+        set_up,
+        statements: values.iter().map(|values| format!("{call}({})", values.join(", "))).collect(),
+    };
+    let view = format!("CREATE VIEW v (x, y) AS {}", plain[0]);
+    let function = "CREATE FUNCTION f(int, int, int[]) RETURNS TABLE (one int, two int) STABLE";
+    let variables = with_values(query, &["v1", "v2", "v3"]);
+    let block =
+        format!("DECLARE v1 int = $1; v2 int = $2; v3 int[] = $3; BEGIN RETURN QUERY {variables}; END");
+    let mode = dice.pick(&["auto", "force_generic_plan", "force_generic_plan"]);
+    let mut all = vec![
+        Phrasing { set_up: String::new(), statements: plain.clone() },
+        called(
+            format!("SET LOCAL plan_cache_mode = {mode}; PREPARE p(int, int, int[]) AS {query}"),
+            "EXECUTE p",
+        ),
+        called(format!("{function} LANGUAGE plpgsql AS $${block}$$"), "SELECT * FROM f"),
+        called(format!("{function} LANGUAGE sql AS $$ {query} $$"), "SELECT * FROM f"),
+        once(format!("DECLARE k SCROLL CURSOR FOR {}; MOVE ALL k", plain[0]), "FETCH BACKWARD ALL k"),
+        once("SET LOCAL constraint_exclusion = on".into(), &plain[0]),
+        once("SET LOCAL redoubt.datafusion_above_cost = 0".into(), &plain[0]),
+    ];
+    all.extend(METHODS.iter().map(|method| once(format!("SET LOCAL enable_{method} = off"), &plain[0])));
+    all.push(once(view.clone(), "TABLE v"));
+    all.push(once(format!("{view}; {}", dice.pick(UNRELATED_DDL)), "TABLE v"));
+    all
+}
+
+impl Phrasing {
+    /// The first comparison that is not of the same rows, if there is one.
+    fn check(&self, client: &mut RawClient, expected: &[Vec<Message>]) -> Result<Answers, String> {
+        let set_up = ask(client, &format!("BEGIN; {}", self.set_up))?;
+        let has_failed = set_up.iter().any(|message| message.kind == b'E');
+        let mut answers = Answers::Same;
+        for (statement, expected) in self.statements.iter().zip(expected) {
+            let found = if has_failed { set_up.clone() } else { ask(client, statement)? };
+            answers = compare(expected, &found, sorted_rows);
+            if answers != Answers::Same {
+                break;
+            }
+        }
+        ask(client, "ROLLBACK")?;
+        Ok(answers)
+    }
+}
+
+fn ask(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
+    let messages = client.query(text);
+    match messages.last() {
+        Some(last) if last.kind == b'Z' => Ok(messages),
+        _ => Err(format!("a server closed the connection on: {text}")),
+    }
+}

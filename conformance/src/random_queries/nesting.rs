@@ -4,7 +4,7 @@
 use super::RandomQueries;
 
 /// Of two integer columns and a few rows.
-const TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "both_sides"];
+pub(super) const TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "both_sides"];
 const OPERATORS: &[&str] = &["=", "=", "=", "=", "<", ">=", "<>"];
 const MAX_DEPTH: usize = 3;
 
@@ -63,7 +63,7 @@ impl RandomQueries {
         format!("SELECT * FROM ({}) z(a, b) ORDER BY 1, 2", self.two_columns(outer, depth))
     }
 
-    fn two_columns(&mut self, outer: &[String], depth: usize) -> String {
+    pub(super) fn two_columns(&mut self, outer: &[String], depth: usize) -> String {
         let (from, own) = self.joined(outer, depth);
         let mut rows = format!("FROM {from}");
         for word in ["WHERE", "AND"].into_iter().take(self.dice.roll(3)) {
@@ -72,6 +72,9 @@ impl RandomQueries {
         let (a, b) = (self.dice.pick(&own).clone(), self.term(&own, outer, depth));
         let other = self.dice.pick(&own).clone();
         let (near, far) = (self.operand(&[&own, outer].concat()), self.operand(outer));
+        if self.is_varied && self.dice.in_hundred(25) {
+            return self.varied_select(&own, outer, &rows);
+        }
         match self.dice.roll(36) {
             0 => format!("SELECT DISTINCT {a}, {b} {rows}"),
             1 => format!("SELECT {a}, count({other})::int {rows} GROUP BY 1"),
@@ -167,8 +170,9 @@ impl RandomQueries {
         (format!("{item} {name}(a, b)"), vec![format!("{name}.a"), format!("{name}.b")])
     }
 
-    fn operand(&mut self, columns: &[String]) -> String {
+    pub(super) fn operand(&mut self, columns: &[String]) -> String {
         match columns.is_empty() || self.dice.in_hundred(15) {
+            true if self.is_varied && self.dice.in_hundred(50) => format!("${}", self.dice.between(1, 2)),
             true => self.dice.between(0, 3).to_string(),
             false => self.dice.pick(columns).clone(),
         }
@@ -204,6 +208,9 @@ impl RandomQueries {
     }
 
     fn test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
+        if self.is_varied && self.dice.in_hundred(25) {
+            return format!("{}({})", super::NULL_TEST, self.null_test(own, outer, 0));
+        }
         let (column, operator) = (self.dice.pick(own).clone(), *self.dice.pick(OPERATORS));
         let (not, quantifier) = (*self.dice.pick(&["", "", "NOT "]), *self.dice.pick(&["ANY", "ANY", "ALL"]));
         let roll = self.dice.roll(if depth < MAX_DEPTH { 20 } else { 10 });
