@@ -48,3 +48,12 @@ fn a_long_list_of_rows_is_joined() {
         assert_eq!(server.psql(&forced), "0");
     }
 }
+
+/// PostgreSQL 15 loses rows of an outer join to `(x = ANY ('{}')) IS FALSE`, so no script has this.
+#[test]
+fn the_planner_reasons_about_null_as_the_evaluator_computes() {
+    let server = Server::start(&scratch_dir("null-reasoning").join("data"));
+    let expected = ["checked", "full_joined", "left_joined", "listed", "n", "ranged"]
+        .map(|source| format!("{source}|1083|"));
+    assert_eq!(server.psql(include_str!("queries/null_reasoning.sql")), expected.join("\n"));
+}

@@ -47,6 +47,7 @@ impl Analyzer<'_> {
             None => None,
         };
         let mut aggregate = Aggregate {
+            identity: Default::default(),
             proc_oid: proc.oid,
             name: proc.proname.clone(),
             args,

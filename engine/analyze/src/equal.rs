@@ -84,6 +84,7 @@ fn same_uncommon(a: &Expr, b: &Expr) -> bool {
         }
         (Expr::WindowFunc(a), Expr::WindowFunc(b)) => {
             a.proc_oid == b.proc_oid
+                && a.identity == b.identity
                 && a.window == b.window
                 && a.star == b.star
                 && same_all(&a.args, &b.args)
@@ -133,6 +134,7 @@ pub fn same_call(a: &Call, b: &Call) -> bool {
 pub fn same_aggregate(a: &Aggregate, b: &Aggregate) -> bool {
     a.proc_oid == b.proc_oid
         && a.star == b.star
+        && a.identity == b.identity
         && a.distinct == b.distinct
         && a.levels_up == b.levels_up
         && a.input_collation == b.input_collation

@@ -102,7 +102,14 @@ impl Analyzer<'_> {
         tests: Vec<SubLinkTest>,
         ty: ColumnType,
     ) -> PgResult<Expr> {
-        Ok(Expr::SubLink(Box::new(SubLink { kind, query, tests, ty, assignment: None })))
+        Ok(Expr::SubLink(Box::new(SubLink {
+            identity: Default::default(),
+            kind,
+            query,
+            tests,
+            ty,
+            assignment: None,
+        })))
     }
 
     fn only_column(&self, query: &Query, position: usize) -> PgResult<ColumnType> {

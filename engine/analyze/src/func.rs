@@ -544,6 +544,7 @@ impl Analyzer<'_> {
         let spec = call.over.as_ref().expect("the caller saw OVER");
         let window = self.register_window_func(spec, call.pos)?;
         Ok(Expr::WindowFunc(Box::new(WindowFunc {
+            identity: Default::default(),
             proc_oid: proc.oid,
             name: proc.proname.clone(),
             args,

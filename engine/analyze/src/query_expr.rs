@@ -281,6 +281,11 @@ impl std::hash::Hash for Position {
     fn hash<H: std::hash::Hasher>(&self, _state: &mut H) {}
 }
 
+/// Tells apart subqueries and calls that are written alike but have values of their own. The planner gives it out, and
+/// the copies that it makes keep it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Identity(pub u32);
+
 /// A column reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Var {
@@ -359,6 +364,8 @@ pub enum CallForm {
 /// An aggregate call.
 #[derive(Clone, Debug)]
 pub struct Aggregate {
+    /// Its own if it has a volatile argument.
+    pub identity: Identity,
     /// `pg_proc.oid` of the aggregate.
     pub proc_oid: Oid,
     /// Name.
@@ -405,6 +412,8 @@ pub struct OrderKey {
 /// A window function call.
 #[derive(Clone, Debug)]
 pub struct WindowFunc {
+    /// Its own if it has a volatile argument, else that of its query level.
+    pub identity: Identity,
     /// `pg_proc.oid`.
     pub proc_oid: Oid,
     /// Name.
@@ -432,6 +441,8 @@ pub struct WindowFunc {
 /// A subquery in an expression.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubLink {
+    /// Which of the written subqueries it is.
+    pub identity: Identity,
     /// What is asked of it.
     pub kind: SubLinkKind,
     /// The subquery; `Var`s with `levels_up` > 0 make it correlated.

@@ -2,7 +2,6 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::query::{Expr, RteKind, SampleMethod, TableSample};
-use crate::visit;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
@@ -11,7 +10,7 @@ impl Analyzer<'_> {
     /// The sampling of the FROM item that was added last, which stands at `position`.
     ///
     /// # Errors
-    /// PostgreSQL's; `0A000` for arguments with subqueries.
+    /// PostgreSQL's.
     pub(crate) fn table_sample(&mut self, raw: &ast::TableSample, position: usize) -> PgResult<TableSample> {
         let entry = self.level().rtable.last();
         if !entry
@@ -44,11 +43,6 @@ impl Analyzer<'_> {
 
     fn sample_argument(&mut self, raw: &ast::Expr, type_oid: u32, construct: &str) -> PgResult<Expr> {
         let expr = self.expr(raw, Place::FromFunction)?;
-        let reads = |node: &Expr| matches!(node, Expr::SubLink(_));
-        if visit::any(&expr, &mut |node, _| reads(node)) {
-            let feature = format!("{construct} of a subquery");
-            return Err(PgError::unsupported(feature).at(Some(raw.location())));
-        }
         self.coerce_to_specific(expr, type_oid, construct, raw.location())
     }
 }

@@ -141,8 +141,14 @@ impl Analyzer<'_> {
         query.target_list.truncate(1);
         query.target_list[0].expr = Expr::Row { fields: columns.clone(), ty, names: Vec::new() };
         query.target_list[0].name = "row".into();
-        let link =
-            SubLink { kind: SubLinkKind::Expr, query, tests: Vec::new(), ty, assignment: Some(position) };
+        let link = SubLink {
+            identity: Default::default(),
+            kind: SubLinkKind::Expr,
+            query,
+            tests: Vec::new(),
+            ty,
+            assignment: Some(position),
+        };
         let row = Expr::SubLink(Box::new(link));
         let field = |(index, column): (usize, &Expr)| {
             let arg = Box::new(row.clone());

@@ -3,19 +3,14 @@
 use crate::exec::Exec;
 use crate::node::PlanState;
 use crate::spill::tuple_store::TupleStore;
-use redoubt_analyze::equal::same_datum;
 use redoubt_analyze::query::CommandType;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::Datum;
-use redoubt_plan::SlotSet;
 
 /// A WITH query being computed.
 pub(crate) struct CteState {
     root: PlanState,
     pub store: TupleStore,
     complete: bool,
-    /// What its query read from outside when the store was begun.
-    outer: Vec<Datum>,
 }
 
 impl Exec<'_> {
@@ -24,24 +19,13 @@ impl Exec<'_> {
         let plan = self.plan.ctes[cte]
             .as_ref()
             .ok_or_else(|| PgError::internal("a WITH query that is read has a plan"))?;
-        // A reader that starts for the first time was not told of changes; another one may have filled the store before.
-        if position == 0
-            && let Some(state) = &self.ctes[cte]
-            && plan.external.iter().zip(&state.outer).any(|(slot, then)| !same_datum(0, self.get(slot), then))
-        {
-            self.restart_cte(cte, &plan.external)?;
-        }
         let mut state = self.ctes[cte].take().unwrap_or_else(|| {
             Box::new(CteState {
                 root: PlanState::new(self.plan, plan.root),
                 store: TupleStore::new(&self.ctx.storage.work, plan.columns.len()),
                 complete: false,
-                outer: Vec::new(),
             })
         });
-        if state.outer.is_empty() {
-            state.outer.extend(plan.external.iter().map(|slot| self.get(slot).clone()));
-        }
         let mut result = Ok(());
         while !state.complete && state.store.len() <= position {
             let found = state.root.next(self).and_then(|found| {
@@ -60,16 +44,12 @@ impl Exec<'_> {
         result.map(|()| found)
     }
 
-    /// Empties the store if what its query reads from outside has changed. All readers start over before any of
-    /// them reads again. Its own node starts over, too, for it may read a store that depends on the same.
-    pub(crate) fn restart_cte(&mut self, cte: usize, changed: &SlotSet) -> PgResult<()> {
-        if !self.plan.ctes[cte].as_ref().is_some_and(|plan| plan.external.intersects(changed)) {
-            return Ok(());
-        }
+    /// Empties the store: what its query reads from outside has changed.
+    pub(crate) fn restart_cte(&mut self, cte: usize) -> PgResult<()> {
         let Some(mut state) = self.ctes[cte].take() else { return Ok(()) };
+        let changed = &self.plan.nodes[state.root.id().index()].external;
         state.root.rescan(self, changed)?;
         state.store.clear();
-        state.outer.clear();
         state.complete = false;
         self.ctes[cte] = Some(state);
         Ok(())

@@ -149,12 +149,6 @@ impl PlanState {
         if let Some(meter) = &mut x.meter {
             meter.end_loop(self.id);
         }
-        let plan = x.plan;
-        for init_plan in &plan.nodes[self.id.index()].init_plans {
-            if plan.subplans[init_plan.index()].external.intersects(changed) {
-                x.subplans[init_plan.index()] = None;
-            }
-        }
         self.node.rescan(x, changed)
     }
 

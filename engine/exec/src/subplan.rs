@@ -11,14 +11,14 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum};
 use redoubt_plan::Slot;
 use redoubt_plan::program::Value;
-use redoubt_plan::subplan::{HashedKey, SubPlan, SubPlanId, SubPlanKind};
+use redoubt_plan::subplan::{Dependents, HashedKey, SubPlan, SubPlanId, SubPlanKind};
 use std::sync::Arc;
 
 /// A subquery's state.
 pub(crate) struct SubPlanState {
     root: PlanState,
     used: bool,
-    /// An init plan's value.
+    /// The value, if it is kept.
     value: Option<Datum>,
     hashed: Option<Hashed>,
     /// A repeatable one's last outer values, and its answer to them.
@@ -41,6 +41,7 @@ impl<'a> Exec<'a> {
     pub(crate) fn subplan(&mut self, id: SubPlanId) -> PgResult<Datum> {
         let plan = self.plan;
         let subplan = &plan.subplans[id.index()];
+        self.reset(&subplan.dependents)?;
         let mut state = self.subplans[id.index()].take().unwrap_or_else(|| {
             Box::new(SubPlanState {
                 root: PlanState::new(plan, subplan.root),
@@ -55,11 +56,22 @@ impl<'a> Exec<'a> {
             None if subplan.is_repeatable && plan.read_only => self.repeat_subplan(subplan, &mut state),
             None => self.evaluate_subplan(subplan, &mut state),
         };
-        if let (true, Ok(value)) = (subplan.init, &result) {
+        if let (true, Ok(value)) = (subplan.is_kept, &result) {
             state.value = Some(value.clone());
         }
         self.subplans[id.index()] = Some(state);
         result
+    }
+
+    /// Forgets kept results, because slots that they depend on have new values.
+    #[inline]
+    pub(crate) fn reset(&mut self, dependents: &Dependents) -> PgResult<()> {
+        for id in &dependents.subplans {
+            if let Some(state) = &mut self.subplans[id.index()] {
+                (state.value, state.hashed) = (None, None);
+            }
+        }
+        dependents.ctes.iter().try_for_each(|cte| self.restart_cte(*cte))
     }
 
     /// Rows of a join often come in runs with the same key.
@@ -85,7 +97,7 @@ impl<'a> Exec<'a> {
     fn evaluate_subplan(&mut self, subplan: &'a SubPlan, state: &mut SubPlanState) -> PgResult<Datum> {
         if let SubPlanKind::HashedAny { left, keys, test, .. } = &subplan.kind {
             self.run(left)?;
-            return self.probe_subplan(subplan, state, keys, test);
+            return self.probe_subplan(state, keys, test);
         }
         if let SubPlanKind::Quantified { left, .. } | SubPlanKind::RowCompare { left, .. } = &subplan.kind {
             self.run(left)?;
@@ -172,13 +184,11 @@ impl<'a> Exec<'a> {
 
     fn probe_subplan(
         &mut self,
-        subplan: &'a SubPlan,
         state: &mut SubPlanState,
         keys: &'a [HashedKey],
         test: &'a Value,
     ) -> PgResult<Datum> {
-        let depends = !self.plan.nodes[subplan.root.index()].external.is_empty();
-        if state.hashed.is_none() || depends {
+        if state.hashed.is_none() {
             self.restart(state)?;
             state.hashed = Some(self.hash_subplan(state, keys)?);
         }

@@ -7,7 +7,7 @@ use crate::program::{CallSite, SiteId};
 use crate::range::{PlanRange, RangeKind};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{CtePlan, SubPlan, SubPlanId};
-use redoubt_analyze::query::{ColumnType, Cte, Expr, Var};
+use redoubt_analyze::query::{ColumnType, Cte, Expr, Identity, SubLink, Var};
 use redoubt_functions::{Datum, TupleDesc};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -61,8 +61,10 @@ pub(crate) struct Builder<'a> {
     pub param_numbers: usize,
     /// Subqueries compiled into the expressions of each level under construction, innermost last.
     pub trails: Vec<Vec<SubPlanId>>,
-    /// Set while the scans of a tree's tables are made.
-    pub shared_init_plans: Option<crate::planner::sublink::SharedInitPlans>,
+    /// The last one that was given out.
+    pub last_identity: Identity,
+    /// The plans of each written subquery: one, unless rewrites have put its copies over different columns.
+    pub planned_sublinks: BTreeMap<Identity, Vec<(SubLink, SubPlanId)>>,
     /// Rows may be checked again after a concurrent update, so that every FROM item must have a node.
     pub rechecks: bool,
     /// Something changes data or locks rows.
@@ -171,7 +173,8 @@ impl<'a> Builder<'a> {
             prunable_partitions: Cell::new(0),
             has_pages: Cell::new(false),
             copy_condition: None,
-            shared_init_plans: None,
+            last_identity: Identity::default(),
+            planned_sublinks: BTreeMap::new(),
             proc_costs: RefCell::default(),
             statistics: RefCell::default(),
             joint_stats: RefCell::default(),
@@ -302,7 +305,7 @@ impl<'a> Builder<'a> {
             kind,
             filter: None,
             project: Default::default(),
-            init_plans: Vec::new(),
+            dependents: Default::default(),
             live: Box::default(),
             external: SlotSet::new(),
             estimate: Default::default(),

@@ -213,7 +213,14 @@ fn explain_one(
     context: &ExplainContext<'_>,
 ) -> PgResult<Vec<String>> {
     let names = names::Names::new(plan, context)?;
-    let explainer = properties::Explainer { plan, options, measured: report.measured, context, names };
+    let explainer = properties::Explainer {
+        plan,
+        options,
+        measured: report.measured,
+        context,
+        names,
+        shown: Default::default(),
+    };
     let root = explainer.root()?;
     let measured = report.measured;
     let summary = properties::Summary {

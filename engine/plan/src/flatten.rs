@@ -4,11 +4,13 @@
 //! level it stands in: `levels_up` is 0 everywhere, and expressions can be moved between levels
 //! freely. (PostgreSQL's planner adjusts `varlevelsup` and range-table offsets at each such move.)
 //! Aggregates and GROUPING keep their `levels_up`, relative to where they stand.
+//! Subqueries, window functions and volatile aggregates get their [`Identity`], so that equal ones have one value.
 //! WITH queries that are used once are put in the place of their use here, as PostgreSQL's
 //! `inline_cte` does (src/backend/optimizer/plan/subselect.c).
 
 use crate::builder::{Builder, CteState};
 use crate::node::Permission;
+use crate::planner::inspect;
 use crate::planner::sublink::outer_columns;
 use crate::range::{PlanRange, RangeKind};
 use redoubt_analyze::query::*;
@@ -21,8 +23,10 @@ pub(crate) struct Level {
     base: usize,
     /// Its WITH queries.
     ctes: Vec<CteUse>,
-    /// With grouping sets: its subqueries before and after numbering. Equal ones must stay equal to match a key.
-    subqueries: Option<Vec<(SubLink, SubLink)>>,
+    /// What its window functions have in common.
+    identity: Identity,
+    /// The subqueries in the keys of its grouping sets, before and after numbering. One that repeats a key must stay equal.
+    key_subqueries: Vec<(SubLink, Option<SubLink>)>,
 }
 
 /// What a reference to a WITH query turns into.
@@ -63,7 +67,8 @@ impl Builder<'_> {
         outer.push(Level {
             base,
             ctes: Vec::new(),
-            subqueries: query.grouping_sets.as_ref().map(|_| Vec::new()),
+            identity: self.new_identity(),
+            key_subqueries: key_subqueries(query),
         });
         let result = self.flatten_level(query, outer, base);
         outer.pop();
@@ -137,29 +142,52 @@ impl Builder<'_> {
                 var.levels_up = 0;
                 Ok(true)
             }
-            Expr::SubLink(link) => {
-                let known = outer.last().and_then(|level| level.subqueries.as_ref());
-                if let Some((_, numbered)) =
-                    known.into_iter().flatten().find(|(written, _)| *written == **link)
-                {
-                    **link = numbered.clone();
-                    return Ok(false);
-                }
-                let written = known.map(|_| (**link).clone());
-                for test in &mut link.tests {
-                    self.flatten_expr(&mut test.left, outer)?;
-                    for arg in &mut test.call.args {
-                        self.flatten_expr(arg, outer)?;
-                    }
-                }
-                self.flatten(&mut link.query, outer)?;
-                if let Some(known) = outer.last_mut().and_then(|level| level.subqueries.as_mut()) {
-                    known.extend(written.map(|written| (written, (**link).clone())));
+            Expr::SubLink(link) => self.flatten_sublink(link, outer).map(|()| false),
+            // A field is written once, and stands in both calls.
+            Expr::RowCompare { calls, equalities, .. } => {
+                for (call, equality) in calls.iter_mut().zip(equalities) {
+                    call.args.iter_mut().try_for_each(|arg| self.flatten_expr(arg, outer))?;
+                    equality.args.clone_from(&call.args);
                 }
                 Ok(false)
             }
+            Expr::Aggregate(_) | Expr::WindowFunc(_) => {
+                let own = inspect::is_volatile(expr).then(|| self.new_identity());
+                match (expr, outer.last()) {
+                    (Expr::Aggregate(call), _) => call.identity = own.unwrap_or_default(),
+                    (Expr::WindowFunc(call), Some(level)) => call.identity = own.unwrap_or(level.identity),
+                    _ => {}
+                }
+                Ok(true)
+            }
             _ => Ok(true),
         }
+    }
+
+    fn new_identity(&mut self) -> Identity {
+        self.last_identity.0 += 1;
+        self.last_identity
+    }
+
+    fn flatten_sublink(&mut self, link: &mut SubLink, outer: &mut Vec<Level>) -> PgResult<()> {
+        let level = outer.len() - 1;
+        let keys = &outer[level].key_subqueries;
+        let key = keys.iter().position(|(written, _)| written == link);
+        if let Some(numbered) = key.and_then(|at| keys[at].1.as_ref()) {
+            *link = numbered.clone();
+            return Ok(());
+        }
+        link.identity = self.new_identity();
+        for test in &mut link.tests {
+            self.flatten_expr(&mut test.left, outer)?;
+            test.call.args[0] = test.left.clone();
+            test.call.args[1..].iter_mut().try_for_each(|arg| self.flatten_expr(arg, outer))?;
+        }
+        self.flatten(&mut link.query, outer)?;
+        if let Some(at) = key {
+            outer[level].key_subqueries[at].1 = Some(link.clone());
+        }
+        Ok(())
     }
 
     fn flatten_entry(
@@ -186,7 +214,7 @@ impl Builder<'_> {
                         (*levels_up, *index) = (0, number);
                         // Whoever asks what the query around depends on cannot see the definition any more.
                         let definition = self.ctes[number].definition.as_ref();
-                        *reads = definition.map_or_else(Vec::new, |cte| outer_columns(&cte.query));
+                        *reads = definition.map_or_else(Vec::new, |cte| store_inputs(&cte.query));
                         self.ranges[range].kind = if *self_reference {
                             RangeKind::WorkTable(number)
                         } else {
@@ -208,7 +236,8 @@ impl Builder<'_> {
                 }
             }
             RteKind::Relation { .. } => {
-                entry.security_quals.iter_mut().try_for_each(|qual| self.flatten_expr(qual, outer))
+                let sample = entry.sample.iter_mut().flat_map(|sample| &mut sample.args);
+                sample.chain(&mut entry.security_quals).try_for_each(|expr| self.flatten_expr(expr, outer))
             }
             RteKind::Join | RteKind::Excluded => Ok(()),
         }
@@ -281,6 +310,35 @@ impl Builder<'_> {
     }
 }
 
+/// See [`Level::key_subqueries`].
+fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
+    let mut found = Vec::new();
+    for key in query.group_by.iter().filter(|_| query.grouping_sets.is_some()) {
+        visit::visit(&query.target_list[key.target].expr, 0, &mut |node, _| {
+            let Expr::SubLink(link) = node else { return true };
+            found.push(((**link).clone(), None));
+            false
+        });
+    }
+    found
+}
+
+/// What the rows of a stored WITH query vary with: outer columns and, since those make it run again, the volatile
+/// functions that it calls.
+fn store_inputs(query: &Query) -> Vec<Expr> {
+    let mut inputs = outer_columns(query);
+    if !inputs.is_empty() {
+        visit::visit_query(query, 0, &mut |node, _| {
+            let volatile = visit::own_calls(node).filter(|call| call.volatility == 'v');
+            let bare =
+                volatile.map(|call| Call { args: Vec::new(), form: CallForm::Function, ..call.clone() });
+            inputs.extend(bare.map(|call| Expr::Call(Box::new(call))));
+            true
+        });
+    }
+    inputs
+}
+
 /// PostgreSQL's conditions for replacing the references to a WITH query by the query.
 fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     let wanted = match cte.materialized {
@@ -288,15 +346,11 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
         Some(false) => cte.references > 0,
         None => cte.references == 1 || (inlines_shared && cte.references > 1 && !reads_ctes(&mut cte.query)),
     };
-    // Volatile calls must run exactly once.
-    let volatile = visit::any_in_query(
-        &cte.query,
-        &mut |expr, _| matches!(expr, Expr::Call(call) if call.volatility == 'v'),
-    );
+    // Row locks and volatile calls must run exactly once.
     let simple = !cte.recursive
         && cte.query.command == CommandType::Select
-        && cte.query.row_marks.is_empty()
-        && !volatile;
+        && !any_level(&mut cte.query, |query| !query.row_marks.is_empty())
+        && !inspect::is_volatile_query(&cte.query);
     // A level finds its aggregates in the tree, which a stored query is not part of.
     let computed_outside = visit::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
     if computed_outside && !(simple && cte.references == 1) {
@@ -307,10 +361,12 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
 
 /// Copies of copies would grow as a power of their depth.
 fn reads_ctes(query: &mut Query) -> bool {
+    any_level(query, |query| query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. })))
+}
+
+fn any_level(query: &mut Query, test: impl Fn(&Query) -> bool) -> bool {
     let mut found = false;
-    visit::each_query(query, 0, &mut |query, _| {
-        found |= query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { .. }));
-    });
+    visit::each_query(query, 0, &mut |query, _| found |= test(query));
     found
 }
 

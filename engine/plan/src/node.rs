@@ -14,7 +14,7 @@ use crate::scan::{
     BitmapHeapScan, BitmapIndexScan, CteScan, FunctionScan, IndexScan, SeqScan, TidScan, ValuesScan,
 };
 use crate::slot::{Slot, SlotSet};
-use crate::subplan::{CtePlan, SubPlan, SubPlanId};
+use crate::subplan::{CtePlan, Dependents, SubPlan};
 use crate::window::Windowing;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Perms, SetOp};
 use redoubt_functions::collation::{Collator, ValueOrder};
@@ -128,8 +128,8 @@ pub struct PlanNode {
     pub filter: Option<Filter>,
     /// Computed for every row that is delivered.
     pub project: Program,
-    /// Init plans of this query level, to be forgotten when the node is rescanned with new inputs.
-    pub init_plans: Vec<SubPlanId>,
+    /// What a nested loop resets for each outer row, and a recursive union for each round.
+    pub dependents: Dependents,
     /// Slots written in this subtree and read above it: what a node that holds rows back must save,
     /// and what an outer join sets to NULL.
     pub live: Box<[Slot]>,

@@ -25,7 +25,7 @@ impl Plan {
             kind,
             filter: None,
             project: Program::default(),
-            init_plans: Vec::new(),
+            dependents: Default::default(),
             live: top.live.clone(),
             external: top.external.clone(),
             estimate: top.estimate,

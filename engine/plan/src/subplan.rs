@@ -26,8 +26,12 @@ pub struct SubPlan {
     pub kind: SubPlanKind,
     /// Slots it reads that are written outside: what makes it correlated.
     pub external: SlotSet,
-    /// Evaluated once and remembered until one of `external` changes: an init plan.
+    /// An init plan: a value that refers to no outer column.
     pub init: bool,
+    /// A value that does not depend on the row that asks for it. It is kept until it is reset as one of some [`Dependents`].
+    pub is_kept: bool,
+    /// What is reset for each row that asks.
+    pub dependents: Dependents,
     /// A correlated aggregate without volatile calls: the same outer values give the same answer.
     pub is_repeatable: bool,
     /// How EXPLAIN names it: `SubPlan 1`, `InitPlan 1`.
@@ -38,6 +42,15 @@ pub struct SubPlan {
     pub columns: Vec<Slot>,
     /// The comparisons, for EXPLAIN.
     pub tests: Vec<Expr>,
+}
+
+/// The kept results that depend on some slots. Whoever gives those slots new values resets them.
+#[derive(Debug, Default)]
+pub struct Dependents {
+    /// Subqueries that keep a value or a hash table.
+    pub subplans: Vec<SubPlanId>,
+    /// Stored WITH queries.
+    pub ctes: Vec<usize>,
 }
 
 /// What is asked of a subquery.

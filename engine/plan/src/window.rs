@@ -91,6 +91,8 @@ pub enum WindowFunction {
         kind: BuiltinWindow,
         /// Computes the arguments for a row.
         program: Program,
+        /// The same for each argument alone: the value is computed on another row than the offset and the default.
+        each: Box<[Program]>,
         /// First argument.
         args: Slot,
         /// Number of arguments.

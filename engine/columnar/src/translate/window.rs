@@ -157,7 +157,7 @@ impl Translator<'_> {
         };
         let aggregate = match &call.function {
             WindowFunction::Aggregate(aggregate) => aggregate,
-            WindowFunction::Builtin { kind, program, args, count } => {
+            WindowFunction::Builtin { kind, program, args, count, .. } => {
                 require(program, matches!(kind, BuiltinWindow::Lag | BuiltinWindow::Lead))?;
                 self.learn(program)?;
                 input.work.push(Work::Compute(program.clone()));

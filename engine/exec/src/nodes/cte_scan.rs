@@ -31,10 +31,9 @@ impl Node for CteScanState {
         Ok(true)
     }
 
-    fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        let NodeKind::CteScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
+    fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
         self.next = 0;
-        x.restart_cte(node.cte, changed)
+        Ok(())
     }
 }
 

@@ -38,12 +38,6 @@ impl LimitState {
         let offset =
             bound(x, node.offset.as_ref(), "OFFSET", code::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?;
         self.left = bound(x, node.count.as_ref(), "LIMIT", code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
-        if self.left.is_none() && node.ties.is_some() {
-            return Err(PgError::new(
-                code::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
-                "row count cannot be null in FETCH FIRST ... WITH TIES clause",
-            ));
-        }
         if self.left == Some(0) {
             self.phase = Phase::Done;
             return Ok(());

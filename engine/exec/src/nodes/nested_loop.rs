@@ -43,6 +43,7 @@ impl Node for NestedLoopState {
                     return Ok(false);
                 }
                 (self.open, self.matched) = (true, false);
+                x.reset(&x.plan.nodes[self.id.index()].dependents)?;
                 if self.used {
                     self.changed.union_with(&node.params);
                     self.inner.rescan(x, &self.changed)?;

@@ -91,11 +91,13 @@ impl Node for RecursiveUnionState {
                 }
                 continue;
             }
-            if self.next_table.len() == 0 {
+            // The recursive term runs at least once: it may make rows of an empty working table.
+            if self.recursing && self.next_table.len() == 0 {
                 return Ok(false);
             }
             let fresh = TupleStore::new(&x.ctx.storage.work, node.columns.len());
             x.work_tables[node.cte] = std::mem::replace(&mut self.next_table, fresh);
+            x.reset(&x.plan.nodes[self.id.index()].dependents)?;
             if self.recursing {
                 let mut changed = SlotSet::new();
                 changed.insert(node.work);

@@ -19,11 +19,15 @@ pub(crate) struct Sampling {
 }
 
 impl Sampling {
-    /// Evaluates the clause's arguments.
+    /// Evaluates the clause's arguments. Without REPEATABLE the seed is drawn once, so that a rescan has the same rows.
     ///
     /// # Errors
     /// `2202H` and `2202G` for arguments that are NULL or out of range.
-    pub(crate) fn start<'a>(x: &mut Exec<'a>, sample: &'a Sample) -> PgResult<Sampling> {
+    pub(crate) fn start<'a>(
+        x: &mut Exec<'a>,
+        sample: &'a Sample,
+        drawn: &mut Option<u32>,
+    ) -> PgResult<Sampling> {
         let refuse = |message: &str| Err(PgError::new(code::INVALID_TABLESAMPLE_ARGUMENT, message));
         let percent = match x.value(&sample.percent)? {
             Datum::Null => return refuse("TABLESAMPLE parameter cannot be null"),
@@ -33,7 +37,7 @@ impl Sampling {
             return refuse("sample percentage must be between 0 and 100");
         }
         let seed = match &sample.seed {
-            None => Prng::from_entropy().next_u64() as u32,
+            None => *drawn.get_or_insert_with(|| Prng::from_entropy().next_u64() as u32),
             Some(seed) => match x.value(seed)? {
                 Datum::Null => {
                     let message = "TABLESAMPLE REPEATABLE parameter cannot be null";

@@ -16,6 +16,7 @@ pub(crate) struct SeqScanState {
     open: Option<(TableReader, HeapScan)>,
     /// TABLESAMPLE, once its arguments are known.
     sampling: Option<Sampling>,
+    sample_seed: Option<u32>,
     pushdown: Option<Pushdown>,
     foreign: super::foreign_scan::ForeignScan,
 }
@@ -28,6 +29,7 @@ impl SeqScanState {
             open: None,
             foreign: Default::default(),
             sampling: None,
+            sample_seed: None,
             pushdown: None,
         }
     }
@@ -59,7 +61,7 @@ impl Node for SeqScanState {
         if let Some(sample) = &node.sample
             && self.sampling.is_none()
         {
-            self.sampling = Some(Sampling::start(x, sample)?);
+            self.sampling = Some(Sampling::start(x, sample, &mut self.sample_seed)?);
         }
         while let Some((tid, tuple)) = scan.next(Direction::Forward)? {
             if self.sampling.as_ref().is_none_or(|sampling| sampling.chooses(tid)) {

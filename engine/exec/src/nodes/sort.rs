@@ -6,10 +6,13 @@ use crate::node::{Node, PlanState};
 use crate::spill::ExternalSort;
 use crate::spill::external_sort::TopItems;
 use crate::spill::sorted_row::SortedRow;
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_plan::explain::NodeDetail;
 use redoubt_plan::node::{Bound, SortKey};
+use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
 use std::cmp::Ordering;
 
@@ -94,6 +97,15 @@ fn sort_of<'a>(x: &Exec<'a>, id: NodeId) -> (&'a [SortKey], &'a Option<Bound>) {
     }
 }
 
+/// Such a key, as in `ORDER BY random()`, is computed anew for each row of an outer query.
+fn is_volatile(x: &Exec<'_>, key: &SortKey) -> bool {
+    let Expr::Var(var) = &key.expr else { return false };
+    let RangeKind::Computed(exprs) = &x.plan.ranges[var.rt].kind else { return false };
+    visit::any(&exprs[var.attno as usize - 1], &mut |node, _| {
+        visit::own_calls(node).any(|call| call.volatility == 'v')
+    })
+}
+
 /// The number of rows wanted, if it is limited.
 fn row_bound<'a>(x: &mut Exec<'a>, bound: &'a Bound) -> PgResult<Option<usize>> {
     let mut number = |value: &'a redoubt_plan::program::Value| -> PgResult<Option<i64>> {
@@ -157,7 +169,9 @@ impl Node for SortState {
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         // A bounded sort may have thrown away what a new bound wants.
         let (keys, bound) = sort_of(x, self.id);
-        let is_passing = |key: &SortKey| key.presorted || changed.contains(key.slot);
+        let is_passing = |key: &SortKey| {
+            key.presorted || changed.contains(key.slot) || !changed.is_empty() && is_volatile(x, key)
+        };
         if self.child.depends_on(x, changed) || bound.is_some() || keys.iter().any(is_passing) {
             (self.sorted, self.pending) = (None, None);
             return self.child.rescan(x, changed);

@@ -68,6 +68,8 @@ pub(super) struct Explainer<'a> {
     pub measured: Option<&'a Measurements>,
     pub context: &'a ExplainContext<'a>,
     pub names: Names,
+    /// A subquery that several nodes call is shown at the first.
+    pub shown: std::cell::RefCell<std::collections::HashSet<SubPlanId>>,
 }
 
 impl<'a> Explainer<'a> {
@@ -98,6 +100,7 @@ impl<'a> Explainer<'a> {
         let mut inits = Vec::new();
         self.init_plans(id, &mut inits);
         let mut children = Vec::new();
+        inits.retain(|subplan| self.shown.borrow_mut().insert(*subplan));
         for subplan in inits {
             let plan = &self.plan.subplans[subplan.index()];
             let mut child = self.level(plan.root, Some("InitPlan"))?;
@@ -180,7 +183,7 @@ impl<'a> Explainer<'a> {
         }
         for subplan in self.subplans_of(id) {
             let plan = &self.plan.subplans[subplan.index()];
-            if plan.init {
+            if plan.init || !self.shown.borrow_mut().insert(subplan) {
                 continue;
             }
             let mut child = self.level(plan.root, Some("SubPlan"))?;

@@ -15,7 +15,7 @@ use super::level::Level;
 use super::path::{Path, PathKind, SortItem};
 use crate::builder::Builder;
 use crate::node::*;
-use crate::program::SiteId;
+use crate::program::{SiteId, Value};
 use crate::slot::Slot;
 use redoubt_analyze::query::*;
 use redoubt_error::{PgError, PgResult};
@@ -181,13 +181,19 @@ impl Builder<'_> {
             return Ok(child);
         }
         let ties = ties.map(|keys| self.group_keys(child, keys)).transpose()?;
+        let is_volatile = offset.iter().chain(count).any(super::inspect::is_volatile);
         let offset = offset.as_ref().map(|expr| self.compile(expr)).transpose()?;
         let count = count.as_ref().map(|expr| self.compile(expr)).transpose()?;
         // A sort right below need not keep more rows than will be taken.
         if let (NodeKind::Sort { bound, .. }, Some(count), None) =
             (&mut self.nodes[child.index()].kind, &count, &ties)
         {
-            *bound = Some(Bound { count: count.clone(), offset: offset.clone() });
+            // What is volatile is computed once, by the Limit.
+            let shared = |value: &Value| match is_volatile {
+                true => Value { program: Default::default(), slot: value.slot },
+                false => value.clone(),
+            };
+            *bound = Some(Bound { count: shared(count), offset: offset.as_ref().map(shared) });
         }
         Ok(self.node(NodeKind::Limit(Limit { child, offset, count, ties })))
     }

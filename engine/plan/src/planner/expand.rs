@@ -5,6 +5,7 @@
 //! PostgreSQL would call its executor for each row: the result is the same, and the planner sees
 //! through it.
 
+use super::inspect;
 use crate::builder::Builder;
 use crate::facts::{PlannerContext, SqlBody};
 use redoubt_analyze::query::*;
@@ -42,6 +43,10 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
     }
     let needs_guard =
         body.strict && !(simple && is_strict_in(&body.query.target_list[0].expr, call.args.len()));
+    // A call that returns a set may stand neither in a CASE nor in another query.
+    if (needs_guard || !simple) && call.args.iter().any(inspect::returns_set) {
+        return Ok(None);
+    }
     let value = if simple {
         let mut value = body.query.target_list.swap_remove(0).expr;
         visit::rewrite(&mut value, 0, &mut |node, depth| put_argument(node, depth, &call.args));
@@ -55,6 +60,7 @@ fn expand(call: &Call, ctx: &PlannerContext<'_>) -> PgResult<Option<Expr>> {
         }
         visit::rewrite_query(&mut query, 1, &mut |node, depth| put_argument(node, depth, &call.args));
         Expr::SubLink(Box::new(SubLink {
+            identity: Default::default(),
             kind: SubLinkKind::Expr,
             query,
             tests: Vec::new(),
@@ -83,10 +89,12 @@ fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
         true
     });
     call.args.iter().zip(uses).all(|(arg, uses)| {
-        let volatile =
-            visit::any(arg, &mut |node, _| matches!(node, Expr::Call(call) if call.volatility == 'v'));
+        let volatile = inspect::is_volatile(arg);
         let nested = visit::any(arg, &mut |node, _| {
-            matches!(node, Expr::SubLink(_) | Expr::Aggregate(_) | Expr::WindowFunc(_))
+            matches!(
+                node,
+                Expr::SubLink(_) | Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::WindowFunc(_)
+            )
         });
         (!volatile || (simple && uses == 1 && !body.strict)) && (!nested || (simple && uses <= 1))
     })
@@ -94,20 +102,9 @@ fn arguments_may_move(call: &Call, body: &mut SqlBody, simple: bool) -> bool {
 
 /// Whether the value is certainly NULL when any of the parameters is.
 fn is_strict_in(value: &Expr, params: usize) -> bool {
-    let mut needed = vec![false; params];
-    note_strict(value, &mut needed);
-    needed.iter().all(|needed| *needed)
-}
-
-fn note_strict(value: &Expr, needed: &mut [bool]) {
-    match value {
-        Expr::Param { number, .. } => needed[*number - 1] = true,
-        Expr::Call(call) if call.strict => call.args.iter().for_each(|arg| note_strict(arg, needed)),
-        Expr::Relabel { arg, .. } | Expr::CoerceViaIo { arg, .. } | Expr::Collate { arg, .. } => {
-            note_strict(arg, needed);
-        }
-        _ => {}
-    }
+    (1..=params).all(|null| {
+        inspect::yields_null(value, &|leaf| matches!(leaf, Expr::Param { number, .. } if *number == null))
+    })
 }
 
 /// `CASE WHEN any argument is null THEN NULL ELSE value END`.

@@ -178,6 +178,7 @@ impl LevelPlanner<'_, '_> {
             if calls.is_empty() {
                 return Ok(paths);
             }
+            let own = self.targets_with_own_calls(targets, &mut calls);
             let mut rows = 1.0_f64;
             for call in &calls {
                 rows = rows.max(self.set_rows(call)?);
@@ -186,6 +187,9 @@ impl LevelPlanner<'_, '_> {
             assert!(calls.iter().all(|call| crate::equal::same(call, call)), "an expression equals itself");
             let cost = self.exprs_cost(&calls)?;
             let range = self.new_computed_range(calls.clone())?;
+            for (at, index) in own {
+                self.query.target_list[at].expr = self.builder.computed_var(range, index);
+            }
             for at in 0..self.query.target_list.len() {
                 let mut expr = self.query.target_list[at].expr.clone();
                 self.replace_computed(&mut expr, &calls, range);
@@ -215,18 +219,27 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Replaces each expression of `values` inside `expr` by the column of `range` that stands
-    /// for it.
+    /// If each target that returns a set is one of the `calls` itself, and some are volatile, each gets a call of its own.
+    /// Returns those targets with their calls' places. Inside expressions equal calls are one, which `(f()).*` relies on.
+    fn targets_with_own_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
+        let exprs = targets.iter().map(|&at| (at, &self.query.target_list[at].expr));
+        let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
+        if !sets.iter().all(|(_, expr)| calls.contains(expr)) || !calls.iter().any(inspect::is_volatile) {
+            return Vec::new();
+        }
+        *calls = sets.iter().map(|&(_, expr)| expr.clone()).collect();
+        sets.iter().map(|(at, _)| *at).zip(0..).collect()
+    }
+
+    /// Replaces each call of `values` inside `expr` by the column of `range` that stands for it. Calls in subqueries are
+    /// those subqueries' own.
     pub(crate) fn replace_computed(&self, expr: &mut Expr, values: &[Expr], range: usize) {
-        visit::rewrite(expr, 0, &mut |node, _| match values
-            .iter()
-            .position(|value| crate::equal::same(value, node))
-        {
-            Some(index) => {
-                *node = self.builder.computed_var(range, index);
-                false
-            }
-            None => true,
+        visit::rewrite(expr, 0, &mut |node, depth| {
+            let Some(index) = values.iter().position(|value| depth == 0 && value == node) else {
+                return depth == 0;
+            };
+            *node = self.builder.computed_var(range, index);
+            false
         });
     }
 
@@ -416,7 +429,7 @@ fn innermost_sets(expr: &Expr, calls: &mut Vec<Expr>) {
             && call.returns_set
             && !call.args.iter().any(inspect::returns_set)
         {
-            if inspect::is_volatile(node) || !calls.iter().any(|known| crate::equal::same(known, node)) {
+            if !calls.contains(node) {
                 calls.push(node.clone());
             }
             return false;

@@ -21,19 +21,22 @@ impl LevelPlanner<'_, '_> {
         // Keys that are no plain columns are computed below the grouping.
         let computed: Vec<Expr> = keys.iter().filter(|key| !matches!(key, Expr::Var(_))).cloned().collect();
         let mut inputs = keys.clone();
+        let mut targets = self.query.target_list.clone();
         if !computed.is_empty() {
-            let (with_keys, range) = self.compute(paths, computed.clone())?;
+            let (with_keys, range) = self.compute(paths, computed)?;
             paths = with_keys;
-            for input in &mut inputs {
-                if let Some(at) = computed.iter().position(|value| crate::equal::same(value, input)) {
-                    *input = self.builder.computed_var(range, at);
+            let replaced =
+                inputs.iter_mut().zip(&group_by).filter(|(input, _)| !matches!(input, Expr::Var(_)));
+            for (at, (input, key)) in replaced.enumerate() {
+                let column = self.builder.computed_var(range, at);
+                // A sort must not compute such a key a second time.
+                if inspect::is_volatile(input) {
+                    targets[key.target].expr = column.clone();
                 }
+                *input = column;
             }
         }
-        let order = {
-            let targets = self.query.target_list.clone();
-            self.order_of(&group_by, &targets)?
-        };
+        let order = self.order_of(&group_by, &targets)?;
         let rows = path::cheapest_total(&paths).map_or(1.0, |path| path.rows);
         let groups = self.group_count(&keys, rows)?;
         let spec = Rc::new(self.group_spec(&group_by, &keys, inputs, groups)?);
@@ -105,7 +108,7 @@ impl LevelPlanner<'_, '_> {
             Some(_) => self.new_unrelated_range(outputs.clone()),
             None => self.new_computed_range(outputs.clone())?,
         };
-        self.replace_upper(&outputs, range);
+        self.replace_upper(group_by, &outputs, range);
         for call in &mut calls {
             call.args[..call.direct_args]
                 .iter_mut()
@@ -151,12 +154,12 @@ impl LevelPlanner<'_, '_> {
     }
 
     /// Replaces, everywhere above the grouping, what it computes by its output columns.
-    fn replace_upper(&mut self, outputs: &[Expr], range: usize) {
+    fn replace_upper(&mut self, group_by: &[SortGroup], outputs: &[Expr], range: usize) {
         let mut query = std::mem::replace(&mut self.query, super::base::empty_query());
         for (at, entry) in query.target_list.iter_mut().enumerate() {
-            // A constant that is grouped by is NULL in the sets without it.
-            let key = query.group_by.iter().position(|key| key.target == at);
-            match key.filter(|_| query.grouping_sets.is_some()) {
+            // A constant that is grouped by is NULL in the sets without it, and volatile keys may look alike.
+            let key = group_by.iter().position(|key| key.target == at);
+            match key.filter(|_| query.grouping_sets.is_some() || inspect::is_volatile(&entry.expr)) {
                 Some(key) => entry.expr = self.builder.computed_var(range, key),
                 None => self.replace_grouped(&mut entry.expr, outputs, range),
             }
@@ -189,7 +192,7 @@ impl LevelPlanner<'_, '_> {
                     outputs.iter().position(|output| crate::equal::same(output, &own))
                 }
                 Expr::Aggregate(_) | Expr::Grouping { .. } | Expr::Const { .. } => None,
-                other => outputs.iter().position(|output| crate::equal::same(output, other)),
+                other => outputs.iter().position(|output| stands_for(output, other, depth)),
             };
             match found {
                 Some(index) => {
@@ -209,7 +212,7 @@ impl LevelPlanner<'_, '_> {
                 if matches!(node, Expr::Aggregate(aggregate) if aggregate.levels_up == depth) {
                     return false;
                 }
-                if keys.iter().any(|key| crate::equal::same(key, node)) {
+                if keys.iter().any(|key| stands_for(key, node, depth)) {
                     return false;
                 }
                 if let Expr::Var(var) = node {
@@ -463,6 +466,14 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
+/// Whether a key's value may be taken for an expression. A subquery has only columns in common with its outer query:
+/// its `random()` or `$1` is not the key that looks the same.
+fn stands_for(key: &Expr, expr: &Expr, depth: usize) -> bool {
+    key == expr
+        && (depth == 0
+            || !inspect::is_volatile(key) && visit::any(key, &mut |node, _| matches!(node, Expr::Var(_))))
+}
+
 /// Distinct combinations left when `rows` of `tuples` rows pass the restrictions.
 fn restrict_distinct(mut distinct: f64, estimates: &[f64], tuples: f64, rows: f64) -> f64 {
     if tuples <= 0.0 {
@@ -482,8 +493,7 @@ pub(super) fn collect_calls(expr: &Expr, calls: &mut Vec<Aggregate>, groupings: 
         Expr::Aggregate(aggregate) if aggregate.levels_up == depth => {
             let mut own = (**aggregate).clone();
             own.levels_up = 0;
-            let volatile = own.args.iter().any(inspect::is_volatile);
-            if volatile || !calls.iter().any(|known| crate::equal::same_aggregate(known, &own)) {
+            if !calls.iter().any(|known| crate::equal::same_aggregate(known, &own)) {
                 calls.push(own);
             }
             false

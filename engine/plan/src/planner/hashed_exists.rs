@@ -58,6 +58,9 @@ impl Builder<'_> {
             });
             tests.push(test);
         }
+        if rest.iter().any(may_rely_on_link) {
+            return Ok(None);
+        }
         query.jointree.quals = Some(Expr::And(rest));
         let fits = f64::from(catalog.relation_size(relid)?.pages) * PAGE_KB
             <= settings.work_mem_kb as f64 * settings.hash_mem_multiplier;
@@ -69,6 +72,7 @@ impl Builder<'_> {
             return Ok(None);
         }
         let any = Expr::SubLink(Box::new(SubLink {
+            identity: link.identity,
             kind: SubLinkKind::Any,
             query,
             tests,
@@ -106,4 +110,17 @@ impl Builder<'_> {
             },
         )
     }
+}
+
+/// Whether a condition parses text or divides by a column. That commonly works only for the rows that the outer row is
+/// linked with, and hashing would try it on all.
+fn may_rely_on_link(condition: &Expr) -> bool {
+    let has_column = |expr: &Expr| visit::any(expr, &mut |node, _| matches!(node, Expr::Var(_)));
+    visit::any(condition, &mut |node, _| match node {
+        Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
+        Expr::Call(call) => {
+            matches!(super::sublink::symbol(call), "/" | "%") && call.args.last().is_some_and(has_column)
+        }
+        _ => false,
+    })
 }

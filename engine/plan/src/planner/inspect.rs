@@ -7,11 +7,16 @@ use redoubt_functions::{Datum, Oid};
 /// Whether evaluating it twice may give two answers. Aggregates and window functions are judged
 /// by their arguments.
 pub(crate) fn is_volatile(expr: &Expr) -> bool {
-    has_volatility(expr, |volatility| volatility == 'v')
+    visit::any(expr, &mut calls_volatile)
 }
 
-fn has_volatility(expr: &Expr, test: impl Fn(char) -> bool) -> bool {
-    visit::any(expr, &mut |node, _| visit::own_calls(node).any(|call| test(call.volatility)))
+/// The same of a whole query.
+pub(crate) fn is_volatile_query(query: &Query) -> bool {
+    visit::any_in_query(query, &mut calls_volatile)
+}
+
+fn calls_volatile(node: &Expr, _depth: usize) -> bool {
+    visit::own_calls(node).any(|call| call.volatility == 'v')
 }
 
 /// Whether a set-returning call stands in it (not inside a subquery).
@@ -67,22 +72,21 @@ pub(crate) fn constant_bool(expr: &Expr) -> Option<Option<bool>> {
     }
 }
 
-/// Whether the expression is NULL (or, as a condition, not true) whenever the columns for which
-/// `of_interest` holds are all NULL: PostgreSQL's strictness analysis, for the shapes it knows.
-pub(crate) fn is_strict_for(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> bool {
+/// Whether the expression is certain to be NULL if the columns and parameters that `is_null` names are. False is not
+/// enough: NOT and other functions make true of it. For conditions there is the weaker [`rejects_nulls`].
+pub(crate) fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
+    let null = |arg: &Expr| yields_null(arg, is_null);
     match expr {
-        Expr::Var(var) => of_interest(var),
-        Expr::Call(call) => call.strict && call.args.iter().any(|arg| is_strict_for(arg, of_interest)),
+        Expr::Var(_) | Expr::Param { .. } => is_null(expr),
+        Expr::Call(call) => call.strict && call.args.iter().any(null),
         Expr::Relabel { arg, .. }
         | Expr::CoerceViaIo { arg, .. }
         | Expr::Collate { arg, .. }
         | Expr::ArrayCoerce { arg, .. }
-        | Expr::Not(arg) => is_strict_for(arg, of_interest),
-        Expr::ScalarArrayOp { call, any } => {
-            // `x op ALL (empty array)` is true even for a NULL x.
-            call.strict
-                && (*any || is_non_empty_array(&call.args[1]))
-                && is_strict_for(&call.args[0], of_interest)
+        | Expr::Not(arg) => null(arg),
+        // Over an empty array ANY is false and ALL is true, even for a NULL.
+        Expr::ScalarArrayOp { call, .. } => {
+            call.strict && is_non_empty_array(&call.args[1]) && null(&call.args[0])
         }
         _ => false,
     }
@@ -99,13 +103,16 @@ fn is_non_empty_array(expr: &Expr) -> bool {
 /// Whether a condition is not true whenever the columns of interest are all NULL
 /// (`find_nonnullable_rels` for one set of columns).
 pub(crate) fn rejects_nulls(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> bool {
+    let null = |arg: &Expr| yields_null(arg, &|leaf| matches!(leaf, Expr::Var(var) if of_interest(var)));
     match expr {
         Expr::And(args) => args.iter().any(|arg| rejects_nulls(arg, of_interest)),
         Expr::Or(args) => args.iter().all(|arg| rejects_nulls(arg, of_interest)),
-        Expr::IsNull { arg, negated: true, row: false } => is_strict_for(arg, of_interest),
-        Expr::BooleanTest { arg, value: Some(_), negated: false } => is_strict_for(arg, of_interest),
-        Expr::BooleanTest { arg, value: None, negated: true } => is_strict_for(arg, of_interest),
-        other => is_strict_for(other, of_interest),
+        Expr::BooleanTest { arg, value: Some(true), negated: false } => rejects_nulls(arg, of_interest),
+        Expr::BooleanTest { arg, value: Some(false), negated: false }
+        | Expr::BooleanTest { arg, value: None, negated: true }
+        | Expr::IsNull { arg, negated: true, row: false } => null(arg),
+        Expr::ScalarArrayOp { call, any: true } => call.strict && null(&call.args[0]),
+        other => null(other),
     }
 }
 

@@ -4,6 +4,8 @@
 //! outside (an outer query, the outer side of a nested loop). Top down it finds what is still
 //! wanted above every node: that is what sorts, hash tables and stores keep.
 
+mod dependents;
+
 use crate::aggregate::{AggCall, Aggregation};
 use crate::join::{HashJoin, MergeJoin};
 use crate::modify::{ModifyTable, Router, RouterPlace};
@@ -11,7 +13,7 @@ use crate::node::*;
 use crate::program::{Program, Step, StoredPart, Value};
 use crate::scan::{IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
 use crate::slot::{Slot, SlotSet};
-use crate::subplan::SubPlanKind;
+use crate::subplan::{SubPlanId, SubPlanKind};
 use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
 
 /// What one node itself reads and writes, its children not included.
@@ -19,6 +21,7 @@ use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
 struct Effect {
     reads: SlotSet,
     writes: SlotSet,
+    calls: Vec<SubPlanId>,
 }
 
 /// Fills in `live` and `external` of every node and subplan.
@@ -81,6 +84,7 @@ impl Pass<'_> {
             self.plan.subplans[at].external = external;
             self.down(root, &wanted);
         }
+        dependents::annotate(self.plan, &self.effects);
     }
 
     /// What a subplan reads from outside, the left sides of its comparisons included.
@@ -263,6 +267,7 @@ impl Pass<'_> {
                 Some(cast.out)
             }
             Step::SubPlan { id, out } => {
+                effect.calls.push(*id);
                 let reads = self.subplan(id.index());
                 effect.reads.union_with(&reads);
                 Some(*out)

@@ -454,10 +454,21 @@ pub(super) fn is_plain(query: &Query) -> bool {
 /// Whether the query reads a working table, or a stored WITH query that depends on an outer row: such a store
 /// is kept for as long as this query's own scan goes on.
 fn reads_changing_store(query: &Query) -> bool {
-    query.rtable.iter().any(|entry| match &entry.kind {
-        RteKind::Cte { self_reference, outer, .. } => *self_reference || !outer.is_empty(),
-        _ => false,
-    })
+    fn reads(inner: &Query, query: &Query) -> bool {
+        inner.rtable.iter().any(|entry| match &entry.kind {
+            RteKind::Cte { outer, .. } => outer
+                .iter()
+                .any(|input| matches!(input, Expr::Var(var) if outer_ranges(query).contains(var.rt))),
+            RteKind::Subquery(inner) => reads(inner, query),
+            _ => false,
+        })
+    }
+    query.rtable.iter().any(|entry| matches!(entry.kind, RteKind::Cte { self_reference: true, .. }))
+        || reads(query, query)
+        || visit::any_in_query(
+            query,
+            &mut |node, _| matches!(node, Expr::SubLink(link) if reads(&link.query, query)),
+        )
 }
 
 /// Whether the expression holds an aggregate or GROUPING of the level above.

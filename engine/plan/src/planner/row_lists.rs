@@ -63,7 +63,14 @@ fn as_subquery(arms: &[Expr], rtable: &[RangeTblEntry]) -> Option<SubLink> {
         SubLinkTest { call: Call { args: vec![left.clone(), column], ..Call::clone(call) }, left }
     };
     let (query, tests) = (values(rows, &columns), models.iter().map(test).collect());
-    Some(SubLink { kind: SubLinkKind::Any, query, tests, ty: BOOL_TYPE, assignment: None })
+    Some(SubLink {
+        identity: Default::default(),
+        kind: SubLinkKind::Any,
+        query,
+        tests,
+        ty: BOOL_TYPE,
+        assignment: None,
+    })
 }
 
 /// A constant or a parameter, perhaps widened.

@@ -16,46 +16,49 @@ use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 
-/// The init plans in the conditions on a tree. Each of its tables has a copy of the conditions, but a subquery runs once.
-#[derive(Default)]
-pub(crate) struct SharedInitPlans {
-    /// Those that the current table has not asked for yet, and the others.
-    free: Vec<(SubLink, SubPlanId)>,
-    used: Vec<(SubLink, SubPlanId)>,
-}
-
-impl SharedInitPlans {
-    pub(crate) fn end_table(&mut self) {
-        self.free.splice(0..0, self.used.drain(..));
-    }
-
-    fn take(&mut self, link: &SubLink) -> Option<SubPlanId> {
-        let at = self.free.iter().position(|(known, _)| known == link)?;
-        self.used.push(self.free.remove(at));
-        self.used.last().map(|(_, id)| *id)
-    }
-}
-
 impl Builder<'_> {
-    /// Plans a subquery in an expression.
+    /// The plan of a subquery in an expression. An expression may be compiled several times: as an index condition and
+    /// as its recheck, or for each partition. All of them get the same plan, and so see the same value.
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
-        let mut shared = self.shared_init_plans.take();
-        let known = shared.as_mut().and_then(|shared| shared.take(link));
-        let id = known.map_or_else(|| self.plan_sublink_anew(link), Ok)?;
-        if let Some(shared) = &mut shared
-            && known.is_none()
-            && self.subplans[id.index()].init
-        {
-            shared.used.push((link.clone(), id));
-        }
-        self.shared_init_plans = shared;
+        let key = self.over_parents(link);
+        let mut planned = self.planned_sublinks.get(&link.identity).into_iter().flatten();
+        let id = match planned.find(|(known, _)| *known == key) {
+            Some((_, id)) => *id,
+            None => {
+                let id = self.plan_sublink_anew(link)?;
+                self.planned_sublinks.entry(link.identity).or_default().push((key, id));
+                id
+            }
+        };
         self.trails.last_mut().expect("there is always a level").push(id);
         Ok(id)
     }
 
+    /// The subquery with the columns of partitions and child tables named as their parent's, whose slots they share.
+    fn over_parents(&self, link: &SubLink) -> SubLink {
+        let mut link = link.clone();
+        let mut rename = |node: &mut Expr, _: usize| {
+            if let Expr::Var(var) = node
+                && let Some(columns) = self.inherited.get(&var.rt)
+                && let Some(attno) = columns.parent_attno(var.attno)
+            {
+                (var.rt, var.attno) = (columns.parent, attno);
+            }
+            true
+        };
+        for test in &mut link.tests {
+            test.call
+                .args
+                .iter_mut()
+                .chain([&mut test.left])
+                .for_each(|arg| visit::rewrite(arg, 0, &mut rename));
+        }
+        visit::rewrite_query(&mut link.query, 0, &mut rename);
+        link
+    }
+
     fn plan_sublink_anew(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
-        // The expression may be compiled more than once: as a join's key and in its filter, say. Pulling up moves
-        // range-table entries, of this plan's copy of the query; the next one starts from what the query says.
+        // Pulling up moves the range-table entries of this copy of the query; another starts from what the query says.
         let places = self.places_of(&link.query);
         self.trails.push(Vec::new());
         let planned = self.plan_sublink_level(link);
@@ -100,7 +103,8 @@ impl Builder<'_> {
         let columns = self.output_slots(root, &planned)?;
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
-        let root = if is_read_again && !correlated { self.keeping_rows(root) } else { root };
+        let is_volatile = super::inspect::is_volatile_query(&link.query);
+        let root = if is_read_again && !correlated { self.keeping_rows(root, is_volatile) } else { root };
         // Subqueries inside it have got their numbers before.
         self.subplan_numbers += 1;
         let number = self.subplan_numbers;
@@ -110,15 +114,14 @@ impl Builder<'_> {
         let is_repeatable = correlated
             && link.kind == SubLinkKind::Expr
             && link.query.target_list.iter().any(|entry| super::inspect::has_aggregate(&entry.expr))
-            && self.ranges.iter().all(|range| range.sample.is_none())
-            && !visit::any_in_query(&link.query, &mut |node, _| {
-                visit::own_calls(node).any(|call| call.volatility == 'v')
-            });
+            && !is_volatile;
         self.subplans.push(SubPlan {
             root,
             kind,
             external: SlotSet::new(),
             init: simple && !correlated,
+            is_kept: false,
+            dependents: Default::default(),
             is_repeatable,
             number,
             param,
@@ -129,12 +132,13 @@ impl Builder<'_> {
     }
 
     /// A node that has the rows of this one, and computes them once.
-    fn keeping_rows(&mut self, child: NodeId) -> NodeId {
+    pub(super) fn keeping_rows(&mut self, child: NodeId, is_volatile: bool) -> NodeId {
         let node = self.node_mut(child);
         let (estimate, output) = (node.estimate, node.output.clone());
         let has_them =
             matches!(node.kind, NodeKind::Sort { .. } | NodeKind::FunctionScan(_) | NodeKind::CteScan(_));
-        if has_them || !self.ctx.settings.enable_material {
+        // Such a node would still compute its projection again.
+        if !is_volatile && (has_them || !self.ctx.settings.enable_material) {
             return child;
         }
         let material = self.node(NodeKind::Material(child));
@@ -304,8 +308,7 @@ pub(crate) fn simplify_exists(query: &mut Query) {
         && !query.has_target_srfs
         && query.having.is_none()
         && query.limit_offset.is_none()
-        && query.row_marks.is_empty()
-        && !query.target_list.iter().any(|entry| super::inspect::is_volatile(&entry.expr));
+        && query.row_marks.is_empty();
     if !plain {
         return;
     }

@@ -87,7 +87,7 @@ impl<'a> Window<'a, '_> {
         row: usize,
         frame: (usize, usize),
     ) -> PgResult<Datum> {
-        let WindowFunction::Builtin { kind, program, args, count } = function else {
+        let WindowFunction::Builtin { kind, program, each, args, .. } = function else {
             unreachable!("aggregates are computed elsewhere")
         };
         let (peers_start, peers_end) = partition.peers(row);
@@ -100,19 +100,19 @@ impl<'a> Window<'a, '_> {
             BuiltinWindow::PercentRank => Datum::Float8(peers_start as f64 / (rows - 1) as f64),
             BuiltinWindow::CumeDist => Datum::Float8(peers_end as f64 / rows as f64),
             BuiltinWindow::Ntile => self.ntile(x, partition, call, program, *args, row)?,
-            BuiltinWindow::Lag => self.offset_row(x, partition, program, (*args, *count), row, -1)?,
-            BuiltinWindow::Lead => self.offset_row(x, partition, program, (*args, *count), row, 1)?,
+            BuiltinWindow::Lag => self.offset_row(x, partition, each, *args, row, -1)?,
+            BuiltinWindow::Lead => self.offset_row(x, partition, each, *args, row, 1)?,
             BuiltinWindow::FirstValue => {
                 let found = (frame.0..frame.1).find(|&at| !self.is_excluded(partition, row, at));
-                self.value_at(x, partition, program, *args, found)?
+                self.value_at(x, partition, &each[0], *args, found)?
             }
             BuiltinWindow::LastValue => {
                 let found = (frame.0..frame.1).rev().find(|&at| !self.is_excluded(partition, row, at));
-                self.value_at(x, partition, program, *args, found)?
+                self.value_at(x, partition, &each[0], *args, found)?
             }
             BuiltinWindow::NthValue => {
                 partition.rows.load(x, self.slots, row)?;
-                x.run(program)?;
+                x.run(&each[1])?;
                 let nth = match x.get(args.plus(1)) {
                     Datum::Int4(nth) => *nth,
                     _ => return Ok(Datum::Null),
@@ -128,12 +128,12 @@ impl<'a> Window<'a, '_> {
                     FrameExclude::NoOthers => (frame.0..frame.1).nth(nth as usize - 1),
                     _ => included.nth(nth as usize - 1),
                 };
-                self.value_at(x, partition, program, *args, found)?
+                self.value_at(x, partition, &each[0], *args, found)?
             }
         })
     }
 
-    /// The first argument's value at a row; NULL if there is no such row.
+    /// An argument's value at a row; NULL if there is no such row.
     fn value_at(
         &self,
         x: &mut Exec<'a>,
@@ -153,25 +153,22 @@ impl<'a> Window<'a, '_> {
         &self,
         x: &mut Exec<'a>,
         partition: &mut Partition,
-        program: &'a Program,
-        (args, count): (Slot, u16),
+        each: &'a [Program],
+        args: Slot,
         row: usize,
         direction: i64,
     ) -> PgResult<Datum> {
         partition.rows.load(x, self.slots, row)?;
-        x.run(program)?;
-        let offset = match count {
-            1 => 1,
-            _ => match x.get(args.plus(1)) {
-                Datum::Int4(offset) => i64::from(*offset),
-                _ => return Ok(Datum::Null),
-            },
-        };
-        let default = if count > 2 { x.get(args.plus(2)).clone() } else { Datum::Null };
-        let at = row as i64 + direction * offset;
-        match usize::try_from(at).ok().filter(|at| *at < partition.len()) {
-            Some(at) => self.value_at(x, partition, program, args, Some(at)),
-            None => Ok(default),
+        let mut offset = 1;
+        if let Some(program) = each.get(1) {
+            x.run(program)?;
+            let Datum::Int4(given) = x.get(args.plus(1)) else { return Ok(Datum::Null) };
+            offset = i64::from(*given);
+        }
+        let at = usize::try_from(row as i64 + direction * offset).ok().filter(|at| *at < partition.len());
+        match (at, each.get(2)) {
+            (None, Some(default)) => self.value_at(x, partition, default, args.plus(2), Some(row)),
+            _ => self.value_at(x, partition, &each[0], args, at),
         }
     }
 

@@ -341,6 +341,7 @@ impl Builder<'_> {
         moves: bool,
     ) -> PgResult<AggCall> {
         let aggregate = Aggregate {
+            identity: call.identity,
             proc_oid: call.proc_oid,
             name: call.name.clone(),
             args: call.args.clone(),

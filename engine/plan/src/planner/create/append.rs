@@ -5,7 +5,6 @@ use crate::node::{MergeAppend, NodeId, NodeKind};
 use crate::planner::clause::Clause;
 use crate::planner::level::Level;
 use crate::planner::path::{Path, SortItem};
-use crate::planner::sublink::SharedInitPlans;
 use crate::prune::Pruning;
 use crate::scan::ItemRow;
 use crate::slot::Slot;
@@ -48,14 +47,8 @@ impl Builder<'_> {
         item: usize,
         joins: &[Rc<Clause>],
     ) -> PgResult<(Vec<NodeId>, Option<Box<Pruning>>)> {
-        self.shared_init_plans = Some(SharedInitPlans::default());
-        let mut children = Vec::with_capacity(scans.len());
-        for scan in scans {
-            children.push(self.create(level, scan)?);
-            self.shared_init_plans.iter_mut().for_each(SharedInitPlans::end_table);
-        }
+        let children = scans.iter().map(|scan| self.create(level, scan)).collect::<PgResult<_>>()?;
         let pruning = self.pruning(level, item, scans, joins)?;
-        self.shared_init_plans = None;
         Ok((children, pruning))
     }
 

@@ -10,7 +10,7 @@ use crate::planner::level::Level;
 use crate::planner::path::{JoinPath, Path, PathKey, PathKind};
 use crate::program::SiteId;
 use crate::slot::SlotSet;
-use redoubt_analyze::query::Expr;
+use redoubt_analyze::query::{Expr, RteKind};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::collation;
 use redoubt_functions::{Oid, ScalarFn};
@@ -30,7 +30,15 @@ impl Builder<'_> {
 
     fn create_nested_loop(&mut self, level: &Level, join: &JoinPath) -> PgResult<NodeId> {
         let outer = self.create(level, &join.outer)?;
-        let inner = self.create(level, &join.inner)?;
+        let mut inner = self.create(level, &join.inner)?;
+        // VALUES is computed at each scan, but every outer row has to meet the same rows.
+        if let PathKind::Values { range, .. } = join.inner.kind
+            && join.inner.outer.is_empty()
+            && let RteKind::Values(rows) = &level.rtable[self.local_index[range]].kind
+            && rows.iter().flatten().any(crate::planner::inspect::is_volatile)
+        {
+            inner = self.keeping_rows(inner, true);
+        }
         let condition = self.clause_filter(&join.clauses)?;
         let id = self.node(NodeKind::NestedLoop(NestedLoop {
             outer,

@@ -4,7 +4,7 @@ use crate::builder::Builder;
 use crate::node::{NodeId, NodeKind};
 use crate::planner::level::Level;
 use crate::planner::path::{Path, SortItem, WindowSpec};
-use crate::program::CallSite;
+use crate::program::{CallSite, Program};
 use crate::slot::Slot;
 use crate::window::*;
 use redoubt_analyze::query::{Expr, FrameBound, FrameExclude, FrameMode, WindowFunc};
@@ -122,11 +122,12 @@ impl Builder<'_> {
             .and_then(|proc| builtin_window(&proc.source))
             .ok_or_else(|| PgError::unsupported(format!("window function {}", call.name)))?;
         let args = self.new_slots(call.args.len());
-        let pairs: Vec<(&Expr, Slot)> =
-            call.args.iter().enumerate().map(|(index, arg)| (arg, args.plus(index))).collect();
-        let program = self.compile_all_into(pairs)?;
+        let each = call.args.iter().enumerate().map(|(index, arg)| self.compile_into(arg, args.plus(index)));
+        let each: Box<[Program]> = each.collect::<PgResult<_>>()?;
+        let mut program = Program::default();
+        each.iter().for_each(|part| program.append(part.clone()));
         let count = call.args.len() as u16;
-        let function = WindowFunction::Builtin { kind, program, args, count };
+        let function = WindowFunction::Builtin { kind, program, each, args, count };
         Ok(WindowCall { function, out, result_type, expr })
     }
 }

@@ -1,0 +1,94 @@
+//! When the kept result of a subquery or WITH query is computed again.
+//!
+//! A slot that a subtree reads from outside has a supplier: a nested loop, a recursive union, or the node that calls a
+//! correlated subquery. The supplier resets what depends on the slot. A rescan resets nothing, because one result may have
+//! several readers, which start at different times.
+
+use super::{Effect, children};
+use crate::node::{NodeKind, Plan};
+use crate::slot::SlotSet;
+use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
+use redoubt_analyze::query::CommandType;
+
+/// Fills in `is_kept` and `dependents`.
+pub(super) fn annotate(plan: &mut Plan, effects: &[Option<Effect>]) {
+    if plan.subplans.is_empty() && plan.ctes.is_empty() {
+        return;
+    }
+    let arguments = arguments(plan, effects);
+    for (subplan, arguments) in plan.subplans.iter_mut().zip(&arguments) {
+        let is_value =
+            matches!(subplan.kind, SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. });
+        subplan.is_kept = subplan.init || is_value && arguments.as_ref().is_some_and(SlotSet::is_empty);
+    }
+    for (at, arguments) in arguments.into_iter().enumerate() {
+        // The left side of IN is not passed to the subquery.
+        let mut passed = plan.nodes[plan.subplans[at].root.index()].external.clone();
+        arguments.iter().for_each(|arguments| passed.intersect_with(arguments));
+        plan.subplans[at].dependents = dependents(plan, &passed);
+    }
+    for at in 0..plan.nodes.len() {
+        plan.nodes[at].dependents = dependents(plan, &supplied_by(&plan.nodes[at].kind));
+    }
+}
+
+/// For each subquery that a node calls: the slots that it reads and that no supplier above its callers answers for.
+fn arguments(plan: &Plan, effects: &[Option<Effect>]) -> Vec<Option<SlotSet>> {
+    let mut arguments: Vec<Option<SlotSet>> = vec![None; plan.subplans.len()];
+    let mut first_suppliers = vec![None; plan.subplans.len()];
+    // Nodes, each with its nearest supplier or else its root, and with the slots that are supplied to it.
+    let mut pending = vec![(plan.root, plan.root, SlotSet::new())];
+    let roots = plan.subplans.iter().map(|subplan| subplan.root);
+    pending.extend(roots.map(|root| (root, root, plan.nodes[root.index()].external.clone())));
+    for cte in plan.ctes.iter().flatten() {
+        // One that changes data stands at the top, where nothing is supplied.
+        let is_nested = cte.command == CommandType::Select;
+        pending.push((cte.root, cte.root, if is_nested { cte.external.clone() } else { SlotSet::new() }));
+    }
+    while let Some((id, mut supplier, mut supplied)) = pending.pop() {
+        let node = &plan.nodes[id.index()];
+        supplied.intersect_with(&node.external);
+        for call in effects[id.index()].iter().flat_map(|effect| &effect.calls) {
+            let mut own = plan.subplans[call.index()].external.clone();
+            // Callers under different suppliers may be at different outer rows.
+            if *first_suppliers[call.index()].get_or_insert(supplier) == supplier {
+                own.subtract(&supplied);
+            }
+            arguments[call.index()].get_or_insert_default().union_with(&own);
+        }
+        let added = supplied_by(&node.kind);
+        for child in children(&node.kind) {
+            pending.push((child, supplier, supplied.clone()));
+            // A supplier's second input reads what its first one has written.
+            if !added.is_empty() {
+                supplier = id;
+                supplied.union_with(&added);
+            }
+        }
+    }
+    arguments
+}
+
+fn supplied_by(kind: &NodeKind) -> SlotSet {
+    match kind {
+        NodeKind::NestedLoop(join) => join.params.clone(),
+        NodeKind::RecursiveUnion(union) => SlotSet::from_iter([union.work]),
+        _ => SlotSet::new(),
+    }
+}
+
+fn dependents(plan: &Plan, slots: &SlotSet) -> Dependents {
+    let mut found = Dependents::default();
+    if slots.is_empty() {
+        return found;
+    }
+    for (at, subplan) in (0..).zip(&plan.subplans) {
+        let keeps = subplan.is_kept || matches!(subplan.kind, SubPlanKind::HashedAny { .. });
+        if keeps && plan.nodes[subplan.root.index()].external.intersects(slots) {
+            found.subplans.push(SubPlanId(at));
+        }
+    }
+    let depends = |at: &usize| plan.ctes[*at].as_ref().is_some_and(|cte| cte.external.intersects(slots));
+    found.ctes.extend((0..plan.ctes.len()).filter(depends));
+    found
+}
