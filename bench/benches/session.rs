@@ -34,7 +34,7 @@ impl Durability for AtOnce {
 struct Nobody;
 
 impl Drain for Nobody {
-    fn drain(&mut self, buffer: &mut BytesMut, _hold: Lsn) -> PgResult<()> {
+    fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         buffer.clear();
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! One client's connection: everything that has arrived is decoded and carried out, the answers
-//! gather in one buffer, and the buffer is written at each Sync or Flush and before the next read.
+//! gather in one buffer, and the buffer is written at each Sync or Flush.
 //!
 //! A session is synchronous; the task awaits in four places only: for bytes, for the volume to be
 //! durable up to what the answers tell of, for the socket to take them, and for a dependency of
@@ -14,8 +14,7 @@ use crate::workers::wait_for;
 use bytes::{BufMut, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_page::Lsn;
-use redoubt_session::{Client, CopyData, Instance, Lifeline, Session, Wait};
+use redoubt_session::{Client, CopyData, Hold, Instance, Lifeline, Session, Wait};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -24,12 +23,16 @@ use tokio::sync::Notify;
 /// Buffers that one large message or result has grown are given back above this size.
 const KEEP_BYTES: usize = 64 * 1024;
 
+/// Before a Sync or Flush, answers leave only in full pieces of this size, as from PostgreSQL's send buffer.
+const SEND_BUFFER_BYTES: usize = 8192;
+
 /// How often a write that waits looks whether its session has been terminated.
 const LOOK_AROUND: Duration = Duration::from_millis(50);
 
 /// The stream's half for answers, through which long results and notices leave early.
 struct Outgoing<S> {
     half: WriteHalf<S>,
+    hold: Hold,
     lifeline: Lifeline,
     /// `wal_sender_timeout`, once it has streamed.
     timeout: Option<Duration>,
@@ -37,12 +40,12 @@ struct Outgoing<S> {
 }
 
 impl<S: AsyncWrite + Send + 'static> Drain for Outgoing<S> {
-    fn drain(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()> {
-        let Some(timeout) = self.timeout else { return wait_for(self.write(buffer, hold)) };
+    fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
+        let Some(timeout) = self.timeout else { return wait_for(self.write(buffer)) };
         // The limit is for a piece, so that a slow client can take a large row.
         while !buffer.is_empty() {
             let mut piece = buffer.split_to(buffer.len().min(KEEP_BYTES));
-            wait_for(tokio::time::timeout(timeout, self.write(&mut piece, hold)))
+            wait_for(tokio::time::timeout(timeout, self.write(&mut piece)))
                 .map_err(|late| connection_lost(late.into()))??;
         }
         Ok(())
@@ -54,10 +57,16 @@ impl<S: AsyncWrite + Send + 'static> Drain for Outgoing<S> {
 }
 
 impl<S: AsyncWrite> Outgoing<S> {
-    /// Writes and clears the buffer as soon as the volume is durable up to `hold`. When the volume
+    /// Writes and clears the buffer as soon as the volume is durable up to the hold. When the volume
     /// cannot promise that any more (fenced), nothing is written: a commit in doubt is never told.
-    async fn write(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()> {
+    async fn write(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
+        let (own, all) = (self.hold.own_position(), self.hold.position());
+        let hold = if all > own && is_provisional(buffer) { own } else { all };
         self.instance.wait_durable(hold, &self.lifeline).await?;
+        self.send(buffer).await
+    }
+
+    async fn send(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         let Outgoing { half, lifeline, .. } = self;
         let written = async {
             half.write_all(buffer).await?;
@@ -81,6 +90,17 @@ impl<S: AsyncWrite> Outgoing<S> {
         }
         Ok(())
     }
+}
+
+/// Whether answers say only that one row was changed in a transaction that is still open. They need not wait for the
+/// row's last writer: the next statement does, and the round trip to a contended row overlaps with that flush.
+fn is_provisional(mut answers: &[u8]) -> bool {
+    const STEPS: [&[u8]; 5] =
+        [b"1\0\0\0\x04", b"2\0\0\0\x04", b"n\0\0\0\x04", b"C\0\0\0\x0dUPDATE 1\0", b"C\0\0\0\x0dDELETE 1\0"];
+    while let Some(rest) = STEPS.iter().find_map(|step| answers.strip_prefix(*step)) {
+        answers = rest;
+    }
+    answers == b"Z\0\0\0\x05T"
 }
 
 /// The stream's other half, and what has been read and not been carried out.
@@ -124,6 +144,8 @@ pub struct Connection<S> {
     decode: DecodeContext,
     /// After an error in the extended protocol everything up to Sync is skipped.
     skip_to_sync: bool,
+    /// The last message was a step of the extended protocol that succeeded: its answer waits for Sync or Flush.
+    is_mid_pipeline: bool,
     ticket: Ticket,
 }
 
@@ -169,8 +191,13 @@ where
         let woken = Arc::new(Notify::new());
         let notify = woken.clone();
         session.on_interrupt(move || notify.notify_one());
-        let outgoing =
-            Outgoing { half, timeout: None, lifeline: session.lifeline(), instance: instance.clone() };
+        let outgoing = Outgoing {
+            half,
+            hold: session.hold(),
+            timeout: None,
+            lifeline: session.lifeline(),
+            instance: instance.clone(),
+        };
         let incoming = Incoming { half: reader, bytes: input, woken };
         Connection {
             output: Output::new(outgoing, incoming),
@@ -178,6 +205,7 @@ where
             instance,
             decode,
             skip_to_sync: false,
+            is_mid_pipeline: false,
             ticket,
         }
     }
@@ -249,7 +277,7 @@ where
         if input.is_empty() && input.capacity() > KEEP_BYTES {
             *input = BytesMut::with_capacity(8192);
         }
-        self.flush().await?;
+        self.write(if self.is_mid_pipeline && !self.skip_to_sync { SEND_BUFFER_BYTES } else { 1 }).await?;
         if self.has_to_move() {
             return Ok(Next::Move);
         }
@@ -267,9 +295,10 @@ where
             let is_query = bytes.first() == Some(&b'Q');
             match next_message(bytes, &self.decode, self.session.client_encoding()) {
                 Err(error) if error.fields().severity < Severity::Fatal => {
-                    if is_query || !self.skip_to_sync {
-                        self.session.refuse(error, "", &mut self.output)?;
+                    if self.skip_to_sync {
+                        continue;
                     }
+                    self.session.refuse(error, "", &mut self.output)?;
                     self.skip_to_sync = !is_query;
                     if is_query {
                         self.ready_for_query();
@@ -281,8 +310,12 @@ where
     }
 
     async fn flush(&mut self) -> PgResult<()> {
-        let Some((mut buffer, hold, mut outgoing)) = self.output.take() else { return Ok(()) };
-        let result = outgoing.write(&mut buffer, hold).await;
+        self.write(1).await
+    }
+
+    async fn write(&mut self, unit_bytes: usize) -> PgResult<()> {
+        let Some((mut buffer, mut outgoing)) = self.output.take(unit_bytes) else { return Ok(()) };
+        let result = outgoing.write(&mut buffer).await;
         self.output.written(buffer, outgoing);
         result
     }
@@ -341,6 +374,7 @@ where
     }
 
     fn ready_for_query(&mut self) {
+        self.is_mid_pipeline = false;
         self.output.set_encoding(self.session.client_encoding());
         self.session.deliver_notifications(&mut self.output);
         for (name, value) in self.session.take_reports() {
@@ -358,11 +392,18 @@ where
         }
         let fatal = error.clone().with_severity(Severity::Fatal);
         self.session.log(&fatal, "");
-        if error.code() == code::DISK_FULL {
-            self.output.forget_held(self.instance.durable_end());
+        let is_in_doubt =
+            error.code() == code::DISK_FULL && self.session.hold().position() > self.instance.durable_end();
+        if is_in_doubt && let Some((_, outgoing)) = self.output.take(1) {
+            // What was held may tell of a commit that will never be durable. The error alone does not.
+            self.output.written(BytesMut::new(), outgoing);
         }
         self.output.report(&fatal, "");
-        if let Err(error) = self.flush().await {
+        let Some((mut buffer, mut outgoing)) = self.output.take(1) else { return };
+        let told =
+            if is_in_doubt { outgoing.send(&mut buffer).await } else { outgoing.write(&mut buffer).await };
+        self.output.written(buffer, outgoing);
+        if let Err(error) = told {
             tracing::debug!(%error, "the client could not be told why its connection ends");
         }
     }
@@ -394,9 +435,7 @@ where
         }
         let is_awaited = matches!(message, M::Query(_) | M::Sync(_) | M::Flush(_));
         match message {
-            M::Query(query) => {
-                // A simple query ends the skipping as well: it carries its own Sync.
-                self.skip_to_sync = false;
+            M::Query(query) if !self.skip_to_sync => {
                 self.session.simple_query(&query.query, &mut self.output)?;
                 self.ready_for_query();
             }
@@ -427,6 +466,7 @@ where
 
     fn handle_extended(&mut self, message: PgWireFrontendMessage) -> PgResult<()> {
         use PgWireFrontendMessage as M;
+        self.is_mid_pipeline = true;
         let (session, output) = (&mut self.session, &mut self.output);
         let result = match message {
             M::Parse(parse) => {

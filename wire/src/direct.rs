@@ -20,7 +20,6 @@ pub struct DirectSession {
     /// What `pg_hba.conf` has asked of its client.
     pub method: Method,
     instance: Arc<Instance>,
-    hold: Lsn,
 }
 
 /// A statement that has run.
@@ -60,7 +59,7 @@ impl Host {
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
             let session = Session::start(&self.instance, visitor.session_start(parameters.collect()))?;
-            Ok(DirectSession { session, method, instance: self.instance.clone(), hold: Lsn::ZERO })
+            Ok(DirectSession { session, method, instance: self.instance.clone() })
         };
         start().inspect_err(|error| self.instance.log(visitor.origin.peer(), error))
     }
@@ -81,7 +80,7 @@ impl DirectSession {
                 Ok(())
             }
         });
-        self.wait_durable(self.hold)?;
+        self.wait_durable(self.session.hold().position())?;
         synced.and(result)
     }
 
@@ -132,8 +131,7 @@ impl DirectSession {
         rows: EachRow<'_>,
         run: impl FnOnce(&mut Session, &mut dyn Client) -> PgResult<()>,
     ) -> PgResult<Completed> {
-        let mut answers =
-            Answers { rows, hold: &mut self.hold, completed: Completed::default(), error: None };
+        let mut answers = Answers { rows, completed: Completed::default(), error: None };
         self.session.lifeline().attend(|| run(&mut self.session, &mut answers))?;
         answers.error.map_or(Ok(answers.completed), Err)
     }
@@ -141,7 +139,6 @@ impl DirectSession {
 
 struct Answers<'a> {
     rows: EachRow<'a>,
-    hold: &'a mut Lsn,
     completed: Completed,
     error: Option<PgError>,
 }
@@ -164,9 +161,6 @@ impl Client for Answers<'_> {
         if report.fields().severity >= Severity::Error {
             self.error = Some(report.clone());
         }
-    }
-    fn hold_until(&mut self, lsn: Lsn) {
-        *self.hold = lsn.max(*self.hold);
     }
     fn copy_in(&mut self, _: Format, _: usize) -> PgResult<()> {
         no_copy()

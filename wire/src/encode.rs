@@ -1,18 +1,17 @@
-//! From answers to bytes: one buffer per connection, written once before the next read.
+//! From answers to bytes: one buffer per connection.
 
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, Encoding, Env, Oid, io};
-use redoubt_page::Lsn;
 use redoubt_session::{Client, CopyData, Format, OutputColumn};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The way to the client in the middle of a statement. It blocks (announced), and fails when the client is gone.
 pub trait Drain: Send + 'static {
-    /// Writes and clears `buffer` once the volume is durable up to `hold`.
-    fn drain(&mut self, buffer: &mut BytesMut, hold: Lsn) -> PgResult<()>;
+    /// Writes and clears `buffer` once the volume is durable up to the session's hold.
+    fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
     /// From now on a client that takes nothing for this long is gone.
     fn set_timeout(&mut self, _timeout: Option<Duration>) {}
 }
@@ -32,8 +31,6 @@ const KEEP_ROW_BYTES: usize = 64 * 1024;
 /// Answers that have not been written yet, and the way out.
 struct Pending<D> {
     buffer: BytesMut,
-    /// What must be durable before they may leave.
-    hold: Lsn,
     /// None while they are being written.
     drain: Option<D>,
     /// That of [`Output`], for notices.
@@ -43,7 +40,7 @@ struct Pending<D> {
 impl<D: Drain> Pending<D> {
     fn drain(&mut self) -> PgResult<()> {
         let drain = self.drain.as_mut().expect("nobody answers while answers are written");
-        drain.drain(&mut self.buffer, self.hold)
+        drain.drain(&mut self.buffer)
     }
 }
 
@@ -61,35 +58,31 @@ impl<D: Drain, R: Receive> Output<D, R> {
     /// An empty buffer whose overflow goes to `drain`.
     pub fn new(drain: D, receive: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
-        let pending = Pending { buffer, hold: Lsn::ZERO, drain: Some(drain), encoding: Encoding::UTF8 };
+        let pending = Pending { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
         Output { pending: Arc::new(Mutex::new(pending)), row: Vec::new(), receive, encoding: Encoding::UTF8 }
     }
 
-    /// Takes what is to be written: the bytes, the position that must be durable before they are, and the way out.
-    /// None if there is nothing. [`Output::written`] gives them back.
-    pub fn take(&self) -> Option<(BytesMut, Lsn, D)> {
+    /// Takes a multiple of `unit_bytes` to be written, and the way out. None if there is less. [`Output::written`]
+    /// gives them back.
+    pub fn take(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
         let mut pending = self.pending.lock();
-        if pending.buffer.is_empty() {
+        let length = pending.buffer.len();
+        if length < unit_bytes {
             return None;
         }
         let drain = pending.drain.take().expect("answers are written once");
-        Some((std::mem::take(&mut pending.buffer), pending.hold, drain))
+        Some(match length % unit_bytes {
+            0 => (std::mem::take(&mut pending.buffer), drain),
+            rest => (pending.buffer.split_to(length - rest), drain),
+        })
     }
 
     /// Gives back the way out and the buffer, which is empty unless writing failed.
-    pub fn written(&self, buffer: BytesMut, drain: D) {
+    pub fn written(&self, mut buffer: BytesMut, drain: D) {
         let mut pending = self.pending.lock();
+        buffer.extend_from_slice(&pending.buffer);
         pending.buffer = buffer;
         pending.drain = Some(drain);
-    }
-
-    /// Forgets the answers that wait for more than `vdl`: they may tell of a commit that is in doubt.
-    pub fn forget_held(&self, vdl: Lsn) {
-        let mut pending = self.pending.lock();
-        if pending.hold > vdl {
-            pending.buffer.clear();
-            pending.hold = Lsn::ZERO;
-        }
     }
 
     /// Where COPY's data, and all else that the client says, come from.
@@ -331,11 +324,6 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
             put_text(buffer, channel, self.encoding);
             put_text(buffer, payload, self.encoding);
         });
-    }
-
-    fn hold_until(&mut self, lsn: Lsn) {
-        let mut pending = self.pending.lock();
-        pending.hold = pending.hold.max(lsn);
     }
 }
 

@@ -12,6 +12,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+/// libpq before 18 may read as little as this at a time, and then polls the socket. The rest of a longer record would lie
+/// unseen in its TLS library.
+const MAX_RECORD_BYTES: usize = 8192;
+
 /// A certificate, its key, and the ways to use them: TLS 1.2 and 1.3.
 pub struct Tls {
     acceptor: TlsAcceptor,
@@ -39,10 +43,11 @@ impl Tls {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let clients = authorities
             .map_or(Ok(WebPkiClientVerifier::no_client_auth()), |path| client_verifier(path, revoked))?;
-        let config = rustls::ServerConfig::builder_with_provider(provider)
+        let mut config = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_client_cert_verifier(clients).with_single_cert(chain, private))
             .map_err(|error| format!("could not use private key file \"{}\": {error}", key.display()))?;
+        config.max_fragment_size = Some(MAX_RECORD_BYTES);
         Ok(Tls { acceptor: TlsAcceptor::from(Arc::new(config)), binding })
     }
 

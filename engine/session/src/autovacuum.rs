@@ -99,7 +99,7 @@ fn look_after(instance: &Arc<Instance>, database: Oid, tables: &[(TableKey, Coun
         let scope = StatementScope::current(session.tx())?;
         let relation = scope.catalog().relation_by_oid(key.1)?;
         drop(scope);
-        session.commit_unanswered()?;
+        session.commit()?;
         let Some(relation) = relation else {
             instance.shared.counters.forget(*key);
             continue;
@@ -120,7 +120,7 @@ fn look_after(instance: &Arc<Instance>, database: Oid, tables: &[(TableKey, Coun
             relation.name
         ));
         let done = session.lifeline().attend(|| {
-            redoubt_commands::vacuum::look_after_table(&mut session.steps(None), &relation, vacuum, analyze)
+            redoubt_commands::vacuum::look_after_table(&mut session.steps(), &relation, vacuum, analyze)
         });
         if let Err(error) = done {
             session.abort();

@@ -196,8 +196,7 @@ impl Session {
     /// Fails if the transaction is to write, and is on a reader or has read as SERIALIZABLE READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.txn.get().is_some_and(|txn| txn.is_bound_to_read_only()) {
-            let message = "transaction read-write mode must be set before any query";
-            return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
+            return Err(redoubt_statement::settings::too_late_for_read_write());
         }
         if !read_only && self.in_recovery() {
             return Err(PgError::new(

@@ -57,5 +57,5 @@ fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId
             instance.is_idle()
         })
     })?;
-    session.commit_unanswered().map(drop)
+    session.commit().map(drop)
 }

@@ -227,11 +227,7 @@ impl Session {
         columns: &[OutputColumn],
         client: &mut dyn Client,
     ) -> PgResult<u64> {
-        cursor.go(self, direction, &mut |row, env| {
-            // A locked row may tell of a commit that a crash could still take back.
-            client.hold_until(self.facts.backend.dependency());
-            client.data_row(columns, row, env)
-        })
+        cursor.go(self, direction, &mut |row, env| client.data_row(columns, row, env))
     }
 
     /// Bind of a query to a name. `columns` have the formats that Execute sends.

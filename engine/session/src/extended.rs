@@ -196,15 +196,15 @@ impl Session {
                         prepared.planned = parking_lot::Mutex::new(cached);
                         (planned.param_types, planned.columns)
                     }
-                    // These are errors of EXECUTE.
+                    // These are errors of running it.
                     Err(error)
-                        if from_sql
-                            && [
-                                code::DIVISION_BY_ZERO,
-                                code::NUMERIC_VALUE_OUT_OF_RANGE,
-                                code::READ_ONLY_SQL_TRANSACTION,
-                            ]
-                            .contains(&error.code()) =>
+                        if [
+                            code::INSUFFICIENT_PRIVILEGE,
+                            code::DIVISION_BY_ZERO,
+                            code::NUMERIC_VALUE_OUT_OF_RANGE,
+                            code::READ_ONLY_SQL_TRANSACTION,
+                        ]
+                        .contains(&error.code()) =>
                     {
                         self.describe_unplanned(dml, params)?
                     }
@@ -437,10 +437,14 @@ impl Session {
             let mut captured = Captured::default();
             self.portal_formats = Some(portal.formats.clone());
             let receiver: &mut dyn Client = if is_limited { &mut captured } else { &mut *client };
+            self.block.take_needs_commit();
             let tag = self.run_client_utility(utility, &text, portal.bound(), receiver);
             self.portal_formats = None;
             let tag = tag?;
             self.count_parsed(began, statement, &text, &tag);
+            if self.block.take_needs_commit() {
+                self.finish_implicit()?;
+            }
             portal.finished = true;
             if is_limited {
                 return portal.held.insert(Box::new(HeldRows::new(captured, tag))).send(self, limit, client);
@@ -449,7 +453,7 @@ impl Session {
             return Ok(());
         }
         self.block.check_not_failed()?;
-        self.block.begin_implicit();
+        self.block.begin_pipeline();
         self.tx().ensure_transaction()?;
         let planned = portal.planned.clone().expect("a planned statement was planned at Bind");
         if portal.finished {
@@ -461,6 +465,8 @@ impl Session {
         let (mut execution, snapshot) = match portal.running.take() {
             Some(running) => running,
             None => {
+                // The transaction may have become read-only since Bind.
+                self.tx().check_read_only(&planned.plan)?;
                 let execution = match limit == u64::MAX || changes_nothing(&planned.plan) {
                     true => Execution::new(planned.plan.clone(), &portal.params),
                     false => Execution::at_once(planned.plan.clone(), &portal.params, &self.tx().work()),
@@ -507,7 +513,7 @@ impl Session {
     /// Fatal ones only.
     pub fn sync(&mut self, client: &mut dyn Client) -> PgResult<()> {
         self.stop_statement_timer();
-        let result = self.finish_implicit(client);
+        let result = self.finish_implicit();
         let settled = self.settle(result, "", client);
         self.report_waiting();
         settled

@@ -40,8 +40,7 @@ impl Session {
         let mut answer = None;
         let result = self.start_statement_timer().and_then(|()| {
             let value = self.call_function(call)?;
-            client.hold_until(self.facts.backend.dependency());
-            self.finish_implicit(client).map(|()| answer = Some(value))
+            self.finish_implicit().map(|()| answer = Some(value))
         });
         self.stop_statement_timer();
         let settled = self.settle(result, "", client);

@@ -26,9 +26,8 @@ impl HeldRows {
         client: &mut dyn Client,
     ) -> PgResult<()> {
         session.block.check_not_failed()?;
-        session.block.begin_implicit();
+        session.block.begin_pipeline();
         session.tx().ensure_transaction()?;
-        // Taking it waits until the commits that the rows tell of are durable.
         let scope = StatementScope::latest(session.tx())?;
         let (env, count) = (scope.env(), limit.min(self.rows.len() as u64));
         self.rows

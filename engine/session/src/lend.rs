@@ -43,8 +43,8 @@ impl Session {
     }
 
     /// A series of transactions, for a command of a client's or of the server's own.
-    pub(crate) fn steps<'a>(&'a mut self, client: Option<&'a mut dyn Client>) -> impl Steps + 'a {
-        SessionSteps { session: self, client }
+    pub(crate) fn steps(&mut self) -> impl Steps + '_ {
+        SessionSteps { session: self }
     }
 }
 
@@ -218,7 +218,6 @@ impl OtherSessions for Session {
 
 struct SessionSteps<'a> {
     session: &'a mut Session,
-    client: Option<&'a mut dyn Client>,
 }
 
 impl Steps for SessionSteps<'_> {
@@ -227,10 +226,7 @@ impl Steps for SessionSteps<'_> {
     }
 
     fn commit(&mut self) -> PgResult<()> {
-        match &mut self.client {
-            Some(client) => self.session.commit(*client),
-            None => self.session.commit_unanswered().map(drop),
-        }
+        self.session.commit().map(drop)
     }
 
     fn abort(&mut self) {

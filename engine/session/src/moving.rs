@@ -189,7 +189,7 @@ impl Session {
             return Err(PgError::unsupported("moving a session whose role has been replaced"));
         }
         moved.channels.iter().try_for_each(|channel| session.listen(channel))?;
-        session.commit_unanswered()?;
+        session.commit()?;
         *session.prepared.get_mut() =
             moved.statements.into_iter().map(MovedStatement::parse).collect::<PgResult<_>>()?;
         for (sequence, node, value) in moved.sequences {

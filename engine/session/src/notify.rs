@@ -182,7 +182,9 @@ impl Session {
         if said.actions.is_empty() {
             return said.marks.clear();
         }
-        let actions = std::mem::take(&mut said.actions);
+        let mut actions = std::mem::take(&mut said.actions);
+        // A transaction hears its own notifications on the channels that it listens to at its end.
+        actions.sort_by_key(|action| matches!(action, Action::Notify(..)));
         said.clear();
         drop(said);
         let (instance, database) = (self.instance.clone(), self.facts.database);
@@ -193,6 +195,8 @@ impl Session {
             match action {
                 Action::Listen(channel) => {
                     state.listeners.entry((database, channel)).or_default().insert(process_id);
+                    // A commit whose notification it has missed must show in its next query.
+                    self.facts.backend.depend_on(self.facts.shared.engine.txns().last_commit());
                 }
                 Action::Unlisten(channel) => state.forget(database, &channel, process_id),
                 Action::UnlistenAll => state.forget_all(process_id),
@@ -226,7 +230,7 @@ impl Session {
         let process_id = self.registration.process_id;
         let Some(waiting) = self.instance.notifications.take(process_id) else { return false };
         for Notification { sender, channel, payload, commit } in waiting {
-            client.hold_until(commit);
+            self.facts.backend.depend_on(commit);
             client.notification(sender, &channel, &payload);
         }
         true

@@ -107,7 +107,7 @@ impl Session {
             }
         }?;
         if !self.replication.as_ref().is_some_and(|connection| connection.exports_snapshot) {
-            self.finish_implicit(client)?;
+            self.finish_implicit()?;
         }
         client.command_complete(tag);
         Ok(true)

@@ -5,7 +5,6 @@ use crate::instance::{Instance, Registration};
 use crate::startup_options::apply_startup;
 use crate::timekeeper::Timer;
 use redoubt_catalog::SessionCatalog;
-use redoubt_commands::ddl;
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::timestamp;
 use redoubt_page::Lsn;
@@ -86,6 +85,8 @@ pub struct Session {
     pub(crate) statement_timer: Option<Timer>,
     pub(crate) foreign: redoubt_commands::postgres_fdw::Connections,
     pub(crate) replication: Option<crate::replication::ReplicationConnection>,
+    /// Whether a client waits for its answers. The server's own sessions get no messages.
+    pub(crate) has_client: bool,
     /// Whom its lines in the log are about.
     pub(crate) subject: Arc<crate::log::Subject>,
 }
@@ -192,6 +193,7 @@ impl Session {
             long_text: RefCell::default(),
             routines: redoubt_routines::routine::Routines::default(),
             seen_reloads,
+            has_client: false,
             statement_timer: None,
             replication,
         };
@@ -295,80 +297,6 @@ impl Session {
         client.set_encoding(self.client_encoding());
     }
 
-    /// Commits the transaction, if one runs. The answer is held until the commit is durable.
-    pub(crate) fn commit(&mut self, client: &mut dyn Client) -> PgResult<()> {
-        // Read first: SET LOCAL ends with the commit.
-        let is_for_readers = self.facts.backend.top_xid().is_some()
-            && &*self.settings.text(Parameter::SynchronousCommit) == "remote_apply";
-        let committed = self.commit_unanswered()?;
-        committed.filter(|_| is_for_readers).into_iter().for_each(|lsn| self.wait_for_readers(lsn));
-        if let Some(lsn) = committed
-            && &*self.settings.text(Parameter::SynchronousCommit) != "off"
-        {
-            client.hold_until(lsn);
-        }
-        Ok(())
-    }
-
-    /// Commits the transaction, if one runs, where nobody waits for the answer. Returns the commit's place in the log.
-    pub(crate) fn commit_unanswered(&mut self) -> PgResult<Option<Lsn>> {
-        self.portals.clear();
-        if self.txn.get().is_none() {
-            // A SET needs no transaction; a later failure must not take it back.
-            self.settings.end_level(u32::from(self.block.state() != State::Idle), true);
-            return Ok(None);
-        }
-        let committed = self.end_transaction();
-        self.txn.take();
-        if committed.is_err() {
-            self.block.reset();
-        }
-        committed.map(Some)
-    }
-
-    /// Commits the transaction, and leaves it there, ended.
-    pub(crate) fn end_transaction(&self) -> PgResult<Lsn> {
-        let ready = self.finish_deferred_work().and_then(|()| ddl::act_on_commit(self.tx()));
-        if let Err(error) =
-            ready.and_then(|()| self.check_room_to_speak()).and_then(|()| self.foreign.commit())
-        {
-            self.undo(0);
-            return Err(error);
-        }
-        let level = u32::from(self.block.state() != State::Idle);
-        self.large_objects.take();
-        let pending = self.catalog.begin_commit();
-        let changed_catalogs = pending.is_some();
-        // Notifications arrive in the order of their commits.
-        let instance = self.speaks().then(|| self.instance.clone());
-        let order = instance.as_ref().map(|instance| instance.notifications.take_turn());
-        match self.tx().txn().commit() {
-            Ok(lsn) => {
-                self.speak(lsn);
-                drop(order);
-                self.facts.shared.measures.committed();
-                redoubt_buffer::Count::Commits.note(1);
-                self.tx().publish_changes(0, true);
-                if let Some(pending) = pending {
-                    pending.committed(lsn);
-                }
-                self.catalog.transaction_ended();
-                self.settings.end_level(level, true);
-                self.tx().apply_role();
-                if changed_catalogs {
-                    self.instance.subscriptions.look_again();
-                    self.sweep_storage();
-                }
-                Ok(lsn)
-            }
-            Err(error) => {
-                drop(pending);
-                self.undo(level);
-                Err(error)
-            }
-        }
-    }
-
     /// Frees the storage that dropped tables and failed transactions have left. The commit stands
     /// whatever happens here; what could not be freed is tried again next time.
     pub(crate) fn sweep_storage(&self) {
@@ -450,6 +378,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         // Clearing up goes on without the client.
+        self.has_client = false;
         self.registration.lifeline.check_client_after(std::time::Duration::ZERO);
         self.portals.clear();
         self.cursors.get_mut().clear();

@@ -76,6 +76,8 @@ impl Session {
     pub(crate) fn begin_message(&mut self) {
         self.facts.statement_timestamp_us = timestamp::now_us();
         self.facts.backend.interrupts().clear(Interrupt::Cancel);
+        self.has_client = true;
+        self.observe_asynchronous_commits();
         self.adopt_reloaded_settings();
         self.withdraw_slot_snapshot();
     }
@@ -114,7 +116,7 @@ impl Session {
             && let Some(tag) = self.run_from_cache(text, client)?
         {
             self.count_statement(began, text, &tag);
-            self.finish_implicit(client)?;
+            self.finish_implicit()?;
             self.complete(&tag, client);
             return Ok(());
         }
@@ -144,7 +146,7 @@ impl Session {
             self.count_parsed(began, statement, text, &tag);
             // Outside a block the last statement's success is the transaction's.
             if index == last || !several {
-                self.finish_implicit(client)?;
+                self.finish_implicit()?;
             }
             self.complete(&tag, client);
             // Each statement has its own time.
@@ -169,11 +171,11 @@ impl Session {
     }
 
     /// Ends the transaction of a statement or message outside a block.
-    pub(crate) fn finish_implicit(&mut self, client: &mut dyn Client) -> PgResult<()> {
+    pub(crate) fn finish_implicit(&mut self) -> PgResult<()> {
         match self.block.state() {
             State::Idle | State::Implicit => {
                 self.block.end_implicit();
-                self.commit(client)
+                self.commit().map(drop)
             }
             State::Block | State::Failed => Ok(()),
         }

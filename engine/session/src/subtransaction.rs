@@ -66,6 +66,7 @@ impl TransactionControl for Session {
     }
 
     fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()> {
+        let chained = chain.then(|| self.current_modes());
         let ended = match commit {
             true => self.end_transaction().map(drop),
             false => {
@@ -81,15 +82,6 @@ impl TransactionControl for Session {
             self.tx().txn().set_isolation(isolation_named(&level));
             self.settings.set_fact(Parameter::TransactionIsolation, &level);
         }
-        ended
-    }
-}
-
-impl Session {
-    /// Whether a procedure runs whose transaction has done nothing yet, as after its COMMIT.
-    pub(crate) fn has_just_ended_in_procedure(&self) -> bool {
-        let is_new =
-            |txn: &redoubt_txn::Txn| !txn.has_read() && txn.xid_if_assigned().is_none() && txn.nesting() == 1;
-        self.tx().state.call_depth.get() > 0 && self.txn.get().is_some_and(is_new)
+        ended.and(chained.map_or(Ok(()), |modes| self.set_modes(&modes)))
     }
 }

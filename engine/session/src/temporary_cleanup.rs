@@ -29,7 +29,7 @@ impl Session {
         let dropped = (|| {
             self.tx().ensure_transaction()?;
             ddl::discard_temporary(self.tx())?;
-            self.commit_unanswered()
+            self.commit()
         })();
         match dropped {
             Ok(committed) => {
@@ -60,7 +60,7 @@ impl Instance {
             session.facts.backend.set_lock_timeout(std::time::Duration::from_secs(1));
             session.tx().ensure_transaction()?;
             ddl::sweep_schemas(session.tx())?;
-            session.commit_unanswered()?;
+            session.commit()?;
         }
         Ok(())
     }

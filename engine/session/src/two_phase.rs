@@ -6,7 +6,6 @@ use redoubt_buffer::Count;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Rows, timestamp, types};
 use redoubt_page::Lsn;
-use redoubt_statement::client::Client;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::settings::Parameter;
@@ -18,11 +17,12 @@ pub(crate) const SETS: SetFamily = session_sets! {
 
 impl Session {
     /// Ends the transaction block. If the transaction cannot be prepared, it is rolled back.
-    pub(crate) fn prepare_transaction(&mut self, gid: &str, client: &mut dyn Client) -> PgResult<String> {
+    pub(crate) fn prepare_transaction(&mut self, gid: &str) -> PgResult<String> {
         self.portals.clear();
         let prepared = self.hand_over(gid);
         self.block.reset();
-        client.hold_until(prepared.inspect_err(|_| self.abort())?);
+        let lsn = prepared.inspect_err(|_| self.abort())?;
+        self.facts.backend.acknowledge(lsn);
         // Statistics are estimates, and nearly all prepared transactions commit.
         self.tx().publish_changes(0, true);
         self.txn.take();
@@ -63,12 +63,7 @@ impl Session {
         tx.txn().prepare(info, self.settings.int(Parameter::MaxPreparedTransactions) as usize)
     }
 
-    pub(crate) fn finish_prepared(
-        &self,
-        gid: &str,
-        commit: bool,
-        client: &mut dyn Client,
-    ) -> PgResult<String> {
+    pub(crate) fn finish_prepared(&self, gid: &str, commit: bool) -> PgResult<String> {
         let tag = if commit { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
         self.block.check_not_failed()?;
         self.check_not_in_recovery(tag)?;
@@ -80,7 +75,7 @@ impl Session {
         };
         let lsn =
             shared.engine.txns().finish_prepared(gid, commit, check, |lsn| shared.catalog.invalidate(lsn))?;
-        client.hold_until(lsn);
+        self.facts.backend.acknowledge(lsn);
         if commit {
             shared.measures.committed();
             Count::Commits.note(1);

@@ -7,8 +7,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_routines::routine;
 use redoubt_sql::tree::{
-    DiscardTarget, IsolationLevel, ObjectType, SetAction, SetStatement, TransactionModes,
-    TransactionStatement, UtilityStatement,
+    DiscardTarget, ObjectType, SetAction, SetStatement, TransactionStatement, UtilityStatement,
 };
 use redoubt_statement::block::{Action, Control, State};
 use redoubt_statement::client::Client;
@@ -16,8 +15,7 @@ use redoubt_statement::host::TransactionControl as _;
 use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::transaction::{isolation_named, not_from_inside};
-use redoubt_txn::Isolation;
+use redoubt_statement::transaction::not_from_inside;
 
 impl Session {
     /// Runs a utility statement of the client's own and gives its command tag.
@@ -29,46 +27,37 @@ impl Session {
         client: &mut dyn Client,
     ) -> PgResult<String> {
         if let UtilityStatement::Transaction(statement) = utility {
-            return self.transaction_statement(statement, client);
+            return self.transaction_statement(statement);
         }
         self.block.check_not_failed()?;
         self.check_utility_read_only(utility)?;
         match utility {
             UtilityStatement::Vacuum(vacuum)
-                if vacuum.is_vacuum || self.tx().check_outside("ANALYZE").is_ok() =>
+                if vacuum.is_vacuum
+                    || self.block.state() == State::Idle && self.facts.backend.top_xid().is_none() =>
             {
-                vacuum::vacuum(&mut self.steps(Some(client)), vacuum)?;
+                vacuum::vacuum(&mut self.steps(), vacuum)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::Cluster { verbose, relation: None, .. } => {
-                vacuum::cluster_all(&mut self.steps(Some(client)), *verbose)?;
+                vacuum::cluster_all(&mut self.steps(), *verbose)?;
                 return Ok(utility.tag());
             }
             UtilityStatement::CreateIndex(create) if create.concurrently => {
-                return self.run_in_steps(utility, |s| {
-                    ddl::create_index_concurrently(&mut s.steps(Some(client)), create)
-                });
+                return self
+                    .run_in_steps(utility, |s| ddl::create_index_concurrently(&mut s.steps(), create));
             }
             UtilityStatement::Reindex { kind, options, name: Some(name) }
                 if ddl::ReindexOptions::read(options)?.concurrently =>
             {
-                ddl::reindex_concurrently(&mut self.steps(Some(client)), *kind, name, options)?;
+                ddl::reindex_concurrently(&mut self.steps(), *kind, name, options)?;
                 return Ok(utility.tag());
             }
-            UtilityStatement::AlterTable(alter)
-                if ddl::detach_concurrently(&mut self.steps(Some(client)), alter)? =>
-            {
+            UtilityStatement::AlterTable(alter) if ddl::detach_concurrently(&mut self.steps(), alter)? => {
                 return Ok(utility.tag());
             }
             UtilityStatement::Drop(drop) if drop.concurrently => {
-                return self.run_in_steps(utility, |s| {
-                    ddl::drop_index_concurrently(&mut s.steps(Some(client)), drop)
-                });
-            }
-            UtilityStatement::Set(set) => {
-                if let Some(level) = self.isolation_in(set)? {
-                    self.choose_isolation(level, false)?;
-                }
+                return self.run_in_steps(utility, |s| ddl::drop_index_concurrently(&mut s.steps(), drop));
             }
             _ => {}
         }
@@ -334,11 +323,7 @@ impl Session {
         ddl::discard_temporary(self.tx())
     }
 
-    fn transaction_statement(
-        &mut self,
-        statement: &TransactionStatement,
-        client: &mut dyn Client,
-    ) -> PgResult<String> {
+    fn transaction_statement(&mut self, statement: &TransactionStatement) -> PgResult<String> {
         let (control, modes) = match statement {
             TransactionStatement::Begin(modes) => (Control::Begin { start: false }, Some(modes)),
             TransactionStatement::Start(modes) => (Control::Begin { start: true }, Some(modes)),
@@ -348,28 +333,27 @@ impl Session {
             TransactionStatement::Release(name) => (Control::Release(name.as_str()), None),
             TransactionStatement::RollbackTo(name) => (Control::RollbackTo(name.as_str()), None),
             TransactionStatement::PrepareTransaction(gid) if self.block.status() == b'T' => {
-                return self.prepare_transaction(gid, client);
+                return self.prepare_transaction(gid);
             }
             TransactionStatement::PrepareTransaction(_) => (Control::Rollback { chain: false }, None),
-            TransactionStatement::CommitPrepared(name) => return self.finish_prepared(name, true, client),
+            TransactionStatement::CommitPrepared(name) => return self.finish_prepared(name, true),
             TransactionStatement::RollbackPrepared(name) => {
-                return self.finish_prepared(name, false, client);
+                return self.finish_prepared(name, false);
             }
         };
-        let isolation = self.settings.text(Parameter::TransactionIsolation).to_string();
+        let chained = matches!(control, Control::Commit { chain: true } | Control::Rollback { chain: true })
+            .then(|| self.current_modes());
         let outcome = self.block.control(control)?;
         outcome.warning.into_iter().for_each(|notice| self.notice(notice));
         match outcome.action {
             Action::Nothing => {}
             Action::Start => self.tx().ensure_transaction()?,
-            Action::Commit { chain } => {
-                self.commit(client)?;
-                self.chain(chain, &isolation)?;
+            Action::Commit { .. } => {
+                self.commit()?;
             }
-            Action::Abort { chain } => {
+            Action::Abort { .. } => {
                 self.abort();
-                client.hold_until(self.facts.backend.permanent());
-                self.chain(chain, &isolation)?;
+                self.facts.backend.acknowledge(self.facts.backend.permanent());
             }
             Action::Push(_) => {
                 self.begin_subtransaction()?;
@@ -386,10 +370,7 @@ impl Session {
                 self.begin_subtransaction()?;
             }
         }
-        if let Some(modes) = modes {
-            if let Some(level) = modes.isolation {
-                self.choose_isolation(level, true)?;
-            }
+        if let Some(modes) = modes.or(chained.as_ref()) {
             self.set_modes(modes)?;
         }
         Ok(outcome.tag.to_string())
@@ -410,73 +391,6 @@ impl Session {
         Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    fn chain(&mut self, chain: bool, isolation: &str) -> PgResult<()> {
-        if chain { self.start_like_last(isolation) } else { Ok(()) }
-    }
-
-    /// Starts a transaction that is read-only and deferrable if the last one was.
-    fn start_like_last(&self, isolation: &str) -> PgResult<()> {
-        let read_only = Some(self.settings.bool(Parameter::TransactionReadOnly));
-        let deferrable = Some(self.settings.bool(Parameter::TransactionDeferrable));
-        self.tx().start_transaction(isolation)?;
-        self.set_modes(&TransactionModes { isolation: None, read_only, deferrable })
-    }
-
-    /// The isolation level that a SET asks for, if it is about that.
-    fn isolation_in(&self, set: &SetStatement) -> PgResult<Option<IsolationLevel>> {
-        Ok(match &set.action {
-            SetAction::Transaction(modes) if self.block.status() != b'I' => modes.isolation,
-            SetAction::Value { name, values }
-                if Parameter::by_name(name) == Some(Parameter::TransactionIsolation) =>
-            {
-                Some(isolation_level(&options::setting_text(self.tx(), name, values)?)?)
-            }
-            _ => None,
-        })
-    }
-
-    /// Gives the transaction another isolation level, if it has written nothing yet.
-    fn choose_isolation(&self, level: IsolationLevel, beginning: bool) -> PgResult<()> {
-        if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
-            return Ok(());
-        }
-        if self.txn.get().is_some_and(|txn| txn.xid_if_assigned().is_some() || txn.nesting() > 1)
-            || (!beginning && self.block.depth() > 0)
-        {
-            return Err(too_late_for_isolation());
-        }
-        let Some(txn) = self.txn.get() else { return self.tx().start_transaction(level.as_str()) };
-        let isolation = isolation_named(level.as_str());
-        if txn.has_read() && [txn.isolation(), isolation].contains(&Isolation::Serializable) {
-            return Err(too_late_for_isolation());
-        }
-        txn.set_isolation(isolation);
-        self.settings.set_fact(Parameter::TransactionIsolation, level.as_str());
-        Ok(())
-    }
-
-    /// BEGIN's and SET TRANSACTION's modes.
-    fn set_modes(&self, modes: &TransactionModes) -> PgResult<()> {
-        if let Some(level) = modes.isolation
-            && level.as_str() != &*self.settings.text(Parameter::TransactionIsolation)
-        {
-            return Err(too_late_for_isolation());
-        }
-        if let Some(read_only) = modes.read_only {
-            self.check_access_mode(read_only)?;
-            self.tx().set_access_mode(read_only)?;
-        }
-        if let Some(deferrable) = modes.deferrable {
-            if self.txn.get().is_some_and(|txn| txn.isolation() == Isolation::Serializable && txn.has_read())
-            {
-                let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
-                return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
-            }
-            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
-        }
-        Ok(())
-    }
-
     fn set(&self, set: &SetStatement) -> PgResult<()> {
         match &set.action {
             SetAction::Value { name, values } => {
@@ -493,14 +407,11 @@ impl Session {
                 Ok(())
             }
             SetAction::Transaction(modes) => {
-                if self.has_just_ended_in_procedure() {
-                    modes.isolation.map_or(Ok(()), |level| self.choose_isolation(level, false))?;
-                } else if self.block.status() == b'I' {
+                if !self.block.is_atomic() && self.state.call_depth.get() == 0 {
                     let message = "SET TRANSACTION can only be used in transaction blocks";
                     let warning =
                         PgError::report(Severity::Warning, code::NO_ACTIVE_SQL_TRANSACTION, message);
                     self.notice(warning);
-                    return Ok(());
                 }
                 self.set_modes(modes)
             }
@@ -526,13 +437,13 @@ impl Session {
 
     /// What SET and `set_config` do.
     pub(crate) fn assign_setting(&self, name: &str, text: Option<&str>, local: bool) -> PgResult<()> {
-        if let (Some(Parameter::TransactionIsolation), Some(level)) = (Parameter::by_name(name), text) {
-            let isolation = Some(isolation_level(level)?);
-            return self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() });
-        }
         match Parameter::by_name(name) {
             Some(Parameter::DefaultTableAccessMethod) => {
                 ddl::check_default_table_method(self.tx(), text.unwrap_or_default())?
+            }
+            Some(Parameter::TransactionIsolation) => return self.assign_isolation(text),
+            Some(mode @ (Parameter::TransactionReadOnly | Parameter::TransactionDeferrable)) => {
+                self.check_mode_setting(mode, text)?
             }
             Some(Parameter::Role) => return self.tx().set_role(text, local),
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
@@ -563,20 +474,6 @@ pub(crate) fn defines_nothing(utility: &UtilityStatement) -> bool {
             | U::AlterSystem(_) | U::Load { .. } | U::Listen { .. } | U::Unlisten { .. } | U::Notify { .. }
             | U::SetConstraints { .. } | U::Vacuum(_) | U::Cluster { .. } | U::Reindex { .. } | U::NotYet { .. }
     )
-}
-
-fn isolation_level(text: &str) -> PgResult<IsolationLevel> {
-    use IsolationLevel as L;
-    let levels = [L::Serializable, L::RepeatableRead, L::ReadCommitted, L::ReadUncommitted];
-    levels.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
-        let message = format!("invalid value for parameter \"transaction_isolation\": \"{text}\"");
-        PgError::new(code::INVALID_PARAMETER_VALUE, message)
-    })
-}
-
-fn too_late_for_isolation() -> PgError {
-    let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
-    PgError::new(code::ACTIVE_SQL_TRANSACTION, message)
 }
 
 fn is_function(object: ObjectType) -> bool {

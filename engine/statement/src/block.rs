@@ -4,6 +4,7 @@
 //! command goes in, what to do to the transaction, a warning and the command tag come out.
 
 use redoubt_error::{PgError, PgResult, Severity, code};
+use std::cell::Cell;
 
 /// Where the session stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -86,6 +87,10 @@ pub struct Outcome {
 pub struct Block {
     state: State,
     savepoints: Vec<String>,
+    /// The implicit transaction is that of the messages up to a Sync, not that of one message's statements.
+    is_pipeline: bool,
+    /// The running statement has passed [`Block::check_outside`].
+    needs_commit: Cell<bool>,
 }
 
 impl Block {
@@ -113,6 +118,23 @@ impl Block {
         if self.state == State::Idle {
             self.state = State::Implicit;
         }
+        self.is_pipeline = false;
+    }
+
+    /// An Execute outside a block starts a transaction that ends at Sync.
+    pub fn begin_pipeline(&mut self) {
+        self.begin_implicit();
+        self.is_pipeline = true;
+    }
+
+    /// Whether the client has bound statements together, by BEGIN or by sending them in one message.
+    pub fn is_atomic(&self) -> bool {
+        self.state != State::Idle && !(self.state == State::Implicit && self.is_pipeline)
+    }
+
+    /// Whether a statement since the last call was one that cannot be part of a longer transaction.
+    pub fn take_needs_commit(&self) -> bool {
+        self.needs_commit.take()
     }
 
     /// The implicit transaction has ended.
@@ -152,6 +174,7 @@ impl Block {
     /// Fails for what must not run inside a block (`VACUUM`, `CREATE DATABASE`).
     pub fn check_outside(&self, statement: &str) -> PgResult<()> {
         if self.state == State::Idle {
+            self.needs_commit.set(true);
             return Ok(());
         }
         Err(PgError::new(
@@ -209,11 +232,8 @@ impl Block {
             ));
         }
         let commits = commit && self.state != State::Failed;
-        let action = match self.state {
-            State::Idle => Action::Nothing,
-            _ if commits => Action::Commit { chain },
-            _ => Action::Abort { chain },
-        };
+        // Also outside a block: a pipeline's earlier statements have begun a transaction.
+        let action = if commits { Action::Commit { chain } } else { Action::Abort { chain } };
         self.savepoints.clear();
         self.state = if chain { State::Block } else { State::Idle };
         let warning = (!in_block)
@@ -299,7 +319,7 @@ mod tests {
                 "BEGIN Start T",
                 "BEGIN Nothing (there is already a transaction in progress) T",
                 "COMMIT Commit { chain: false } I",
-                "COMMIT Nothing (there is no transaction in progress) I",
+                "COMMIT Commit { chain: false } (there is no transaction in progress) I",
             ],
         );
         check(
@@ -310,7 +330,7 @@ mod tests {
                 "ROLLBACK Abort { chain: false } I",
             ],
         );
-        check(&["rollback"], &["ROLLBACK Nothing (there is no transaction in progress) I"]);
+        check(&["rollback"], &["ROLLBACK Abort { chain: false } (there is no transaction in progress) I"]);
         check(&["commit chain"], &["25P01 COMMIT AND CHAIN can only be used in transaction blocks"]);
         check(
             &["begin", "commit chain", "error", "rollback chain"],

@@ -3,7 +3,6 @@
 use crate::client::{Client, CopyData, Format, OutputColumn};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Env, Oid};
-use redoubt_page::Lsn;
 
 /// The rows of a statement.
 #[derive(Default)]
@@ -64,5 +63,4 @@ impl Client for Captured {
     fn copy_out(&mut self, _: Format, _: usize) {}
     fn copy_done(&mut self) {}
     fn notification(&mut self, _: i32, _: &str, _: &str) {}
-    fn hold_until(&mut self, _: Lsn) {}
 }

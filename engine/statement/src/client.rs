@@ -2,7 +2,6 @@
 
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Encoding, Env, Oid};
-use redoubt_page::Lsn;
 use std::time::Duration;
 
 /// Text (0) or binary (1) representation of a value on the wire.
@@ -49,8 +48,7 @@ pub enum CopyData {
 
 /// The receiving end of a session's answers.
 ///
-/// Calls append to one buffer; nothing leaves before the position given to `hold_until` is
-/// durable on a write quorum, so that an answer never tells of a commit that a crash could undo.
+/// Calls append to one buffer, which the front end writes when the commits that it may tell of are durable.
 pub trait Client {
     /// The encoding of the text that follows. Those inside the server take text as it is.
     fn set_encoding(&mut self, _encoding: Encoding) {}
@@ -99,6 +97,4 @@ pub trait Client {
     fn copy_done(&mut self);
     /// Another session, with this process id, has sent a notification.
     fn notification(&mut self, process_id: i32, channel: &str, payload: &str);
-    /// Nothing written so far or later may leave before the volume is durable up to here.
-    fn hold_until(&mut self, lsn: Lsn);
 }

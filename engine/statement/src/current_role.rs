@@ -40,7 +40,7 @@ impl Transaction<'_> {
         if let Some(name) = name {
             self.ensure_transaction()?;
             let chosen = self.look_up(name)?;
-            let scope = StatementScope::current(self)?;
+            let scope = StatementScope::latest(self)?;
             if !scope.catalog().is_member_of(self.facts.session_user_oid(), chosen.oid)? {
                 let message = format!("permission denied to set role \"{name}\"");
                 return Err(PgError::new(code::INSUFFICIENT_PRIVILEGE, message));
@@ -84,7 +84,7 @@ impl Transaction<'_> {
     }
 
     fn look_up(self, name: &str) -> PgResult<Chosen> {
-        let scope = StatementScope::current(self)?;
+        let scope = StatementScope::latest(self)?;
         let row = scope.catalog().role_by_name(name)?;
         let row = row.ok_or_else(|| {
             PgError::new(code::INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"))

@@ -351,7 +351,6 @@ fn fetch_rows(
         Storage { offload: datafusion.as_ref().map(|datafusion| datafusion as _), ..scope.storage() };
     let context = ExecContext { env: &env, storage: &storage };
     let mut rows = 0;
-    let mut held = redoubt_page::Lsn::ZERO;
     // A query may have rows without columns.
     let is_query = execution.plan().command == CommandType::Select;
     let columns = columns.filter(|columns| !columns.is_empty() || is_query);
@@ -361,12 +360,6 @@ fn fetch_rows(
         }
         rows += 1;
         if let Some(columns) = columns {
-            // A row may tell of a commit that a crash could still take back: one that this session waited for.
-            let needed = tx.facts.backend.dependency();
-            if needed > held {
-                client.hold_until(needed);
-                held = needed;
-            }
             client.data_row(columns, execution.row(), &env)?;
         }
     }

@@ -17,8 +17,8 @@ pub mod value;
 
 pub use calls::BeforeCall;
 use calls::CallSettings;
-pub use checks::zone_by_name;
 use checks::{check_context, unrecognized};
+pub use checks::{too_late_for_read_write, zone_by_name};
 pub use definition::{Context, Definition, Flag, Kind};
 pub use identifiers::split_identifiers;
 pub use live::SessionSettings;
@@ -272,6 +272,11 @@ impl Settings {
             return;
         }
         if commit && level > 1 {
+            // READ ONLY alone ends with the subtransaction that has set it.
+            let own = self.undo.iter().rposition(|entry| entry.level < level).map_or(0, |at| at + 1);
+            let is_mode = |entry: &mut Undo| entry.target == Target::Known(Parameter::TransactionReadOnly);
+            let modes: Vec<_> = self.undo.extract_if(own.., is_mode).collect();
+            modes.into_iter().rev().for_each(|entry| self.restore(entry));
             for entry in &mut self.undo {
                 entry.level = entry.level.min(level - 1);
             }

@@ -1,6 +1,6 @@
 //! The transaction that a statement runs in.
 
-use crate::block::{Block, State};
+use crate::block::Block;
 use crate::current_role::ChosenRoles;
 use crate::domain_check::DomainChecks;
 use crate::facts::SessionFacts;
@@ -105,7 +105,7 @@ impl StatementState {
 }
 
 impl<'s> Transaction<'s> {
-    /// SET TRANSACTION READ ONLY or READ WRITE. A rollback to an earlier savepoint undoes it.
+    /// SET TRANSACTION READ ONLY or READ WRITE. It ends with the subtransaction.
     ///
     /// # Errors
     /// Those of SET.
@@ -197,7 +197,7 @@ impl<'s> Transaction<'s> {
 
     /// Whether a procedure that the client calls may end the transaction: inside a block that is the client's to do.
     pub fn may_end_transactions(self) -> bool {
-        self.block.state() == State::Idle && self.state.call_depth.get() == 0
+        !self.block.is_atomic() && self.state.call_depth.get() == 0
     }
 
     /// Logs a notice or a warning and tells the client.

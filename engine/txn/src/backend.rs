@@ -46,6 +46,10 @@ pub struct Backend {
     pub(crate) snapshots: Mutex<Vec<(Lsn, Xid)>>,
     /// The highest commit that this connection has built on; see [`Backend::dependency`].
     dependency: AtomicU64,
+    /// See [`Backend::observed`].
+    observed: AtomicU64,
+    /// See [`Backend::acknowledged`].
+    acknowledged: AtomicU64,
     /// The last change that no transaction takes back; see [`Backend::note_permanent`].
     permanent: AtomicU64,
     /// The number of the current transaction, or of the last one: the second half of the virtual transaction id.
@@ -79,6 +83,8 @@ impl Backend {
             interrupts: Arc::default(),
             snapshots: Mutex::default(),
             dependency: AtomicU64::new(0),
+            observed: AtomicU64::new(0),
+            acknowledged: AtomicU64::new(0),
             permanent: AtomicU64::new(0),
             local_xid: AtomicU32::new(0),
             top_xid: AtomicU64::new(0),
@@ -141,8 +147,7 @@ impl Backend {
         self.waiting_for.lock().map(|(tag, _)| tag)
     }
 
-    /// The position that must be durable before anything that this connection has seen or done may be told to
-    /// its client, other than a bare command tag inside a transaction block (engine.md, "Visibility order").
+    /// The position that its next snapshot must include: its own last commit, and those it has observed.
     #[inline]
     pub fn dependency(&self) -> Lsn {
         Lsn::new(self.dependency.load(Ordering::Relaxed))
@@ -150,7 +155,31 @@ impl Backend {
 
     /// Remembers that this connection has built on the commit at `lsn`.
     pub fn depend_on(&self, lsn: Lsn) {
+        if lsn > self.observed() {
+            self.observed.fetch_max(lsn.get(), Ordering::Relaxed);
+            self.dependency.fetch_max(lsn.get(), Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn note_own_commit(&self, lsn: Lsn) {
         self.dependency.fetch_max(lsn.get(), Ordering::Relaxed);
+    }
+
+    /// The highest commit given to [`Backend::depend_on`].
+    #[inline]
+    pub fn observed(&self) -> Lsn {
+        Lsn::new(self.observed.load(Ordering::Relaxed))
+    }
+
+    /// The highest position given to [`Backend::acknowledge`].
+    #[inline]
+    pub fn acknowledged(&self) -> Lsn {
+        Lsn::new(self.acknowledged.load(Ordering::Relaxed))
+    }
+
+    /// From now on any output promises its client that the log is durable up to `lsn`.
+    pub fn acknowledge(&self, lsn: Lsn) {
+        self.acknowledged.fetch_max(lsn.get(), Ordering::Relaxed);
     }
 
     /// The position of its last change that no transaction takes back.

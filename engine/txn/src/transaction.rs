@@ -475,7 +475,7 @@ impl Txn {
             if xids.is_empty() { Ok(Lsn::ZERO) } else { inner.commit(&self.backend, &xids, |_| ()) }
         });
         inner.finish(&self.backend, &xids, serial, committed.as_ref().ok().copied());
-        self.backend.depend_on(committed?);
+        self.backend.note_own_commit(committed?);
         Ok(self.backend.dependency().max(self.backend.permanent()))
     }
 

@@ -61,7 +61,7 @@ pub(super) fn copy_tables(
             ..Captured::default()
         };
         super::apply::run_utility(session, &sql, &mut client)?;
-        session.commit_unanswered()?;
+        session.commit()?;
     }
     remote.borrow_mut().query("COMMIT").map(drop)
 }

@@ -46,7 +46,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     };
     session.registration.activity.lock().applies = true;
     SETTINGS.iter().try_for_each(|(name, value)| session.settings.set(name, Some(value), false, 0, true))?;
-    session.commit_unanswered()?;
+    session.commit()?;
     instance.subscriptions.with_status(row.oid, |status| status.pid = Some(session.process_id()));
     let mut is_copying = None;
     let Err(error) = session.lifeline().attend(|| work(&mut session, row, &mut is_copying)) else {
@@ -62,7 +62,7 @@ pub(super) fn run(instance: &Arc<Instance>, row: &PgSubscription) -> PgResult<bo
     });
     if Definition::read(&session, row.oid)?.is_some_and(|definition| definition.row.subdisableonerr) {
         change_row(&session, row.oid, |row| row.subenabled = false)?;
-        session.commit_unanswered()?;
+        session.commit()?;
         tracing::warn!(subscription = &*row.subname, "it has been disabled because of an error");
     }
     Ok(true)
@@ -75,7 +75,7 @@ fn work(session: &mut Session, row: &PgSubscription, is_copying: &mut Option<boo
     else {
         return Ok(());
     };
-    session.commit_unanswered()?;
+    session.commit()?;
     let mut remote = subscription::connect(session.tx(), row)?;
     if *is_copying.insert(definition.tables.iter().any(|table| table.srsubstate == 'i')) {
         return initial_copy::copy_tables(session, remote, &definition);
@@ -277,7 +277,7 @@ impl Stream<'_> {
     fn commit(&mut self) -> PgResult<()> {
         let Some(end_lsn) = self.uncommitted_lsn.take() else { return Ok(()) };
         self.session.tx().txn().advance_origin(self.definition.row.oid, end_lsn)?;
-        let lsn = self.session.commit_unanswered()?.unwrap_or_default();
+        let lsn = self.session.commit()?.unwrap_or_default();
         self.session.facts.shared.engine.pool().wait_durable(lsn)?;
         if &*self.definition.row.subsynccommit == "remote_apply" {
             self.session.wait_for_readers(lsn);

@@ -49,6 +49,12 @@ impl Settings {
         };
         check_context(parameter, superuser)?;
         let value = (self.check(parameter, text)?, Source::Session);
+        if parameter == Parameter::TransactionReadOnly
+            && self.bool(parameter)
+            && value.0 == Value::Bool(false)
+        {
+            return Err(super::too_late_for_read_write());
+        }
         let previous = Some(std::mem::replace(&mut self.values[parameter as usize], value));
         self.note_report(parameter);
         // Plans are good under what is derived from the settings: the same call gets the same again.

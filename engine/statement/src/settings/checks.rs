@@ -135,3 +135,8 @@ pub(super) fn check_context(parameter: Parameter, superuser: bool) -> PgResult<(
     };
     Err(PgError::new(code, message))
 }
+
+/// The refusal to end READ ONLY in a transaction that has run a query.
+pub fn too_late_for_read_write() -> PgError {
+    PgError::new(code::ACTIVE_SQL_TRANSACTION, "transaction read-write mode must be set before any query")
+}

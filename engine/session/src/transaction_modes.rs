@@ -1,0 +1,103 @@
+//! A transaction's isolation level, READ ONLY and DEFERRABLE, however they are set: by BEGIN, AND CHAIN, SET TRANSACTION
+//! or the name of their parameter.
+
+use crate::session::Session;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_sql::tree::{IsolationLevel, TransactionModes};
+use redoubt_statement::settings::value::{self, Value};
+use redoubt_statement::settings::{Parameter, too_late_for_read_write};
+use redoubt_statement::transaction::isolation_named;
+use redoubt_txn::Isolation;
+
+impl Session {
+    /// What AND CHAIN passes on.
+    pub(crate) fn current_modes(&self) -> TransactionModes {
+        TransactionModes {
+            isolation: isolation_level(&self.settings.text(Parameter::TransactionIsolation)).ok(),
+            read_only: Some(self.settings.bool(Parameter::TransactionReadOnly)),
+            deferrable: Some(self.settings.bool(Parameter::TransactionDeferrable)),
+        }
+    }
+
+    /// Sets the modes of the transaction, which begins now if none runs.
+    pub(crate) fn set_modes(&self, modes: &TransactionModes) -> PgResult<()> {
+        self.tx().ensure_transaction()?;
+        if let Some(level) = modes.isolation {
+            self.choose_isolation(level)?;
+        }
+        if let Some(read_only) = modes.read_only {
+            self.check_change_of_access_mode(read_only)?;
+            self.tx().set_access_mode(read_only)?;
+        }
+        if let Some(deferrable) = modes.deferrable {
+            let txn = self.tx().txn();
+            if txn.isolation() == Isolation::Serializable && txn.has_read() {
+                let message = "SET TRANSACTION [NOT] DEFERRABLE must be called before any query";
+                return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
+            }
+            self.settings.set_fact(Parameter::TransactionDeferrable, if deferrable { "on" } else { "off" });
+        }
+        Ok(())
+    }
+
+    /// SET of `transaction_isolation`. RESET leaves the level as it is.
+    pub(crate) fn assign_isolation(&self, text: Option<&str>) -> PgResult<()> {
+        let isolation = text.map(isolation_level).transpose()?;
+        self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() })
+    }
+
+    /// Before SET of `transaction_read_only` or `transaction_deferrable`.
+    pub(crate) fn check_mode_setting(&self, mode: Parameter, text: Option<&str>) -> PgResult<()> {
+        // A transaction that began later would reset it.
+        self.tx().ensure_transaction()?;
+        match text.map(|text| value::parse(mode.definition(), text)) {
+            Some(Ok(Value::Bool(on))) if mode == Parameter::TransactionReadOnly => {
+                self.check_change_of_access_mode(on)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_change_of_access_mode(&self, read_only: bool) -> PgResult<()> {
+        if !read_only && self.settings.bool(Parameter::TransactionReadOnly) {
+            if self.tx().subtransactions() > 0 {
+                let message = "cannot set transaction read-write mode inside a read-only transaction";
+                return Err(PgError::new(code::ACTIVE_SQL_TRANSACTION, message));
+            }
+            if self.tx().txn().has_read() {
+                return Err(too_late_for_read_write());
+            }
+        }
+        self.check_access_mode(read_only)
+    }
+
+    /// The client may still choose between the two lower levels after it has read; a routine may not.
+    fn choose_isolation(&self, level: IsolationLevel) -> PgResult<()> {
+        if level.as_str() == &*self.settings.text(Parameter::TransactionIsolation) {
+            return Ok(());
+        }
+        let (txn, isolation) = (self.tx().txn(), isolation_named(level.as_str()));
+        let is_nested = self.state.call_depth.get() > 0 || !self.state.running.borrow().is_empty();
+        let is_fixed = is_nested || [txn.isolation(), isolation].contains(&Isolation::Serializable);
+        if txn.xid_if_assigned().is_some() || txn.nesting() > 1 || txn.has_read() && is_fixed {
+            return Err(too_late_for_isolation());
+        }
+        txn.set_isolation(isolation);
+        self.settings.set_fact(Parameter::TransactionIsolation, level.as_str());
+        Ok(())
+    }
+}
+
+fn isolation_level(text: &str) -> PgResult<IsolationLevel> {
+    use IsolationLevel as L;
+    let levels = [L::Serializable, L::RepeatableRead, L::ReadCommitted, L::ReadUncommitted];
+    levels.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
+        let message = format!("invalid value for parameter \"transaction_isolation\": \"{text}\"");
+        PgError::new(code::INVALID_PARAMETER_VALUE, message)
+    })
+}
+
+fn too_late_for_isolation() -> PgError {
+    let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+    PgError::new(code::ACTIVE_SQL_TRANSACTION, message)
+}
