@@ -100,6 +100,7 @@ fn typmod_suffix(oid: Oid, typmod: i32) -> Option<String> {
         t::TIME | t::TIMETZ | t::TIMESTAMP | t::TIMESTAMPTZ => format!("({typmod})"),
         t::INTERVAL => return interval_suffix(typmod),
         t::VARCHAR | t::BPCHAR | t::NUMERIC => return None,
+        t::BOOL | t::INT2 | t::INT4 | t::INT8 | t::FLOAT4 | t::FLOAT8 => return None,
         _ => format!("({typmod})"),
     })
 }
@@ -196,7 +197,7 @@ impl CatalogView<'_> {
     /// Those of reading pages.
     pub fn function_signature(&self, row: &crate::rows::PgProc, path: &[Oid]) -> PgResult<String> {
         let mut visible = false;
-        for schema in with_system(path) {
+        for schema in self.routine_path(path) {
             let procs = self.procs_by_name(&row.proname)?;
             let same = procs.iter().find(|p| p.pronamespace == schema && p.proargtypes == row.proargtypes);
             if let Some(found) = same {

@@ -179,17 +179,28 @@ impl CatalogView<'_> {
         match schema {
             // The session's own temporary schema is in its path.
             Some(name) if name == "pg_temp" => {
-                let is_temporary = |oid: &Oid| {
-                    let row = self.namespace_by_oid(*oid).ok().flatten();
-                    row.is_some_and(|row| row.nspname.starts_with("pg_temp_"))
-                };
-                path.iter().copied().filter(is_temporary).take(1).collect()
+                path.iter().copied().filter(|schema| self.is_temporary_namespace(*schema)).take(1).collect()
             }
             Some(name) => {
                 self.namespace_by_name(&name).ok().flatten().map(|row| row.oid).into_iter().collect()
             }
             None => crate::names::with_system(path),
         }
+    }
+
+    /// The search path for all but relations and types, which never has the temporary schema.
+    pub fn routine_path(&self, path: &[Oid]) -> Vec<Oid> {
+        let mut schemas = crate::names::with_system(path);
+        schemas.retain(|schema| !self.is_temporary_namespace(*schema));
+        schemas
+    }
+
+    fn routine_schemas(&self, schema: Option<String>, path: &[Oid]) -> Vec<Oid> {
+        if schema.is_some() { self.schemas_to_search(schema, path) } else { self.routine_path(path) }
+    }
+
+    fn is_temporary_namespace(&self, schema: Oid) -> bool {
+        self.namespace_by_oid(schema).ok().flatten().is_some_and(|row| row.nspname.starts_with("pg_temp_"))
     }
 
     fn in_schema(&self, kind: RegKind, schema: Oid, name: &str) -> PgResult<Option<Oid>> {
@@ -209,7 +220,7 @@ impl CatalogView<'_> {
     fn procs_named(&self, schema: Option<String>, name: &str, path: &[Oid]) -> PgResult<Vec<Arc<PgProc>>> {
         let all = self.procs_by_name(name)?;
         let mut found: Vec<Arc<PgProc>> = Vec::new();
-        for schema in self.schemas_to_search(schema, path) {
+        for schema in self.routine_schemas(schema, path) {
             for row in all.iter().filter(|row| row.pronamespace == schema) {
                 if found.iter().all(|known| known.proargtypes != row.proargtypes) {
                     found.push(row.clone());
@@ -227,7 +238,7 @@ impl CatalogView<'_> {
     ) -> PgResult<Vec<Arc<PgOperator>>> {
         let all = self.operators_by_name(name)?;
         let mut found: Vec<Arc<PgOperator>> = Vec::new();
-        for schema in self.schemas_to_search(schema, path) {
+        for schema in self.routine_schemas(schema, path) {
             for row in all.iter().filter(|row| row.oprnamespace == schema) {
                 let same =
                     |known: &Arc<PgOperator>| (known.oprleft, known.oprright) == (row.oprleft, row.oprright);

@@ -47,7 +47,7 @@ pub fn setting_text(tx: Transaction<'_>, name: &str, values: &[SetValue]) -> PgR
 fn zone_of_interval(tx: Transaction<'_>, type_name: &TypeName, text: &str) -> PgResult<String> {
     const HOUR_US: f64 = 3600e6;
     tx.ensure_transaction()?;
-    let scope = StatementScope::current(tx)?;
+    let scope = StatementScope::latest(tx)?;
     let env = scope.env();
     let (type_oid, typmod) = resolve_type_name(type_name, redoubt_statement::scope::analysis(&scope, &env))?;
     let value = io::input(type_oid, typmod, text, &env)?;

@@ -64,7 +64,7 @@ impl Session {
         self.portals.clear();
         if self.txn.get().is_none() {
             // A SET needs no transaction; a later failure must not take it back.
-            self.settings.end_level(u32::from(self.block.state() != State::Idle), true);
+            self.end_settings_level(u32::from(self.block.state() != State::Idle), true);
             return Ok(None);
         }
         let committed = self.end_transaction();
@@ -112,8 +112,7 @@ impl Session {
                     pending.committed(lsn);
                 }
                 self.catalog.transaction_ended();
-                self.settings.end_level(level, true);
-                self.tx().apply_role();
+                self.end_settings_level(level, true);
                 if changed_catalogs {
                     self.instance.subscriptions.look_again();
                     self.sweep_storage();

@@ -47,7 +47,10 @@ impl Session {
             }
             creates = Some(create);
         }
-        let (mut planned, params) = self.explained_plan(&statement.statement.kind, bound)?;
+        let (mut planned, params) = match options.analyze {
+            true => self.explained_plan(&statement.statement.kind, bound)?,
+            false => self.tx().only_planning(|| self.explained_plan(&statement.statement.kind, bound))?,
+        };
         let planning_ms = milliseconds(started);
         let planning = redoubt_exec::shown_usage(Usage::so_far() - used);
         let measured = match creates {

@@ -9,10 +9,10 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Execution;
 use redoubt_functions::{Datum, Oid, io};
 use redoubt_sql::tree::{DmlStatement, Statement, StatementKind};
+use redoubt_statement::analyzed::KeptAnalysis;
 use redoubt_statement::block::State;
 use redoubt_statement::captured::Captured;
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::executor::Origin;
 use redoubt_statement::plan_cache::CachedPlan;
 use redoubt_statement::run::{Bound, Planned, fetch, reads, tag};
 use redoubt_statement::scope::StatementScope;
@@ -35,6 +35,8 @@ pub(crate) struct Prepared {
     pub(crate) columns: Arc<[OutputColumn]>,
     /// When it was prepared, microseconds since 2000-01-01 UTC.
     pub(crate) prepared_us: i64,
+    /// None for the unnamed statement, which is parsed anew for each run as a rule.
+    pub(crate) analysis: Option<KeptAnalysis>,
     /// By PREPARE, not by a Parse message.
     pub(crate) from_sql: bool,
     /// How often its kept plan has been used.
@@ -141,6 +143,7 @@ impl Session {
             self.block.check_not_failed()?;
             self.tx().ensure_transaction()?;
             let is_good = match &*known.planned.lock() {
+                Some(cached) if cached.planned.dated_us.is_some() => false,
                 // Bind locks the partitions that its values choose.
                 Some(cached) if cached.planned.reads_many_partitions() => {
                     cached.is_good(&StatementScope::current(self.tx())?)
@@ -182,6 +185,7 @@ impl Session {
             param_types: Arc::from([]),
             columns: Arc::from([]),
             prepared_us: self.facts.statement_timestamp_us,
+            analysis: (!name.is_empty()).then(KeptAnalysis::default),
             from_sql,
             generic_plans: 0.into(),
             custom_plans: 0.into(),
@@ -191,7 +195,7 @@ impl Session {
             self.tx().ensure_transaction()?;
             let params = Params::variable(prepared.declared.clone());
             (prepared.param_types, prepared.columns) =
-                match self.tx().plan_to_keep(dml, &params, Origin::Client) {
+                match self.tx().plan_to_keep(|| self.plan_prepared(&prepared, &params, &[])) {
                     Ok((planned, cached)) => {
                         prepared.planned = parking_lot::Mutex::new(cached);
                         (planned.param_types, planned.columns)
@@ -233,9 +237,8 @@ impl Session {
         }
         // When the text is parsed again, its parameters may get other types.
         self.unnamed.borrow_mut().forget(&prepared.text);
-        let dml = prepared.dml.as_ref().expect("only planned statements have plans");
         let params = Params::fixed(prepared.param_types.to_vec());
-        let (planned, cached) = self.tx().plan_to_keep(dml, &params, Origin::Client)?;
+        let (planned, cached) = self.tx().plan_to_keep(|| self.plan_prepared(prepared, &params, &[]))?;
         if !prepared.has_columns(&planned.columns) {
             let message = "cached plan must not change result type";
             return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"));

@@ -245,6 +245,11 @@ impl Instance {
         result
     }
 
+    /// The type and the name of what a session waits for, as in `pg_stat_activity`.
+    pub fn wait_event(&self, process_id: i32) -> Option<(&'static str, &'static str)> {
+        self.activities().into_iter().find(|(pid, _)| *pid == process_id)?.1.wait
+    }
+
     /// How far the log is durable.
     pub fn durable_end(&self) -> Lsn {
         self.durability.vdl()

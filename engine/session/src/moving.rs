@@ -106,6 +106,7 @@ impl MovedStatement {
             param_types: self.param_types.into(),
             columns: columns.collect(),
             prepared_us: self.prepared_us,
+            analysis: (!self.name.is_empty()).then(Default::default),
             from_sql: self.from_sql,
             generic_plans: 0.into(),
             custom_plans: 0.into(),

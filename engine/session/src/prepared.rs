@@ -13,6 +13,7 @@ use redoubt_functions::{ArrayValue, Attribute, CallContext, Datum, Env, Oid, Row
 use redoubt_sql::tree::{self as ast, Execute, Ident, Statement, StatementKind, TypeName};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::executor::Origin;
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::{StatementScope, analysis};
 use std::sync::Arc;
@@ -169,6 +170,7 @@ impl Session {
 
     /// The values of expressions that refer to nothing: the one row of a SELECT of them.
     fn values_of(&self, scope: &StatementScope<'_>, targets: Vec<TargetEntry>) -> PgResult<Vec<Datum>> {
+        scope.check_may_compute(targets.iter().map(|target| &target.expr))?;
         let env = scope.env();
         let select = redoubt_sql::parse("SELECT 1")?.pop().and_then(|statement| statement.kind.as_dml());
         let select = select.ok_or_else(|| PgError::internal("SELECT is a query"))?;
@@ -183,6 +185,24 @@ impl Session {
             return Err(PgError::internal("a SELECT without FROM has one row"));
         }
         Ok(execution.row().to_vec())
+    }
+
+    /// Plans a prepared statement, for these values if there are any, and locks its tables.
+    pub(crate) fn plan_prepared(
+        &self,
+        prepared: &Prepared,
+        params: &redoubt_analyze::Params,
+        values: &[Datum],
+    ) -> PgResult<Planned> {
+        let dml = prepared.dml.as_ref().expect("only planned statements have plans");
+        self.tx().plan_locked(
+            || StatementScope::current(self.tx()),
+            |scope| match &prepared.analysis {
+                Some(analysis) => analysis.plan(scope, dml, params, values),
+                None if values.is_empty() => self.tx().plan_under(scope, dml, params, Origin::Client),
+                None => self.plan_with_values(dml, Bound { types: &prepared.param_types, values }),
+            },
+        )
     }
 
     /// The plan to run a prepared statement by with these values: its own, or one made for them.
@@ -204,10 +224,11 @@ impl Session {
                 }
                 _ => false,
             };
-        if needs_values && let Some(dml) = &prepared.dml {
-            let planned = self.tx().plan_locked(
-                || StatementScope::current(self.tx()),
-                |_| self.plan_with_values(dml, Bound { types: &prepared.param_types, values }),
+        if needs_values {
+            let planned = self.plan_prepared(
+                prepared,
+                &Bound { types: &prepared.param_types, values }.params(),
+                values,
             )?;
             if prepared.has_columns(&planned.columns) {
                 prepared.custom_plans.fetch_add(1, Ordering::Relaxed);

@@ -13,14 +13,14 @@ impl Session {
         let Some(name) = name else { return Ok(()) };
         self.settings.show(name)?;
         self.tx().ensure_transaction()?;
-        StatementScope::current(self.tx())?.check_may_examine(name)
+        StatementScope::latest(self.tx())?.check_may_examine(name)
     }
 
     /// SHOW name, or SHOW ALL. The client has been told the columns.
     pub(crate) fn show(&self, name: Option<&str>, client: &mut dyn Client) -> PgResult<()> {
         self.check_show(name)?;
         self.tx().ensure_transaction()?;
-        let scope = StatementScope::current(self.tx())?;
+        let scope = StatementScope::latest(self.tx())?;
         let env = scope.env();
         if let Some(name) = name {
             let value = self.settings.show(name)?;

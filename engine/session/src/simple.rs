@@ -188,7 +188,9 @@ impl Session {
         }
         let Some(normalised) = redoubt_sql::normalise(text) else { return Ok(None) };
         self.tx().ensure_transaction()?;
-        let Some((planned, scope, params)) = self.tx().plan_of_text(normalised)? else { return Ok(None) };
+        let Some((planned, scope, params)) = self.tx().plan_of_text(text, normalised)? else {
+            return Ok(None);
+        };
         self.run_planned(&scope, &planned, &params, client).map(Some)
     }
 

@@ -8,6 +8,18 @@ use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::isolation_named;
 
 impl Session {
+    /// Ends the settings of a transaction or subtransaction, and what has been derived from them.
+    pub(crate) fn end_settings_level(&self, level: u32, commit: bool) {
+        if self.settings.changes() > 0 {
+            self.settings.end_level(level, commit);
+            self.tx().apply_role();
+            // Not while a session clears up: that would look for its client again.
+            if self.has_client {
+                self.apply_timeouts();
+            }
+        }
+    }
+
     /// Undoes what the transaction has done, and the settings from a level up; leaves it there, ended.
     pub(crate) fn undo(&self, level: u32) {
         self.drop_cursors(0);
@@ -22,8 +34,7 @@ impl Session {
         self.foreign.end_level(0, false);
         self.tx().publish_changes(0, false);
         self.catalog.transaction_ended();
-        self.settings.end_level(level, false);
-        self.tx().apply_role();
+        self.end_settings_level(level, false);
     }
 }
 
@@ -44,8 +55,7 @@ impl TransactionControl for Session {
         self.release_cursors(level - 1);
         self.large_objects.borrow_mut().release(level);
         self.said.borrow_mut().release(level);
-        self.settings.end_level(level as u32 + 1, true);
-        self.tx().apply_role();
+        self.end_settings_level(level as u32 + 1, true);
     }
 
     fn abort_subtransaction(&self) {
@@ -61,8 +71,7 @@ impl TransactionControl for Session {
         said.release(level);
         drop(said);
         self.catalog.rolled_back_to_savepoint();
-        self.settings.end_level(level as u32 + 1, false);
-        self.tx().apply_role();
+        self.end_settings_level(level as u32 + 1, false);
     }
 
     fn end_in_procedure(&self, commit: bool, chain: bool) -> PgResult<()> {

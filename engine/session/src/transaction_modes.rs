@@ -40,8 +40,11 @@ impl Session {
         Ok(())
     }
 
-    /// SET of `transaction_isolation`. RESET leaves the level as it is.
+    /// SET of `transaction_isolation`. RESET never fails: it leaves the level as it is when it comes too late.
     pub(crate) fn assign_isolation(&self, text: Option<&str>) -> PgResult<()> {
+        let is_new =
+            |txn: &redoubt_txn::Txn| !txn.has_read() && txn.nesting() == 1 && txn.xid_if_assigned().is_none();
+        let text = text.or(self.txn.get().is_some_and(is_new).then_some("read committed"));
         let isolation = text.map(isolation_level).transpose()?;
         self.set_modes(&TransactionModes { isolation, ..TransactionModes::default() })
     }

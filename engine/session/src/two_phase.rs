@@ -18,6 +18,10 @@ pub(crate) const SETS: SetFamily = session_sets! {
 impl Session {
     /// Ends the transaction block. If the transaction cannot be prepared, it is rolled back.
     pub(crate) fn prepare_transaction(&mut self, gid: &str) -> PgResult<String> {
+        if self.block.status() == b'I' {
+            self.tx().warn(code::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress".into());
+            self.tx().ensure_transaction()?;
+        }
         self.portals.clear();
         let prepared = self.hand_over(gid);
         self.block.reset();
@@ -28,8 +32,7 @@ impl Session {
         self.txn.take();
         self.catalog.transaction_ended();
         self.said.borrow_mut().clear();
-        self.settings.end_level(0, true);
-        self.tx().apply_role();
+        self.end_settings_level(0, true);
         Ok("PREPARE TRANSACTION".into())
     }
 

@@ -332,7 +332,7 @@ impl Session {
             TransactionStatement::Savepoint(name) => (Control::Savepoint(name.as_str()), None),
             TransactionStatement::Release(name) => (Control::Release(name.as_str()), None),
             TransactionStatement::RollbackTo(name) => (Control::RollbackTo(name.as_str()), None),
-            TransactionStatement::PrepareTransaction(gid) if self.block.status() == b'T' => {
+            TransactionStatement::PrepareTransaction(gid) if self.block.is_atomic() && !self.is_failed() => {
                 return self.prepare_transaction(gid);
             }
             TransactionStatement::PrepareTransaction(_) => (Control::Rollback { chain: false }, None),
@@ -445,6 +445,8 @@ impl Session {
             Some(mode @ (Parameter::TransactionReadOnly | Parameter::TransactionDeferrable)) => {
                 self.check_mode_setting(mode, text)?
             }
+            // It is for later transactions, not for the rest of this message.
+            Some(Parameter::DefaultTransactionReadOnly) => self.tx().ensure_transaction()?,
             Some(Parameter::Role) => return self.tx().set_role(text, local),
             Some(Parameter::SessionAuthorization) => return self.tx().set_session_authorization(text, local),
             _ => {}

@@ -12,12 +12,14 @@ pub mod tree;
 
 mod cursor;
 mod grammar;
+mod lift;
 mod normalise;
 mod tag;
 mod utility;
 
 pub use cursor::{MAX_EXPRESSION_HEIGHT, MAX_NESTING, MAX_QUERY_CHAIN, too_deep};
-pub use normalise::{Lifted, Normalised, normalise};
+pub use lift::{Lifted, lift_literals};
+pub use normalise::{LiteralKind, LiteralToken, Normalised, normalise};
 pub use tree::{Statement, StatementKind, UtilityStatement};
 
 use cursor::Cursor;

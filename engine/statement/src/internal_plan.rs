@@ -34,7 +34,8 @@ impl Transaction<'_> {
             _ => None,
         };
         let dml = dml.ok_or_else(|| PgError::internal("an internal statement cannot be planned"))?;
-        let (planned, cached) = self.plan_to_keep(&dml, &Params::fixed(types.to_vec()), Origin::Server)?;
+        let (planned, cached) =
+            self.plan_to_keep(|| self.plan_for(&dml, &Params::fixed(types.to_vec()), Origin::Server))?;
         if let Some(cached) = cached {
             let mut plans = self.state.internal_plans.borrow_mut();
             if plans.0.len() >= MAX_PLANS {

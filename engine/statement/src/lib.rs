@@ -1,6 +1,7 @@
 //! A statement's surroundings: transaction, settings, roles, snapshot and search path, planning, the plan cache,
 //! privileges and locks. It knows no command, no procedural language and no session; see README.md.
 
+pub mod analyzed;
 pub mod block;
 pub mod captured;
 pub mod changes;
@@ -29,6 +30,7 @@ pub mod settings;
 pub mod statistics;
 pub mod stored_text;
 pub mod temporary;
+mod text_cache;
 pub mod transaction;
 pub mod triggers;
 pub mod work;

@@ -114,12 +114,21 @@ impl Transaction<'_> {
         Err(denied(format!("permission denied for table {}", table.name)))
     }
 
+    /// Makes a plan that is not run now, which READ ONLY allows. Routines called on the way are checked as always.
+    pub fn only_planning<T>(self, plan: impl FnOnce() -> T) -> T {
+        let before = self.state.only_plans_at.replace(Some(self.state.call_depth.get()));
+        let planned = plan();
+        self.state.only_plans_at.set(before);
+        planned
+    }
+
     /// A transaction that only reads changes nothing.
     ///
     /// # Errors
     /// `25006`.
     pub fn check_read_only(self, plan: &Plan) -> PgResult<()> {
         if plan.read_only
+            || self.state.only_plans_at.get() == Some(self.state.call_depth.get())
             || !(self.settings.bool(Parameter::TransactionReadOnly) || self.txn().is_bound_to_read_only())
         {
             return Ok(());

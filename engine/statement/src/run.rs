@@ -10,6 +10,7 @@ use crate::transaction::Transaction;
 use redoubt_analyze::query::{CommandType, Perms, Query};
 use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{Datum, Oid};
@@ -34,8 +35,8 @@ pub struct Planned {
     pub guarded_functions: Arc<[Oid]>,
     /// The one user that it is good for, if it has a table with row security.
     pub only_for: Option<Oid>,
-    /// The start of the one transaction that it is good in, if it has a constant such as `date 'today'`.
-    pub only_at_us: Option<i64>,
+    /// The start of the transaction that it was made in, if it has a constant such as `date 'today'`.
+    pub dated_us: Option<i64>,
 }
 
 /// How often a plan may turn out stale before its locks are held.
@@ -100,16 +101,15 @@ impl<'s> Transaction<'s> {
     /// Analyzes and plans, and notes whether that has looked at the time.
     pub(crate) fn dated(self, make: impl FnOnce() -> PgResult<Planned>) -> PgResult<Planned> {
         let (planned, is_dated) = redoubt_functions::noting_relative_times(make);
-        Ok(Planned { only_at_us: is_dated.then(|| self.facts.transaction_timestamp_us.get()), ..planned? })
+        Ok(Planned { dated_us: is_dated.then(|| self.facts.transaction_timestamp_us.get()), ..planned? })
     }
 
     /// `restrict_nonsystem_relation_kind`, by which pg_dump keeps users' views from running under its role.
-    fn check_views_allowed(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
-        const FIRST_USER_OID: Oid = 16_384;
+    pub(crate) fn check_views_allowed(self, scope: &StatementScope<'_>, plan: &Plan) -> PgResult<()> {
         if !self.settings.text(Parameter::RestrictNonsystemRelationKind).contains("view") {
             return Ok(());
         }
-        for used in plan.permissions.iter().filter(|used| used.relid >= FIRST_USER_OID) {
+        for used in plan.permissions.iter().filter(|used| used.relid >= FIRST_NORMAL_OID) {
             let relation = scope.relation(used.relid)?;
             if relation.class.relkind == 'v' {
                 let message = format!("access to non-system view \"{}\" is restricted", relation.name);
@@ -239,7 +239,7 @@ impl<'s> Transaction<'s> {
             columns: columns.into(),
             guarded_functions,
             only_for: None,
-            only_at_us: None,
+            dated_us: None,
         })
     }
 
@@ -268,6 +268,12 @@ impl<'s> Transaction<'s> {
                 self.check_not_others_temporary(scope, &relation)?;
                 check_populated(&relation)?;
             }
+        }
+        // Of a view, only its permission is left in the plan.
+        for used in
+            plan.permissions.iter().filter(|used| used.relid >= FIRST_NORMAL_OID && !reads(plan, used.relid))
+        {
+            any_new |= self.lock_relation(scope, used.relid, LockMode::AccessShare)?;
         }
         for node in &plan.nodes {
             let NodeKind::ModifyTable(modify) = &node.kind else { continue };

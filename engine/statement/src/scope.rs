@@ -241,6 +241,7 @@ impl<'a> StatementScope<'a> {
             return Ok(());
         }
         self.find_schemas()?;
+        let made_of = PathInputs { users: self.tx.facts.users.borrow().clone(), ..made_of };
         let StatementScope { creation, temporary_schema, .. } = *self;
         state.path.replace(Some(KnownPath { made_of, path: self.path.clone(), creation, temporary_schema }));
         Ok(())
@@ -249,6 +250,11 @@ impl<'a> StatementScope<'a> {
     /// Makes the search path of the schemas of `search_path` that exist, `pg_catalog` first unless it is named, and
     /// the temporary schema before it.
     fn find_schemas(&mut self) -> PgResult<()> {
+        // The catalogs or the user have changed, perhaps by another session's ALTER ROLE.
+        let superuser = self.catalog().is_superuser(self.tx.facts.user_oid())?;
+        if superuser != self.tx.facts.superuser() {
+            self.tx.facts.users.borrow_mut().superuser = superuser;
+        }
         let mut path = Vec::new();
         let mut creation = Creation::Nowhere;
         if let Some(schema) = self.tx.state.schema_in_making.get() {

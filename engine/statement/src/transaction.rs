@@ -59,6 +59,10 @@ pub struct StatementState {
     pub(crate) definers: Cell<u32>,
     /// A security-restricted operation runs, on a table of another role than the one that has asked for it.
     pub(crate) acts_for_another: Cell<bool>,
+    /// The call depth at which plans are being made that will not run.
+    pub(crate) only_plans_at: Cell<Option<u32>>,
+    /// While a statement is planned on trial: whether a notice has been dropped.
+    pub(crate) dropped_notice: Cell<Option<bool>>,
     /// How many functions are running inside each other.
     pub call_depth: Cell<u32>,
     /// The client's statements that run now: one, unless functions have cursors.
@@ -88,6 +92,8 @@ impl StatementState {
             work_space: crate::work::space(settings, process_id),
             definers: Cell::new(0),
             acts_for_another: Cell::new(false),
+            only_plans_at: Cell::new(None),
+            dropped_notice: Cell::new(None),
             call_depth: Cell::new(0),
             running: RefCell::default(),
             random: RefCell::new(Prng::from_entropy()),
@@ -202,7 +208,10 @@ impl<'s> Transaction<'s> {
 
     /// Logs a notice or a warning and tells the client.
     pub fn notice(self, report: PgError) {
-        self.host.notice(report);
+        match self.state.dropped_notice.get() {
+            Some(_) => self.state.dropped_notice.set(Some(true)),
+            None => self.host.notice(report),
+        }
     }
 
     /// `client_encoding`.

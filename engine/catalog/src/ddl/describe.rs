@@ -188,11 +188,7 @@ impl CatalogView<'_> {
             (&other.oprname, other.oprleft, other.oprright) == (&row.oprname, row.oprleft, row.oprright)
         };
         let rows = self.operators_by_name(&row.oprname)?;
-        let mut schemas = Vec::from(path);
-        if !schemas.contains(&super::PG_CATALOG) {
-            schemas.insert(0, super::PG_CATALOG);
-        }
-        let seen = schemas.iter().find_map(|schema| {
+        let seen = self.routine_path(path).iter().find_map(|schema| {
             rows.iter().find(|other| other.oprnamespace == *schema && same(other)).map(|other| other.oid)
         });
         let mut text = String::new();

@@ -53,7 +53,7 @@ pub(super) fn copy_from(
         }
         return Err(refusal);
     }
-    if tx.settings.bool(Parameter::TransactionReadOnly) {
+    if tx.settings.bool(Parameter::TransactionReadOnly) && target.relation.persistence != 't' {
         let message = "cannot execute COPY FROM in a read-only transaction";
         return Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, message));
     }

@@ -430,7 +430,7 @@ impl Expression {
         if values.is_none()
             && let Some(cached) = caller.tx.to_keep(&look()?, &planned)
         {
-            let plan = Kept::Query(Arc::new(cached), columns.clone());
+            let plan = Kept::Query(Arc::new(cached.prepared()), columns.clone());
             *self.ready.lock() = Some(Ready { shapes: self.shapes(machine), plan });
         }
         Ok((planned, columns))

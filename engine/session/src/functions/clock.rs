@@ -71,7 +71,10 @@ fn xact_status(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum
     }
     Ok(Datum::text(match txns.state_blocking(xid)? {
         redoubt_txn::XidState::Running(_) => "in progress",
-        redoubt_txn::XidState::Committed(_) => "committed",
+        redoubt_txn::XidState::Committed(_) => {
+            env.tx.txn().depend_on(xid);
+            "committed"
+        }
         redoubt_txn::XidState::Aborted => "aborted",
     }))
 }

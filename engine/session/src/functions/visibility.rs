@@ -73,7 +73,7 @@ fn function_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     let namesakes = env.catalog.procs_by_name(&row.proname)?;
     let same = |other: &&Arc<PgProc>| other.proargtypes == row.proargtypes;
     let namesakes = namesakes.iter().filter(same).map(|other| (other.pronamespace, other.oid));
-    answer(Some(first_in_path(env.path, namesakes.collect()) == Some(oid)))
+    answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
 }
 
 fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -82,7 +82,7 @@ fn operator_is_visible(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datu
     let namesakes = env.catalog.operators_by_name(&row.oprname)?;
     let same = |other: &&Arc<PgOperator>| (other.oprleft, other.oprright) == (row.oprleft, row.oprright);
     let namesakes = namesakes.iter().filter(same).map(|other| (other.oprnamespace, other.oid));
-    answer(Some(first_in_path(env.path, namesakes.collect()) == Some(oid)))
+    answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
 }
 
 /// The object found first along a path, of several with one name in different schemas.
@@ -100,7 +100,7 @@ macro_rules! visible_by_scan {
             let Some(own) = rows.iter().find(|row| row.oid == oid) else { return Ok(Datum::Null) };
             let same = |row: &&$row| row.$name == own.$name $(&& row.$method == own.$method)?;
             let namesakes = rows.iter().filter(same).map(|row| (row.$schema, row.oid));
-            answer(Some(first_in_path(env.path, namesakes.collect()) == Some(oid)))
+            answer(Some(first_in_path(&env.catalog.routine_path(env.path), namesakes.collect()) == Some(oid)))
         }
     )*};
 }

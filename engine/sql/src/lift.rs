@@ -1,0 +1,213 @@
+//! Turns those literals of a parse tree into parameters that are only values: compared in WHERE, assigned in SET,
+//! inserted by VALUES, counted by LIMIT.
+//!
+//! What the walk does not reach stays a literal, which is always right. In GROUP BY and ORDER BY a number may be a
+//! column's position, and equal expressions must stay equal. Patterns and functions' arguments stay for the planner.
+
+use crate::normalise::{LiteralKind, LiteralToken};
+use crate::tree::*;
+
+/// Where a parameter's value comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lifted {
+    /// An index into the statement's literals.
+    pub literal: usize,
+    /// The minus before it is its sign.
+    pub is_negative: bool,
+}
+
+/// Replaces literals by parameters and returns these, `$1` first. `literals` are from the text of `statement`.
+pub fn lift_literals(statement: &mut DmlStatement, literals: &[LiteralToken]) -> Vec<Lifted> {
+    let mut lifter = Lifter { literals, lifted: Vec::new() };
+    lifter.statement(statement);
+    lifter.lifted
+}
+
+/// What may be lifted in a place. A subquery decides for itself.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lift {
+    Nothing,
+    Numbers,
+    /// Strings too: the place gives them exactly one type.
+    All,
+}
+
+struct Lifter<'a> {
+    literals: &'a [LiteralToken],
+    lifted: Vec<Lifted>,
+}
+
+impl Lifter<'_> {
+    fn statement(&mut self, statement: &mut DmlStatement) {
+        match statement {
+            DmlStatement::Select(query) => self.query(query),
+            DmlStatement::Insert(insert) => {
+                match &mut insert.source {
+                    Some(Query { body: QueryBody::Values { rows, .. }, .. }) => {
+                        self.each(rows.iter_mut().flatten(), Lift::All)
+                    }
+                    Some(query) => self.query(query),
+                    None => {}
+                }
+                if let Some(OnConflict { update: Some(update), .. }) = &mut insert.on_conflict {
+                    self.assignments(&mut update.set);
+                    self.source(&mut [], &mut update.where_clause);
+                }
+            }
+            DmlStatement::Update(update) => {
+                self.assignments(&mut update.set);
+                self.source(&mut update.from, &mut update.where_clause);
+            }
+            DmlStatement::Delete(delete) => self.source(&mut delete.using, &mut delete.where_clause),
+            DmlStatement::Merge(_) => {}
+        }
+    }
+
+    fn assignments(&mut self, set: &mut [Assignment]) {
+        for Assignment::Single { value, .. } | Assignment::Multiple { source: value, .. } in set {
+            self.expr(value, Lift::All);
+        }
+    }
+
+    fn query(&mut self, query: &mut Query) {
+        query.with.iter_mut().flat_map(|with| &mut with.ctes).for_each(|cte| self.statement(&mut cte.query));
+        match &mut query.body {
+            QueryBody::Select(select) => {
+                let may_be_repeated = !select.group_by.is_empty()
+                    || matches!(select.distinct, Some(Distinct::On(_)))
+                    || query
+                        .order_by
+                        .iter()
+                        .any(|key| !matches!(key.expr, Expr::Column(_) | Expr::Literal { .. }));
+                if !may_be_repeated {
+                    self.each(select.targets.iter_mut().map(|target| &mut target.expr), Lift::Nothing);
+                }
+                self.source(&mut select.from, &mut select.where_clause);
+            }
+            QueryBody::SetOp(operation) => {
+                self.query(&mut operation.left);
+                self.query(&mut operation.right);
+            }
+            QueryBody::Values { .. } => {}
+        }
+        self.each(query.limit.count.iter_mut().chain(&mut query.limit.offset), Lift::Numbers);
+    }
+
+    fn source(&mut self, from: &mut [TableRef], where_clause: &mut Option<Expr>) {
+        from.iter_mut().for_each(|table| self.table(table));
+        self.conditions(where_clause, Lift::Numbers);
+    }
+
+    fn table(&mut self, table: &mut TableRef) {
+        match table {
+            TableRef::Subquery { query, .. } => self.query(query),
+            TableRef::Join(join) => {
+                self.table(&mut join.left);
+                self.table(&mut join.right);
+                self.each(&mut join.on, Lift::Nothing);
+            }
+            TableRef::Relation { .. } | TableRef::Function(_) => {}
+        }
+    }
+
+    /// A constant condition stays: the planner drops what it guards, which might fail.
+    fn conditions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, lift: Lift) {
+        self.each(exprs.into_iter().filter(|expr| !is_constant(expr)), lift);
+    }
+
+    fn each<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, lift: Lift) {
+        for expr in exprs {
+            self.expr(expr, lift);
+        }
+    }
+
+    fn expr(&mut self, expr: &mut Expr, lift: Lift) {
+        let numbers = lift.min(Lift::Numbers);
+        let compared = if lift == Lift::Nothing { lift } else { Lift::All };
+        match expr {
+            Expr::Literal { value, pos } => {
+                let least = if matches!(value, Literal::String(_)) { Lift::All } else { Lift::Numbers };
+                if lift >= least
+                    && let Some(lifted) = self.token_of(value, *pos)
+                {
+                    self.lifted.push(lifted);
+                    *expr = Expr::Param { number: self.lifted.len() as u32, pos: *pos };
+                }
+            }
+            Expr::Op(op) => {
+                let compares = matches!(&*op.name.symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
+                self.each(
+                    op.left.iter_mut().chain([&mut op.right]),
+                    if compares { compared } else { numbers },
+                );
+            }
+            Expr::And { args, .. } | Expr::Or { args, .. } => self.conditions(args, numbers),
+            Expr::Not { arg, .. } | Expr::IsNull { arg, .. } | Expr::BooleanTest { arg, .. } => {
+                self.conditions([&mut **arg], numbers)
+            }
+            // The first operand of these two is compared several times, a string perhaps as several types.
+            Expr::In { arg, list, .. } => {
+                self.expr(arg, numbers);
+                self.each(list, compared);
+            }
+            Expr::Between(between) => {
+                self.expr(&mut between.arg, numbers);
+                self.each([&mut between.low, &mut between.high], compared);
+            }
+            Expr::OpArray(op) => {
+                self.expr(&mut op.left, numbers);
+                self.expr(&mut op.right, Lift::Nothing);
+            }
+            Expr::Cast { arg, type_name, .. } if type_name.interval_typmod.is_none() => self.expr(arg, lift),
+            Expr::Row { fields, .. } => self.each(fields, lift),
+            Expr::Case(case) => {
+                let is_over_column = case.arg.as_ref().is_some_and(|arg| !is_constant(arg));
+                for when in &mut case.whens {
+                    if is_over_column || !is_constant(&when.condition) {
+                        self.expr(&mut when.condition, numbers);
+                    }
+                    self.expr(&mut when.result, numbers);
+                }
+                self.each(&mut case.otherwise, numbers);
+            }
+            Expr::SubLink(link) => self.query(&mut link.query),
+            Expr::Coalesce { args, .. } | Expr::MinMax { args, .. } => self.each(args, Lift::Nothing),
+            Expr::Call(call) => self.each(call.args.iter_mut().map(|arg| &mut arg.value), Lift::Nothing),
+            _ => {}
+        }
+    }
+
+    /// None for what the grammar has made up or put together of more tokens, as in `-(5)`.
+    fn token_of(&self, value: &Literal, pos: usize) -> Option<Lifted> {
+        let literal = self.literals.partition_point(|token| token.pos < pos);
+        let token = self.literals.get(literal)?;
+        let is_negative = token.minus_pos == Some(pos);
+        let is_same_kind = matches!(
+            (value, token.kind),
+            (Literal::Integer(_), LiteralKind::Int4(_))
+                | (Literal::Number(_), LiteralKind::Int8(_) | LiteralKind::Numeric)
+                | (Literal::String(_), LiteralKind::String)
+        );
+        (is_same_kind && (is_negative || token.pos == pos)).then_some(Lifted { literal, is_negative })
+    }
+}
+
+/// Whether the planner may be able to compute it.
+fn is_constant(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal { .. } => true,
+        Expr::Op(op) => is_constant(&op.right) && op.left.as_ref().is_none_or(is_constant),
+        Expr::OpArray(op) => is_constant(&op.left) && is_constant(&op.right),
+        Expr::Cast { arg, .. } | Expr::Collate { arg, .. } => is_constant(arg),
+        Expr::In { arg, list, .. } => is_constant(arg) && list.iter().any(is_constant),
+        Expr::Between(between) => {
+            is_constant(&between.arg) && (is_constant(&between.low) || is_constant(&between.high))
+        }
+        Expr::Row { fields: args, .. }
+        | Expr::Array { elements: args, .. }
+        | Expr::Coalesce { args, .. }
+        | Expr::MinMax { args, .. } => args.iter().all(is_constant),
+        Expr::Call(call) => !call.args.is_empty() && call.args.iter().all(|arg| is_constant(&arg.value)),
+        _ => false,
+    }
+}

@@ -1,0 +1,78 @@
+//! A prepared statement's query tree, which outlives its plans.
+//!
+//! Analysis reads constants: `'now'`, a time by `TimeZone`, a date by `DateStyle`. They keep their values when the
+//! statement is planned again for other values or settings.
+
+use crate::run::Planned;
+use crate::scope::{StatementScope, analysis};
+use crate::settings::Parameter;
+use parking_lot::Mutex;
+use redoubt_analyze::query::Query;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
+use redoubt_catalog::CatalogState;
+use redoubt_error::PgResult;
+use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::DmlStatement;
+use std::sync::Arc;
+
+/// The last analysis of one statement.
+#[derive(Default)]
+pub struct KeptAnalysis(Mutex<Option<Arc<Analyzed>>>);
+
+struct Analyzed {
+    catalogs: Option<CatalogState>,
+    path: Vec<Oid>,
+    /// It decides which rules apply.
+    is_replica: bool,
+    query: Query,
+    param_types: Vec<Oid>,
+}
+
+impl KeptAnalysis {
+    /// Plans the statement, for the parameters' values if they are given. Locks nothing.
+    pub fn plan(
+        &self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+        values: &[Datum],
+    ) -> PgResult<Planned> {
+        let analyzed = self.analyze(scope, statement, params)?;
+        let query = || {
+            let mut query = analyzed.query.clone();
+            visit::params_to_constants(&mut query, values);
+            query
+        };
+        if values.is_empty() {
+            scope.facts().shared.measures.planning();
+        }
+        scope.tx.plan_query(scope, query(), &Params::fixed(analyzed.param_types.clone()), 0.0, || Ok(query()))
+    }
+
+    fn analyze(
+        &self,
+        scope: &StatementScope<'_>,
+        statement: &DmlStatement,
+        params: &Params,
+    ) -> PgResult<Arc<Analyzed>> {
+        let catalogs = scope.catalog().state();
+        let is_replica = &*scope.tx.settings.text(Parameter::SessionReplicationRole) == "replica";
+        if let Some(kept) = &*self.0.lock()
+            && catalogs.is_some()
+            && (kept.catalogs, &kept.path, kept.is_replica) == (catalogs, &scope.path, is_replica)
+        {
+            return Ok(kept.clone());
+        }
+        let env = scope.env();
+        let (query, params) =
+            analyze_statement(statement, AnalyzeContext { params: params.clone(), ..analysis(scope, &env) })?;
+        let analyzed = Analyzed {
+            catalogs,
+            path: scope.path.clone(),
+            is_replica,
+            query,
+            param_types: params.types().to_vec(),
+        };
+        Ok(self.0.lock().insert(Arc::new(analyzed)).clone())
+    }
+}

@@ -1,0 +1,269 @@
+//! Plans of statements that come as text and differ from earlier ones in their values only.
+//!
+//! A statement is known by its shape (`redoubt_sql::normalise`). The second time a shape is met, its parse tree says
+//! which literals become parameters (`redoubt_sql::lift_literals`). The shape and the other literals are the key of a
+//! plan, which serves while it is cheap. Whatever fails on the way leaves the statement to be planned as it stands.
+
+use crate::executor::Origin;
+use crate::plan_cache::{CachedPlan, Circumstances, MAX_PARTITIONS};
+use crate::remembered::Remembered;
+use crate::run::Planned;
+use crate::scope::{StatementScope, analysis};
+use crate::transaction::Transaction;
+use redoubt_analyze::query::{Expr, Query};
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement, visit};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
+use redoubt_error::{PgResult, Severity, code};
+use redoubt_exec::RowEvaluator;
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
+use redoubt_sql::tree::DmlStatement;
+use redoubt_sql::{Lifted, LiteralKind, LiteralToken, Normalised};
+
+/// A difference of costs that is not worth planning for.
+const SMALL_COST: f64 = 50.0;
+/// `interval(interval, integer)`, the cast to an interval with a type modifier.
+const INTERVAL_WITH_FIELDS: Oid = 1200;
+
+/// A plan, the scope to run it in, and the values of its parameters.
+type Found<'s> = (Planned, StatementScope<'s>, Vec<Datum>);
+
+#[derive(Default)]
+pub(crate) struct TextCache {
+    /// By shape: a bit for each literal that is lifted. `None` if it was met once.
+    shapes: Remembered<Option<u128>>,
+    /// By shape and the literals that are not lifted.
+    plans: Remembered<State>,
+}
+
+enum State {
+    /// Met once: most statements never come back.
+    Met,
+    Planned(Box<LiftedPlan>),
+    /// Not to be planned with parameters as things stand.
+    Refused(Circumstances),
+}
+
+struct LiftedPlan {
+    cached: CachedPlan,
+    lifted: Vec<Lifted>,
+    /// What the planner would compute of the literals. Its errors come before the statement runs, rows or no rows.
+    folded: Option<RowEvaluator>,
+}
+
+impl<'s> Transaction<'s> {
+    /// A plan for a statement that came as text; `None` when it has to be planned as it stands. The session must be in
+    /// a transaction.
+    pub fn plan_of_text(self, text: &str, normalised: Normalised) -> PgResult<Option<Found<'s>>> {
+        if self.datafusion_only() {
+            // A plan of unknown values might be one that DataFusion cannot run; and there only few are cheap.
+            return Ok(None);
+        }
+        let mut cache = self.state.statements.borrow().texts.take();
+        let found = self.find_or_plan(&mut cache, text, normalised);
+        self.state.statements.borrow().texts.replace(cache);
+        found
+    }
+
+    fn find_or_plan(
+        self,
+        cache: &mut TextCache,
+        text: &str,
+        normalised: Normalised,
+    ) -> PgResult<Option<Found<'s>>> {
+        let Normalised { shape: mut key, literals } = normalised;
+        let Some(known) = cache.shapes.get_mut(&key) else {
+            cache.shapes.insert(key, None);
+            return Ok(None);
+        };
+        let mut parsed = None;
+        if known.is_none() {
+            parsed = self.parse_lifted(text, &literals);
+            *known = parsed.as_ref().map(|(_, lifted)| bits_of(lifted));
+        }
+        let Some(bits) = *known else { return Ok(None) };
+        for (_, literal) in literals.iter().enumerate().filter(|(at, _)| bits & (1 << at) == 0) {
+            // No statement contains a zero byte.
+            key.extend(["\0", &literal.text]);
+        }
+        if parsed.is_some() {
+            cache.plans.insert(key.clone(), State::Met);
+        }
+        let Some(state) = cache.plans.get_mut(&key) else {
+            cache.plans.insert(key, State::Met);
+            return Ok(None);
+        };
+        let look = || StatementScope::current(self);
+        let mut scope = look()?;
+        match state {
+            State::Planned(plan) if plan.cached.is_good(&scope) => {}
+            State::Refused(circumstances) if circumstances.hold(&scope) => return Ok(None),
+            _ => {
+                let Some(made_under) = Circumstances::now(&scope) else { return Ok(None) };
+                let parsed = parsed.or_else(|| self.parse_lifted(text, &literals));
+                let Some((statement, lifted)) = parsed.filter(|(_, lifted)| bits_of(lifted) == bits) else {
+                    return Ok(None);
+                };
+                // What warns when it is analyzed must do so each time.
+                self.state.dropped_notice.set(Some(false));
+                let plan = plan_lifted(&scope, made_under.clone(), &statement, lifted, &literals);
+                let is_quiet = self.state.dropped_notice.take() == Some(false);
+                let plan = unless_failed(plan)?.flatten().filter(|_| is_quiet);
+                *state = plan.map_or(State::Refused(made_under), State::Planned);
+                scope = look()?;
+            }
+        }
+        let State::Planned(plan) = state else { return Ok(None) };
+        let Some(scope) = self.revalidate(&plan.cached, scope, look)? else { return Ok(None) };
+        let params = unless_failed(plan.bind(&scope, &literals))?;
+        Ok(params.map(|params| (plan.cached.planned.clone(), scope, params)))
+    }
+
+    fn parse_lifted(self, text: &str, literals: &[LiteralToken]) -> Option<(DmlStatement, Vec<Lifted>)> {
+        self.facts.shared.measures.parsing();
+        let mut statement = redoubt_sql::parse(text).ok()?.pop()?.kind.as_dml()?;
+        let lifted = redoubt_sql::lift_literals(&mut statement, literals);
+        Some((statement, lifted))
+    }
+}
+
+impl LiftedPlan {
+    fn bind(&mut self, scope: &StatementScope<'_>, literals: &[LiteralToken]) -> PgResult<Vec<Datum>> {
+        let params = values(scope, &self.cached.planned.param_types, &self.lifted, literals)?;
+        if let Some(folded) = &mut self.folded {
+            let computed = scope.with_executor(|context| folded.evaluate(context, &params));
+            folded.forget_row();
+            computed?;
+        }
+        Ok(params)
+    }
+}
+
+/// The statement as it stands will report an error better. An interrupt comes only once.
+fn unless_failed<T>(result: PgResult<T>) -> PgResult<Option<T>> {
+    match result {
+        Err(error) if error.code() == code::QUERY_CANCELED || error.fields().severity >= Severity::Fatal => {
+            Err(error)
+        }
+        other => Ok(other.ok()),
+    }
+}
+
+fn bits_of(lifted: &[Lifted]) -> u128 {
+    lifted.iter().fold(0, |bits, lifted| bits | (1 << lifted.literal))
+}
+
+fn plan_lifted(
+    scope: &StatementScope<'_>,
+    made_under: Circumstances,
+    statement: &DmlStatement,
+    lifted: Vec<Lifted>,
+    literals: &[LiteralToken],
+) -> PgResult<Option<Box<LiftedPlan>>> {
+    let (tx, env) = (scope.tx, scope.env());
+    let params =
+        Params::variable(lifted.iter().map(|lifted| declared_type(literals[lifted.literal].kind)).collect());
+    let analyzed = |params| analyze_statement(statement, AnalyzeContext { params, ..analysis(scope, &env) });
+    if !tx.state.statements.borrow().facts.partitions.is_empty() {
+        // A trial that gives up before it opens thousands of partitions for a plan that would not be kept.
+        let (query, mut settings) = (analyzed(params.clone())?.0, tx.planner_settings());
+        settings.max_prunable_partitions = MAX_PARTITIONS;
+        tx.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
+    }
+    let planned = tx.dated(|| tx.plan_under(scope, statement, &params, Origin::Client))?;
+    tx.check_views_allowed(scope, &planned.plan)?;
+    if planned.needs_values() || planned.dated_us.is_some() {
+        return Ok(None);
+    }
+    let mut folded = None;
+    if !lifted.is_empty() {
+        let (mut query, params) = analyzed(Params::fixed(planned.param_types.to_vec()))?;
+        // `'7'` is seven days as an `interval day`, but seven seconds as a parameter that is cast to one.
+        if planned.param_types.contains(&types::INTERVAL)
+            && visit::any_in_query(
+                &query,
+                &mut |expr, _| matches!(expr, Expr::Call(call) if call.proc_oid == INTERVAL_WITH_FIELDS),
+            )
+        {
+            return Ok(None);
+        }
+        folded = compile_folded(scope, &query, &planned.param_types)?;
+        if planned.cost() > SMALL_COST {
+            // The values may open an index: the prefix of a pattern, the predicate of a partial index.
+            visit::params_to_constants(&mut query, &values(scope, &planned.param_types, &lifted, literals)?);
+            if planned.cost() > 2.0 * tx.plan_by_rows(scope, query, &params)?.cost() + SMALL_COST {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(Box::new(LiftedPlan { cached: CachedPlan::new(made_under, planned), lifted, folded })))
+}
+
+/// The calls that depend on parameters alone and may fail, over a row of the parameters.
+fn compile_folded(
+    scope: &StatementScope<'_>,
+    query: &Query,
+    param_types: &[Oid],
+) -> PgResult<Option<RowEvaluator>> {
+    let mut is_variable = |expr: &Expr, _| match expr {
+        Expr::Call(call) => call.volatility != 'i' || call.returns_set || call.proc_oid >= FIRST_NORMAL_OID,
+        other => !matches!(
+            other,
+            Expr::Const { .. } | Expr::Param { .. } | Expr::Relabel { .. } | Expr::CoerceViaIo { .. }
+        ),
+    };
+    let mut calls = Vec::new();
+    visit::visit_query(query, 0, &mut |expr, _| {
+        let Expr::Call(call) = expr else { return true };
+        let widens = matches!(
+            (&*call.name, &call.arg_types[..]),
+            ("int8" | "float8" | "numeric", [types::INT4 | types::INT8])
+        );
+        if widens || visit::any(expr, &mut is_variable) {
+            return true;
+        }
+        if visit::any(expr, &mut |node, _| matches!(node, Expr::Param { .. })) {
+            calls.push(expr.clone());
+        }
+        false
+    });
+    if calls.is_empty() {
+        return Ok(None);
+    }
+    calls.iter_mut().for_each(visit::params_to_columns);
+    let row = TupleDesc::new(param_types.iter().map(|oid| Attribute::new("", *oid)).collect::<Vec<_>>());
+    let program = scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
+        redoubt_plan::plan_row(&calls, &row, context)
+    })?;
+    Ok(Some(RowEvaluator::new(program)))
+}
+
+/// The lifted literals as values of the parameters' types.
+fn values(
+    scope: &StatementScope<'_>,
+    types: &[Oid],
+    lifted: &[Lifted],
+    literals: &[LiteralToken],
+) -> PgResult<Vec<Datum>> {
+    let mut values = Vec::with_capacity(lifted.len());
+    for (&Lifted { literal, is_negative }, type_oid) in lifted.iter().zip(types) {
+        let LiteralToken { kind, text, .. } = &literals[literal];
+        values.push(match *kind {
+            LiteralKind::Int4(value) => Datum::Int4(if is_negative { -value } else { value }),
+            LiteralKind::Int8(value) => Datum::Int8(if is_negative { -value } else { value }),
+            LiteralKind::Numeric if is_negative => {
+                io::input(*type_oid, -1, &format!("-{text}"), &scope.env())?
+            }
+            LiteralKind::Numeric | LiteralKind::String => io::input(*type_oid, -1, text, &scope.env())?,
+        });
+    }
+    Ok(values)
+}
+
+fn declared_type(kind: LiteralKind) -> Oid {
+    match kind {
+        LiteralKind::Int4(_) => types::INT4,
+        LiteralKind::Int8(_) => types::INT8,
+        LiteralKind::Numeric => types::NUMERIC,
+        LiteralKind::String => 0,
+    }
+}
