@@ -33,7 +33,7 @@ use redoubt_analyze::equal;
 pub use catalog_facts::{CatalogFacts, FactsCache, FactsHost, Partitions, SampledTable};
 pub use facts::{PlanCatalog, PlannerContext, PlannerSettings};
 pub use node::{NodeId, NodeKind, Plan, PlanNode};
-pub use planner::{children, plan, plan_copy};
+pub use planner::{children, is_implied, plan, plan_copy};
 pub use relabel::can_relabel;
 pub use row_program::{RowProgram, plan_row};
 pub use slot::{Slot, SlotSet};

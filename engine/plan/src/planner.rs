@@ -10,6 +10,7 @@ mod bitmap;
 pub(crate) mod clause;
 pub(crate) mod collation;
 mod common_conjuncts;
+mod constraint_proof;
 pub(crate) mod cost;
 mod create;
 pub(crate) mod cte;
@@ -196,5 +197,6 @@ impl<'a> Builder<'a> {
     }
 }
 
+pub use constraint_proof::is_implied;
 pub(crate) use inheritance::over_columns;
 pub use liveness::children;

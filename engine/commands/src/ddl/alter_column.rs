@@ -210,9 +210,7 @@ pub(crate) fn set_column_not_null(
     if not_null {
         check_no_nulls(tx, &relation, name.as_str())?;
     } else {
-        // The first release lets an ordinary partition do it.
-        if let Some(parent) =
-            relation.parents.first().filter(|_| relation.kind == 'f' && relation.class.relispartition)
+        if let Some(parent) = relation.parents.first().filter(|_| relation.class.relispartition)
             && scope
                 .relation(*parent)?
                 .desc

@@ -26,7 +26,7 @@ use crate::vacuum::cluster::set_clustered;
 use redoubt_catalog::Relation;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
-use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectType};
+use redoubt_sql::tree::{AlterTable, AlterTableCommand, Ident, ObjectType, TableConstraint};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::{Transaction, not_from_inside};
 use redoubt_txn::LockMode;
@@ -95,7 +95,7 @@ fn alter_one(
     use AlterTableCommand as C;
     let oid = relation.oid;
     match command {
-        C::AddConstraint(constraint) => add_constraint_to_tree(tx, oid, constraint, only),
+        C::AddConstraint(constraint) => add_constraint_with_not_null(tx, oid, constraint, only),
         C::AddColumn { if_not_exists, column } => {
             let is_new = relation.desc.position(column.name.as_str()).is_none() || !if_not_exists;
             add_column_to_tree(tx, oid, column, *if_not_exists, only)?;
@@ -133,7 +133,7 @@ fn alter_one(
             in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, Some(expr)))
         }
         C::DropDefault { name } => in_tree(tx, oid, only, |oid| set_column_default(tx, oid, name, None)),
-        C::SetNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, true)),
+        C::SetNotNull { name } => set_not_null_in_tree(tx, oid, name, only),
         C::DropNotNull { name } => in_tree(tx, oid, only, |oid| set_column_not_null(tx, oid, name, false)),
         C::DropExpression { name, if_exists } => {
             in_tree(tx, oid, only, |oid| drop_expression(tx, oid, name, *if_exists))
@@ -199,6 +199,44 @@ fn in_tree(
     change: impl Fn(Oid) -> PgResult<()>,
 ) -> PgResult<()> {
     locked_tree(tx, table, only)?.iter().try_for_each(|(oid, _)| change(*oid))
+}
+
+/// SET NOT NULL. With ONLY, a table's partitions must have it already.
+fn set_not_null_in_tree(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
+    in_tree(tx, table, only, |oid| set_column_not_null(tx, oid, name, true))?;
+    if !only || current(tx, table)?.kind != 'p' {
+        return Ok(());
+    }
+    in_tree(tx, table, false, |oid| {
+        let partition = current(tx, oid)?;
+        if partition.desc.attrs.iter().any(|column| column.name == name.name && column.not_null) {
+            return Ok(());
+        }
+        Err(PgError::new(code::INVALID_TABLE_DEFINITION, "constraint must be added to child tables too")
+            .detail(format!(
+                "Column \"{}\" of relation \"{}\" is not already NOT NULL.",
+                name.name, partition.name
+            ))
+            .hint("Do not specify the ONLY keyword."))
+    })
+}
+
+/// ADD CONSTRAINT. Children do not inherit a primary key, but they do inherit its NOT NULL.
+fn add_constraint_with_not_null(
+    tx: Transaction<'_>,
+    table: Oid,
+    constraint: &TableConstraint,
+    only: bool,
+) -> PgResult<()> {
+    let had_key = current(tx, table)?.primary_key.is_some();
+    add_constraint_to_tree(tx, table, constraint, only)?;
+    let relation = current(tx, table)?;
+    let indexes = StatementScope::current(tx)?.catalog().indexes_of(&relation)?;
+    let Some(key) = indexes.iter().find(|index| index.row.indisprimary && !had_key) else { return Ok(()) };
+    key.columns[..key.key_columns].iter().try_for_each(|column| {
+        let name = relation.desc.attrs[column.attnum as usize - 1].name.clone();
+        set_not_null_in_tree(tx, table, &Ident { name, pos: 0 }, only)
+    })
 }
 
 /// A relation as it is now.

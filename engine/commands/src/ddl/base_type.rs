@@ -221,7 +221,7 @@ pub(crate) fn function_with(
     arguments: &[Oid],
 ) -> PgResult<Option<Arc<PgProc>>> {
     let schemas = match name.schema() {
-        None => scope.path.clone(),
+        None => scope.catalog().routine_path(&scope.path),
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
     };
     let procs = scope.catalog().procs_by_name(name.last().as_str())?;

@@ -2,18 +2,24 @@
 //! parent. The second waits for those who may still use it there, and detaches it. FINALIZE is the second alone.
 
 use super::attach_partition::{check_is_partition, remove_partition};
+use super::check_constraint::{CheckSpec, add_checks};
+use super::inherited_constraints::pass_check_on;
 use super::lookup::lock_existing;
 use super::partition::partitions;
 use super::referenced_partition::check_not_referenced;
 use super::rename::relation_to_alter;
 use super::row_check::schema_of;
 use crate::steps::Steps;
+use redoubt_analyze::query::Expr;
+use redoubt_analyze::{DeparseContext, analyze_statement, deparse_expr, equal};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::Ddl;
 use redoubt_catalog::rows::PgInherits;
 use redoubt_error::{PgError, PgResult, code};
+use redoubt_plan::CatalogFacts;
 use redoubt_sql::tree::{AlterTable, AlterTableCommand, ObjectName};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{printing, shape_of, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag};
 
@@ -38,6 +44,7 @@ pub fn detach_concurrently(steps: &mut dyn Steps, alter: &AlterTable) -> PgResul
     super::alter_actions::check_kind(command, &parent)?;
     let table = lock_existing(tx, partition, mode)?;
     mark(tx, &parent, &table)?;
+    keep_bound_as_check(tx, &table)?;
     steps.commit()?;
     let tx = steps.tx();
     tx.ensure_transaction()?;
@@ -101,6 +108,63 @@ fn mark(tx: Transaction<'_>, parent: &Relation, table: &Relation) -> PgResult<()
         },
     )?;
     check_not_referenced(tx, table, LockMode::Share)
+}
+
+/// Older snapshots still read the table as a partition, so its rows must stay within its bound. A hash bound names the
+/// parent, and is not kept.
+fn keep_bound_as_check(tx: Transaction<'_>, table: &Relation) -> PgResult<()> {
+    let scope = StatementScope::current(tx)?;
+    let env = printing(&scope);
+    let facts = CatalogFacts { view: scope.catalog(), env: &env, path: &scope.path, host: &scope };
+    let mut parts = Vec::new();
+    for condition in facts.partition_conditions(table)? {
+        match condition {
+            Expr::And(conditions) => parts.extend(conditions),
+            Expr::Call(call) if &*call.name == "satisfies_hash_partition" => parts.clear(),
+            condition => parts.push(condition),
+        }
+    }
+    if constraints_imply(&scope, table, &parts)? {
+        return Ok(());
+    }
+    let context = DeparseContext { catalog: scope.catalog(), env: &env, path: &scope.path, pretty: false };
+    let expr =
+        redoubt_sql::parse_expression(&deparse_expr(&Expr::And(parts), Some(&shape_of(table)), context)?)?;
+    let spec = CheckSpec {
+        name: None,
+        expr,
+        no_inherit: false,
+        attributes: Default::default(),
+        pos: 0,
+        inherited_count: 0,
+    };
+    add_checks(tx, table.oid, &[spec], false)?;
+    let after = StatementScope::current(tx)?.relation(table.oid)?;
+    after
+        .checks()
+        .filter(|row| table.checks().all(|old| old.oid != row.oid))
+        .try_for_each(|row| pass_check_on(tx, row, false))
+}
+
+fn constraints_imply(scope: &StatementScope<'_>, table: &Relation, parts: &[Expr]) -> PgResult<bool> {
+    let select = redoubt_sql::parse("SELECT")?.pop().and_then(|statement| statement.kind.as_dml());
+    let select = select.ok_or_else(|| PgError::internal("SELECT is a query"))?;
+    let (query, _) = with_analysis(scope, |context| analyze_statement(&select, context))?;
+    scope.tx.with_planner(scope, &scope.tx.planner_settings(), |context| {
+        let (rules, mut known) = (context.catalog.table_rules(table.oid)?, Vec::new());
+        let is_valid = |name: &str| table.checks().any(|row| &*row.conname == name && row.convalidated);
+        for (_, check) in rules.checks.iter().filter(|(name, _)| is_valid(name)) {
+            known.extend(if let Expr::And(parts) = check { &parts[..] } else { std::slice::from_ref(check) });
+        }
+        parts.iter().try_fold(true, |all, part| {
+            Ok(all && match part {
+                // NULL passes a comparison in a CHECK, so none proves this.
+                Expr::IsNull { arg, negated: true, .. } => known.iter().any(|known| equal::same(known, part))
+                    || matches!(&**arg, Expr::Var(var) if var.attno > 0 && table.desc.attrs[var.attno as usize - 1].not_null),
+                _ => redoubt_plan::is_implied(query.clone(), &known, part, context)?,
+            })
+        })
+    })
 }
 
 fn not_ready(message: String) -> PgError {

@@ -116,7 +116,7 @@ fn find_function_object(
         _ => &['f', 'w', 'a', 'p'],
     };
     let schemas = match target.name.schema() {
-        None => scope.path.clone(),
+        None => scope.catalog().routine_path(&scope.path),
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
     };
     let arguments = target.args.as_ref().map(|_| argument_types(scope, target)).transpose()?;

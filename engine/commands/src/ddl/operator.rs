@@ -222,7 +222,7 @@ fn operator_key(
     let rows = scope.catalog().operators_by_name(&name.symbol)?;
     let schemas = match name.schema.last() {
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
-        None => scope.path.clone(),
+        None => scope.catalog().routine_path(&scope.path),
     };
     let fits = |row: &&Arc<PgOperator>, schema| {
         row.oprnamespace == schema && row.oprleft == left && row.oprright == right
@@ -273,7 +273,7 @@ pub(crate) fn operator_between(
     let rows = scope.catalog().operators_by_name(&name.symbol)?;
     let schemas = match name.schema.last() {
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
-        None => scope.path.clone(),
+        None => scope.catalog().routine_path(&scope.path),
     };
     let found = schemas.iter().find_map(|schema| {
         let fits = |row: &&Arc<PgOperator>| {

@@ -162,7 +162,7 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     let catalog = scope.catalog();
     let schemas = match name.schema() {
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
-        None => scope.path.clone(),
+        None => scope.catalog().routine_path(&scope.path),
     };
     let arguments = [subtype, subtype];
     let rows = catalog.procs_by_name(name.last().as_str())?;

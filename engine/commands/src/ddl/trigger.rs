@@ -160,7 +160,7 @@ pub(super) fn trigger_function(
     result: Oid,
 ) -> PgResult<Arc<PgProc>> {
     let schemas = match name.schema() {
-        None => scope.path.clone(),
+        None => scope.catalog().routine_path(&scope.path),
         Some(schema) => vec![scope.schema_named(schema.as_str())?],
     };
     let rows = scope.catalog().procs_by_name(name.last().as_str())?;

@@ -36,7 +36,11 @@ fn standard_name(type_oid: Oid) -> Option<(&'static str, &'static str)> {
 /// # Errors
 /// `XX000` for a modifier that cannot be.
 pub fn type_name(type_oid: Oid, name: &str, typmod: Option<i32>) -> PgResult<String> {
-    let modifier = typmod.filter(|typmod| *typmod >= 0);
+    let has_none = matches!(
+        type_oid,
+        types::BOOL | types::INT2 | types::INT4 | types::INT8 | types::FLOAT4 | types::FLOAT8
+    );
+    let modifier = typmod.filter(|typmod| *typmod >= 0 && !has_none);
     let bare_is_special = matches!(type_oid, types::BIT | types::BPCHAR) && typmod == Some(-1);
     match standard_name(type_oid).filter(|_| !bare_is_special) {
         Some((standard, _)) if modifier.is_some() => {
