@@ -17,6 +17,7 @@ set plan_cache_mode = force_generic_plan;
 execute both_states('draft', 'paid');
 execute both_states('paid', 'paid');
 -- An equality with a value that two tables make together is tested too.
+insert into invoice values (3, 'paid');
 select a.id, b.id, c.id from invoice a, invoice b, invoice c
   where c.state = a.state and c.state = greatest(a.state, b.state) order by 1, 2, 3;
 
@@ -89,9 +90,6 @@ create collation caseless (provider = icu, locale = 'und-u-ks-level2', determini
 create type person as (name text collate caseless);
 select a @> '{(A)}', array_position(a, '(A)'), array_remove(a, '(A)') from (select '{(b),(a)}'::person[] a) s;
 
--- Rows of different types cannot be sorted.
-select r from (select row(1) r union all select row('a'::text)) s order by r \g /dev/null
-
 -- A check that depends on the time or on a setting says nothing of stored rows.
 create table token (id int, expires int check (expires > current_setting('app.clock')::int)) partition by list (id);
 create table token_1 partition of token for values in (1);
@@ -100,3 +98,9 @@ insert into token values (1, 5);
 set app.clock = 9;
 select id from token where expires <= current_setting('app.clock')::int;
 
+-- Rows are equal by fields that have no order.
+select r = r from (select row('1'::xid) r offset 0) s;
+
+-- Rows of different types cannot be sorted.
+select r from (select row(1) r union all select row('a'::text)) s order by r;
+select r from (select row(int4range(1, 2)) r union all select row(numrange(1, 2))) s order by r;

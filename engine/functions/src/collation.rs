@@ -317,8 +317,7 @@ impl ValueOrder {
                 for (at, ((left, x), (right, y))) in
                     live_fields(&of_a, a).zip(live_fields(&of_b, b)).enumerate()
                 {
-                    if !x.is_null() && !y.is_null() && std::mem::discriminant(x) != std::mem::discriminant(y)
-                    {
+                    if !have_one_form(x, y) {
                         return Err(dissimilar_columns(env, [left.type_oid, right.type_oid], at + 1));
                     }
                     let collator = of_fields(left, right, of_field)?;
@@ -418,6 +417,16 @@ pub(crate) fn dissimilar_columns(env: &dyn Env, types: [Oid; 2], column: usize) 
             format!("cannot compare dissimilar column types {left} and {right} at record column {column}"),
         ),
         [Err(error), _] | [_, Err(error)] => error,
+    }
+}
+
+fn have_one_form(a: &Datum, b: &Datum) -> bool {
+    match (a, b) {
+        (Datum::Null, _) | (_, Datum::Null) => true,
+        (Datum::Range(a), Datum::Range(b)) | (Datum::Multirange(a), Datum::Multirange(b)) => {
+            a.subtype == b.subtype
+        }
+        _ => std::mem::discriminant(a) == std::mem::discriminant(b),
     }
 }
 

@@ -198,11 +198,20 @@ fn live(desc: &TupleDesc) -> impl Iterator<Item = (usize, &crate::Attribute)> {
     desc.attrs.iter().enumerate().filter(|(_, attr)| !attr.dropped)
 }
 
-/// Compares rows column by column, as far as both have them.
 fn row_order(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<Ordering> {
+    compare_rows(ctx, a, b, compare::check_ordered)
+}
+
+/// Compares rows column by column, as far as both have them. Each column's type has to pass the check.
+fn compare_rows(
+    ctx: &CallContext<'_>,
+    a: &RecordValue,
+    b: &RecordValue,
+    check: fn(Oid, &dyn Env) -> PgResult<()>,
+) -> PgResult<Ordering> {
     let (of_a, of_b) = (collation::declared(ctx.env, a), collation::declared(ctx.env, b));
     by_fields(ctx, a, b, |type_oid, i, j| {
-        compare::check_ordered(type_oid, ctx.env)?;
+        check(type_oid, ctx.env)?;
         let collator =
             collation::of_fields(&of_a.attrs[i], &of_b.attrs[j], &|oid| collation::for_order(ctx.env, oid))?;
         ValueOrder { type_oid, collator }.of_part(ctx.env)?.compare_in(ctx.env, &a.fields[i], &b.fields[j])
@@ -267,11 +276,11 @@ fn record_cmp(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResu
 }
 
 fn record_eq(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<bool> {
-    row_order(ctx, a, b).map(Ordering::is_eq)
+    compare_rows(ctx, a, b, compare::check_equality).map(Ordering::is_eq)
 }
 
 fn record_ne(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<bool> {
-    row_order(ctx, a, b).map(Ordering::is_ne)
+    compare_rows(ctx, a, b, compare::check_equality).map(Ordering::is_ne)
 }
 
 fn record_lt(ctx: &CallContext<'_>, a: &RecordValue, b: &RecordValue) -> PgResult<bool> {

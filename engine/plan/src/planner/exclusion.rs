@@ -75,11 +75,10 @@ impl LevelPlanner<'_, '_> {
 
     /// Whether a constraint is true of the rows that once passed it. `expires > now()` need not be.
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
-        !visit::any(constraint, &mut |node, _| match node {
-            Expr::SqlValue { .. } => true,
-            Expr::Var(var) => !matches!(nests_bpchar_domain(self.builder.ctx.env, var.type_oid), Ok(false)),
-            _ => visit::own_calls(node).any(|call| call.volatility != 'i'),
-        })
+        let is_exact =
+            |var: &Var| matches!(nests_bpchar_domain(self.builder.ctx.env, var.type_oid), Ok(false));
+        redoubt_analyze::is_immutable(constraint)
+            && !visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if !is_exact(var)))
     }
 
     /// Whether a partition by hash codes cannot have rows with the values that conditions ask for.

@@ -514,7 +514,10 @@ pub(super) fn matches_column(range: usize, column: &IndexColumn, expr: &Expr) ->
 fn fits_key(column: &IndexColumn, declared: redoubt_functions::Oid) -> bool {
     use redoubt_functions::types::{NAME, TEXT};
     let types = [column.class_type, declared];
-    have_one_order(types) || matches!(types, [TEXT, NAME] | [NAME, TEXT])
+    // A user's base type is in a family by the functions of a built-in one.
+    have_one_order(types)
+        || matches!(types, [TEXT, NAME] | [NAME, TEXT])
+        || redoubt_functions::builtin_type(declared).is_none()
 }
 
 /// An index's expression over its table (range-table entry 0) made one over this entry.
