@@ -250,3 +250,40 @@ fn md5_takes_either_kind_of_stored_password() {
         assert!(refused.starts_with("password authentication failed"), "{user}: {refused}");
     }
 }
+
+/// libpq 15 polls its socket while the rest of a longer record lies in OpenSSL's buffer.
+#[test]
+fn tls_records_fit_into_one_read_of_libpq() {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    /// TLS 1.3 adds the content type and the tag.
+    const OVERHEAD_BYTES: usize = 17;
+    let dir = Server::start(&scratch_dir("tls-records").join("data")).kill();
+    make_certificate(&dir);
+    let server = Server::start_with(&dir, unused_port(), &["-c", "ssl=on"]);
+    let (relay, port) = (TcpListener::bind("127.0.0.1:0").expect("a port"), server.port);
+    let through =
+        format!("sslmode=require gssencmode=disable port={}", relay.local_addr().expect("bound").port());
+    let relaying = std::thread::spawn(move || {
+        let client = relay.accept().expect("psql connects").0;
+        let server = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
+        let (mut sent, mut piece) = (Vec::new(), [0; 4096]);
+        std::thread::scope(|scope| {
+            scope.spawn(|| std::io::copy(&mut &client, &mut &server));
+            while let Ok(length @ 1..) = (&server).read(&mut piece) {
+                sent.extend_from_slice(&piece[..length]);
+                let _gone = (&client).write_all(&piece[..length]);
+            }
+        });
+        sent
+    });
+    let result = log_in(&server, "postgres", "", &through, "SELECT repeat('x', 100000)");
+    assert_eq!(result.map(|text| text.len()), Ok(100_000));
+    let sent = relaying.join().expect("the relay ends");
+    let mut records = sent.strip_prefix(b"S").expect("TLS is accepted");
+    while let [_, _, _, high, low, rest @ ..] = records {
+        let length = usize::from(u16::from_be_bytes([*high, *low]));
+        assert!(length <= 8192 + OVERHEAD_BYTES, "a record of {length} bytes");
+        records = &rest[length..];
+    }
+}

@@ -3,8 +3,11 @@
 //!
 //! It is here and not among the tests that come from outside because it puts a server together itself.
 
+mod cases;
+mod durability;
 #[path = "../in_process/mod.rs"]
 mod in_process;
+mod peer;
 
 use in_process::InProcess;
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
@@ -31,7 +34,7 @@ fn options() -> EmbeddedOptions {
 fn acknowledged_rows_survive_a_device_that_forgets() {
     let (home, storage) = (scratch_dir("forgetting"), ForgettingStorage::new());
     let made = EmbeddedCluster::create_on(storage.clone(), options()).expect("a new volume");
-    let mut running = InProcess::serve(&home, made, true);
+    let mut running = InProcess::serve(&home, made, true, &[]);
     running.server.psql(NOTED_TABLE);
     let mut noted = Vec::new();
     for round in 0..ROUNDS {
@@ -41,7 +44,7 @@ fn acknowledged_rows_survive_a_device_that_forgets() {
         noted.extend(clients.finish());
         drop(running);
         let opened = EmbeddedCluster::open_on(storage.clone(), options()).expect("opened again");
-        running = InProcess::serve(&home, opened, false);
+        running = InProcess::serve(&home, opened, false, &[]);
         check_noted(&running.server, &noted, &format!("after round {round}"));
     }
     drop(running);

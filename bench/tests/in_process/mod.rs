@@ -11,7 +11,7 @@ use redoubt_error::PgResult;
 use redoubt_page::Lsn;
 use redoubt_session::settings::{Parameter, Settings, Source};
 use redoubt_session::{Durability, Instance};
-use redoubt_wire::{DEFAULT_HBA_FILE, Door, HbaRules, Listeners, Rules};
+use redoubt_wire::{DEFAULT_HBA_FILE, Door, HbaRules, Host, Listeners, Rules};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::pin::Pin;
@@ -23,7 +23,8 @@ use tokio::runtime::Runtime;
 pub struct InProcess {
     /// How clients find it.
     pub server: Server,
-    instance: Arc<Instance>,
+    /// For sessions without a socket.
+    pub host: Host,
     runtime: Option<Runtime>,
     _nodes: ClusterHandle,
 }
@@ -33,15 +34,22 @@ impl InProcess {
     #[allow(dead_code, reason = "not every test with such a server stores in a directory")]
     pub fn create(home: &Path) -> InProcess {
         let made = EmbeddedCluster::create(&home.join("volume"), EmbeddedOptions::default());
-        InProcess::serve(home, made.expect("a new volume"), true)
+        InProcess::serve(home, made.expect("a new volume"), true, &[])
     }
 
     /// Serves a cluster, with sockets and logs in `home`. A new one gets its catalogs first.
-    pub fn serve(home: &Path, (volume, nodes): (Volume, ClusterHandle), is_new: bool) -> InProcess {
+    pub fn serve(
+        home: &Path,
+        (volume, nodes): (Volume, ClusterHandle),
+        is_new: bool,
+        more_settings: &[(&str, &str)],
+    ) -> InProcess {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("threads can be started");
         let mut settings = Settings::default();
-        settings.set_base("autovacuum", "off", Source::CommandLine).expect("a known setting");
+        for (name, value) in [("autovacuum", "off")].iter().chain(more_settings) {
+            settings.set_base(name, value, Source::CommandLine).expect("a known setting");
+        }
         let pages = settings.int(Parameter::SharedBuffers) as usize;
         let shared: Arc<dyn PageVolume> = Arc::new(volume.clone());
         let engine = Engine::open(shared, pages, 1).expect("an engine");
@@ -56,16 +64,16 @@ impl InProcess {
         let instance = Instance::new(engine, Catalog::new(), settings, Box::new(End(volume)));
         let (port, here) = (unused_port(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let listeners = runtime.block_on(Listeners::bind(&[here], &[], port)).expect("the port is free");
-        let host = listeners.host(instance.clone(), door);
-        runtime.spawn(listeners.serve(host, std::future::pending()));
+        let host = listeners.host(instance, door);
+        runtime.spawn(listeners.serve(host.clone(), std::future::pending()));
         let server = Server::in_this_process(&home.join("volume"), port);
-        InProcess { server, instance, runtime: Some(runtime), _nodes: nodes }
+        InProcess { server, host, runtime: Some(runtime), _nodes: nodes }
     }
 }
 
 impl Drop for InProcess {
     fn drop(&mut self) {
-        self.instance.shut_down();
+        self.host.instance.shut_down();
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(Duration::from_secs(10));
         }

@@ -192,3 +192,85 @@ fn function_calls_are_answered_and_bad_ones_refused() {
     assert!(client.send(b'F', b"\0\0\x03\x67\0\0\0\x01\x7f\0\0\0"));
     assert_eq!(client.until_closed()[0].field(b'C').as_deref(), Some("08P01"));
 }
+
+fn pipeline(statements: &[&str]) -> Vec<u8> {
+    statements.iter().flat_map(|sql| [bind("", sql.as_bytes(), 0, &[]), execute("", 0)].concat()).collect()
+}
+
+#[test]
+fn no_answer_but_an_error_leaves_before_sync_or_flush() {
+    let server = start("before-sync", &[]);
+    let mut client = RawClient::session(server.port);
+    client.send_bytes(&pipeline(&["SELECT 1"]));
+    client.finish();
+    assert_eq!(client.until_closed(), []);
+    for (sql, end, expected) in [("SELECT 1", message(b'H', b""), "1"), ("SELECT 1/0", Vec::new(), "22012")] {
+        let mut client = RawClient::session(server.port);
+        ask(&mut client, "SET client_connection_check_interval = 0");
+        client.send_bytes(&[pipeline(&[sql]), end].concat());
+        client.finish();
+        assert_eq!(gist(&client.until_closed()), expected);
+    }
+}
+
+#[test]
+fn a_pipeline_commits_where_postgresql_does() {
+    let server = start("pipeline-commits", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "CREATE TABLE t (a int)");
+    let (insert, in_do, fail) =
+        ("INSERT INTO t VALUES (1)", "DO 'BEGIN INSERT INTO t VALUES (1); END'", "SELECT 1/0");
+    for (statements, answer, kept) in [
+        (&[in_do, "ROLLBACK"][..], "", ""),
+        (&[in_do, "COMMIT", fail], "22012", "1"),
+        (&[in_do, "ANALYZE t", fail], "22012", ""),
+        (&[insert, "DO 'BEGIN COMMIT; END'", insert, fail], "22012", "1"),
+        (&["SET TRANSACTION READ ONLY", insert], "25006", ""),
+        (&["CREATE DATABASE made", fail], "22012", ""),
+        (&["DROP DATABASE made"], "", ""),
+    ] {
+        assert_eq!(sync(client, &pipeline(statements)), answer, "{statements:?}");
+        assert_eq!(ask(client, "DELETE FROM t RETURNING a"), kept, "{statements:?}");
+    }
+    let query = message(b'Q', format!("{insert}\0").as_bytes());
+    assert_eq!(sync(client, &[pipeline(&[fail]), query].concat()), "22012");
+    assert_eq!(ask(client, "BEGIN; SELECT count(*) FROM t"), "0");
+    sync(client, &bind("early", insert.as_bytes(), 0, &[]));
+    ask(client, "SET TRANSACTION READ ONLY");
+    assert_eq!(sync(client, &message(b'P', format!("late\0{insert}\0\0\0").as_bytes())), "");
+    assert_eq!(sync(client, &execute("early", 0)), "25006");
+}
+
+#[test]
+fn an_unnamed_statement_is_read_anew_at_each_parse() {
+    let server = start("unnamed", &[]);
+    let client = &mut RawClient::session(server.port);
+    (0..3).for_each(|_| assert_eq!(run(client, b"SELECT 'now' = now()", 0, &[]), "t"));
+}
+
+#[test]
+fn a_session_loses_superuser_when_another_takes_it() {
+    let server = start("nosuperuser", &[]);
+    let client = &mut RawClient::session(server.port);
+    ask(client, "CREATE ROLE boss SUPERUSER; SET ROLE boss");
+    server.psql("ALTER ROLE boss NOSUPERUSER");
+    assert_eq!(ask(client, "ALTER ROLE boss SUPERUSER"), "42501");
+}
+
+#[test]
+fn a_transaction_hears_what_it_notified_before_it_listened() {
+    let server = start("listen-late", &[]);
+    assert!(RawClient::session(server.port).query("NOTIFY c; LISTEN c").iter().any(|told| told.kind == b'A'));
+}
+
+#[test]
+fn a_local_lock_timeout_ends_with_its_transaction() {
+    let server = start("local-timeout", &[]);
+    let [mut holder, mut client] = [(); 2].map(|()| RawClient::session(server.port));
+    ask(&mut holder, "SELECT pg_advisory_lock(1)");
+    ask(&mut client, "SET lock_timeout = 1; SET statement_timeout = '20s'");
+    for end in ["COMMIT", "ROLLBACK"] {
+        ask(&mut client, &format!("BEGIN; SET LOCAL lock_timeout = 0; {end}"));
+        assert_eq!(ask(&mut client, "SELECT pg_advisory_lock(1)"), "55P03");
+    }
+}

@@ -1,0 +1,158 @@
+//! The ways in which a client learns of a commit. `#` stands for a case's number, and ` / ` separates statements.
+
+use crate::peer::Protocol::{self, *};
+use redoubt_conformance::Dice;
+
+pub const SCHEMA: &str = "
+    CREATE TABLE t (id int PRIMARY KEY);
+    CREATE TABLE marks (id int PRIMARY KEY, mark text);
+    CREATE SEQUENCE s;
+    CREATE PROCEDURE put(id int, INOUT said text) LANGUAGE plpgsql AS
+        $$ BEGIN INSERT INTO t VALUES (id); COMMIT; END $$;
+    CREATE TABLE vital (id int);
+    CREATE FUNCTION insist() RETURNS trigger LANGUAGE plpgsql AS
+        $$ BEGIN INSERT INTO t VALUES (NEW.id); SET LOCAL synchronous_commit = on; RETURN NULL; END $$;
+    CREATE CONSTRAINT TRIGGER insist AFTER INSERT ON vital INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION insist();
+    CREATE TABLE replicated (id int PRIMARY KEY)";
+
+/// What one client does.
+#[derive(Debug)]
+pub struct Part {
+    pub protocol: Protocol,
+    /// Before flushes stop.
+    pub setup: String,
+    /// After they have.
+    pub request: String,
+    /// The text that tells it of the commit; none if its answer promises nothing.
+    pub sign: Option<&'static str>,
+}
+
+#[derive(Debug)]
+pub struct Case {
+    /// The one that commits, and perhaps one that looks on.
+    pub parts: Vec<Part>,
+    /// A condition that holds for ever once somebody has been told.
+    pub promise: &'static str,
+}
+
+const ROW: &str = "EXISTS (SELECT FROM t WHERE id = #)";
+const OPEN: &str = "BEGIN / INSERT INTO t VALUES (#)";
+const OFF: &str = "SET synchronous_commit = off";
+const ANY: &[Protocol] = &[Simple, Extended, Pipeline, Direct];
+const SOCKETS: &[Protocol] = &[Simple, Extended, Pipeline];
+
+/// Protocols, setup, request and sign.
+type Way = (&'static [Protocol], &'static str, &'static str, &'static str);
+
+const COMMITTERS: &[Way] = &[
+    (ANY, "", "INSERT INTO t VALUES (#)", "INSERT 0 1"),
+    (ANY, "", "INSERT INTO t VALUES (#) RETURNING 'told'", "told"),
+    (ANY, "", "CALL put(#, 'told')", "told"),
+    (ANY, OPEN, "COMMIT", "COMMIT"),
+    (ANY, OPEN, "SAVEPOINT a / COMMIT AND CHAIN", "COMMIT"),
+    (ANY, "", "BEGIN / INSERT INTO t VALUES (#) / COMMIT / nonsense", "COMMIT"),
+    (&[Simple], OPEN, "COMMIT; COMMIT", "no transaction"),
+    (&[Simple], OPEN, "COMMIT; SET nonsense = 1", "nonsense"),
+    (&[Simple], OPEN, "COMMIT; SELECT repeat('told', 100000)", "told"),
+    (SOCKETS, "", "COPY t FROM stdin\n#\n", "COPY 1"),
+    (SOCKETS, "", "COPY (INSERT INTO t VALUES (#) RETURNING id) TO stdout", "COPY 1"),
+    (SOCKETS, "LISTEN c#", "BEGIN / INSERT INTO t VALUES (#) / NOTIFY c#, 'told' / END", "told"),
+    (ANY, OFF, "BEGIN / SET LOCAL synchronous_commit = on / INSERT INTO t VALUES (#) / COMMIT", "COMMIT"),
+    (ANY, OFF, "INSERT INTO t SELECT # FROM set_config('synchronous_commit', 'local', true)", "INSERT"),
+    (ANY, OFF, "INSERT INTO vital VALUES (#)", "INSERT"),
+    (ANY, "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'", "COMMIT PREPARED '#'", "COMMIT"),
+];
+
+/// What a procedure does after its COMMIT.
+const AFTER_COMMIT: &[Way] = &[
+    (ANY, "", "", "DO"),
+    (ANY, "", "RAISE 'told';", "told"),
+    (ANY, "SET exit_on_error = on", "RAISE 'told';", "told"),
+    (SOCKETS, "", "RAISE NOTICE 'told';", "told"),
+    (SOCKETS, "", "ROLLBACK; RAISE WARNING 'told';", "told"),
+    (ANY, "", "SET synchronous_commit = off;", "DO"),
+];
+
+/// Those that promise something else than a row.
+const OTHERS: &[(Way, &str)] = &[
+    ((ANY, "", "SELECT setval('s', #)", "SELECT"), "(SELECT last_value >= # FROM s)"),
+    ((ANY, "SELECT setval('s', # - 1)", "SELECT nextval('s')", "SELECT"), "(SELECT last_value >= # FROM s)"),
+    ((ANY, "BEGIN", "SELECT setval('s', #) / ROLLBACK", "ROLLBACK"), "(SELECT last_value >= # FROM s)"),
+    ((ANY, OFF, "CREATE ROLE r#", "CREATE"), "to_regrole('r#') IS NOT NULL"),
+    ((ANY, OPEN, "PREPARE TRANSACTION '#'", "PREPARE"), "'#' IN (SELECT gid FROM pg_prepared_xacts)"),
+    (
+        (
+            ANY,
+            "BEGIN / INSERT INTO t VALUES (#) / PREPARE TRANSACTION '#'",
+            "ROLLBACK PREPARED '#'",
+            "ROLLBACK",
+        ),
+        "'#' NOT IN (SELECT gid FROM pg_prepared_xacts)",
+    ),
+];
+
+/// The transaction that the observers learn of.
+const OBSERVED: &str = "INSERT INTO marks VALUES (#, 'old') / BEGIN / INSERT INTO t VALUES (#) / \
+    UPDATE marks SET mark = 'told' WHERE id = # / SELECT pg_advisory_xact_lock(#) / NOTIFY c#, 'told'";
+
+const OBSERVERS: &[Way] = &[
+    (SOCKETS, "", "SELECT mark FROM marks WHERE id = #", "told"),
+    (SOCKETS, "LISTEN c#", "", "told"),
+    (ANY, "", "LISTEN c#", "LISTEN"),
+    (ANY, "", "INSERT INTO t VALUES (#)", "duplicate key"),
+    (ANY, "BEGIN", "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
+    (ANY, OFF, "INSERT INTO t VALUES (#) ON CONFLICT DO NOTHING", "INSERT 0 0"),
+    (ANY, "BEGIN", "DELETE FROM marks WHERE id = # AND mark = 'old'", "DELETE 0"),
+    (ANY, "BEGIN", "SELECT mark FROM marks WHERE id = # FOR UPDATE", "told"),
+    (ANY, "BEGIN / DECLARE c CURSOR FOR SELECT mark FROM marks WHERE id = # FOR SHARE", "FETCH c", "told"),
+    (SOCKETS, "BEGIN", "COPY (SELECT mark FROM marks WHERE id = # FOR UPDATE) TO stdout", "told"),
+    (ANY, "BEGIN ISOLATION LEVEL REPEATABLE READ / SELECT 1", "DELETE FROM marks WHERE id = #", "serialize"),
+    (ANY, "BEGIN", "SELECT 'told', pg_advisory_xact_lock(#)", "told"),
+    (
+        ANY,
+        "SELECT set_config('seen.xid', xmax::text, false) FROM marks WHERE id = #",
+        "SELECT pg_xact_status(current_setting('seen.xid')::xid8)",
+        "committed",
+    ),
+    (
+        SOCKETS,
+        "",
+        "DO $$ BEGIN INSERT INTO t VALUES (#); EXCEPTION WHEN unique_violation THEN RAISE INFO 'told'; END $$",
+        "told",
+    ),
+    (&[Replication], "", "START_REPLICATION SLOT stream LOGICAL 0/0", ":# mark[text]:'told'"),
+];
+
+pub fn random_case(dice: &mut Dice) -> Case {
+    match dice.roll(10) {
+        0..3 => Case { parts: vec![pick(dice, COMMITTERS)], promise: ROW },
+        3..5 => {
+            let mut part = pick(dice, AFTER_COMMIT);
+            let commit = dice.pick(&["COMMIT", "COMMIT AND CHAIN"]);
+            let level = dice.pick(&["on", "local", "remote_write", "remote_apply"]);
+            part.setup += *dice.pick(&["", " / SET synchronous_commit = off"]);
+            part.request = format!(
+                "DO $$ BEGIN SET LOCAL synchronous_commit = {level}; INSERT INTO t VALUES (#); {commit}; {} END $$",
+                part.request
+            );
+            Case { parts: vec![part], promise: ROW }
+        }
+        5 => {
+            let (way, promise) = *dice.pick(OTHERS);
+            Case { parts: vec![pick(dice, &[way])], promise }
+        }
+        _ => {
+            let mut committer = pick(dice, &[(ANY, OBSERVED, "COMMIT", "COMMIT")]);
+            if dice.in_hundred(20) {
+                committer.setup += " / SET LOCAL synchronous_commit = off";
+                committer.sign = None;
+            }
+            Case { parts: vec![committer, pick(dice, OBSERVERS)], promise: ROW }
+        }
+    }
+}
+
+fn pick(dice: &mut Dice, ways: &[Way]) -> Part {
+    let (protocols, setup, request, sign) = *dice.pick(ways);
+    Part { protocol: *dice.pick(protocols), setup: setup.into(), request: request.into(), sign: Some(sign) }
+}

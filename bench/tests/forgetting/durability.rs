@@ -1,0 +1,217 @@
+//! Nobody learns of a commit that is not durable.
+//!
+//! Each case stops the device's flushes, commits, and lets the sessions run until they have answered or wait for the
+//! quorum. No client may know of the commit then. Either the flushes go on and all must learn of it, or the machine is
+//! killed; all that was ever told must hold afterwards. `DURABILITY_SEED` is the first seed, and `DURABILITY_MINUTES`
+//! goes on with the following ones.
+
+use crate::cases::{Case, SCHEMA, random_case};
+use crate::in_process::InProcess;
+use crate::options;
+use crate::peer::{Peer, Protocol, ask};
+use redoubt_conformance::Dice;
+use redoubt_conformance::raw_client::RawClient;
+use redoubt_conformance::scratch_dir;
+use redoubt_embedded::EmbeddedCluster;
+use redoubt_io::forgetting::ForgettingStorage;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const CASES: usize = 300;
+const SETTINGS: &[(&str, &str)] =
+    &[("wal_level", "logical"), ("max_prepared_transactions", "300"), ("log_min_messages", "panic")];
+
+#[test]
+fn no_client_learns_of_a_commit_before_it_is_durable() {
+    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().expect(name));
+    let end = Instant::now() + Duration::from_secs(60 * number("DURABILITY_MINUTES", 0));
+    let home = scratch_dir("durability");
+    for seed in number("DURABILITY_SEED", 7).. {
+        println!("DURABILITY_SEED={seed}");
+        let faults = run(&home, seed);
+        assert!(faults.is_empty(), "DURABILITY_SEED={seed}\n{}", faults.join("\n"));
+        if Instant::now() >= end {
+            break;
+        }
+    }
+    std::fs::remove_dir_all(&home).expect("the directory can be removed");
+}
+
+#[test]
+fn an_asynchronous_commit_is_answered_at_once_and_seen_by_later_statements() {
+    let machine = Machine::create(&scratch_dir("asynchronous"));
+    let setup = statements("BEGIN / SET LOCAL synchronous_commit = off / INSERT INTO t VALUES (1)", 0);
+    let mut writer = machine.connect(Protocol::Simple, &setup);
+    let mut reader = machine.connect(Protocol::Simple, &[]);
+    machine.storage.hold_flushes();
+    writer.send(&["COMMIT".into()]);
+    wait_until("the commit is answered", || writer.is_answered());
+    reader.send(&["SELECT 'found' FROM t".into()]);
+    wait_until("the reader has begun", || reader.is_answered() || machine.waits(reader.pid));
+    machine.storage.release_flushes();
+    wait_until("the query is answered", || reader.is_answered());
+    assert!(reader.told().contains("found"));
+}
+
+fn run(home: &Path, seed: u64) -> Vec<String> {
+    let (mut dice, mut machine, mut publisher) =
+        (Dice::new(seed), Machine::create(home), Machine::create(home));
+    ask(&mut publisher.client, "CREATE PUBLICATION p FOR TABLE replicated");
+    let source = format!("host=127.0.0.1 port={} user=postgres", publisher.running.server.port);
+    ask(
+        &mut machine.client,
+        &format!("CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION p WITH (copy_data = false)"),
+    );
+    ask(&mut machine.client, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
+    let (mut faults, mut promises) = (Vec::new(), Vec::new());
+    for number in 10..10 + CASES {
+        let kill = dice.in_hundred(2).then(|| dice.roll(1 << 30) as u64);
+        let is_feedback = kill.is_none() && dice.in_hundred(2);
+        let promise = match is_feedback {
+            true => Some(machine.try_feedback(&mut publisher, number, &mut faults)),
+            false => machine.try_case(&random_case(&mut dice), number, kill, &mut faults),
+        };
+        promises.extend(promise.map(|promise| promise.replace('#', &number.to_string())));
+        if kill.is_some() || number == 9 + CASES {
+            machine = machine.restart(home, seed);
+            let broken = promises
+                .extract_if(.., |promise| ask(&mut machine.client, &format!("SELECT {promise}")) != "t");
+            faults.extend(broken.map(|promise| format!("lost in a crash: {promise}")));
+        }
+    }
+    faults
+}
+
+struct Machine {
+    client: RawClient,
+    running: InProcess,
+    storage: ForgettingStorage,
+}
+
+impl Machine {
+    fn create(home: &Path) -> Machine {
+        let storage = ForgettingStorage::new();
+        let made = EmbeddedCluster::create_on(storage.clone(), options()).expect("a new volume");
+        let mut machine = Machine::new(InProcess::serve(home, made, true, SETTINGS), storage);
+        ask(&mut machine.client, SCHEMA);
+        machine
+    }
+
+    fn new(running: InProcess, storage: ForgettingStorage) -> Machine {
+        running.host.instance.start_subscriptions().expect("a thread");
+        Machine { client: RawClient::session(running.server.port), running, storage }
+    }
+
+    fn restart(self, home: &Path, seed: u64) -> Machine {
+        let storage = self.storage.clone();
+        storage.kill(seed);
+        drop(self);
+        let opened = EmbeddedCluster::open_on(storage.clone(), options()).expect("opened again");
+        Machine::new(InProcess::serve(home, opened, false, SETTINGS), storage)
+    }
+
+    fn connect(&self, protocol: Protocol, setup: &[String]) -> Peer {
+        Peer::connect(&self.running.host, self.running.server.port, protocol, setup)
+    }
+
+    /// Whether a session waits for a flush. A query could not ask that: it might have to wait itself.
+    fn waits(&self, pid: i32) -> bool {
+        matches!(self.running.host.instance.wait_event(pid), Some(("IO", "QuorumCommit")))
+    }
+
+    /// Returns what has been promised to a client.
+    fn try_case(
+        &mut self,
+        case: &Case,
+        number: usize,
+        kill: Option<u64>,
+        faults: &mut Vec<String>,
+    ) -> Option<&'static str> {
+        let what = format!("case {number}: {case:?}");
+        if case.parts.iter().any(|part| part.protocol == Protocol::Replication) {
+            wait_until("the slot is free", || {
+                ask(&mut self.client, "SELECT active FROM pg_replication_slots") == "f"
+            });
+        }
+        let connect =
+            |part: &crate::cases::Part| self.connect(part.protocol, &statements(&part.setup, number));
+        let mut peers: Vec<_> = case.parts.iter().map(|part| (connect(part), part)).collect();
+        let knows =
+            |peer: &mut Peer, sign: &str| peer.told().contains(&sign.replace('#', &number.to_string()));
+        self.storage.hold_flushes();
+        for (peer, part) in &mut peers {
+            peer.send(&statements(&part.request, number));
+            wait_until(&what, || {
+                self.waits(peer.pid) || peer.is_answered() || part.sign.is_some_and(|sign| knows(peer, sign))
+            });
+        }
+        if let Some(seed) = kill {
+            self.storage.kill(seed);
+            wait_until(&what, || peers.iter().all(|(peer, _)| !self.waits(peer.pid)));
+        }
+        let is_early = peers.iter_mut().any(|(peer, part)| part.sign.is_some_and(|sign| knows(peer, sign)));
+        faults.extend(is_early.then(|| format!("told before the flush, {what}")));
+        if kill.is_some() {
+            return is_early.then_some(case.promise);
+        }
+        self.storage.release_flushes();
+        for (peer, part) in &mut peers {
+            let Some(sign) = part.sign else { continue };
+            wait_until(&what, || {
+                // A plain query has seen the state before the commit, and asks again.
+                if peer.is_answered() && !knows(peer, sign) {
+                    peer.send(&statements(&part.request, number));
+                }
+                knows(peer, sign)
+            });
+        }
+        Some(case.promise)
+    }
+
+    /// A subscriber's feedback lets its publisher forget a change.
+    fn try_feedback(
+        &mut self,
+        publisher: &mut Machine,
+        number: usize,
+        faults: &mut Vec<String>,
+    ) -> &'static str {
+        let mut worker = None;
+        wait_until("the worker streams", || {
+            worker =
+                ask(&mut self.client, "SELECT pid FROM pg_stat_subscription WHERE received_lsn IS NOT NULL")
+                    .parse()
+                    .ok();
+            worker.is_some()
+        });
+        self.storage.hold_flushes();
+        ask(&mut publisher.client, &format!("INSERT INTO replicated VALUES ({number})"));
+        let end = ask(&mut publisher.client, "SELECT pg_current_wal_lsn()");
+        let query = format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots");
+        let mut is_confirmed = || ask(&mut publisher.client, &query) == "t";
+        wait_until("the worker commits", || worker.is_some_and(|pid| self.waits(pid)) || is_confirmed());
+        faults.extend(is_confirmed().then(|| format!("confirmed before the flush, case {number}")));
+        self.storage.release_flushes();
+        wait_until("the change is confirmed", is_confirmed);
+        "EXISTS (SELECT FROM replicated WHERE id = #)"
+    }
+}
+
+impl Drop for Machine {
+    /// The nodes could not stop otherwise, after a failed assertion.
+    fn drop(&mut self) {
+        self.storage.release_flushes();
+    }
+}
+
+fn statements(text: &str, number: usize) -> Vec<String> {
+    text.split(" / ").filter(|sql| !sql.is_empty()).map(|sql| sql.replace('#', &number.to_string())).collect()
+}
+
+#[track_caller]
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "it never came about: {what}");
+        std::thread::park_timeout(Duration::from_micros(500));
+    }
+}

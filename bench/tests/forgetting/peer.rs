@@ -1,0 +1,146 @@
+//! A client that can be asked, without waiting, what it has been told so far.
+
+use redoubt_conformance::raw_client::{RawClient, message, startup};
+use redoubt_wire::{DirectSession, Host, Origin, Proof, Visitor};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread::JoinHandle;
+
+/// How statements reach the server.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Protocol {
+    Simple,
+    /// A Sync after each statement.
+    Extended,
+    /// A Flush after each statement, and one Sync.
+    Pipeline,
+    Replication,
+    /// The sessions behind the Data API and the console.
+    Direct,
+}
+
+pub struct Peer {
+    pub pid: i32,
+    link: Link,
+    received: Vec<u8>,
+    /// How many ReadyForQuery will end the answer.
+    expected: usize,
+}
+
+enum Link {
+    Socket(TcpStream, Protocol),
+    Idle(Box<DirectSession>),
+    Running(JoinHandle<Vec<u8>>),
+    Ended,
+}
+
+impl Peer {
+    /// Connects and runs statements that must succeed.
+    pub fn connect(host: &Host, port: u16, protocol: Protocol, setup: &[String]) -> Peer {
+        if protocol == Protocol::Direct {
+            let visitor = Visitor::plain(Origin::Local);
+            let mut direct = host.log_in(&visitor, "postgres", "", Proof::Signature, &[]).expect("a session");
+            setup.iter().for_each(|sql| drop(call(&mut direct, sql).expect(sql)));
+            return Peer::new(direct.session.process_id(), Link::Idle(Box::new(direct)));
+        }
+        let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
+        let mut client = RawClient::over(stream.try_clone().expect("a descriptor"));
+        let mode = if protocol == Protocol::Replication { "replication\0database\0" } else { "" };
+        client.send_bytes(&startup(format!("user\0postgres\0{mode}\0").as_bytes()));
+        let key = client.until_ready().into_iter().find(|message| message.kind == b'K').expect("a session");
+        setup.iter().for_each(|sql| drop(ask(&mut client, sql)));
+        stream.set_nonblocking(true).expect("a socket");
+        Peer::new(
+            i32::from_be_bytes(*key.body.first_chunk().expect("a process id")),
+            Link::Socket(stream, protocol),
+        )
+    }
+
+    fn new(pid: i32, link: Link) -> Peer {
+        Peer { pid, link, received: Vec::new(), expected: 0 }
+    }
+
+    /// Sends statements at once. A second line is the data of a COPY.
+    pub fn send(&mut self, statements: &[String]) {
+        let Link::Socket(stream, protocol) = &mut self.link else {
+            let Link::Idle(mut direct) = std::mem::replace(&mut self.link, Link::Ended) else { return };
+            let statements = statements.to_vec();
+            let run = move || {
+                let mut told = Vec::new();
+                statements.iter().for_each(|sql| {
+                    told.extend(call(&mut direct, sql).unwrap_or_else(|error| error).bytes())
+                });
+                told
+            };
+            let thread = std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES).spawn(run);
+            self.link = Link::Running(thread.expect("a thread"));
+            return;
+        };
+        let mut messages = Vec::new();
+        for (number, statement) in (1..).zip(statements) {
+            let (sql, data) = statement.split_once('\n').unwrap_or((statement, ""));
+            let is_simple = matches!(protocol, Protocol::Simple | Protocol::Replication);
+            if is_simple {
+                messages.push(message(b'Q', format!("{sql}\0").as_bytes()));
+            } else {
+                let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+                messages.extend([parse, message(b'B', &[0; 8]), message(b'E', &[0; 5])]);
+            }
+            if !data.is_empty() {
+                messages.extend([message(b'd', data.as_bytes()), message(b'c', b"")]);
+            }
+            let syncs = *protocol != Protocol::Pipeline || number == statements.len();
+            messages.extend((!is_simple).then(|| message(if syncs { b'S' } else { b'H' }, b"")));
+            self.expected += usize::from(syncs);
+        }
+        stream.write_all(&messages.concat()).expect("the server reads");
+    }
+
+    /// All that has arrived.
+    pub fn told(&mut self) -> String {
+        self.link = match std::mem::replace(&mut self.link, Link::Ended) {
+            Link::Socket(mut stream, protocol) => match stream.read_to_end(&mut self.received) {
+                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                    Link::Socket(stream, protocol)
+                }
+                _ => Link::Ended,
+            },
+            Link::Running(thread) if thread.is_finished() => {
+                self.received = thread.join().expect("the session does not panic");
+                Link::Ended
+            }
+            other => other,
+        };
+        String::from_utf8_lossy(&self.received).into_owned()
+    }
+
+    /// Whether it has asked something and has the whole answer, or its session has ended.
+    pub fn is_answered(&mut self) -> bool {
+        self.told();
+        if matches!(self.link, Link::Ended) {
+            return true;
+        }
+        let ready = self.received.windows(5).filter(|bytes| bytes == b"Z\0\0\0\x05").count();
+        ready > 0 && ready == self.expected
+    }
+}
+
+/// The first value that a statement returns. It must succeed.
+pub fn ask(client: &mut RawClient, sql: &str) -> String {
+    let answer = client.query(sql);
+    assert_eq!(answer.iter().find(|message| message.kind == b'E').map(|error| error.error()), None, "{sql}");
+    let value = answer.iter().find(|message| message.kind == b'D').and_then(|row| row.values()[0]);
+    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
+}
+
+/// The rows and the tag, or the error.
+fn call(direct: &mut DirectSession, sql: &str) -> Result<String, String> {
+    let mut rows = String::new();
+    let done = direct.exchange(|direct| {
+        direct.execute(sql, &[], &mut |_, row, _| {
+            rows += &format!("{row:?}");
+            Ok(())
+        })
+    });
+    done.map(|done| rows + &done.tag).map_err(|error| error.message().to_owned())
+}
