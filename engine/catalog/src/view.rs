@@ -5,6 +5,7 @@ mod cluster;
 mod collations;
 mod foreign;
 mod functions;
+mod key_comparison;
 mod privileges;
 mod publications;
 mod relations;

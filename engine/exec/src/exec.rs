@@ -18,6 +18,7 @@ use redoubt_functions::Datum;
 use redoubt_plan::explain::Measurements;
 use redoubt_plan::modify::RowLock;
 use redoubt_plan::{Plan, Slot};
+use redoubt_txn::Snapshot;
 use std::sync::Arc;
 
 /// What an execution keeps besides its nodes' own state.
@@ -37,6 +38,8 @@ pub(crate) struct Runtime {
     pub touched: Vec<Touched>,
     /// What EXPLAIN ANALYZE measures.
     pub meter: Option<Box<Meter>>,
+    /// In the action of a foreign key: the snapshot that must see every row that is changed.
+    pub crosscheck: Option<Arc<Snapshot>>,
 }
 
 /// An execution while it runs: plan, circumstances, frame.
@@ -62,12 +65,24 @@ pub(crate) struct Exec<'a> {
     pub touched: Vec<Touched>,
     /// What EXPLAIN ANALYZE measures; absent otherwise.
     pub meter: Option<Box<Meter>>,
+    /// In the action of a foreign key: the snapshot that must see every row that is changed.
+    pub crosscheck: Option<Arc<Snapshot>>,
 }
 
 impl<'a> Exec<'a> {
     pub(crate) fn resume(plan: &'a Plan, ctx: &'a ExecContext<'a>, runtime: Runtime) -> Self {
-        let Runtime { frame, arrays, subplans, ctes, work_tables, processed, events, touched, meter } =
-            runtime;
+        let Runtime {
+            frame,
+            arrays,
+            subplans,
+            ctes,
+            work_tables,
+            processed,
+            events,
+            touched,
+            meter,
+            crosscheck,
+        } = runtime;
         Exec {
             plan,
             shared_plan: None,
@@ -83,12 +98,25 @@ impl<'a> Exec<'a> {
             events,
             touched,
             meter,
+            crosscheck,
         }
     }
 
     pub(crate) fn suspend(self) -> Runtime {
-        let Exec { frame, arrays, subplans, ctes, work_tables, processed, events, touched, meter, .. } = self;
-        Runtime { frame, arrays, subplans, ctes, work_tables, processed, events, touched, meter }
+        let Exec {
+            frame,
+            arrays,
+            subplans,
+            ctes,
+            work_tables,
+            processed,
+            events,
+            touched,
+            meter,
+            crosscheck,
+            ..
+        } = self;
+        Runtime { frame, arrays, subplans, ctes, work_tables, processed, events, touched, meter, crosscheck }
     }
 
     /// Reads a slot.
@@ -168,6 +196,12 @@ impl Execution {
         }
     }
 
+    /// Fails with `40001` on changing a row that this snapshot does not see.
+    pub(crate) fn crosschecked(mut self, snapshot: Option<Arc<Snapshot>>) -> Execution {
+        self.runtime.crosscheck = snapshot;
+        self
+    }
+
     /// The state before the first row, for what drives the plan's nodes itself.
     pub(crate) fn into_runtime(self) -> Runtime {
         self.runtime
@@ -210,7 +244,9 @@ impl Execution {
         let (mut others, mut processed) = (rewritten.others.iter(), 0);
         for place in 0..=others.len() {
             let other = if rewritten.place == Some(place) { None } else { others.next() };
-            let mut started = other.map(|other| Execution::new(other.clone(), params));
+            let mut started = other.map(|other| {
+                Execution::new(other.clone(), params).crosschecked(self.runtime.crosscheck.clone())
+            });
             let execution = started.as_mut().unwrap_or(&mut *self);
             ctx.storage.relations.in_next_command(&ctx.storage.snapshot, &mut |ctx| {
                 while execution.step(ctx)? {

@@ -416,10 +416,12 @@ pub struct ForeignKey {
     pub desc: TupleDesc,
     /// The unique index on the referenced columns.
     pub index: Arc<IndexFacts>,
-    /// The schemas of the operators `referenced = referencing`, one per column.
-    pub equality_schemas: Vec<Arc<str>>,
-    /// Per column: the COLLATE that makes the referencing column compare as the referenced one, or nothing.
-    pub collate_clauses: Vec<String>,
+    /// The SQL condition that finds the rows which refer to the key `$1`, `$2`, ...
+    pub referencing_condition: String,
+    /// The one that finds the referenced row of referencing values; nothing if they can be looked up in `index`.
+    pub referenced_condition: Option<String>,
+    /// The same for values of the referenced columns.
+    pub same_key_condition: Option<String>,
     /// ON DELETE.
     pub on_delete: ForeignAction,
     /// ON UPDATE.

@@ -225,11 +225,10 @@ pub(super) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
     let operators = row.conpfeqop.as_deref().unwrap_or_default();
     let mut pairs = Vec::new();
     for ((own, other), operator) in own.iter().zip(target).zip(operators) {
-        let operator = operator_text(&scope.catalog(), *operator)?;
-        let collation = |relation: &Relation, attnum: i16| relation.desc.attrs[attnum as usize - 1].collation;
-        let collate =
-            scope.catalog().collate_clause(collation(table, *own), collation(referenced, *other))?;
-        pairs.push(format!("pk.{} {operator} fk.{}{collate}", name(referenced, *other), name(table, *own)));
+        let (left, right) = (format!("pk.{}", name(referenced, *other)), format!("fk.{}", name(table, *own)));
+        let (other, own) =
+            (&referenced.desc.attrs[*other as usize - 1], &table.desc.attrs[*own as usize - 1]);
+        pairs.push(scope.catalog().key_comparison(*operator, (&left, other), (&right, own))?);
     }
     let list: Vec<String> = own.iter().map(|attnum| format!("fk.{}", name(table, *attnum))).collect();
     let is_set: Vec<String> = list.iter().map(|column| format!("{column} IS NOT NULL")).collect();
@@ -246,14 +245,6 @@ pub(super) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
         if present { "NOT NULL" } else { "NULL" },
         is_set.join(if full { " OR " } else { " AND " }),
     ))
-}
-
-fn operator_text(catalog: &CatalogView<'_>, oid: Oid) -> PgResult<String> {
-    let row = catalog.operator_by_oid(oid)?;
-    let row = row.ok_or_else(|| PgError::internal(format!("cache lookup failed for operator {oid}")))?;
-    let schema = catalog.namespace_by_oid(row.oprnamespace)?;
-    let schema = schema.map_or_else(|| "pg_catalog".into(), |schema| schema.nspname.clone());
-    Ok(format!("OPERATOR({}.{})", quote_identifier(&schema), row.oprname))
 }
 
 /// What PostgreSQL cannot do with a partitioned table's foreign key either.

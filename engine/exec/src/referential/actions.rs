@@ -8,6 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid, TupleDesc, quote_identifier};
 use redoubt_plan::facts::{ForeignAction, ForeignKey};
 use redoubt_txn::{Isolation, Snapshot};
+use std::sync::Arc;
 
 impl Firing<'_> {
     /// Carries out a constraint's action.
@@ -18,28 +19,24 @@ impl Firing<'_> {
         new: Option<&[Datum]>,
     ) -> PgResult<()> {
         let action = if new.is_some() { key.on_update } else { key.on_delete };
-        if !matches!(action, ForeignAction::NoAction | ForeignAction::Restrict) {
-            self.check_same_rows(key, old)?;
-        }
         match action {
             // Another row may have taken the key over.
             ForeignAction::NoAction if self.key_is_back(key, old)? => Ok(()),
             ForeignAction::NoAction | ForeignAction::Restrict => self.refuse_if_referenced(key, old),
             ForeignAction::Cascade => match new {
                 None => {
-                    let text = format!("DELETE FROM {} WHERE {}", table(key), condition(key, 1));
-                    self.run_action(key, &text, &types(&key.referenced_desc, key), old).map(drop)
+                    let text = format!("DELETE FROM {} WHERE {}", table(key), key.referencing_condition);
+                    self.run_action(key, &text, &referenced_types(key), old).map(drop)
                 }
                 Some(new) => {
                     let text = format!(
                         "UPDATE {} SET {} WHERE {}",
                         table(key),
-                        assignments(key, &key.columns, |at| format!("${}", at + 1)),
-                        condition(key, key.columns.len() + 1)
+                        assignments(key, &key.columns, |at| format!("${}", old.len() + at + 1)),
+                        key.referencing_condition
                     );
-                    let own = types(&key.referenced_desc, key);
-                    let params: Vec<Datum> = new.iter().chain(old).cloned().collect();
-                    self.run_action(key, &text, &[own.clone(), own].concat(), &params).map(drop)
+                    self.run_action(key, &text, &referenced_types(key).repeat(2), &[old, new].concat())
+                        .map(drop)
                 }
             },
             ForeignAction::SetNull => self.set_columns(key, old, new.is_none(), "NULL"),
@@ -51,19 +48,10 @@ impl Firing<'_> {
         }
     }
 
-    /// Whether the referenced table has a row with this key again.
-    fn key_is_back(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
-        let as_referenced = ForeignKey {
-            desc: key.referenced_desc.clone(),
-            columns: key.referenced_columns.clone(),
-            ..key.clone()
-        };
-        self.find_referenced(&as_referenced, old)
-    }
-
     fn refuse_if_referenced(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
-        let text = format!("SELECT 1 FROM {} x WHERE {} FOR KEY SHARE OF x", table(key), condition(key, 1));
-        if self.run_action(key, &text, &types(&key.referenced_desc, key), old)? == 0 {
+        let text =
+            format!("SELECT 1 FROM {} x WHERE {} FOR KEY SHARE OF x", table(key), key.referencing_condition);
+        if !self.run_action(key, &text, &referenced_types(key), old)? {
             return Ok(());
         }
         let message = format!(
@@ -84,47 +72,42 @@ impl Firing<'_> {
             "UPDATE {} SET {} WHERE {}",
             table(key),
             assignments(key, columns, |_| value.to_owned()),
-            condition(key, 1)
+            key.referencing_condition
         );
-        self.run_action(key, &text, &types(&key.referenced_desc, key), old).map(drop)
+        self.run_action(key, &text, &referenced_types(key), old).map(drop)
     }
 
-    /// Under REPEATABLE READ the rows to be changed must be those that the transaction sees: changing rows that it
-    /// cannot see is a serialization failure, and overlooking them would leave them without their key.
-    fn check_same_rows(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<()> {
-        let txn = self.ctx.storage.txn;
-        if txn.isolation() == Isolation::ReadCommitted {
-            return Ok(());
-        }
-        let text = format!("SELECT 1 FROM {} x WHERE {}", table(key), condition(key, 1));
-        let types = types(&key.referenced_desc, key);
-        let seen = self.run_at(key.table, txn.statement_snapshot()?, &text, &types, old)?;
-        if seen == self.run_at(key.table, txn.latest_snapshot()?, &text, &types, old)? {
-            return Ok(());
-        }
-        Err(super::lookup::serialization())
-    }
-
-    /// Runs a statement over the latest rows of the referencing table to its end; says how many rows it returned.
-    fn run_action(&mut self, key: &ForeignKey, text: &str, types: &[Oid], params: &[Datum]) -> PgResult<u64> {
+    /// Runs a statement over the latest rows of the referencing table; says whether it returns a row.
+    fn run_action(
+        &mut self,
+        key: &ForeignKey,
+        text: &str,
+        types: &[Oid],
+        params: &[Datum],
+    ) -> PgResult<bool> {
         self.run_at(key.table, self.ctx.storage.txn.latest_snapshot()?, text, types, params)
     }
 
-    /// Whether a partitioned table has a row with these values (of the referencing columns' types); locks it.
-    pub(super) fn find_in_partitions(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
-        let text = format!(
-            "SELECT 1 FROM {}.{} x WHERE {} FOR KEY SHARE OF x",
-            quote_identifier(&key.referenced_schema),
-            quote_identifier(&key.referenced_name),
-            equalities(key, &key.referenced_desc, &key.referenced_columns, 1)
-        );
-        let types: Vec<Oid> =
-            key.columns.iter().map(|attno| key.desc.attrs[*attno as usize - 1].type_oid).collect();
-        // The latest rows at any isolation level, as they are the latest partitions.
-        Ok(self.run_at(key.referenced, self.ctx.storage.txn.latest_snapshot()?, &text, &types, values)? > 0)
+    /// Whether the referenced table has a row that satisfies a condition on these values; locks it.
+    pub(super) fn find_by_query(
+        &mut self,
+        key: &ForeignKey,
+        condition: &str,
+        types: &[Oid],
+        values: &[Datum],
+    ) -> PgResult<bool> {
+        let (only, snapshot) = match key.referenced_is_partitioned {
+            // The latest rows at any isolation level, as they are the latest partitions.
+            true => ("", self.ctx.storage.txn.latest_snapshot()?),
+            false => ("ONLY ", self.check_snapshot()?),
+        };
+        let (schema, name) =
+            (quote_identifier(&key.referenced_schema), quote_identifier(&key.referenced_name));
+        let text = format!("SELECT 1 FROM {only}{schema}.{name} x WHERE {condition} FOR KEY SHARE OF x");
+        self.run_at(key.referenced, snapshot, &text, types, values)
     }
 
-    /// Runs a statement as the owner of a table. Its events join the queue.
+    /// Runs a statement as the owner of a table, up to its first row. Its events join the queue.
     fn run_at(
         &mut self,
         table: Oid,
@@ -132,7 +115,7 @@ impl Firing<'_> {
         text: &str,
         types: &[Oid],
         params: &[Datum],
-    ) -> PgResult<u64> {
+    ) -> PgResult<bool> {
         let outer = self.ctx.storage;
         let storage = Storage {
             engine: outer.engine,
@@ -143,10 +126,15 @@ impl Firing<'_> {
             offload: outer.offload,
         };
         let context = ExecContext { env: self.ctx.env, storage: &storage };
-        let mut rows = 0;
+        let crosscheck = match outer.txn.isolation() {
+            Isolation::ReadCommitted => None,
+            _ => Some(Arc::new(outer.txn.statement_snapshot()?)),
+        };
+        let mut found = false;
         // Who may delete a row need not have any privilege on what refers to it.
         outer.relations.as_owner_of(table, &mut || {
             let plan = outer.relations.plan_internal(text, types)?;
+            let mut execution = Execution::new(plan.clone(), params).crosschecked(crosscheck.clone());
             if let Some(rewritten) = &plan.rewritten {
                 if rewritten.counted.is_none() {
                     let name = outer.relations.open(table)?.name;
@@ -154,20 +142,17 @@ impl Firing<'_> {
                     let error = redoubt_error::PgError::internal(message);
                     return Err(error.hint("This is most likely due to a rule having rewritten the query."));
                 }
-                return Execution::new(plan, params).next(&context).map(drop);
+                return execution.next(&context).map(drop);
             }
-            let mut x = Exec::resume(&plan, &context, Execution::new(plan.clone(), params).into_runtime());
+            let mut x = Exec::resume(&plan, &context, execution.into_runtime());
             (x.events, x.touched) = (std::mem::take(&mut self.events), std::mem::take(&mut self.touched));
-            let mut root = PlanState::new(&plan, plan.root);
-            while root.next(&mut x)? {
-                rows += 1;
-            }
+            found = PlanState::new(&plan, plan.root).next(&mut x)?;
             self.events = std::mem::take(&mut x.events);
             self.absorb(std::mem::take(&mut x.touched));
             Ok(())
         })?;
         outer.txn.advance_command()?;
-        Ok(rows)
+        Ok(found)
     }
 }
 
@@ -181,29 +166,6 @@ fn column(desc: &TupleDesc, attno: i16) -> String {
     quote_identifier(&desc.attrs[attno as usize - 1].name).to_string()
 }
 
-/// What finds the rows that refer to a key.
-fn condition(key: &ForeignKey, first: usize) -> String {
-    equalities(key, &key.desc, &key.columns, first)
-}
-
-/// `$1 = a AND $2 = b`, the parameters counted from `first`.
-fn equalities(key: &ForeignKey, desc: &TupleDesc, columns: &[i16], first: usize) -> String {
-    let parts: Vec<String> = columns
-        .iter()
-        .enumerate()
-        .map(|(at, attno)| {
-            let schema = quote_identifier(&key.equality_schemas[at]);
-            format!(
-                "${} OPERATOR({schema}.=) {}{}",
-                first + at,
-                column(desc, *attno),
-                key.collate_clauses[at]
-            )
-        })
-        .collect();
-    parts.join(" AND ")
-}
-
 fn assignments(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> String) -> String {
     let parts: Vec<String> = columns
         .iter()
@@ -214,6 +176,10 @@ fn assignments(key: &ForeignKey, columns: &[i16], value: impl Fn(usize) -> Strin
 }
 
 /// The types of the referenced columns, which the parameters have.
-fn types(desc: &TupleDesc, key: &ForeignKey) -> Vec<Oid> {
-    key.referenced_columns.iter().map(|attno| desc.attrs[*attno as usize - 1].type_oid).collect()
+pub(super) fn referenced_types(key: &ForeignKey) -> Vec<Oid> {
+    types_of(&key.referenced_desc, &key.referenced_columns)
+}
+
+pub(super) fn types_of(desc: &TupleDesc, columns: &[i16]) -> Vec<Oid> {
+    columns.iter().map(|attno| desc.attrs[*attno as usize - 1].type_oid).collect()
 }

@@ -1,10 +1,11 @@
 //! Looking a key up in the table it refers to.
 
 use super::Firing;
+use super::actions::{referenced_types, types_of};
 use crate::index_key::{encode_column, encode_key, key_type};
 use redoubt_access::{BTreeScan, Direction, FetchBuf, KeyRange, Tid, TmResult, deform};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io};
+use redoubt_functions::{Attribute, Datum, Oid, TupleDesc, io, types};
 use redoubt_plan::facts::ForeignKey;
 use redoubt_txn::{Isolation, LockWait, RowLockMode, Snapshot};
 
@@ -40,10 +41,22 @@ impl Firing<'_> {
 
     /// Whether the referenced table has a row with these values (of the referencing columns' types),
     /// which is locked FOR KEY SHARE.
-    pub(super) fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
-        if key.referenced_is_partitioned {
-            return self.find_in_partitions(key, values);
+    fn find_referenced(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
+        match &key.referenced_condition {
+            Some(condition) => self.find_by_query(key, condition, &types_of(&key.desc, &key.columns), values),
+            None => self.find_in_index(key, values),
         }
+    }
+
+    /// Whether the referenced table has a row with a key again that another row has given up.
+    pub(super) fn key_is_back(&mut self, key: &ForeignKey, old: &[Datum]) -> PgResult<bool> {
+        match &key.same_key_condition {
+            Some(condition) => self.find_by_query(key, condition, &referenced_types(key), old),
+            None => self.find_in_index(key, old),
+        }
+    }
+
+    fn find_in_index(&mut self, key: &ForeignKey, values: &[Datum]) -> PgResult<bool> {
         let Some(search) = self.search_key(key, values)? else { return Ok(false) };
         let storage = self.ctx.storage;
         let table = storage.relations.open(key.referenced)?;
@@ -93,28 +106,10 @@ impl Firing<'_> {
         for column in &key.index.columns[..key.index.key_columns] {
             let at = key.referenced_columns.iter().position(|attno| *attno == column.attno);
             let at = at.ok_or_else(|| PgError::internal("a foreign key's index has other columns"))?;
-            let from = key.desc.attrs[key.columns[at] as usize - 1].type_oid;
-            let Some(value) = self.converted(from, key_type(column), &values[at])? else { return Ok(None) };
+            let Some(value) = with_width_of(key_type(column), &values[at]) else { return Ok(None) };
             encode_column(column, &value, &mut search)?;
         }
         Ok(Some(search))
-    }
-
-    /// A value as one of the index column's type. Foreign keys only compare across types where an
-    /// implicit cast leads from one to the other, which text does as well.
-    fn converted(&self, from: u32, to: u32, value: &Datum) -> PgResult<Option<Datum>> {
-        let same_kind = from == to
-            || redoubt_functions::is_string_type(from) && redoubt_functions::is_string_type(to)
-            || redoubt_functions::builtin_type(from).is_none() && !matches!(value, Datum::Extension { .. });
-        if same_kind {
-            return Ok(Some(value.clone()));
-        }
-        let text = io::output_string(value, from, self.ctx.env)?;
-        match io::input(to, -1, &text, self.ctx.env) {
-            Ok(value) => Ok(Some(value)),
-            Err(error) if error.code() == code::NUMERIC_VALUE_OUT_OF_RANGE => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     /// Whether a referenced row has the key that is looked for.
@@ -150,6 +145,22 @@ impl Firing<'_> {
     }
 }
 
+/// An integer as one of this type, if it is in its range; any other value as it is.
+fn with_width_of(type_oid: Oid, value: &Datum) -> Option<Datum> {
+    let number = match *value {
+        Datum::Int2(number) => i64::from(number),
+        Datum::Int4(number) => i64::from(number),
+        Datum::Int8(number) => number,
+        _ => return Some(value.clone()),
+    };
+    match type_oid {
+        types::INT2 => number.try_into().ok().map(Datum::Int2),
+        types::INT4 => number.try_into().ok().map(Datum::Int4),
+        types::INT8 => Some(Datum::Int8(number)),
+        _ => Some(value.clone()),
+    }
+}
+
 fn violation(key: &ForeignKey) -> PgError {
     let message = format!(
         "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
@@ -160,6 +171,6 @@ fn violation(key: &ForeignKey) -> PgError {
         .constraint(&*key.name)
 }
 
-pub(super) fn serialization() -> PgError {
+fn serialization() -> PgError {
     PgError::new(code::T_R_SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }

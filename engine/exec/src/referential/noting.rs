@@ -127,7 +127,13 @@ fn referencing(key: &ForeignKey, old: Option<&[Datum]>, new: Option<&[Datum]>) -
     let (new, columns) = (new?, &key.columns);
     let nulls = pick(new, columns).filter(|value| value.is_null()).count();
     let exempt = if key.match_full { nulls == columns.len() } else { nulls > 0 };
-    if exempt || old.is_some_and(|old| same_values(&key.desc, columns, old, new)) {
+    // Values that are equal in their own type may differ in the referenced one.
+    let is_unchanged = |old: &[Datum]| {
+        same_values(&key.desc, columns, old, new)
+            && (key.referenced_condition.is_none()
+                || pick(old, columns).zip(pick(new, columns)).all(look_alike))
+    };
+    if exempt || old.is_some_and(is_unchanged) {
         return None;
     }
     Some((None, Some(pick(new, columns).cloned().collect())))

@@ -1,10 +1,12 @@
 //! Foreign keys.
 
 use super::CatalogFacts;
-use crate::facts::{ForeignAction, ForeignKey};
+use crate::facts::{ForeignAction, ForeignKey, IndexFacts};
 use redoubt_catalog::Relation;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_error::{PgError, PgResult};
+use redoubt_functions::collation::for_equality;
+use redoubt_functions::{Attribute, Oid, quote_identifier, types};
 use std::sync::Arc;
 
 impl CatalogFacts<'_> {
@@ -35,16 +37,18 @@ impl CatalogFacts<'_> {
         let index = self.view.index_by_oid(row.conindid)?.ok_or_else(|| {
             PgError::internal(format!("foreign key {} has no index on the table it refers to", row.conname))
         })?;
-        let schema_of = |operator: &_| {
-            self.schema_name(self.view.operator_by_oid(*operator)?.map_or(0, |row| row.oprnamespace))
+        let index = Arc::new(self.index_facts(&referenced, &index)?);
+        let (own, other) = (attributes(&table, &row.conkey), attributes(&referenced, &row.confkey));
+        let lookup = |operators: &Option<Vec<Oid>>, given: &[&Attribute]| -> PgResult<Option<String>> {
+            if referenced.kind != 'p' && self.are_index_keys(&index, row, &other, given)? {
+                return Ok(None);
+            }
+            self.key_condition(operators, &other, given, Searched::Referenced).map(Some)
         };
-        let collation = |table: &Relation, attno: &i16| table.desc.attrs[*attno as usize - 1].collation;
-        let pairs = row.conkey.iter().flatten().zip(row.confkey.iter().flatten());
-        let clauses = pairs.map(|(own, other)| {
-            self.view.collate_clause(collation(&table, own), collation(&referenced, other))
-        });
         Ok(ForeignKey {
-            collate_clauses: clauses.collect::<PgResult<_>>()?,
+            referencing_condition: self.key_condition(&row.conpfeqop, &other, &own, Searched::Referencing)?,
+            referenced_condition: lookup(&row.conpfeqop, &own)?,
+            same_key_condition: lookup(&row.conppeqop, &other)?,
             oid: row.oid,
             name: row.conname.clone(),
             table: row.conrelid,
@@ -59,14 +63,72 @@ impl CatalogFacts<'_> {
             referenced_columns: row.confkey.clone().unwrap_or_default(),
             referenced_desc: referenced.desc.clone(),
             desc: table.desc.clone(),
-            index: Arc::new(self.index_facts(&referenced, &index)?),
-            equality_schemas: row.conpfeqop.iter().flatten().map(schema_of).collect::<PgResult<_>>()?,
+            index,
             on_delete: action(row.confdeltype),
             on_update: action(row.confupdtype),
             delete_set_columns: row.confdelsetcols.clone().unwrap_or_default(),
             match_full: row.confmatchtype == 'f',
         })
     }
+
+    /// Compares the searched table's columns with parameters of the other's types.
+    fn key_condition(
+        &self,
+        operators: &Option<Vec<Oid>>,
+        referenced: &[&Attribute],
+        referencing: &[&Attribute],
+        searched: Searched,
+    ) -> PgResult<String> {
+        let mut parts = Vec::new();
+        for (at, operator) in operators.iter().flatten().enumerate() {
+            let (left, right, parameter) = (referenced[at], referencing[at], format!("${}", at + 1));
+            let (left_text, right_text) = match searched {
+                Searched::Referenced => (quote_identifier(&left.name).to_string(), parameter),
+                Searched::Referencing => (parameter, quote_identifier(&right.name).to_string()),
+            };
+            parts.push(self.view.key_comparison(*operator, (&left_text, left), (&right_text, right))?);
+        }
+        Ok(parts.join(" AND "))
+    }
+
+    /// Whether values of the `given` columns are keys of the index, but for the width of integers.
+    fn are_index_keys(
+        &self,
+        index: &IndexFacts,
+        row: &PgConstraint,
+        referenced: &[&Attribute],
+        given: &[&Attribute],
+    ) -> PgResult<bool> {
+        let representation = |column: &Attribute| -> PgResult<Oid> {
+            Ok(match self.view.base_type(column.type_oid, -1)?.0 {
+                types::INT2 | types::INT4 => types::INT8,
+                types::VARCHAR => types::TEXT,
+                other => other,
+            })
+        };
+        for ((attno, referenced), given) in row.confkey.iter().flatten().zip(referenced).zip(given) {
+            let Some(column) = index.columns.iter().find(|column| column.attno == *attno) else {
+                return Ok(false);
+            };
+            let compares_alike = column.collation == referenced.collation
+                || for_equality(self.env, column.collation)? == for_equality(self.env, referenced.collation)?;
+            if !compares_alike || representation(referenced)? != representation(given)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// The table of a foreign key that a condition is over.
+#[derive(Clone, Copy)]
+enum Searched {
+    Referenced,
+    Referencing,
+}
+
+fn attributes<'r>(table: &'r Relation, columns: &Option<Vec<i16>>) -> Vec<&'r Attribute> {
+    columns.iter().flatten().map(|attno| &table.desc.attrs[*attno as usize - 1]).collect()
 }
 
 fn action(code: char) -> ForeignAction {

@@ -1,0 +1,50 @@
+//! How a foreign key compares values, as SQL.
+
+use super::CatalogView;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Attribute, Oid, quote_identifier};
+
+impl CatalogView<'_> {
+    /// A condition that applies exactly this operator, under the referenced column's collation. Each operand is its
+    /// text and the column whose type it has.
+    ///
+    /// # Errors
+    /// Those of reading pages.
+    pub fn key_comparison(
+        &self,
+        operator: Oid,
+        referenced: (&str, &Attribute),
+        referencing: (&str, &Attribute),
+    ) -> PgResult<String> {
+        let row = self.operator_by_oid(operator)?.ok_or_else(|| missing("operator", operator))?;
+        Ok(format!(
+            "{} OPERATOR({}.{}) {}{}",
+            self.key_operand(referenced, row.oprleft)?,
+            self.quoted_schema(row.oprnamespace)?,
+            row.oprname,
+            self.key_operand(referencing, row.oprright)?,
+            self.collate_clause(referencing.1.collation, referenced.1.collation)?,
+        ))
+    }
+
+    /// Without the cast, another operator of the same name might fit better.
+    fn key_operand(&self, (text, column): (&str, &Attribute), declared: Oid) -> PgResult<String> {
+        let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| missing("type", oid));
+        let is_polymorphic = type_of(declared)?.row.typtype == 'p';
+        let wanted = if is_polymorphic { self.base_type(column.type_oid, -1)?.0 } else { declared };
+        if wanted == column.type_oid {
+            return Ok(text.to_owned());
+        }
+        let row = &type_of(wanted)?.row;
+        Ok(format!("{text}::{}.{}", self.quoted_schema(row.typnamespace)?, quote_identifier(&row.typname)))
+    }
+
+    fn quoted_schema(&self, oid: Oid) -> PgResult<String> {
+        let schema = self.namespace_by_oid(oid)?.ok_or_else(|| missing("namespace", oid))?;
+        Ok(quote_identifier(&schema.nspname).to_string())
+    }
+}
+
+fn missing(kind: &str, oid: Oid) -> PgError {
+    PgError::internal(format!("cache lookup failed for {kind} {oid}"))
+}
