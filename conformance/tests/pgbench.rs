@@ -2,7 +2,7 @@
 //! agree, and kills in the middle of it that lose nothing.
 
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
-use redoubt_conformance::{Server, pgbench, scratch_dir};
+use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use std::process::{Command, Stdio};
 
 /// The four tables' balances, which TPC-B keeps equal.
@@ -61,6 +61,23 @@ fn every_load_protocol_and_number_of_clients() {
     server.psql("VACUUM ANALYZE");
     assert_eq!(balances(&server), sums);
     assert_eq!(server.psql("SELECT count(*) FROM pgbench_accounts"), "200000");
+}
+
+#[test]
+fn concurrent_increments_through_a_semi_join_all_count() {
+    for (name, mode) in [("increments", &[][..]), ("increments-processes", &["--processes"])] {
+        let home = scratch_dir(name);
+        let server = Server::start_with(&home.join("data"), unused_port(), mode);
+        server.psql(
+            "CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE m (team int, id int); CREATE INDEX ON m (team);
+             INSERT INTO a SELECT i, 0 FROM generate_series(0, 4999) i; INSERT INTO m SELECT id / 2, id FROM a; ANALYZE a, m",
+        );
+        let script = home.join("increment.sql");
+        std::fs::write(&script, "UPDATE a SET n = n + 1 WHERE id IN (SELECT id FROM m WHERE team = 0)")
+            .expect("the scratch directory is writable");
+        run(&server, &["-n", "-c", "4", "-t", "250", "-f", &script.to_string_lossy()]);
+        assert_eq!(server.psql("SELECT array_agg(n) FROM a WHERE n > 0"), "{1000,1000}", "{name}");
+    }
 }
 
 /// Kills under TPC-B, with four clients beside it that note each row that was acknowledged.

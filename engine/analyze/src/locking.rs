@@ -76,7 +76,8 @@ fn lock_all(query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
     Ok(())
 }
 
-/// A table's rows are locked; a subquery's clause goes to all of its tables.
+/// A table's rows are locked; a subquery's clause goes to all of its tables. The subquery is marked too: the planner
+/// may then lock its rows at this level, after the joins and the sort.
 fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<()> {
     let entry = &mut query.rtable[rt];
     if entry.perms_relid != 0 {
@@ -84,7 +85,7 @@ fn lock_entry(query: &mut Query, rt: usize, locking: &ast::Locking) -> PgResult<
     }
     if let RteKind::Subquery(inner) = &mut entry.kind {
         check_lockable(inner, locking.strength.as_str())?;
-        return lock_all(inner, locking);
+        lock_all(inner, locking)?;
     }
     let strength = match locking.strength {
         ast::LockStrength::KeyShare => LockStrength::KeyShare,

@@ -2,9 +2,10 @@
 
 use crate::exec::Exec;
 use crate::nodes;
-use crate::recheck::Candidate;
-use crate::table::{TableRow, deliver_row};
+use crate::recheck::CandidateScan;
+use crate::table::TableRow;
 use redoubt_error::PgResult;
+use redoubt_plan::modify::Recheck;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
 /// The state of one node. Rows are not passed: a node that answers true has written its row's
@@ -32,24 +33,31 @@ pub(crate) struct PlanState {
     id: NodeId,
     filtered: bool,
     projected: bool,
-    /// The FROM item that a scan stands for.
-    range: Option<usize>,
-    /// While a row is checked again: the item's one row has been delivered.
-    delivered: bool,
     node: Box<dyn Node>,
 }
 
 impl PlanState {
     /// The state of a node and, in it, of its children, before the first row.
     pub(crate) fn new(plan: &Plan, id: NodeId) -> PlanState {
+        PlanState::around(plan, id, build(plan, id))
+    }
+
+    /// The same with scans that deliver the execution's candidates.
+    pub(crate) fn for_recheck(plan: &Plan, id: NodeId, recheck: &Recheck) -> PlanState {
+        let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
+            Some(range) => Box::new(CandidateScan::new(id, range)),
+            None => build_over(plan, id, &|child| PlanState::for_recheck(plan, child, recheck)),
+        };
+        PlanState::around(plan, id, state)
+    }
+
+    fn around(plan: &Plan, id: NodeId, state: Box<dyn Node>) -> PlanState {
         let node = &plan.nodes[id.index()];
         PlanState {
             id,
             filtered: node.filter.is_some(),
             projected: !node.project.steps.is_empty(),
-            range: range_of(&node.kind),
-            delivered: false,
-            node: build(plan, id),
+            node: state,
         }
     }
 
@@ -82,9 +90,7 @@ impl PlanState {
     #[inline]
     fn next_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         loop {
-            let candidate = x.candidates.is_some() && self.has_candidate(x);
-            let found = if candidate { self.next_candidate(x)? } else { self.node.next(x)? };
-            if !found {
+            if !self.node.next(x)? {
                 return Ok(false);
             }
             if self.filtered {
@@ -102,50 +108,8 @@ impl PlanState {
         }
     }
 
-    #[cold]
-    fn has_candidate(&self, x: &Exec<'_>) -> bool {
-        let Some(range) = self.range else { return false };
-        x.candidates.as_ref().is_some_and(|candidates| candidates.contains_key(&range))
-    }
-
-    /// Delivers the one row that stands for this scan while a row is checked again.
-    #[cold]
-    fn next_candidate(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        if std::mem::replace(&mut self.delivered, true) {
-            return Ok(false);
-        }
-        let range = self.range.expect("only scans have candidates");
-        let candidates = x.candidates.take().expect("a row is being checked again");
-        let candidate = &candidates[&range];
-        let place = if let Candidate::Row { tid, .. } = candidate { Some(*tid) } else { None };
-        let result = match candidate {
-            Candidate::Nothing => Ok(false),
-            Candidate::Values(values) => {
-                for (slot, value) in values {
-                    x.set(*slot, value.clone());
-                }
-                Ok(true)
-            }
-            Candidate::Row { tid, bytes } => deliver_row(x, self.id, *tid, bytes),
-        };
-        x.candidates = Some(candidates);
-        if !result? {
-            return Ok(false);
-        }
-        // The conditions that a scan finds its rows by are no part of the filter.
-        match &x.plan.nodes[self.id.index()].kind {
-            NodeKind::IndexScan(node) => x.run(&node.recheck.program),
-            NodeKind::BitmapHeapScan(node) => x.run(&node.recheck.program),
-            NodeKind::TidScan(node) if node.exprs.iter().all(|expr| expr.current_of().is_none()) => {
-                place.map_or(Ok(true), |place| crate::nodes::tid_scan::reads(x, node, place))
-            }
-            _ => Ok(true),
-        }
-    }
-
     /// Starts over.
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
-        self.delivered = false;
         if let Some(meter) = &mut x.meter {
             meter.end_loop(self.id);
         }
@@ -162,23 +126,11 @@ impl PlanState {
     }
 }
 
-/// The FROM item that a scan node stands for.
-fn range_of(kind: &NodeKind) -> Option<usize> {
-    match kind {
-        NodeKind::SeqScan(node) => Some(node.scan.range),
-        NodeKind::IndexScan(node) => Some(node.scan.range),
-        NodeKind::BitmapHeapScan(node) => Some(node.scan.range),
-        NodeKind::TidScan(node) => Some(node.scan.range),
-        NodeKind::SubqueryScan { range, .. } => Some(*range),
-        NodeKind::FunctionScan(node) => Some(node.range),
-        NodeKind::ValuesScan(node) => Some(node.range),
-        NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range),
-        _ => None,
-    }
+pub(crate) fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
+    build_over(plan, id, &|child| PlanState::new(plan, child))
 }
 
-pub(crate) fn build(plan: &Plan, id: NodeId) -> Box<dyn Node> {
-    let child = |id: NodeId| PlanState::new(plan, id);
+fn build_over(plan: &Plan, id: NodeId, child: &dyn Fn(NodeId) -> PlanState) -> Box<dyn Node> {
     match &plan.nodes[id.index()].kind {
         NodeKind::Result { child: inner, .. } => {
             Box::new(nodes::result::ResultState::new(id, inner.map(child)))

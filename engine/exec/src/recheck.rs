@@ -2,121 +2,117 @@
 //!
 //! READ COMMITTED takes the newest version of a row that somebody else has changed, provided that it
 //! still satisfies the statement. To find out, the plan below the ModifyTable or LockRows node runs
-//! once more in an execution of its own, in which each FROM item of the statement delivers just one
-//! row: the newest version for the locked table, the row that it was joined with for all others.
+//! once more with new node states, and each FROM item of the statement delivers just one row: the newest
+//! version for the locked table, the row that it was joined with for all others. Subqueries in expressions
+//! and WITH queries keep their states, so what a statement computes once is not computed again.
 
 use crate::exec::Exec;
-use crate::node::PlanState;
-use crate::spill::tuple_store::TupleStore;
+use crate::node::{Node, PlanState};
+use crate::table::deliver_row;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
-use redoubt_plan::modify::{SourceMark, TreeMembers};
-use redoubt_plan::{NodeId, Slot};
-use rustc_hash::FxHashMap;
+use redoubt_plan::modify::{MarkedRow, Recheck, SourceMark};
+use redoubt_plan::range::RangeKind;
+use redoubt_plan::{NodeId, NodeKind, Slot, SlotSet};
+use std::sync::Arc;
 
-/// The one row that a FROM item delivers.
-pub(crate) enum Candidate {
-    /// A version of a table's row.
-    Row {
-        /// Its place.
-        tid: Tid,
-        /// Its bytes.
-        bytes: Vec<u8>,
-    },
-    /// Values of something that is no table.
-    Values(Vec<(Slot, Datum)>),
-    /// No row: the item was null-extended by an outer join.
-    Nothing,
+/// The one row that a FROM item delivers. An item that was null-extended by an outer join has none.
+pub(crate) struct Candidate {
+    /// The item's range-table entry.
+    item: usize,
+    /// The table that the row is in; 0 if the item is no table.
+    table: Oid,
+    row: Row,
 }
 
-/// What the FROM items deliver while a row is checked again, by range-table entry.
-pub(crate) type Candidates = FxHashMap<usize, Candidate>;
+enum Row {
+    Version(Tid, Vec<u8>),
+    Values(Vec<(Slot, Datum)>),
+}
+
+/// What the FROM items deliver while a row is checked again.
+pub(crate) type Candidates = Arc<[Candidate]>;
+
+impl Candidate {
+    /// A version of a table's row.
+    pub(crate) fn version(item: usize, table: Oid, tid: Tid, row: &FetchBuf) -> Candidate {
+        Candidate { item, table, row: Row::Version(tid, row.bytes().to_vec()) }
+    }
+}
 
 impl<'a> Exec<'a> {
-    /// The rows that the other FROM items had when the current row came.
-    pub(crate) fn current_candidates(&self, marks: &[SourceMark]) -> PgResult<Candidates> {
-        let mut candidates = Candidates::default();
-        for mark in marks {
-            let (mut range, mut relid) = (mark.range, mark.relid);
-            let candidate = match mark.ctid {
-                None => {
-                    let values = mark.slots.iter().map(|slot| (*slot, self.get(*slot).clone()));
-                    Candidate::Values(values.collect())
-                }
-                Some(ctid) => match self.get(ctid) {
-                    Datum::Tid(place) => {
-                        let tid = Tid::new(place.block, place.slot);
-                        (range, relid) =
-                            self.row_source((range, relid), mark.tree.as_ref(), &mut candidates)?;
-                        let table = self.ctx.storage.relations.open(relid)?;
-                        let mut buf = FetchBuf::default();
-                        if table.heap.fetch_any(tid, &mut buf)? {
-                            Candidate::Row { tid, bytes: buf.bytes().to_vec() }
-                        } else {
-                            Candidate::Nothing
-                        }
-                    }
-                    _ => Candidate::Nothing,
-                },
-            };
-            candidates.insert(range, candidate);
-            if matches!(candidates[&range], Candidate::Nothing) {
-                nowhere(mark.tree.as_ref(), &mut candidates);
+    /// Runs `input` over the rows that its current row was made of, with `newer` ones for some items. If a row comes
+    /// out, it takes the current one's place, which is saved in `original` unless that holds an earlier one.
+    #[cold]
+    pub(crate) fn recheck(
+        &mut self,
+        input: NodeId,
+        recheck: &Recheck,
+        newer: Vec<Candidate>,
+        original: &mut Option<Vec<Datum>>,
+    ) -> PgResult<bool> {
+        let mut candidates = newer;
+        for mark in &recheck.marks {
+            if candidates.iter().all(|candidate| candidate.item != mark.range) {
+                candidates.extend(self.marked_row(mark)?);
             }
         }
-        Ok(candidates)
+        // The input's own states are in the middle of their rows.
+        let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
+        let outer = (self.candidates.replace(candidates.into()), self.meter.take());
+        let found = PlanState::for_recheck(self.plan, input, recheck).next(self);
+        (self.candidates, self.meter) = outer;
+        let row = found?.then(|| self.read_live(input));
+        saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
+        let Some(row) = row else { return Ok(false) };
+        original.get_or_insert_with(|| self.read_live(input));
+        self.write_live(input, row);
+        Ok(true)
     }
 
-    /// The range-table entry and table that a FROM item's current row is in. The other tables of a tree get no row.
-    pub(crate) fn row_source(
-        &self,
-        item: (usize, Oid),
-        tree: Option<&TreeMembers>,
-        candidates: &mut Candidates,
-    ) -> PgResult<(usize, Oid)> {
-        let Some(tree) = tree else { return Ok(item) };
-        nowhere(Some(tree), candidates);
-        let found = match self.get(tree.tableoid) {
-            Datum::Oid(relid) => tree.tables.iter().find(|(_, table)| table == relid).copied(),
-            _ => None,
-        };
-        found.ok_or_else(|| PgError::internal("a row of an inheritance tree has no table"))
-    }
-
-    /// Runs the subtree over these rows. If a row comes out, the values of the subtree's live slots.
-    pub(crate) fn recheck(&mut self, child: NodeId, candidates: Candidates) -> PgResult<Option<Vec<Datum>>> {
-        // A WITH query that is half done has its place in this execution's frame.
-        self.complete_ctes()?;
-        let mut inner = Exec {
-            plan: self.plan,
-            shared_plan: self.shared_plan,
-            ctx: self.ctx,
-            frame: self.frame.clone(),
-            arrays: std::iter::repeat_with(|| None).take(self.arrays.len()).collect(),
-            subplans: std::iter::repeat_with(|| None).take(self.subplans.len()).collect(),
-            ctes: std::mem::take(&mut self.ctes),
-            work_tables: std::iter::repeat_with(TupleStore::default).take(self.work_tables.len()).collect(),
-            processed: 0,
-            candidates: Some(candidates),
-            is_moving: false,
-            events: std::mem::take(&mut self.events),
-            touched: std::mem::take(&mut self.touched),
-            meter: None,
-        };
-        let mut root = PlanState::new(self.plan, child);
-        let found = root.next(&mut inner);
-        let completed = inner.complete_ctes();
-        self.ctes = std::mem::take(&mut inner.ctes);
-        self.processed += inner.processed;
-        self.events = std::mem::take(&mut inner.events);
-        self.touched = std::mem::take(&mut inner.touched);
-        completed?;
-        if !found? {
-            return Ok(None);
+    /// The row that a FROM item has contributed to the current row.
+    fn marked_row(&self, mark: &SourceMark) -> PgResult<Option<Candidate>> {
+        let &Datum::Oid(table) = self.get(mark.table) else { return Ok(None) };
+        match &mark.row {
+            MarkedRow::Values(slots) => {
+                let values = slots.iter().map(|slot| (*slot, self.get(*slot).clone())).collect();
+                Ok(Some(Candidate { item: mark.range, table, row: Row::Values(values) }))
+            }
+            MarkedRow::Place(ctid) => {
+                let Datum::Tid(place) = self.get(*ctid) else { return Ok(None) };
+                let (tid, mut row) = (Tid::new(place.block, place.slot), FetchBuf::default());
+                if !self.ctx.storage.relations.open(table)?.heap.fetch_any(tid, &mut row)? {
+                    return Err(PgError::internal(format!("the joined row {tid} of table {table} has gone")));
+                }
+                Ok(Some(Candidate::version(mark.range, table, tid, &row)))
+            }
         }
-        let live = &self.plan.nodes[child.index()].live;
-        Ok(Some(live.iter().map(|slot| inner.get(*slot).clone()).collect()))
+    }
+
+    /// Delivers an item's candidate as the scan `id` of `range` would; false if that would not find it.
+    fn deliver_candidate(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
+        let (plan, candidates) = (self.plan, self.candidates.clone().expect("a row is being checked again"));
+        let item = plan.ranges[range].parent.unwrap_or(range);
+        let table = if let RangeKind::Relation { relid, .. } = plan.ranges[range].kind { relid } else { 0 };
+        let Some(candidate) = candidates.iter().find(|own| (own.item, own.table) == (item, table)) else {
+            return Ok(false);
+        };
+        match &candidate.row {
+            Row::Values(values) => values.iter().for_each(|(slot, value)| self.set(*slot, value.clone())),
+            Row::Version(tid, bytes) => deliver_row(self, id, *tid, bytes)?,
+        }
+        // The conditions that a scan finds its rows by are no part of the filter.
+        match (&plan.nodes[id.index()].kind, &candidate.row) {
+            (NodeKind::IndexScan(node), _) => self.run(&node.recheck.program),
+            (NodeKind::BitmapHeapScan(node), _) => self.run(&node.recheck.program),
+            (NodeKind::TidScan(node), Row::Version(tid, _))
+                if node.exprs.iter().all(|expr| expr.current_of().is_none()) =>
+            {
+                crate::nodes::tid_scan::reads(self, node, *tid)
+            }
+            _ => Ok(true),
+        }
     }
 
     /// Saves a subtree's live slots, to be put back by [`Exec::write_live`].
@@ -132,9 +128,26 @@ impl<'a> Exec<'a> {
     }
 }
 
-/// None of a tree's tables has a row.
-pub(crate) fn nowhere(tree: Option<&TreeMembers>, candidates: &mut Candidates) {
-    for (range, _) in tree.iter().flat_map(|tree| &tree.tables) {
-        candidates.insert(*range, Candidate::Nothing);
+/// Stands for a scan while a row is checked again.
+pub(crate) struct CandidateScan {
+    id: NodeId,
+    range: usize,
+    is_done: bool,
+}
+
+impl CandidateScan {
+    pub(crate) fn new(id: NodeId, range: usize) -> Self {
+        CandidateScan { id, range, is_done: false }
+    }
+}
+
+impl Node for CandidateScan {
+    fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
+        Ok(!std::mem::replace(&mut self.is_done, true) && x.deliver_candidate(self.id, self.range)?)
+    }
+
+    fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
+        self.is_done = false;
+        Ok(())
     }
 }

@@ -113,7 +113,7 @@ pub(crate) fn system_column(attno: i16, relid: Oid, tid: Tid, tuple: TupleRef<'_
 }
 
 /// Delivers a given version of a row as a scan node would.
-pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) -> PgResult<bool> {
+pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) -> PgResult<()> {
     let plan = x.plan;
     let scan = match &plan.nodes[id.index()].kind {
         NodeKind::SeqScan(node) => &node.scan,
@@ -124,8 +124,7 @@ pub(crate) fn deliver_row(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[u8]) 
     };
     let reader = TableReader::open(x, scan.range)?;
     let tuple = TupleRef::new(bytes).ok_or_else(|| PgError::internal("a row version without a header"))?;
-    reader.deliver(scan, tid, tuple, &mut x.frame)?;
-    Ok(true)
+    reader.deliver(scan, tid, tuple, &mut x.frame)
 }
 
 /// A table's row as one value, of the type of the FROM item that the table is read for.

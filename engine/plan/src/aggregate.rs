@@ -2,7 +2,7 @@
 
 use crate::node::{GroupKey, KeyEquality, NodeId, SortKey};
 use crate::program::{Program, SiteId, Value};
-use crate::slot::Slot;
+use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::Expr;
 use redoubt_functions::{Datum, FinalFn, Oid, ScalarFn, TransFn};
 
@@ -38,6 +38,17 @@ pub struct Aggregation {
     pub sets: Option<GroupingSets>,
     /// Estimated number of groups, to size the hash table.
     pub groups: f64,
+}
+
+impl Aggregation {
+    /// A node that only drops duplicates delivers each group's first row in its input's slots. This makes it keep all
+    /// of that row that is `wanted`, row marks included.
+    pub(crate) fn carry(&mut self, wanted: &SlotSet, input: &SlotSet) {
+        if self.keys.first().is_some_and(|key| key.slot == self.key_outs[0]) {
+            let kept = wanted.iter().filter(|slot| input.contains(*slot) && !self.key_outs.contains(slot));
+            self.carried = kept.map(|slot| (slot, slot)).collect();
+        }
+    }
 }
 
 /// Grouping sets: each delivers its groups in turn.

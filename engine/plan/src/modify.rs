@@ -1,10 +1,10 @@
 //! Nodes that change tables or lock rows.
 
 use crate::facts::{IndexFacts, TableRules};
-use crate::node::{Filter, NodeId};
+use crate::node::{Filter, NodeId, NodeKind, Plan};
 use crate::partition::PartitionTable;
 use crate::program::{Program, SiteId, Value};
-use crate::slot::Slot;
+use crate::slot::{Slot, SlotSet};
 use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MergeCommand, PolicyCheck};
 use redoubt_functions::{Oid, ScalarFn};
 use std::sync::Arc;
@@ -61,13 +61,10 @@ pub struct ModifyTable {
     pub returning_system: Vec<(i16, Slot)>,
     /// Counts rows for the command tag (false inside a WITH query).
     pub sets_tag: bool,
-    /// Other relations of the statement, for checking a row again after a concurrent update.
-    pub marks: Vec<SourceMark>,
+    /// How a row is checked again after a concurrent update. Empty in the tables of a tree, which use the tree's.
+    pub recheck: Recheck,
     /// The target's rows are in several tables.
     pub tree: Option<Box<TargetTree>>,
-    /// Of one of those tables: the range-table entries of all of them. Where a row is checked again, the others have
-    /// none.
-    pub siblings: Vec<usize>,
     /// Of one table of several: the row's columns as the statement's target has them, with their types, for messages.
     /// Empty for a table by itself.
     pub shown: Vec<(Slot, Oid)>,
@@ -228,19 +225,72 @@ pub struct ConflictUpdate {
     pub assigned: Vec<(i16, Slot)>,
 }
 
-/// How to find another relation's current row again when the statement's condition is rechecked.
-#[derive(Clone, Debug)]
+/// What a node needs to run its input again for a single row.
+#[derive(Debug, Default)]
+pub struct Recheck {
+    /// One for each FROM item that the input scans.
+    pub marks: Vec<SourceMark>,
+    /// The slots that the input writes.
+    pub written: SlotSet,
+    /// `redoubt.recheck_all_rows`.
+    pub is_forced: bool,
+}
+
+/// How to find a FROM item's current row again.
+#[derive(Debug)]
 pub struct SourceMark {
-    /// The range-table entry.
+    /// The item's range-table entry.
     pub range: usize,
-    /// Its ctid, or `None` for a row that is only held in slots.
-    pub ctid: Option<Slot>,
-    /// Its table; 0 if it is none.
-    pub relid: Oid,
-    /// Where the row's values are.
-    pub slots: Vec<Slot>,
-    /// The tables that it may be in, if they are several.
-    pub tree: Option<TreeMembers>,
+    /// The OID of the table that the row is in, 0 if the item is no table.
+    pub table: Slot,
+    /// The row.
+    pub row: MarkedRow,
+}
+
+/// What identifies a row. Where an outer join has no row of the item, the ctid or the mark's table is NULL.
+#[derive(Debug)]
+pub enum MarkedRow {
+    /// Its ctid.
+    Place(Slot),
+    /// Its columns, if it cannot be read again.
+    Values(Vec<Slot>),
+}
+
+impl Recheck {
+    /// The range-table entry that a node scans, if its rows are marked.
+    pub fn marked_range(&self, plan: &Plan, id: NodeId) -> Option<usize> {
+        let range = plan.nodes[id.index()].kind.scanned_range()?;
+        let item = plan.ranges[range].parent.unwrap_or(range);
+        self.marks.iter().any(|mark| mark.range == item).then_some(range)
+    }
+
+    /// The slots that the marks read.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
+        self.marks.iter().flat_map(|mark| {
+            let row = match &mark.row {
+                MarkedRow::Place(ctid) => std::slice::from_ref(ctid),
+                MarkedRow::Values(slots) => slots,
+            };
+            row.iter().copied().chain([mark.table])
+        })
+    }
+}
+
+impl NodeKind {
+    /// The range-table entry that a scan reads.
+    pub(crate) fn scanned_range(&self) -> Option<usize> {
+        match self {
+            NodeKind::SeqScan(node) => Some(node.scan.range),
+            NodeKind::IndexScan(node) => Some(node.scan.range),
+            NodeKind::BitmapHeapScan(node) => Some(node.scan.range),
+            NodeKind::TidScan(node) => Some(node.scan.range),
+            NodeKind::SubqueryScan { range, .. } => Some(*range),
+            NodeKind::FunctionScan(node) => Some(node.range),
+            NodeKind::ValuesScan(node) => Some(node.range),
+            NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range),
+            _ => None,
+        }
+    }
 }
 
 /// FOR UPDATE and its kin.
@@ -250,8 +300,8 @@ pub struct LockRows {
     pub child: NodeId,
     /// Which rows to lock.
     pub locks: Vec<RowLock>,
-    /// The other relations.
-    pub marks: Vec<SourceMark>,
+    /// How a row is checked again after a concurrent update.
+    pub recheck: Recheck,
 }
 
 /// One relation's rows to lock.

@@ -57,6 +57,7 @@ pub(crate) mod relset;
 mod routing;
 mod row_bounds;
 mod row_lists;
+mod row_marks;
 mod row_security;
 mod run_condition;
 mod select;
@@ -192,7 +193,7 @@ impl<'a> Builder<'a> {
             base_types: Default::default(),
             rewritten: None,
         };
-        liveness::annotate(&mut plan, &fixed);
+        liveness::annotate(&mut plan, &fixed, self.ctx.settings.verifies_plans)?;
         Ok(plan)
     }
 }

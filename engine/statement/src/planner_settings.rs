@@ -80,6 +80,8 @@ impl<'s> Transaction<'s> {
             hashes_smaller_side: false,
             joins_row_lists: true,
             inlines_shared_ctes: false,
+            verifies_plans: settings.bool(P::VerifyPlans),
+            rechecks_all_rows: settings.bool(P::RecheckAllRows),
         }
     }
 

@@ -2,11 +2,11 @@
 
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
-use crate::recheck::{Candidate, Candidates, nowhere};
+use crate::recheck::Candidate;
 use redoubt_access::{FetchBuf, Tid, TmResult};
 use redoubt_analyze::query::{LockStrength, LockWait as Wait};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Datum, Oid};
+use redoubt_functions::Datum;
 use redoubt_plan::modify::{LockRows, RowLock};
 use redoubt_plan::{NodeId, NodeKind, SlotSet};
 use redoubt_txn::{Isolation, LockWait, RowLockMode};
@@ -35,64 +35,26 @@ impl LockRowsState {
 
     /// Locks the current row; false if it is to be left out.
     fn lock_row(&mut self, x: &mut Exec<'_>, node: &LockRows) -> PgResult<bool> {
-        let mut newer = Candidates::default();
+        let mut newer = Vec::new();
         for lock in &node.locks {
-            let (range, relid) = match place(x, lock) {
-                Some(_) => {
-                    x.row_source((lock.range, lock.relid), lock.tree.as_ref(), &mut Candidates::default())?
-                }
-                None => (lock.range, lock.relid),
-            };
-            match lock_table_row(x, lock, relid)? {
+            match lock_table_row(x, lock)? {
                 Locked::AsIs => {}
                 Locked::Skip => return Ok(false),
-                Locked::Newer(candidate) => {
-                    newer.insert(range, candidate);
-                }
+                Locked::Newer(candidate) => newer.push(candidate),
             }
         }
-        if newer.is_empty() {
+        if newer.is_empty() && !node.recheck.is_forced {
             return Ok(true);
         }
-        let mut candidates = x.current_candidates(&node.marks)?;
-        for lock in &node.locks {
-            current_version(x, lock, &mut candidates)?;
-        }
-        candidates.extend(newer);
-        let child = self.child.id();
-        let Some(values) = x.recheck(child, candidates)? else { return Ok(false) };
-        self.original = Some(x.read_live(child));
-        x.write_live(child, values);
-        Ok(true)
+        x.recheck(node.child, &node.recheck, newer, &mut self.original)
     }
 }
 
-fn place(x: &Exec<'_>, lock: &RowLock) -> Option<Tid> {
-    match x.get(lock.ctid) {
-        Datum::Tid(place) => Some(Tid::new(place.block, place.slot)),
-        // Null-extended by an outer join.
-        _ => None,
-    }
-}
-
-/// Notes the row that a locked item had.
-fn current_version(x: &Exec<'_>, lock: &RowLock, candidates: &mut Candidates) -> PgResult<()> {
-    let Some(tid) = place(x, lock) else {
-        candidates.insert(lock.range, Candidate::Nothing);
-        nowhere(lock.tree.as_ref(), candidates);
-        return Ok(());
-    };
-    let (range, relid) = x.row_source((lock.range, lock.relid), lock.tree.as_ref(), candidates)?;
-    let mut buf = FetchBuf::default();
-    let table = x.ctx.storage.relations.open(relid)?;
-    if table.heap.fetch_any(tid, &mut buf)? {
-        candidates.insert(range, Candidate::Row { tid, bytes: buf.bytes().to_vec() });
-    }
-    Ok(())
-}
-
-fn lock_table_row(x: &Exec<'_>, lock: &RowLock, relid: Oid) -> PgResult<Locked> {
-    let Some(tid) = place(x, lock) else { return Ok(Locked::AsIs) };
+fn lock_table_row(x: &Exec<'_>, lock: &RowLock) -> PgResult<Locked> {
+    // Null-extended by an outer join.
+    let Datum::Tid(place) = x.get(lock.ctid) else { return Ok(Locked::AsIs) };
+    let tid = Tid::new(place.block, place.slot);
+    let relid = lock.tree.as_ref().map_or(Ok(lock.relid), |tree| x.get(tree.tableoid).as_oid())?;
     let txn = x.ctx.storage.txn;
     let table = x.ctx.storage.relations.open(relid)?;
     let mode = match lock.strength {
@@ -112,7 +74,7 @@ fn lock_table_row(x: &Exec<'_>, lock: &RowLock, relid: Oid) -> PgResult<Locked> 
     };
     match result {
         TmResult::Ok if at == tid => Ok(Locked::AsIs),
-        TmResult::Ok => Ok(Locked::Newer(Candidate::Row { tid: at, bytes: buf.bytes().to_vec() })),
+        TmResult::Ok => Ok(Locked::Newer(Candidate::version(lock.range, relid, at, &buf))),
         TmResult::WouldBlock if lock.wait == Wait::Skip => Ok(Locked::Skip),
         TmResult::WouldBlock => Err(PgError::new(
             code::LOCK_NOT_AVAILABLE,

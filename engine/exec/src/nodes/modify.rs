@@ -103,12 +103,20 @@ impl ModifyTableState {
 
     /// Goes to the child's next row; false at the end.
     fn next_source_row(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
-        x.ctx.check_for_interrupts()?;
-        if let Some(values) = self.original.take() {
-            x.write_live(self.child.id(), values);
+        let node = modify_table(x, self.id);
+        loop {
+            x.ctx.check_for_interrupts()?;
+            if let Some(values) = self.original.take() {
+                x.write_live(node.child, values);
+            }
+            self.done = !self.child.next(x)?;
+            if self.done
+                || !node.recheck.is_forced
+                || x.recheck(node.child, &node.recheck, Vec::new(), &mut self.original)?
+            {
+                return Ok(!self.done);
+            }
         }
-        self.done = !self.child.next(x)?;
-        Ok(!self.done)
     }
 
     /// Handles the child's current row; says whether a row was changed.

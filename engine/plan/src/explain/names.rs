@@ -53,18 +53,10 @@ impl Names {
 /// The range-table entry that a node reads or changes.
 pub(crate) fn range_of(kind: &NodeKind) -> Option<usize> {
     match kind {
-        NodeKind::SeqScan(node) => Some(node.scan.range),
-        NodeKind::IndexScan(node) => Some(node.scan.range),
-        NodeKind::BitmapHeapScan(node) => Some(node.scan.range),
-        NodeKind::TidScan(node) => Some(node.scan.range),
-        NodeKind::SubqueryScan { range, .. } => Some(*range),
-        NodeKind::FunctionScan(node) => Some(node.range),
-        NodeKind::ValuesScan(node) => Some(node.range),
-        NodeKind::CteScan(node) | NodeKind::WorkTableScan(node) => Some(node.range),
         NodeKind::ModifyTable(node) => Some(node.range),
         NodeKind::Append { range, .. } => *range,
         NodeKind::MergeAppend(node) => Some(node.range),
-        _ => None,
+        _ => kind.scanned_range(),
     }
 }
 

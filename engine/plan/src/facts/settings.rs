@@ -47,6 +47,10 @@ pub struct PlannerSettings {
     pub joins_row_lists: bool,
     /// A WITH query over tables is computed again for each reference, unless it says MATERIALIZED.
     pub inlines_shared_ctes: bool,
+    /// `redoubt.verify_plans`.
+    pub verifies_plans: bool,
+    /// `redoubt.recheck_all_rows`.
+    pub rechecks_all_rows: bool,
 }
 
 /// Whose constraints are compared with a query's conditions, to spare reading the table.
@@ -95,6 +99,8 @@ impl Default for PlannerSettings {
             hashes_smaller_side: false,
             joins_row_lists: true,
             inlines_shared_ctes: false,
+            verifies_plans: false,
+            rechecks_all_rows: false,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! wanted above every node: that is what sorts, hash tables and stores keep.
 
 mod dependents;
+mod verify;
 
 use crate::aggregate::{AggCall, Aggregation};
 use crate::join::{HashJoin, MergeJoin};
@@ -15,6 +16,7 @@ use crate::scan::{IndexCondition, IndexTest, ScanCall, ScanColumns, ValuesRow};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::{SubPlanId, SubPlanKind};
 use crate::window::{Bound as FrameBound, WindowFunction, Windowing};
+use redoubt_error::PgResult;
 
 /// What one node itself reads and writes, its children not included.
 #[derive(Default, Clone)]
@@ -26,7 +28,7 @@ struct Effect {
 
 /// Fills in `live` and `external` of every node and subplan.
 /// `fixed` slots hold constants and parameters: reading them depends on nothing.
-pub(super) fn annotate(plan: &mut Plan, fixed: &SlotSet) {
+pub(super) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgResult<()> {
     let mut pass = Pass {
         fixed,
         effects: vec![None; plan.nodes.len()],
@@ -35,6 +37,7 @@ pub(super) fn annotate(plan: &mut Plan, fixed: &SlotSet) {
         plan,
     };
     pass.run();
+    if verifies { pass.verify() } else { Ok(()) }
 }
 
 struct Pass<'p> {
@@ -169,6 +172,13 @@ impl Pass<'_> {
         {
             below.union_with(&params);
             join.params = params;
+        }
+        let written = |child: NodeId| &self.subtree[child.index()].as_ref().expect("computed").writes;
+        match &mut self.plan.nodes[node.index()].kind {
+            NodeKind::Aggregate(node) => node.carry(&below, written(node.child)),
+            NodeKind::LockRows(node) => node.recheck.written = written(node.child).clone(),
+            NodeKind::ModifyTable(node) => node.recheck.written = written(node.child).clone(),
+            _ => {}
         }
         for child in children {
             self.down(child, &below);
@@ -387,10 +397,7 @@ impl Pass<'_> {
             NodeKind::LockRows(node) => {
                 effect.reads.extend(node.locks.iter().map(|lock| lock.ctid));
                 effect.reads.extend(node.locks.iter().filter_map(|lock| Some(lock.tree.as_ref()?.tableoid)));
-                for mark in &node.marks {
-                    effect.reads.extend(mark.ctid.into_iter().chain(mark.slots.iter().copied()));
-                    effect.reads.extend(mark.tree.as_ref().map(|tree| tree.tableoid));
-                }
+                effect.reads.extend(node.recheck.slots());
             }
             NodeKind::ModifyTable(node) => self.modify(node, effect),
             NodeKind::SubqueryScan { .. }
@@ -538,10 +545,7 @@ impl Pass<'_> {
             self.filter(&update.condition, effect);
             self.program(&update.set, effect);
         }
-        for mark in &node.marks {
-            effect.reads.extend(mark.ctid.into_iter().chain(mark.slots.iter().copied()));
-            effect.reads.extend(mark.tree.as_ref().map(|tree| tree.tableoid));
-        }
+        effect.reads.extend(node.recheck.slots());
     }
 }
 

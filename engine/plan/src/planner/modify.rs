@@ -76,9 +76,8 @@ impl Builder<'_> {
             returning: operation != CommandType::Merge && !planned.level.returning.is_empty(),
             returning_system: Vec::new(),
             sets_tag,
-            marks: Vec::new(),
+            recheck: Recheck::default(),
             tree: None,
-            siblings: Vec::new(),
             shown: Vec::new(),
             routing: None,
         };
@@ -247,33 +246,8 @@ impl Builder<'_> {
             return self.project_row(child, outputs);
         }
         self.project_row(child, outputs)?;
-        node.marks = self.source_marks(level, target.range);
+        node.recheck = self.mark_rows(level, child);
         Ok(())
-    }
-
-    /// How to find the other relations' current rows again.
-    fn source_marks(&mut self, level: &Level, target: usize) -> Vec<SourceMark> {
-        let ranges: Vec<usize> = level.from.iter().filter(|&range| range != target).collect();
-        ranges
-            .into_iter()
-            .map(|range| match self.ranges[range].kind {
-                // A foreign row has no place to be read from again.
-                RangeKind::Relation { relid, relkind, .. } if relkind != 'f' => {
-                    let ctid = Some(self.column(range, -1));
-                    SourceMark { range, ctid, relid, slots: Vec::new(), tree: self.tree_members(range) }
-                }
-                _ => {
-                    let mut slots: Vec<Slot> = self
-                        .columns
-                        .iter()
-                        .filter(|((of, _), _)| *of == range)
-                        .map(|(_, slot)| *slot)
-                        .collect();
-                    slots.sort_unstable();
-                    SourceMark { range, ctid: None, relid: 0, slots, tree: None }
-                }
-            })
-            .collect()
     }
 
     /// Compiles generated columns, CHECK constraints and index expressions over the new row.
@@ -511,9 +485,8 @@ impl Builder<'_> {
                 tree: self.tree_members(mark.rt),
             });
         }
-        let mut marks = self.source_marks(level, usize::MAX);
-        marks.retain(|mark| !locks.iter().any(|lock| lock.range == mark.range));
-        Ok(self.node(NodeKind::LockRows(LockRows { child, locks, marks })))
+        let recheck = self.mark_rows(level, child);
+        Ok(self.node(NodeKind::LockRows(LockRows { child, locks, recheck })))
     }
 }
 

@@ -32,12 +32,11 @@ impl Builder<'_> {
     pub(super) fn target_tree(&mut self, root: &ModifyTable, target: &Target) -> PgResult<TargetTree> {
         let tableoid = self.column(target.range, TABLEOID);
         let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();
-        let siblings: Vec<usize> = tables.iter().map(|(range, _)| *range).collect();
         let moves = self.is_partitioned(target.range) && self.may_place_rows(root, target)?;
         let mut targets = Vec::with_capacity(tables.len());
         for (range, _) in tables {
             if self.nodes.iter().any(|node| crate::explain::range_of(&node.kind) == Some(range)) {
-                targets.push(self.tree_target(root, target, (range, moves), &siblings)?);
+                targets.push(self.tree_target(root, target, range, moves)?);
             }
         }
         Ok(TargetTree { tableoid, tables: targets })
@@ -98,12 +97,11 @@ impl Builder<'_> {
         &mut self,
         root: &ModifyTable,
         target: &Target,
-        (range, moves): (usize, bool),
-        siblings: &[usize],
+        range: usize,
+        moves: bool,
     ) -> PgResult<TreeTarget> {
         let own = self.target_at(range)?;
         let mut node = ModifyTable::for_table(&own, root);
-        node.siblings = siblings.to_vec();
         node.shown = shown_columns(&target.desc, &own);
         let columns = &self.inherited[&range];
         for (attno, slot) in &root.assigned {

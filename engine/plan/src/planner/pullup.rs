@@ -29,6 +29,9 @@ impl LevelPlanner<'_, '_> {
         // The rest of the tree is kept where substitutions find it.
         let mut holder = tree;
         self.pull_up_subqueries(&mut holder)?;
+        // A subquery that stays locks its own rows.
+        let ranges = &self.builder.ranges;
+        self.query.row_marks.retain(|mark| matches!(ranges[mark.rt].kind, RangeKind::Relation { .. }));
         Ok(holder)
     }
 
@@ -329,8 +332,10 @@ impl LevelPlanner<'_, '_> {
     fn is_simple(&self, range: usize, nullable: bool) -> bool {
         let Some(entry) = self.query.rtable.get(self.builder.local_index[range]) else { return false };
         let RteKind::Subquery(query) = &entry.kind else { return false };
+        let is_locked_here = !nullable && self.query.row_marks.iter().any(|mark| mark.rt == range);
         if entry.security_barrier
-            || !is_plain(query)
+            || !is_plain_but_for_locks(query)
+            || !(query.row_marks.is_empty() || is_locked_here)
             || !query.sort.is_empty()
             || query.limit_count.is_some()
             || query.distinct.is_some()
@@ -347,7 +352,7 @@ impl LevelPlanner<'_, '_> {
             return false;
         }
         let used = self.builder.used_columns(range);
-        if used.contains(&0) || self.query.row_marks.iter().any(|mark| mark.rt == range) {
+        if used.contains(&0) {
             return false;
         }
         let mut from = RelSet::new();
@@ -383,6 +388,7 @@ impl LevelPlanner<'_, '_> {
         let mut query = std::mem::replace(&mut **query, empty_query());
         let lateral = self.query.rtable[local].lateral;
         self.query.rtable[local].kind = RteKind::Join;
+        self.query.row_marks.append(&mut query.row_marks);
         super::cte::drop_unused_targets(&mut query, &self.builder.used_columns(range));
         self.builder.fold_query(&mut query)?;
         let values: Vec<Expr> =
@@ -439,6 +445,10 @@ fn speaks_of_others(item: &FromItem, own: &RelSet, has_lateral: bool, below_oute
 
 /// Nothing but FROM, WHERE and a target list (and what the caller looks at itself).
 pub(super) fn is_plain(query: &Query) -> bool {
+    is_plain_but_for_locks(query) && query.row_marks.is_empty()
+}
+
+fn is_plain_but_for_locks(query: &Query) -> bool {
     query.command == CommandType::Select
         && query.set_operation.is_none()
         && !query.has_aggs
@@ -448,7 +458,6 @@ pub(super) fn is_plain(query: &Query) -> bool {
         && query.windows.is_empty()
         && !query.has_target_srfs
         && query.limit_offset.is_none()
-        && query.row_marks.is_empty()
 }
 
 /// Whether the query reads a working table, or a stored WITH query that depends on an outer row: such a store

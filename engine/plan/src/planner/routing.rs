@@ -304,9 +304,8 @@ impl ModifyTable {
             returning: root.returning,
             returning_system: Vec::new(),
             sets_tag: root.sets_tag,
-            marks: root.marks.clone(),
+            recheck: Default::default(),
             tree: None,
-            siblings: Vec::new(),
             shown: Vec::new(),
             routing: None,
         }

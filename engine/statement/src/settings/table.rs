@@ -341,6 +341,7 @@ parameters! {
     ReadConsistency "redoubt.read_consistency" Kind::Enum(&["eventual", "session"]), "eventual", User, [], "Redoubt", "Whether a transaction on a reader first waits for all commits acknowledged before it.";
     ReaderConnections "redoubt.reader_connections" Kind::Int(1, MAX_INT, Unit::None), "50", Postmaster, [], "Redoubt", "Connections for each reader above which another is started.";
     ReaderTimeout "redoubt.reader_timeout_s" Kind::Int(1, 3600, Unit::S), "10", Postmaster, [], "Redoubt", "How long the writer keeps rows and records for a silent reader.";
+    RecheckAllRows "redoubt.recheck_all_rows" Kind::Bool, "off", Postmaster, [NotInSample], "Developer Options", "Whether every row that is changed or locked is first checked again, as after a concurrent update.";
     ScaleDownAfter "redoubt.scale_down_after_s" Kind::Int(1, 86_400, Unit::S), "20", Postmaster, [], "Redoubt", "How long capacity or a reader must have been spare before it is given up.";
     ScrubDays "redoubt.scrub_days" Kind::Int(0, 3650, Unit::None), "7", Postmaster, [], "Redoubt", "Days within which storage nodes read and check every page image; 0 is never.";
     SessionHistorySamples "redoubt.session_history_samples" Kind::Int(0, 10_000_000, Unit::None), "100000", Sighup, [], "Redoubt", "Samples of active sessions that are kept; 0 takes none.";
@@ -348,6 +349,7 @@ parameters! {
     StatementMemory "redoubt.statement_memory" Kind::Int(1024, MAX_INT, Unit::KB), "1048576", Superuser, [], "Resource Usage / Memory", "Memory of a session's statements for what cannot be written to temporary files.";
     SwitchoverWait "redoubt.switchover_wait_ms" Kind::Int(0, 600_000, Unit::Ms), "250", Sighup, [], "Redoubt", "How long a writer that steps down waits for running transactions.";
     TsearchData "redoubt.tsearch_data" Kind::Text, "/usr/share/postgresql/15/tsearch_data", Postmaster, [], "Redoubt", "Directory of the files of text search dictionaries.";
+    VerifyPlans "redoubt.verify_plans" Kind::Bool, "off", Superuser, [NotInSample], "Developer Options", "Whether each plan is checked for the columns, row marks and orders that its nodes need.";
     WriterLease "redoubt.writer_lease_ms" Kind::Int(200, 600_000, Unit::Ms), "1500", Postmaster, [], "Redoubt", "How long a silent writer stays the writer.";
     RemoveTempFilesAfterCrash "remove_temp_files_after_crash" Kind::Bool, "on", Sighup, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
     RestartAfterCrash "restart_after_crash" Kind::Bool, "on", Sighup, [Inert], "Error Handling", NO_FEATURE;

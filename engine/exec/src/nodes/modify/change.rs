@@ -1,13 +1,13 @@
 //! Updating and deleting rows, with what READ COMMITTED does about rows that changed meanwhile.
 
 use super::merge::Missed;
-use super::{ModifyTableState, Target, deliver_system, index_entries, row_place};
+use super::{ModifyTableState, Target, deliver_system, index_entries, modify_table, row_place};
 use crate::exec::Exec;
 use crate::recheck::Candidate;
 use crate::referential::{Change, row_changed};
 use crate::table::deform_into;
 use crate::tally::Changes;
-use redoubt_access::{FetchBuf, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
+use redoubt_access::{FetchBuf, Heap, Tid, TmResult, UpdateOptions, form_tuple, same_columns};
 use redoubt_analyze::query::{CheckedRow, CommandType};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -46,7 +46,7 @@ impl ModifyTableState {
             if !self.assign(x, node, target)? {
                 return Ok(false);
             }
-            if !node.siblings.is_empty() && !x.belongs_to_partition(node)? {
+            if node.named.is_some() && !x.belongs_to_partition(node)? {
                 match self.lock_for_triggers(x, node, target, tid, TriggerEvent::Delete)? {
                     None => {}
                     Some(Next::Skip) => return Ok(false),
@@ -61,6 +61,7 @@ impl ModifyTableState {
                 let heap = target.table.table.heap.clone();
                 let result = heap.move_away(x.ctx.storage.txn, tid, LockWait::Block)?;
                 if result == TmResult::Ok {
+                    crosscheck(x, &heap, tid)?;
                     x.count_changes(&heap, Changes::deleted(1));
                     x.is_moving = true;
                     row_changed(x, node, Change::MovedAway)?;
@@ -88,6 +89,7 @@ impl ModifyTableState {
             let heap = target.table.table.heap.clone();
             let updated = heap.update(x.ctx.storage.txn, tid, &mut target.tuple, options, LockWait::Block)?;
             if updated.result == TmResult::Ok {
+                crosscheck(x, &heap, tid)?;
                 x.count_changes(&heap, Changes::update(updated.hot));
                 if !updated.hot {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
@@ -131,6 +133,7 @@ impl ModifyTableState {
             let heap = target.table.table.heap.clone();
             let result = heap.delete(x.ctx.storage.txn, tid, LockWait::Block)?;
             if result == TmResult::Ok {
+                crosscheck(x, &heap, tid)?;
                 x.count_changes(&heap, Changes::deleted(1));
                 if node.returning
                     || node.has_triggers()
@@ -165,7 +168,11 @@ impl ModifyTableState {
         if !x.has_before_row(node, event) {
             return Ok(None);
         }
-        let mode = if event == TriggerEvent::Delete { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+        let mode = if event == TriggerEvent::Delete {
+            RowLockMode::Update
+        } else {
+            update_lock_mode(node, &node.assigned)
+        };
         let heap = target.table.table.heap.clone();
         match heap.lock_tuple(x.ctx.storage.txn, tid, mode, LockWait::Block, &mut target.old)? {
             TmResult::Ok => Ok(None),
@@ -285,17 +292,34 @@ impl ModifyTableState {
         tid: Tid,
         newest: &FetchBuf,
     ) -> PgResult<Next> {
-        let mut candidates = x.current_candidates(&node.marks)?;
-        candidates.extend(node.siblings.iter().map(|range| (*range, Candidate::Nothing)));
-        candidates.insert(node.range, Candidate::Row { tid, bytes: newest.bytes().to_vec() });
-        let child = self.child.id();
-        let Some(values) = x.recheck(child, candidates)? else { return Ok(Next::Skip) };
-        if self.original.is_none() {
-            self.original = Some(x.read_live(child));
-        }
-        x.write_live(child, values);
-        Ok(Next::Retry(tid))
+        let root = modify_table(x, self.id);
+        let newer = vec![Candidate::version(root.range, node.relid, tid, newest)];
+        let holds = x.recheck(root.child, &root.recheck, newer, &mut self.original)?;
+        Ok(if holds { Next::Retry(tid) } else { Next::Skip })
     }
+}
+
+/// The action of a foreign key finds the latest rows. Above READ COMMITTED it may only change those that the
+/// transaction sees.
+fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
+    match &x.crosscheck {
+        Some(snapshot)
+            if !heap.fetch(
+                tid,
+                &snapshot.at_command(x.ctx.storage.snapshot.command()),
+                &mut FetchBuf::default(),
+            )? =>
+        {
+            Err(concurrent("update"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// How strongly a row is locked before its new values are known: as if every assigned column changed.
+pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> RowLockMode {
+    let assigns_key = assigned.iter().any(|(attno, _)| node.referable[*attno as usize - 1]);
+    if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
 }
 
 /// A row that this command has changed already is left alone: another joined row came first.

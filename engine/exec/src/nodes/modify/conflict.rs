@@ -4,7 +4,7 @@
 //! have got the key meanwhile, the row is taken back and everything starts over (PostgreSQL's
 //! speculative insertion).
 
-use super::change::{concurrent, copy_row};
+use super::change::{concurrent, copy_row, update_lock_mode};
 use super::{Target, deliver_system, exclusion, index_entries, insert};
 use crate::context::OpenIndex;
 use crate::exec::Exec;
@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_plan::Slot;
 use redoubt_plan::facts::TriggerEvent;
 use redoubt_plan::modify::{Conflict, ConflictUpdate, ModifyTable};
-use redoubt_txn::{Isolation, LockWait, RowLockMode};
+use redoubt_txn::{Isolation, LockWait};
 
 /// Inserts the new row or does what the clause says about the row in its way.
 pub(super) fn insert<'a>(
@@ -147,9 +147,7 @@ fn update_existing<'a>(
 ) -> PgResult<Option<bool>> {
     let txn = x.ctx.storage.txn;
     let heap = target.table.table.heap.clone();
-    // PostgreSQL locks as strongly as the assigned columns ask for.
-    let assigns_key = update.assigned.iter().any(|(attno, _)| node.referable[*attno as usize - 1]);
-    let mode = if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+    let mode = update_lock_mode(node, &update.assigned);
     match heap.lock_tuple(txn, tid, mode, LockWait::Block, &mut target.old)? {
         TmResult::Ok => {}
         TmResult::Invisible | TmResult::SelfModified { .. } => return Err(twice()),

@@ -1,0 +1,185 @@
+//! `redoubt.verify_plans`: every node of a finished plan is supplied with the columns, row marks and order it needs.
+//!
+//! A slot that nobody supplies still holds NULL or some earlier row's value, so such a plan would run without an error.
+
+mod order;
+
+use super::{Effect, Pass, children};
+use crate::modify::Recheck;
+use crate::node::{NodeId, NodeKind, Plan};
+use crate::slot::{Slot, SlotSet};
+use redoubt_analyze::query::Expr;
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::Datum;
+
+/// A node's effect in its two phases.
+struct Phases {
+    /// While it makes a row of its inputs' rows.
+    making: Effect,
+    /// Its filter and projection.
+    delivering: Effect,
+}
+
+struct Verifier<'p> {
+    plan: &'p Plan,
+    phases: Vec<Phases>,
+    /// The slots whose values depend on a row.
+    variable: SlotSet,
+}
+
+impl Pass<'_> {
+    pub(super) fn verify(&mut self) -> PgResult<()> {
+        let phases = Vec::from_iter((0..self.plan.nodes.len()).map(|at| self.phases(at)));
+        let plan = &*self.plan;
+        let mut variable = SlotSet::new();
+        // Nobody writes the columns of relations without rows: they are NULL from the start.
+        if !plan.nodes.iter().any(|node| is_empty(&node.kind)) {
+            variable.extend(
+                plan.column_slots.values().copied().filter(|slot| plan.frame[slot.index()].is_null()),
+            );
+        }
+        self.effects.iter().flatten().for_each(|effect| variable.union_with(&effect.writes));
+        variable.subtract(self.fixed);
+        let verifier = Verifier { plan, phases, variable };
+        let visible = Vec::from_iter((0..plan.columns.len()).map(|at| plan.first_column.plus(at)));
+        verifier.query(plan.root, &SlotSet::new(), &visible)?;
+        // What these read from outside is among the needs of the nodes that use them.
+        for subplan in &plan.subplans {
+            verifier.query(subplan.root, &subplan.external, &subplan.columns)?;
+        }
+        for cte in plan.ctes.iter().flatten() {
+            verifier.query(cte.root, &cte.external, &cte.columns)?;
+        }
+        order::verify(plan)
+    }
+
+    fn phases(&mut self, at: usize) -> Phases {
+        let (mut making, mut delivering) = Default::default();
+        let node = &mut self.plan.nodes[at];
+        let (filter, project) = (node.filter.clone(), node.project.clone());
+        let kind = std::mem::replace(&mut node.kind, NodeKind::BitmapAnd(Vec::new()));
+        if let NodeKind::HashJoin(join) = &kind {
+            join.keys.iter().for_each(|key| self.value(&key.inner, &mut making));
+        }
+        self.kind_effect(&kind, &mut making);
+        self.plan.nodes[at].kind = kind;
+        self.filter(&filter, &mut delivering);
+        self.program(&project, &mut delivering);
+        Phases { making, delivering }
+    }
+}
+
+impl Verifier<'_> {
+    fn query(&self, root: NodeId, outer: &SlotSet, columns: &[Slot]) -> PgResult<()> {
+        self.require(root, columns.iter().copied(), &self.supplied(root, outer)?)
+    }
+
+    /// The slots that hold the current row's values when a node has delivered it, given those from outside.
+    fn supplied(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let (node, Phases { making, delivering }) = (&self.plan.nodes[id.index()], &self.phases[id.index()]);
+        let mut slots = self.inputs(id, outer)?;
+        slots.union_with(&making.writes);
+        self.require(id, making.reads.iter(), &slots)?;
+        match &node.kind {
+            NodeKind::Aggregate(aggregation) => {
+                slots = outer.clone();
+                slots.union_with(&making.writes);
+                slots.extend(aggregation.key_outs.iter().copied());
+                slots.extend(aggregation.carried.iter().map(|(_, to)| *to));
+            }
+            NodeKind::LockRows(locking) => self.marks(locking.child, &locking.recheck)?,
+            NodeKind::ModifyTable(change) if change.ctid.is_some() && change.rules.relation.kind != 'v' => {
+                self.marks(change.child, &change.recheck)?;
+            }
+            _ => {}
+        }
+        slots.union_with(&delivering.writes);
+        self.require(id, delivering.reads.iter(), &slots)?;
+        Ok(slots)
+    }
+
+    /// What a node's inputs supply it with.
+    fn inputs(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let kind = &self.plan.nodes[id.index()].kind;
+        match kind {
+            _ if is_empty(kind) => Ok(self.variable.clone()),
+            NodeKind::NestedLoop(join) => self.supplied(join.inner, &self.supplied(join.outer, outer)?),
+            NodeKind::Append { .. } | NodeKind::MergeAppend(_) | NodeKind::RecursiveUnion(_) => {
+                let (mut outer, mut common, mut keys) =
+                    (outer.clone(), self.variable.clone(), SlotSet::new());
+                outer.union_with(&self.phases[id.index()].making.writes);
+                for (at, child) in children(kind).into_iter().enumerate() {
+                    let own = self.supplied(child, &outer)?;
+                    if let NodeKind::MergeAppend(merge) = kind {
+                        self.require(id, merge.slots[at].iter().copied(), &own)?;
+                        keys.extend(merge.slots[at].iter().copied());
+                    }
+                    common.intersect_with(&own);
+                }
+                common.union_with(&keys);
+                Ok(common)
+            }
+            _ => {
+                let mut all = outer.clone();
+                for child in children(kind) {
+                    all.union_with(&self.kept(child, outer)?);
+                }
+                Ok(all)
+            }
+        }
+    }
+
+    /// What is left of a node's row after it was held back.
+    fn kept(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
+        let mut slots = self.supplied(id, outer)?;
+        slots.intersect_with(&self.plan.nodes[id.index()].live.iter().copied().collect());
+        Ok(slots)
+    }
+
+    /// A recheck must reach only marked scans, through nodes that treat each row by itself.
+    fn marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
+        let kind = &self.plan.nodes[id.index()].kind;
+        match kind {
+            _ if recheck.marked_range(self.plan, id).is_some() => Ok(()),
+            NodeKind::SubqueryScan { child, .. } => self.marks(*child, recheck),
+            _ if kind.scanned_range().is_some() => Err(invalid(id, "has no row mark")),
+            NodeKind::Aggregate(aggregation) if aggregation.calls.is_empty() => {
+                self.marks(aggregation.child, recheck)
+            }
+            NodeKind::Aggregate(_)
+            | NodeKind::Window(_)
+            | NodeKind::Limit(_)
+            | NodeKind::SetOp(_)
+            | NodeKind::LockRows(_) => Err(invalid(id, "cannot be rechecked")),
+            _ => children(kind).into_iter().try_for_each(|child| self.marks(child, recheck)),
+        }
+    }
+
+    fn require(
+        &self,
+        id: NodeId,
+        mut needed: impl Iterator<Item = Slot>,
+        supplied: &SlotSet,
+    ) -> PgResult<()> {
+        let Some(slot) = needed.find(|slot| self.variable.contains(*slot) && !supplied.contains(*slot))
+        else {
+            return Ok(());
+        };
+        let columns = self.plan.column_slots.iter().filter(|(_, own)| **own == slot);
+        let name = match columns.map(|(column, _)| column).min() {
+            Some((range, attno)) => format!("column {attno} of \"{}\"", self.plan.ranges[*range].alias),
+            None => format!("{slot:?}"),
+        };
+        Err(invalid(id, &format!("is not supplied with {name}")))
+    }
+}
+
+/// Whether a node stands for relations that are known to have no rows.
+fn is_empty(kind: &NodeKind) -> bool {
+    let is_false = |expr: &Expr| matches!(expr, Expr::Const { value: Datum::Bool(false), .. });
+    matches!(kind, NodeKind::Result { child: None, once: Some(once) } if once.exprs.iter().any(is_false))
+}
+
+fn invalid(node: NodeId, fault: &str) -> PgError {
+    PgError::internal(format!("invalid plan: node {} {fault}", node.0))
+}

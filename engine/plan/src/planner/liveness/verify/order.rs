@@ -1,0 +1,271 @@
+//! Nodes that rely on sorted input get it.
+//!
+//! Orders are derived from the nodes alone, not from the paths that they were made of. The planner may sort by an equal
+//! column, and leaves out keys that are constant. So slots that the plan equates or copies form one class, and a class
+//! that may be constant or holds a computed value is left out of both orders.
+
+use super::{children, invalid};
+use crate::aggregate::AggStrategy;
+use crate::join::JoinType;
+use crate::node::{GroupKey, NodeId, NodeKind, Plan, SortKey};
+use crate::program::Step;
+use crate::scan::{IndexScan, ScanColumns};
+use crate::slot::{Slot, SlotSet};
+use redoubt_analyze::query::{CallForm, Expr};
+use redoubt_analyze::visit;
+use redoubt_error::PgResult;
+use std::collections::HashMap;
+
+/// A slot, whether it descends, and whether NULLs come first.
+type Key = (Slot, bool, bool);
+
+/// What a node relies on.
+struct Need {
+    input: NodeId,
+    keys: Vec<Key>,
+    /// Equal rows only have to be adjacent.
+    is_grouping: bool,
+}
+
+pub(super) fn verify(plan: &Plan) -> PgResult<()> {
+    let needs = Vec::from_iter(plan.nodes.iter().flat_map(|node| needs(&node.kind)));
+    if needs.is_empty() {
+        return Ok(());
+    }
+    let classes = Classes::of(plan);
+    for Need { input, keys, is_grouping } in needs {
+        let Some(order) = order_of(plan, input) else { continue };
+        let outer = &plan.nodes[input.index()].external;
+        let (keys, order) = (classes.deciding(&keys, outer), classes.deciding(&order, outer));
+        let is_met = order.get(..keys.len()).is_some_and(|leading| match is_grouping {
+            true => keys.iter().all(|key| leading.iter().any(|own| own.0 == key.0)),
+            false => leading == keys,
+        });
+        if !is_met {
+            return Err(invalid(input, &format!("is sorted by {order:?}, not by {keys:?}")));
+        }
+    }
+    Ok(())
+}
+
+fn sort_key(key: &SortKey) -> Key {
+    (key.slot, key.descending, key.nulls_first)
+}
+
+fn needs(kind: &NodeKind) -> Vec<Need> {
+    let sorted = |input, keys| Need { input, keys, is_grouping: false };
+    let grouped = |input, keys: &[GroupKey]| Need {
+        input,
+        keys: keys.iter().map(|key| (key.slot, false, false)).collect(),
+        is_grouping: true,
+    };
+    match kind {
+        NodeKind::Unique { child, keys } | NodeKind::Group { child, keys } => vec![grouped(*child, keys)],
+        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted && node.sets.is_none() => {
+            vec![grouped(node.child, &node.keys)]
+        }
+        NodeKind::SetOp(node) if !node.hashed => vec![grouped(node.child, &node.keys)],
+        NodeKind::Window(node) => {
+            let peers = [&node.partition[..], &node.order[..]].concat();
+            vec![grouped(node.child, &node.partition), grouped(node.child, &peers)]
+        }
+        NodeKind::Sort { child, keys, .. } if keys.iter().any(|key| key.presorted) => {
+            vec![sorted(*child, keys.iter().filter(|key| key.presorted).map(sort_key).collect())]
+        }
+        NodeKind::MergeJoin(join) => {
+            let plain = join
+                .keys
+                .iter()
+                .take_while(|key| key.outer.program.steps.is_empty() && key.inner.program.steps.is_empty());
+            let sides = plain.map(|key| {
+                (
+                    (key.outer.slot, key.descending, key.nulls_first),
+                    (key.inner.slot, key.descending, key.nulls_first),
+                )
+            });
+            let (outer, inner) = sides.unzip();
+            vec![sorted(join.outer, outer), sorted(join.inner, inner)]
+        }
+        NodeKind::MergeAppend(node) => {
+            let keys = |slots: &[Slot]| {
+                Vec::from_iter(
+                    slots.iter().zip(&node.keys).map(|(slot, key)| (*slot, key.descending, key.nulls_first)),
+                )
+            };
+            node.children.iter().zip(&node.slots).map(|(child, slots)| sorted(*child, keys(slots))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The order of a node's rows; nothing where it has at most one row, or an order that slots cannot express.
+fn order_of(plan: &Plan, id: NodeId) -> Option<Vec<Key>> {
+    let kind = &plan.nodes[id.index()].kind;
+    match kind {
+        NodeKind::Sort { keys, .. } => Some(keys.iter().map(sort_key).collect()),
+        NodeKind::MergeAppend(node) => Some(node.keys.iter().map(sort_key).collect()),
+        NodeKind::IndexScan(scan) => index_order(scan),
+        NodeKind::FunctionScan(scan) => {
+            Some(Vec::from_iter(scan.ordinality.map(|slot| (slot, false, false))))
+        }
+        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Plain => None,
+        NodeKind::Aggregate(node) if node.strategy == AggStrategy::Sorted => order_of(plan, node.child),
+        NodeKind::SetOp(node) if !node.hashed => order_of(plan, node.child),
+        NodeKind::MergeJoin(join) if !matches!(join.join, JoinType::Right | JoinType::Full) => {
+            order_of(plan, join.outer)
+        }
+        NodeKind::Result { .. }
+        | NodeKind::ProjectSet(_)
+        | NodeKind::SubqueryScan { .. }
+        | NodeKind::NestedLoop(_)
+        | NodeKind::Material(_)
+        | NodeKind::Memoize { .. }
+        | NodeKind::Limit(_)
+        | NodeKind::Unique { .. }
+        | NodeKind::Group { .. }
+        | NodeKind::Window(_) => order_of(plan, *children(kind).first()?),
+        _ => Some(Vec::new()),
+    }
+}
+
+fn index_order(scan: &IndexScan) -> Option<Vec<Key>> {
+    let columns = &scan.index.columns[..if scan.index.is_ordered() { scan.index.key_columns } else { 0 }];
+    if scan.index.predicate.is_some() || columns.iter().any(|column| column.attno == 0) {
+        return None;
+    }
+    let keys = columns.iter().map_while(|column| {
+        let (_, slot) = scan.scan.columns.iter().find(|(attno, _)| *attno == column.attno)?;
+        Some((*slot, column.descending != scan.backward, column.nulls_first != scan.backward))
+    });
+    Some(keys.collect())
+}
+
+/// Slots that may hold equal values, as a union-find forest.
+struct Classes {
+    parents: Vec<Slot>,
+    /// By range-table entry and attribute number, those of inheritance trees' tables included.
+    columns: HashMap<(usize, i16), Slot>,
+    /// Slots that are read from a source or copied, as opposed to computed.
+    plain: SlotSet,
+    /// Slots that a condition may fix to one value.
+    constant: SlotSet,
+}
+
+impl Classes {
+    fn of(plan: &Plan) -> Classes {
+        let mut classes = Classes {
+            parents: (0..plan.frame.len() as u32).map(Slot).collect(),
+            columns: plan.column_slots.clone(),
+            plain: SlotSet::new(),
+            constant: SlotSet::new(),
+        };
+        for node in &plan.nodes {
+            classes.add_node(&node.kind);
+            node.filter.iter().for_each(|filter| classes.add_conditions(&filter.exprs));
+            for step in &node.project.steps {
+                if let Step::Copy { from, to } = step {
+                    classes.add_copy(*from, *to);
+                }
+            }
+        }
+        classes
+    }
+
+    fn add_node(&mut self, kind: &NodeKind) {
+        match kind {
+            NodeKind::SeqScan(node) => self.add_scan(&node.scan, &[], false),
+            NodeKind::TidScan(node) => self.add_scan(&node.scan, &node.exprs, false),
+            NodeKind::BitmapHeapScan(node) => self.add_scan(&node.scan, &node.recheck.exprs, false),
+            NodeKind::IndexScan(node) => {
+                self.add_scan(&node.scan, &node.recheck.exprs, node.index.predicate.is_some())
+            }
+            NodeKind::ValuesScan(node) => self.plain.extend(node.columns.iter().map(|(_, slot)| *slot)),
+            NodeKind::CteScan(node) => self.plain.extend(node.columns.iter().map(|(_, slot)| *slot)),
+            NodeKind::Aggregate(node) => {
+                let keys = node.keys.iter().zip(&node.key_outs).map(|(key, out)| (key.slot, *out));
+                keys.chain(node.carried.iter().copied()).for_each(|(from, to)| self.add_copy(from, to));
+            }
+            NodeKind::NestedLoop(join) => {
+                join.condition.iter().for_each(|own| self.add_conditions(&own.exprs))
+            }
+            NodeKind::HashJoin(join) => {
+                self.add_conditions(&join.exprs);
+                join.condition.iter().for_each(|own| self.add_conditions(&own.exprs));
+            }
+            NodeKind::MergeJoin(join) => {
+                self.add_conditions(&join.exprs);
+                join.condition.iter().for_each(|own| self.add_conditions(&own.exprs));
+            }
+            _ => {}
+        }
+    }
+
+    /// The conditions that a partial index implies are not in the plan.
+    fn add_scan(&mut self, scan: &ScanColumns, conditions: &[Expr], is_partial: bool) {
+        for &(attno, slot) in &scan.columns {
+            self.columns.insert((scan.range, attno), slot);
+            self.plain.insert(slot);
+            self.constant.extend(is_partial.then_some(slot));
+        }
+        self.add_conditions(conditions);
+    }
+
+    fn add_conditions(&mut self, conditions: &[Expr]) {
+        for condition in conditions {
+            if let Expr::Call(call) = condition
+                && let (CallForm::Operator { symbol, .. }, [left, right]) = (&call.form, &call.args[..])
+            {
+                if matches!(&**symbol, "<" | "<=" | "<>" | ">=" | ">") {
+                    continue;
+                }
+                if let Some((left, right)) = self.slot_of(left).zip(self.slot_of(right)) {
+                    self.unite(left, right);
+                    continue;
+                }
+            }
+            visit::visit(condition, 0, &mut |node, _| {
+                self.constant.extend(self.slot_of(node));
+                true
+            });
+        }
+    }
+
+    fn slot_of(&self, expr: &Expr) -> Option<Slot> {
+        match expr {
+            Expr::Var(var) => self.columns.get(&(var.rt, var.attno)).copied(),
+            Expr::Relabel { arg, .. } => self.slot_of(arg),
+            _ => None,
+        }
+    }
+
+    fn add_copy(&mut self, from: Slot, to: Slot) {
+        if from != to {
+            self.plain.insert(to);
+            self.unite(from, to);
+        }
+    }
+
+    fn unite(&mut self, one: Slot, other: Slot) {
+        let (one, other) = (self.root(one), self.root(other));
+        self.parents[one.max(other).index()] = one.min(other);
+    }
+
+    fn root(&self, mut slot: Slot) -> Slot {
+        while self.parents[slot.index()] != slot {
+            slot = self.parents[slot.index()];
+        }
+        slot
+    }
+
+    /// An order by classes, without those that are repeated, computed, constant, or given by the `outer` row.
+    fn deciding(&self, order: &[Key], outer: &SlotSet) -> Vec<Key> {
+        let is_left_out = |slot: &Slot| {
+            !self.plain.contains(*slot) || self.constant.contains(*slot) || outer.contains(*slot)
+        };
+        let slots = (0..self.parents.len() as u32).map(Slot);
+        let mut skipped: SlotSet = slots.filter(is_left_out).map(|slot| self.root(slot)).collect();
+        let keys =
+            order.iter().map(|&(slot, descending, nulls_first)| (self.root(slot), descending, nulls_first));
+        keys.filter(|key| skipped.insert(key.0)).collect()
+    }
+}

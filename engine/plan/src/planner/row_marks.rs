@@ -1,0 +1,95 @@
+//! Row marks: what identifies the rows that a joined row was made of, so that it can be checked again.
+
+use super::inspect::is_volatile;
+use super::level::Level;
+use super::liveness::children;
+use super::modify_tree::TABLEOID;
+use crate::builder::Builder;
+use crate::modify::{MarkedRow, Recheck, SourceMark};
+use crate::node::{NodeId, NodeKind};
+use crate::program::{Program, Step};
+use crate::range::RangeKind;
+use redoubt_functions::{Datum, Oid};
+use std::collections::BTreeMap;
+
+const CTID: i16 = -1;
+
+/// A scan node and its range-table entry.
+type Scan = (NodeId, usize);
+
+impl Builder<'_> {
+    /// Marks the rows of every FROM item that `input` scans.
+    pub(super) fn mark_rows(&mut self, level: &Level, input: NodeId) -> Recheck {
+        let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
+        let mut open = vec![input];
+        while let Some(id) = open.pop() {
+            let kind = &self.nodes[id.index()].kind;
+            match kind.scanned_range().filter(|_| !self.is_simple_lateral(level, kind)) {
+                Some(range) => {
+                    items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range))
+                }
+                None => open.extend(children(kind)),
+            }
+        }
+        let marks = items.into_iter().map(|(item, scans)| self.mark_item(item, &scans)).collect();
+        Recheck { marks, written: Default::default(), is_forced: self.ctx.settings.rechecks_all_rows }
+    }
+
+    /// Whether a node scans a LATERAL subquery that only joins and filters. PostgreSQL pulls those up even below an outer
+    /// join, so they see the new version of the row beside them. Their own FROM items are marked instead.
+    fn is_simple_lateral(&self, level: &Level, kind: &NodeKind) -> bool {
+        let &NodeKind::SubqueryScan { child, range } = kind else { return false };
+        level.from.contains(range)
+            && level.rtable[self.local_index[range]].lateral
+            && matches!(self.ranges[range].kind, RangeKind::Subquery)
+            && !self.nodes[child.index()].output.iter().any(is_volatile)
+            && self.only_joins(child)
+    }
+
+    fn only_joins(&self, id: NodeId) -> bool {
+        let kind = &self.nodes[id.index()].kind;
+        match kind {
+            NodeKind::Result { .. }
+            | NodeKind::NestedLoop(_)
+            | NodeKind::HashJoin(_)
+            | NodeKind::MergeJoin(_)
+            | NodeKind::Hash(_)
+            | NodeKind::Sort { .. }
+            | NodeKind::Material(_)
+            | NodeKind::Memoize { .. }
+            | NodeKind::MergeAppend(_)
+            | NodeKind::Append { range: Some(_), .. } => {
+                children(kind).into_iter().all(|child| self.only_joins(child))
+            }
+            _ => kind.scanned_range().is_some(),
+        }
+    }
+
+    fn mark_item(&mut self, item: usize, scans: &[Scan]) -> SourceMark {
+        let has_heap = |(_, range): &Scan| matches!(self.ranges[*range].kind, RangeKind::Relation { relkind, .. } if relkind != 'f');
+        if scans.iter().all(has_heap) {
+            let table = match scans {
+                [(_, only)] => self.constant(Datum::Oid(self.scanned_table(*only))),
+                _ => self.column(item, TABLEOID),
+            };
+            return SourceMark { range: item, table, row: MarkedRow::Place(self.column(item, CTID)) };
+        }
+        // The columns alone cannot tell a row of NULLs from no row.
+        let table = self.new_slot();
+        for &(scan, range) in scans {
+            let from = self.constant(Datum::Oid(self.scanned_table(range)));
+            self.node_mut(scan).project.append(Program { steps: [Step::Copy { from, to: table }].into() });
+        }
+        let own = self.columns.iter().filter(|((range, _), _)| *range == item);
+        let mut slots = Vec::from_iter(own.map(|(_, slot)| *slot));
+        slots.sort_unstable();
+        SourceMark { range: item, table, row: MarkedRow::Values(slots) }
+    }
+
+    fn scanned_table(&self, range: usize) -> Oid {
+        match self.ranges[range].kind {
+            RangeKind::Relation { relid, .. } => relid,
+            _ => 0,
+        }
+    }
+}
