@@ -1,4 +1,133 @@
-use super::Generator;
+//! Two transactions whose statements take turns at random, at each isolation level.
+//!
+//! Answers, who waits, and the tables afterwards are compared. When a statement waits, the other transaction ends.
+//! So there are no deadlocks, and nothing depends on which rows a plan has locked before it had to wait.
 
-pub const GENERATOR: Generator =
-    Generator { name: "interleavings", cases: 0, run: |_, _, _| Err("not built".into()) };
+mod session;
+mod statements;
+
+use super::{Generator, Servers};
+use crate::dice::Dice;
+use crate::raw_client::Message;
+use crate::side_by_side::{Answers, SideBySide, Tally, compare, sorted_rows};
+use session::Session;
+use statements::Subject;
+
+pub const GENERATOR: Generator = Generator { name: "interleavings", cases: 400, run };
+
+const TABLES: &str = include_str!("interleavings/tables.sql");
+const LEVELS: &[&str] =
+    &["READ COMMITTED", "READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+const METHODS: &[&str] =
+    &["seqscan", "indexscan", "bitmapscan", "nestloop", "hashjoin", "mergejoin", "hashagg"];
+
+struct Run {
+    /// Sets the tables up, reads them, and asks who waits.
+    observer: SideBySide,
+    /// Each of the two sessions, with PostgreSQL and with Redoubt.
+    sessions: [[Session; 2]; 2],
+    /// The steps of the current case.
+    script: Vec<String>,
+    /// The first outcome of the case that was not the same.
+    verdict: Answers,
+}
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let observer = SideBySide::new(servers, TABLES)?;
+    let sessions = [(); 2].map(|()| [servers.their_port, servers.our_port].map(Session::open));
+    let mut run = Run { observer, sessions, script: Vec::new(), verdict: Answers::Same };
+    let (mut seeds, mut tally) = (Dice::new(seed), Tally::default());
+    for _ in 0..cases {
+        run.case(&mut Dice::new(seeds.roll(usize::MAX) as u64))?;
+        let script = std::mem::take(&mut run.script).join("\n");
+        tally.record(&script, std::mem::replace(&mut run.verdict, Answers::Same));
+    }
+    Ok(tally)
+}
+
+impl Run {
+    fn case(&mut self, dice: &mut Dice) -> Result<(), String> {
+        let (subject, level) = (Subject::choose(dice), *dice.pick(LEVELS));
+        self.observer.execute(&subject.reset())?;
+        let mut is_open = [false; 2];
+        let mut who = 0;
+        for _ in 0..dice.between(2, 6) {
+            if !std::mem::replace(&mut is_open[who], true) {
+                self.step(who, &begin(dice, level), "COMMIT")?;
+            }
+            let ends = dice.in_hundred(12);
+            let statement = if ends { "COMMIT".into() } else { subject.statement(dice) };
+            is_open[who] = !ends;
+            is_open[1 - who] &=
+                !self.step(who, &statement, if dice.in_hundred(85) { "COMMIT" } else { "ROLLBACK" })?;
+            who ^= usize::from(dice.in_hundred(75));
+        }
+        for who in [who, 1 - who] {
+            self.step(who, "COMMIT", "COMMIT")?;
+        }
+        let tables = self.observer.ask(&subject.contents(), sorted_rows)?;
+        self.note(&subject.contents(), tables);
+        Ok(())
+    }
+
+    /// Runs a statement on both servers. If it waits, the other session runs `release`; says whether it did.
+    fn step(&mut self, who: usize, statement: &str, release: &str) -> Result<bool, String> {
+        let [theirs, ours] = &mut self.sessions[who];
+        theirs.send(statement)?;
+        ours.send(statement)?;
+        let waits = [theirs.waits(&mut self.observer.theirs)?, ours.waits(&mut self.observer.ours)?];
+        let has_waited = waits.contains(&true);
+        self.script.push(format!("{who}: {statement};{}", if has_waited { " -- waits" } else { "" }));
+        if has_waited {
+            self.script.push(format!("{}: {release};", 1 - who));
+            self.sessions[1 - who].iter_mut().try_for_each(|session| session.send(release))?;
+            self.compare_answers(1 - who, release)?;
+        }
+        // Whether a statement fails before or after it waits depends on the order of its rows.
+        if self.compare_answers(who, statement)? && waits[0] != waits[1] {
+            let name = if waits[0] { "PostgreSQL" } else { "Redoubt" };
+            self.note(statement, Answers::Different(format!("only {name} waits")));
+        }
+        Ok(has_waited)
+    }
+
+    /// Says whether the statement succeeded on both.
+    fn compare_answers(&mut self, who: usize, statement: &str) -> Result<bool, String> {
+        let [theirs, ours] = &mut self.sessions[who];
+        let (theirs, ours) = (theirs.answer()?, ours.answer()?);
+        let error =
+            |answer: &[Message]| answer.iter().find(|message| message.kind == b'E').map(Message::error);
+        let errors = [error(&theirs), error(&ours)];
+        let states = errors.each_ref().map(|error| error.as_ref().and_then(|text| text.split(' ').next()));
+        let outcome = match states {
+            [Some(one), Some(other)] if one == other => Answers::Same,
+            // What SERIALIZABLE takes for a conflict depends on the pages that a plan reads.
+            _ if errors.iter().flatten().any(|text| text.contains("read/write dependencies")) => {
+                Answers::Refused
+            }
+            _ => compare(&theirs, &ours, rows_and_tags),
+        };
+        self.note(statement, outcome);
+        Ok(states == [None, None])
+    }
+
+    fn note(&mut self, statement: &str, outcome: Answers) {
+        if self.verdict == Answers::Same {
+            self.verdict = match outcome {
+                Answers::Different(what) => Answers::Different(format!("{statement}: {what}")),
+                other => other,
+            };
+        }
+    }
+}
+
+fn begin(dice: &mut Dice, level: &str) -> String {
+    let disabled = METHODS.iter().filter(|_| dice.in_hundred(20));
+    let settings: String = disabled.map(|method| format!("; SET LOCAL enable_{method} = off")).collect();
+    format!("BEGIN ISOLATION LEVEL {level}{settings}")
+}
+
+fn rows_and_tags(answer: &[Message]) -> Vec<String> {
+    let tags = answer.iter().filter(|message| message.kind == b'C');
+    sorted_rows(answer).into_iter().chain(tags.map(|tag| tag.body.escape_ascii().to_string())).collect()
+}

@@ -1,0 +1,55 @@
+//! A session whose statement may wait for another session.
+
+use crate::raw_client::{Message, RawClient};
+use crate::side_by_side::rows;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+/// How often the server is asked whether a statement waits.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const CLOSED: &str = "a server closed the connection";
+
+pub(super) struct Session {
+    pid: String,
+    statements: Sender<String>,
+    answers: Receiver<Vec<Message>>,
+    /// One that has arrived and was not asked for yet.
+    answer: Option<Vec<Message>>,
+}
+
+impl Session {
+    pub(super) fn open(port: u16) -> Session {
+        let mut client = RawClient::session(port);
+        let pid = rows(&client.query("SET jit = off; SELECT pg_backend_pid()")).concat();
+        let ((statements, asked), (answered, answers)) = (channel::<String>(), channel());
+        std::thread::spawn(move || asked.iter().try_for_each(|text| answered.send(client.query(&text))));
+        Session { pid, statements, answers, answer: None }
+    }
+
+    pub(super) fn send(&mut self, statement: &str) -> Result<(), String> {
+        self.statements.send(statement.into()).map_err(|_| CLOSED.into())
+    }
+
+    /// True as soon as the statement waits for a lock, false as soon as it has ended.
+    pub(super) fn waits(&mut self, observer: &mut RawClient) -> Result<bool, String> {
+        let question = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.pid);
+        while self.answer.is_none() {
+            match self.answers.recv_timeout(POLL_INTERVAL) {
+                Ok(answer) => self.answer = Some(answer),
+                Err(RecvTimeoutError::Timeout) if rows(&observer.query(&question)) == ["t"] => {
+                    return Ok(true);
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return Err(CLOSED.into()),
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) fn answer(&mut self) -> Result<Vec<Message>, String> {
+        let answer = self.answer.take().or_else(|| self.answers.recv().ok());
+        answer
+            .filter(|answer| answer.last().is_some_and(|last| last.kind == b'Z'))
+            .ok_or_else(|| CLOSED.into())
+    }
+}

@@ -1,0 +1,182 @@
+//! The statements of one case. No outcome depends on the plan: a target row joins at most one source row, and what may
+//! violate a key changes a single row.
+//!
+//! In the patterns, `#` is a small number, and a word in braces is one of the list of that name.
+
+use crate::dice::Dice;
+
+const TARGETS: &[&str] = &["plain", "shown", "parted", "inherited", "watched"];
+const KEYS: &[(&str, &str)] = &[
+    ("parent", "cascaded"),
+    ("parent", "nulled"),
+    ("parent", "defaulted"),
+    ("parent", "restricted"),
+    ("parent", "checked"),
+    ("decimal_parent", "converted"),
+    ("parted_parent", "parted_child"),
+];
+
+const OVER_ROWS: &[&str] = &[
+    "UPDATE {table} t SET {set} WHERE t.id = #",
+    "UPDATE {table} t SET {set} WHERE {where} RETURNING *",
+    "UPDATE {table} t SET {set} WHERE {where} AND {where} RETURNING *",
+    "UPDATE {table} t SET n = n + coalesce(s.k, 9) FROM {source} s WHERE s.id = t.{column} RETURNING *",
+    "UPDATE {table} t SET n = n + coalesce(s.k, 9) FROM {source} r LEFT JOIN {source} s ON s.id = r.k WHERE r.id = t.id RETURNING *",
+    "UPDATE {table} t SET n = t.n + o.n FROM {table} o WHERE o.id = t.team AND {where} RETURNING *",
+    "UPDATE {table} t SET id = id + 10 WHERE id = #",
+    "DELETE FROM {table} t WHERE {where} AND {where} RETURNING *",
+    "DELETE FROM {table} t USING {source} s WHERE s.id = t.{column} AND t.n <= s.k RETURNING *",
+    "SELECT * FROM {table} t WHERE {where}",
+    "SELECT * FROM {table} t WHERE {where} {lock}",
+    "SELECT *, n * 2 FROM {table} t WHERE {where} ORDER BY n, id, team LIMIT 2 {lock} {wait}",
+    "SELECT * FROM {table} t JOIN {source} s ON s.id = t.{column} {lock} OF t",
+    "SELECT t, s FROM {table} t LEFT JOIN {source} s ON s.id = t.{column} WHERE t.id < 3 {lock} OF t",
+    "SELECT * FROM {table} t JOIN {table} o ON o.id = t.team WHERE t.id = # {lock}",
+    "SELECT * FROM {table} t LEFT JOIN LATERAL (SELECT k + t.n AS k FROM rate WHERE id = t.team) s ON true WHERE t.id < 3 {lock} OF t",
+    "SELECT * FROM (SELECT id, n + 1 AS m FROM {table} t WHERE {where}) x ORDER BY id, m LIMIT 1 {lock} {wait}",
+    "UPDATE {table} t SET n = n + 3 WHERE id = ({next}) RETURNING *",
+    "WITH job AS ({next}) UPDATE {table} t SET n = n + 3 FROM job WHERE t.id = job.id RETURNING *",
+    "WITH s AS MATERIALIZED (TABLE rate) UPDATE {table} t SET n = n + (SELECT count(*) FROM s WHERE k > t.n) FROM s WHERE s.id = t.id",
+    "WITH u AS (UPDATE {table} t SET {set} WHERE {where} RETURNING *) SELECT count(*), sum(n) FROM u",
+    "INSERT INTO {base} AS t VALUES (# + 2, #, #) ON CONFLICT (id) DO UPDATE SET n = t.n + excluded.n WHERE t.n < 4 RETURNING *",
+    "INSERT INTO {base} VALUES (# + 2, #, #) ON CONFLICT DO NOTHING",
+    "MERGE INTO {base} t USING {source} s ON t.{column} = s.id WHEN MATCHED AND t.n > # THEN DELETE WHEN MATCHED THEN UPDATE SET {set}",
+    "MERGE INTO {base} t USING (VALUES (#)) s (id) ON t.id = s.id WHEN MATCHED AND t.n < 3 THEN UPDATE SET {set} WHEN NOT MATCHED THEN INSERT VALUES (s.id, 1, 1)",
+];
+
+const OVER_KEYS: &[&str] = &[
+    "DELETE FROM {parent} WHERE id = #",
+    "DELETE FROM {parent} WHERE id = 1",
+    "UPDATE {parent} SET id = id + 3 WHERE id = #",
+    "UPDATE {parent} SET n = n + 1 WHERE id = #",
+    "INSERT INTO {parent} VALUES (3, 0)",
+    "SELECT * FROM {parent} WHERE id = # {lock}",
+    "INSERT INTO {table} VALUES (9, #, 0)",
+    "UPDATE {table} SET parent = # WHERE id = #",
+    "UPDATE {table} SET n = n + 1 WHERE id = #",
+    "DELETE FROM {table} WHERE parent = #",
+    "TABLE {table}",
+];
+
+const CONDITIONS: &[&str] = &[
+    "t.{column} = #",
+    "t.{column} <= #",
+    "t.n < 3 AND t.id < 9",
+    "(t.id = # OR t.team = #)",
+    "t.{column} IN (SELECT id FROM member WHERE team = #)",
+    "t.{column} IN (SELECT m.id + 1 FROM member m JOIN {source} s ON s.id = m.team)",
+    "t.{column} IN (SELECT k FROM {source} s)",
+    "EXISTS (SELECT FROM member m WHERE m.team < # AND m.id = t.{column})",
+    "EXISTS (SELECT FROM {source} s WHERE s.id = t.id AND s.k >= t.n)",
+    "t.id < 9 AND NOT EXISTS (SELECT FROM {source} s WHERE s.k = t.{column})",
+    "t.id < 9 AND NOT EXISTS (SELECT FROM {source} s WHERE s.id IS NOT DISTINCT FROM nullif(t.n, 1))",
+    "t.id < 9 AND t.{column} NOT IN (SELECT id FROM member WHERE team = #)",
+    "t.id < 9 AND t.n <= (SELECT k FROM rate WHERE id = t.team)",
+    "t.{column} = (SELECT min(n) FROM {table} WHERE id < 9)",
+    "t.id = ANY (ARRAY(SELECT id FROM {table} WHERE n < #))",
+];
+
+/// Each has the columns `id`, which is unique, and `k`.
+const SOURCES: &[&str] = &[
+    "rate",
+    "rate_0",
+    "doubled",
+    "(SELECT team AS id, max(id) AS k FROM member WHERE team < 4 GROUP BY team)",
+    "(SELECT * FROM rate ORDER BY id LIMIT 3)",
+    "(SELECT * FROM (VALUES (0, 2), (1, NULL), (3, 1)) v (id, k))",
+    "(SELECT i AS id, i % 2 AS k FROM generate_series(0, 3) i)",
+    "(SELECT * FROM rate UNION ALL SELECT 3, 3 OFFSET 0)",
+    "(SELECT 1 AS id, 2 AS k)",
+];
+
+const ASSIGNMENTS: &[&str] = &[
+    "n = n + 1",
+    "n = n + 1",
+    "n = #",
+    "team = #",
+    "(n, team) = (SELECT t.team, t.n)",
+    "n = n + (SELECT count(*) FROM rate WHERE k > t.n)",
+];
+
+/// The tables that both transactions of a case work on.
+pub(super) struct Subject {
+    table: &'static str,
+    /// The one that it refers to, in a case about foreign keys.
+    parent: Option<&'static str>,
+}
+
+impl Subject {
+    pub(super) fn choose(dice: &mut Dice) -> Subject {
+        if dice.in_hundred(70) {
+            return Subject { table: TARGETS[dice.roll(TARGETS.len())], parent: None };
+        }
+        let (parent, table) = *dice.pick(KEYS);
+        Subject { table, parent: Some(parent) }
+    }
+
+    /// Brings back the rows that a case starts with.
+    pub(super) fn reset(&self) -> String {
+        let table = self.base();
+        let Some(parent) = self.parent else {
+            let first = if table == "inherited" { "heir" } else { table };
+            return format!(
+                "DELETE FROM {table} WHERE id < 100; DELETE FROM journal; INSERT INTO {first} VALUES (0, 1, 0), (1, 0, 1); \
+                 INSERT INTO {table} VALUES (2, 2, 2), (3, 1, 0), (4, 3, 3)"
+            );
+        };
+        let emptied: String = KEYS.iter().map(|(_, child)| format!("DELETE FROM {child}; ")).collect();
+        format!(
+            "{emptied}DELETE FROM {parent}; INSERT INTO {parent} VALUES (0, 0), (1, 0), (2, 0); \
+             INSERT INTO {table} VALUES (0, 0, 0), (1, 1, 0), (2, 1, 0)"
+        )
+    }
+
+    pub(super) fn contents(&self) -> String {
+        let other = self.parent.unwrap_or("journal");
+        format!(
+            "SELECT t::text FROM {} t WHERE id < 100 UNION ALL SELECT o::text FROM {other} o",
+            self.base()
+        )
+    }
+
+    pub(super) fn statement(&self, dice: &mut Dice) -> String {
+        let pattern = *dice.pick(if self.parent.is_some() { OVER_KEYS } else { OVER_ROWS });
+        self.expand(pattern, dice)
+    }
+
+    fn base(&self) -> &'static str {
+        if self.table == "shown" { "plain" } else { self.table }
+    }
+
+    fn expand(&self, pattern: &str, dice: &mut Dice) -> String {
+        let mut text = String::new();
+        for (at, part) in pattern.split(['{', '}']).enumerate() {
+            if at % 2 == 1 {
+                let word = self.word(part, dice);
+                text += &self.expand(word, dice);
+            } else {
+                text.extend(
+                    part.chars().map(|c| if c == '#' { *dice.pick(&['0', '1', '2', '3']) } else { c }),
+                );
+            }
+        }
+        text
+    }
+
+    fn word(&self, list: &str, dice: &mut Dice) -> &'static str {
+        let words: &[&'static str] = match list {
+            "table" => &[self.table],
+            "base" => &[self.base()],
+            "parent" => self.parent.as_slice(),
+            "where" => CONDITIONS,
+            "source" => SOURCES,
+            "set" => ASSIGNMENTS,
+            "column" => &["id", "id", "team", "n"],
+            "lock" => &["FOR UPDATE", "FOR UPDATE", "FOR NO KEY UPDATE", "FOR SHARE", "FOR KEY SHARE"],
+            "wait" => &["", "", "SKIP LOCKED", "NOWAIT"],
+            "next" => &["SELECT id FROM {table} WHERE n < 3 ORDER BY id LIMIT 1 FOR UPDATE {wait}"],
+            _ => unreachable!("no list is called {list}"),
+        };
+        words[dice.roll(words.len())]
+    }
+}
