@@ -32,6 +32,10 @@ select * from account where id < 2 order by id;
 \setenv CHANGE 'update account set visits = visits + 1 where id = 0'
 :meanwhile
 select * from account where id in (select account from member where team = 0) order by id for update;
+-- FOR KEY SHARE sees what was changed under FOR UPDATE.
+\setenv CHANGE 'select from account where id = 2 for update; update account set visits = 1 where id = 2'
+:meanwhile
+select * from account where id = 2 for key share;
 -- No row of a VALUES list is not a row of NULLs.
 \setenv CHANGE 'update account set visits = visits + 1 where id = 0'
 :meanwhile
@@ -82,7 +86,13 @@ create view taken_job as select * from open_job for update;
 \setenv CHANGE 'table taken_job'
 :meanwhile
 select * from job order by id for update skip locked;
+-- A concurrent GRANT does not undo relhasindex, without which pg_dump leaves a table's indexes out.
+create table granted (id int);
+\setenv CHANGE 'grant select on granted to public'
+:meanwhile
+alter table granted add primary key (id);
 select pg_advisory_xact_lock(1) \gset
+select relhasindex, relacl is not null as granted from pg_class where relname = 'granted';
 -- Above READ COMMITTED, the action of a foreign key changes only rows that the transaction sees.
 create table cart (id int primary key);
 create table line (cart int references cart on delete cascade on update set null, quantity int);

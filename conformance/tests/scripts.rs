@@ -25,16 +25,16 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 /// The output of psql over a script, standard error mixed in where it occurred.
-fn run(script: &Path) -> String {
+fn run(script: &Path, settings: &[&str]) -> String {
     let name = script.file_stem().expect("a script has a name").to_string_lossy().into_owned();
-    let scratch = scratch_dir(&name);
+    let scratch = scratch_dir(&format!("{name}-{}", settings.len()));
     let source = fs::read(script).expect("the script can be read");
     let source = String::from_utf8_lossy(&source);
     let arguments = source.lines().next().and_then(|line| line.strip_prefix("-- start:")).unwrap_or_default();
     let server = Server::start_with(
         &scratch.join("data"),
         unused_port(),
-        &Vec::from_iter(arguments.split_whitespace()),
+        &Vec::from_iter(arguments.split_whitespace().chain(settings.iter().copied())),
     );
     let file = scratch.join("out");
     let output = fs::File::create(&file).expect("the scratch directory is writable");
@@ -51,12 +51,32 @@ fn run(script: &Path) -> String {
 
 #[test]
 fn psql_prints_what_postgresql_makes_it_print() {
+    check(scripts(), &[]);
+}
+
+#[test]
+fn rechecking_every_row_changes_no_answer() {
+    const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on"];
+    const TOPICS: &str = "changing_shapes changing_views current_of dml dml_plain foreign_keys_of_partitions \
+                          foreign_keys_to_partitions inheritance merge merge_trees partition_triggers partitions \
+                          postgres_fdw rechecks row_security rules triggers";
+    let is_chosen = |script: &PathBuf| {
+        TOPICS.split(' ').any(|topic| script.file_stem().is_some_and(|stem| stem == topic))
+    };
+    check(scripts().into_iter().filter(is_chosen).collect(), SETTINGS);
+    // Only a volatile call shows the second pass.
+    let server = Server::start_with(&scratch_dir("recheck-all").join("data"), unused_port(), SETTINGS);
+    server.psql("CREATE SEQUENCE s; CREATE TABLE t AS SELECT 0 AS n");
+    assert_eq!(server.psql("UPDATE t SET n = nextval('s') RETURNING n"), "2");
+}
+
+fn check(scripts: Vec<PathBuf>, settings: &[&str]) {
     let mut failed = Vec::new();
-    for script in scripts() {
+    for script in scripts {
         let expected = fs::read_to_string(script.with_extension("out")).unwrap_or_else(|error| {
             panic!("{}: {error}", script.with_extension("out").display());
         });
-        let got = run(&script);
+        let got = run(&script, settings);
         if got != expected {
             let line = got.lines().zip(expected.lines()).take_while(|(a, b)| a == b).count();
             let show = |text: &str| {

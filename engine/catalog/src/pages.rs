@@ -9,8 +9,8 @@ use crate::system::{SystemCatalog, SystemIndex, system_catalog};
 use crate::view::{Catalog, CatalogView, SessionCatalog};
 use crate::{index_oids as index, page_index};
 use redoubt_access::{
-    Direction, Engine, Heap, HeapScan, IndexKind, InsertOptions, TableId, Tid, TmResult, UpdateOptions,
-    deform, form_tuple,
+    Direction, Engine, FetchBuf, Heap, HeapScan, IndexKind, InsertOptions, TableId, Tid, TmResult,
+    UpdateOptions, deform, form_tuple,
 };
 use redoubt_buffer::RelNode;
 use redoubt_error::{PgError, PgResult};
@@ -150,6 +150,43 @@ impl<'a> PageStore<'a> {
         self.session.note_change([]);
         Ok(true)
     }
+
+    /// Makes the same change in the later versions of an overwritten row. GRANT takes no lock on a table, and its
+    /// commit would bring the old values back.
+    fn overwrite_successors(
+        &self,
+        catalog: &'static SystemCatalog,
+        id: RowId,
+        old: &[Datum],
+        new: &[Datum],
+    ) -> PgResult<()> {
+        let (heap, mut version) = (self.heap(catalog)?, FetchBuf::default());
+        let mut tid = Tid::new(id.block, id.slot);
+        if !heap.fetch_any(tid, &mut version)? {
+            return Ok(());
+        }
+        loop {
+            let (next, updater) = (version.tuple().ctid(), version.tuple().xmax());
+            let is_replaced = updater.is_valid() && next.is_valid() && next != tid;
+            if !is_replaced || !heap.fetch_any(next, &mut version)? || version.tuple().xmin() != updater {
+                return Ok(());
+            }
+            let mut row = Vec::with_capacity(new.len());
+            deform(version.tuple(), &catalog.desc, catalog.desc.len(), &mut row)?;
+            for (at, value) in row.iter_mut().enumerate() {
+                if stored(&old[at])? != stored(&new[at])? {
+                    *value = new[at].clone();
+                }
+            }
+            PageStore::overwrite(self, catalog, row_id(next), &row)?;
+            tid = next;
+        }
+    }
+}
+
+fn stored(value: &Datum) -> PgResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    redoubt_access::value::encode(value, &mut bytes).map(|()| bytes)
 }
 
 /// The table that holds a catalog in a database.
@@ -237,7 +274,7 @@ impl WriteStore for PageStore<'_> {
         new: &[Datum],
     ) -> PgResult<()> {
         if PageStore::overwrite(self, catalog, id, new)? {
-            return Ok(());
+            return self.overwrite_successors(catalog, id, old, new);
         }
         // Numbers that have grown take more bytes: where the page has none left, the row moves.
         self.update(catalog, id, old, new).map(|_| ())

@@ -83,9 +83,12 @@ fn assigned(node: &ModifyTable, event: TriggerEvent) -> Arc<[i16]> {
         update.assigned.iter().filter_map(move |(column, _)| attno(*column))
     });
     let mut all: Vec<i16> = own.chain(of_conflict).collect();
-    // A generated column is updated with those that it is computed from.
+    // A generated column is updated with those that it is computed from, which a trigger may change too.
+    let has_trigger = node.rules.triggers.iter().any(|trigger| trigger.is_before_row(event));
     for (attno, expr) in &node.rules.generated {
-        if redoubt_analyze::references_of(expr).columns.iter().any(|column| all.contains(column)) {
+        if has_trigger
+            || redoubt_analyze::references_of(expr).columns.iter().any(|column| all.contains(column))
+        {
             all.push(*attno);
         }
     }

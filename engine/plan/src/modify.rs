@@ -36,6 +36,8 @@ pub struct ModifyTable {
     pub generated: Program,
     /// COPY FROM ... WHERE over the new row: rows that do not satisfy it are left out.
     pub condition: Option<Value>,
+    /// COPY FROM: a default or the condition may read the rows that came before.
+    pub reads_earlier_rows: bool,
     /// Of a partition that is changed directly, or whose rows may have to move: whether the new row belongs to it.
     pub partition: Option<Value>,
     /// CHECK constraints over the new row: a result of false fails.

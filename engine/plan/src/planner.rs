@@ -69,9 +69,11 @@ mod windows;
 
 use crate::builder::Builder;
 use crate::facts::PlannerContext;
-use crate::node::{OutputColumn, Plan};
+use crate::node::{NodeKind, OutputColumn, Plan};
 use level::{LevelPlanner, PlannedLevel};
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
 
 /// Plans one SELECT, INSERT, UPDATE or DELETE.
@@ -108,10 +110,23 @@ pub fn plan(mut query: Query, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
 /// As [`plan`].
 pub fn plan_copy(mut query: Query, condition: Option<Expr>, ctx: &PlannerContext<'_>) -> PgResult<Plan> {
     let mut builder = Builder::new(ctx);
+    let condition_reads = condition.as_ref().is_some_and(may_read_changes);
     builder.copy_condition = condition;
     builder.flatten_statement(&mut query)?;
     let planned = builder.plan_modify(query, true)?;
+    let input = children(&builder.nodes[planned.root.index()].kind)[0];
+    let defaults_read = builder.nodes[input.index()].output.iter().any(may_read_changes);
+    if let NodeKind::ModifyTable(node) = &mut builder.node_mut(planned.root).kind {
+        node.reads_earlier_rows = condition_reads || defaults_read;
+    }
     builder.finish(CommandType::Insert, planned)
+}
+
+/// A user's volatile function sees what its statement has done so far.
+fn may_read_changes(expr: &Expr) -> bool {
+    visit::any(expr, &mut |node, _| {
+        visit::own_calls(node).any(|call| call.volatility == 'v' && call.proc_oid >= FIRST_NORMAL_OID)
+    })
 }
 
 /// A planned statement: its top node, the visible columns and where they lie.

@@ -60,12 +60,14 @@ impl Heap {
         txn: &Txn,
         tid: Tid,
         row: &mut [u8],
-        options: UpdateOptions,
+        mut options: UpdateOptions,
         wait: LockWait,
     ) -> PgResult<Updated> {
         let xid = txn.xid()?;
-        let was_locked = self.txns.row_locks().held_by(txn, self.row_key(tid)).is_some();
-        let infomask = mask::UPDATED | if was_locked { mask::LOCKED_BY_MAKER } else { 0 };
+        let held = self.txns.row_locks().held_by(txn, self.row_key(tid));
+        // FOR KEY SHARE has to wait for a lock FOR UPDATE, and must then see what was changed under it.
+        options.key_changed |= held == Some(RowLockMode::Update);
+        let infomask = mask::UPDATED | if held.is_some() { mask::LOCKED_BY_MAKER } else { 0 };
         // For the caller: what is stored may be a shorter copy.
         stamp_new(row, xid, txn.command_for_write(), infomask);
         // A version's values never change, so the old ones can be looked at before the row is ours.

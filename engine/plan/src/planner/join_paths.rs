@@ -6,7 +6,6 @@ mod merge;
 
 use super::clause::Clause;
 use super::cost::{self, Cost, clamp_rows};
-use super::equivalence::strip_relabel;
 use super::join_cost::{self, HashCosting, JoinCosting, MergeCosting};
 use super::join_size::MatchFactors;
 use super::joining::LegalJoin;
@@ -14,10 +13,8 @@ use super::level::{BaseKind, JoinRel, LevelPlanner, SpecialJoin};
 use super::order::DISABLE_COST;
 use super::path::{self, JoinPath, Path, PathKey, PathKind, SortItem};
 use super::relset::RelSet;
-use crate::equal;
 use crate::join::JoinType;
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
@@ -122,7 +119,6 @@ impl LevelPlanner<'_, '_> {
             }
         }
         let exprs: Vec<Expr> = keys.iter().map(|(_, expr)| expr.clone()).collect();
-        let carried = self.columns_beside_keys(&exprs, right);
         let groups = self.estimate_groups(&exprs, sub.rows)?;
         let items: Vec<SortItem> = keys
             .iter()
@@ -147,33 +143,8 @@ impl LevelPlanner<'_, '_> {
             total: cost.total + disabled,
             width: sub.width,
             order: Vec::new(),
-            kind: PathKind::Distinct { sub, keys: items, carried },
+            kind: PathKind::Distinct { sub, keys: items, carried: Vec::new() },
         })))
-    }
-
-    /// The columns, besides the keys, that what is above the rows without duplicates may use: those that keys are computed
-    /// from, and those of whatever is known to equal a key, because it may stand in the key's place. Any row of a
-    /// group has them right.
-    fn columns_beside_keys(&self, keys: &[Expr], ranges: &RelSet) -> Vec<Expr> {
-        let is_key =
-            |expr: &Expr| keys.iter().any(|key| equal::same(strip_relabel(key), strip_relabel(expr)));
-        let mut columns: Vec<Expr> = Vec::new();
-        let mut carry = |expr: &Expr| {
-            visit::visit(expr, 0, &mut |node, _| {
-                let is_own = matches!(node, Expr::Var(var) if ranges.contains(var.rt));
-                if is_own && !is_key(node) && !columns.iter().any(|known| equal::same(known, node)) {
-                    columns.push(node.clone());
-                }
-                true
-            });
-        };
-        keys.iter().for_each(&mut carry);
-        let classes = self.classes.iter().filter(|class| class.merged_into.is_none());
-        for class in classes.filter(|class| class.members.iter().any(|member| is_key(&member.expr))) {
-            let others = class.members.iter().filter(|member| member.relids.is_subset_of(ranges));
-            others.for_each(|member| carry(&member.expr));
-        }
-        columns
     }
 
     /// The clauses that become testable when these two sets are joined.

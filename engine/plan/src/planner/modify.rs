@@ -64,6 +64,7 @@ impl Builder<'_> {
             named: None,
             generated: Program::default(),
             condition: None,
+            reads_earlier_rows: false,
             partition: None,
             checks: Vec::new(),
             view_checks: Vec::new(),

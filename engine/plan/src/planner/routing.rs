@@ -292,6 +292,7 @@ impl ModifyTable {
             named: Some(root.rules.clone()),
             generated: Program::default(),
             condition: None,
+            reads_earlier_rows: false,
             partition: None,
             checks: Vec::new(),
             view_checks: Vec::new(),

@@ -122,8 +122,8 @@ impl Feed {
             }
             batch.push(&mut x, node, &mut target, line)?;
             ctx.storage.txn.backend().progress.add(Param::COPY_TUPLES_PROCESSED, 1);
-            // What a trigger reads has to be there.
-            if batch.is_full() || x.has_before_row(node, TriggerEvent::Insert) {
+            // What a trigger or a default reads has to be there.
+            if batch.is_full() || node.reads_earlier_rows || x.has_before_row(node, TriggerEvent::Insert) {
                 batch.flush(&mut x, node, &mut target, source)?;
             }
         }

@@ -1,7 +1,9 @@
 //! Merge joins: which orders to bring the inputs into, and what that costs.
 
 use super::*;
+use crate::equal;
 use crate::planner::equivalence::key::{EQUAL, LESS, have_one_order};
+use crate::planner::equivalence::strip_relabel;
 use redoubt_functions::Oid;
 
 impl LevelPlanner<'_, '_> {
