@@ -4,10 +4,12 @@
 //! still satisfies the statement. To find out, the plan below the ModifyTable or LockRows node runs
 //! once more with new node states, and each FROM item of the statement delivers just one row: the newest
 //! version for the locked table, the row that it was joined with for all others. Subqueries in expressions
-//! and WITH queries keep their states, so what a statement computes once is not computed again.
+//! and WITH queries that do not depend on those rows keep their results.
 
+use crate::cte::CteState;
 use crate::exec::Exec;
 use crate::node::{Node, PlanState};
+use crate::subplan::SubPlanState;
 use crate::table::deliver_row;
 use redoubt_access::{FetchBuf, Tid};
 use redoubt_error::{PgError, PgResult};
@@ -33,6 +35,12 @@ enum Row {
 
 /// What the FROM items deliver while a row is checked again.
 pub(crate) type Candidates = Arc<[Candidate]>;
+
+/// States of subqueries and WITH queries, by their numbers.
+struct KeptStates {
+    subplans: Vec<(usize, Option<Box<SubPlanState>>)>,
+    ctes: Vec<(usize, Option<Box<CteState>>)>,
+}
 
 impl Candidate {
     /// A version of a table's row.
@@ -61,14 +69,37 @@ impl<'a> Exec<'a> {
         // The input's own states are in the middle of their rows.
         let saved = Vec::from_iter(recheck.written.iter().map(|slot| (slot, self.get(slot).clone())));
         let outer = (self.candidates.replace(candidates.into()), self.meter.take());
+        let kept = self.set_aside(&recheck.written);
         let found = PlanState::for_recheck(self.plan, input, recheck).next(self);
         (self.candidates, self.meter) = outer;
+        self.put_back(kept);
         let row = found?.then(|| self.read_live(input));
         saved.into_iter().for_each(|(slot, value)| self.set(slot, value));
         let Some(row) = row else { return Ok(false) };
         original.get_or_insert_with(|| self.read_live(input));
         self.write_live(input, row);
         Ok(true)
+    }
+
+    /// Takes the states that depend on these slots: they hold results for the row as it was.
+    fn set_aside(&mut self, slots: &SlotSet) -> KeptStates {
+        let plan = self.plan;
+        let depends = |root: NodeId| plan.nodes[root.index()].external.intersects(slots);
+        let subplans = (0..plan.subplans.len()).filter(|at| depends(plan.subplans[*at].root));
+        let ctes =
+            (0..plan.ctes.len()).filter(|at| plan.ctes[*at].as_ref().is_some_and(|cte| depends(cte.root)));
+        KeptStates {
+            subplans: subplans.map(|at| (at, self.subplans[at].take())).collect(),
+            ctes: ctes.map(|at| (at, self.ctes[at].take())).collect(),
+        }
+    }
+
+    fn put_back(&mut self, kept: KeptStates) {
+        kept.subplans.into_iter().for_each(|(at, state)| self.subplans[at] = state);
+        for (at, state) in kept.ctes {
+            // One that has run meanwhile has lost its place in the frame, and starts anew.
+            self.ctes[at] = state.filter(|_| self.ctes[at].is_none());
+        }
     }
 
     /// The row that a FROM item has contributed to the current row.

@@ -387,11 +387,7 @@ impl LevelPlanner<'_, '_> {
             })
             .collect();
         Ok(Path {
-            kind: PathKind::Distinct {
-                sub: sub.clone(),
-                keys,
-                carried: self.sorted_columns_beside(exprs, sub)?,
-            },
+            kind: PathKind::Distinct { sub: sub.clone(), keys },
             relids: sub.relids.clone(),
             outer: sub.outer.clone(),
             rows: groups,
@@ -400,21 +396,6 @@ impl LevelPlanner<'_, '_> {
             width: sub.width,
             order: Vec::new(),
         })
-    }
-
-    /// The columns other than these that ORDER BY reads: it may sort by anything that is known to equal its keys.
-    fn sorted_columns_beside(&mut self, known: &[Expr], sub: &Path) -> PgResult<Vec<Expr>> {
-        let (sort, targets) = (self.query.sort.clone(), self.query.target_list.clone());
-        let (order, mut columns) = (self.order_of(&sort, &targets)?.unwrap_or_default(), Vec::new());
-        for item in self.sort_items(&order, &sub.relids)? {
-            inspect::each_var(&item.expr, &mut |var| {
-                let is_it = |expr: &Expr| matches!(expr, Expr::Var(own) if (own.rt, own.attno) == (var.rt, var.attno));
-                if sub.relids.contains(var.rt) && !known.iter().chain(&columns).any(is_it) {
-                    columns.push(Expr::Var(*var));
-                }
-            });
-        }
-        Ok(columns)
     }
 
     /// How many groups these expressions form over `rows` rows (`estimate_num_groups`).

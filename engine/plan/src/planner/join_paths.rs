@@ -143,7 +143,7 @@ impl LevelPlanner<'_, '_> {
             total: cost.total + disabled,
             width: sub.width,
             order: Vec::new(),
-            kind: PathKind::Distinct { sub, keys: items, carried: Vec::new() },
+            kind: PathKind::Distinct { sub, keys: items },
         })))
     }
 

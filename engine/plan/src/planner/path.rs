@@ -162,8 +162,6 @@ pub(crate) enum PathKind {
     Distinct {
         sub: Rc<Path>,
         keys: Vec<SortItem>,
-        /// Columns that are read above, too, with the values of any one of the set's rows.
-        carried: Vec<Expr>,
     },
     Sort {
         sub: Rc<Path>,

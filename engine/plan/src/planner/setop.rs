@@ -155,7 +155,7 @@ impl LevelPlanner<'_, '_> {
                 total: cost.total,
                 width: sub.width,
                 order: Vec::new(),
-                kind: PathKind::Distinct { sub: sub.clone(), keys: items(&keys), carried: Vec::new() },
+                kind: PathKind::Distinct { sub: sub.clone(), keys: items(&keys) },
             }));
         }
         if let Some(order) = order {

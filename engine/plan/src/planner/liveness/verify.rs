@@ -3,6 +3,8 @@
 //! A slot that nobody supplies still holds NULL or some earlier row's value, so such a plan would run without an error.
 
 mod order;
+#[cfg(test)]
+mod tests;
 
 use super::{Effect, Pass, children};
 use crate::modify::Recheck;
