@@ -43,6 +43,14 @@ pub struct VariableName {
     pub fields: RecordFields,
     /// Its collation; 0 for that of its type.
     pub collation: redoubt_functions::Oid,
+    /// The modifier of its type, if it was declared with one.
+    pub typmod: Option<i32>,
+}
+
+impl VariableName {
+    fn has_field(&self, name: &str) -> bool {
+        matches!(&self.fields, RecordFields::Known(fields) if fields.iter().any(|(field, _)| **field == *name))
+    }
 }
 
 /// The fields of a variable of type `record`.
@@ -128,9 +136,12 @@ impl Analyzer<'_> {
         };
         let (at, field) = match parts.as_slice() {
             [name] => (find(None, name), None),
-            [first, second] => match find(Some(first), second) {
-                Some(at) => (Some(at), None),
-                None => (find(None, first), Some(*second)),
+            [first, second] => match (find(Some(first), second), find(None, first)) {
+                (Some(at), Some(row)) if row > at && variables.names[row].has_field(second) => {
+                    (Some(row), Some(*second))
+                }
+                (Some(at), _) => (Some(at), None),
+                (None, row) => (row, Some(*second)),
             },
             [first, second, third] => (find(Some(first), second), Some(*third)),
             _ => (None, None),
@@ -139,7 +150,10 @@ impl Analyzer<'_> {
         let type_oid = self.params.refer(at + 1, column.pos)?;
         let value = Expr::Param {
             number: at + 1,
-            ty: self.plain_type(type_oid)?.under(variables.names[at].collation),
+            ty: ColumnType {
+                typmod: variables.names[at].typmod.unwrap_or(-1),
+                ..self.plain_type(type_oid)?.under(variables.names[at].collation)
+            },
         };
         let Some(field) = field else { return Ok(Some(value)) };
         let found = self.field_of(value, field)?;

@@ -3,8 +3,9 @@
 use crate::routine::Routines;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env};
+use redoubt_plan::Plan;
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
-use redoubt_statement::client::{Client, OutputColumn};
+use redoubt_statement::client::Client;
 use redoubt_statement::run::Planned;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
@@ -49,13 +50,13 @@ pub trait RoutineHost {
         scroll: Option<bool>,
         text: &str,
     ) -> PgResult<()>;
-    /// Moves a cursor; gives its columns and how many rows were passed.
+    /// Moves a cursor; gives its plan and how many rows were passed.
     fn advance_cursor(
         &self,
         name: &str,
         direction: FetchDirection,
         sink: Sink<'_>,
-    ) -> PgResult<(Arc<[OutputColumn]>, u64)>;
+    ) -> PgResult<(Arc<Plan>, u64)>;
     /// Lets a cursor outlive its transaction, however that ends.
     fn hold_cursor(&self, name: &str) -> PgResult<()>;
     /// Closes a cursor.

@@ -124,12 +124,12 @@ fn run_body<T>(
 /// The function as it is now, for calls of this shape.
 fn compiled(caller: Caller<'_>, row: &Arc<PgProc>, shape: CallShape) -> PgResult<Arc<Function>> {
     let known = caller.routines.find_plpgsql(&shape, row);
-    if let Some(function) = known.as_ref().filter(|function| function.made_under.is_none()) {
+    if let Some(function) = known.as_ref().filter(|function| !function.looks_up) {
         return Ok(function.clone());
     }
     let scope = StatementScope::current(caller.tx)?;
     let state = scope.catalog().state();
-    if let Some(function) = known.filter(|function| function.made_under == state) {
+    if let Some(function) = known.filter(|function| state.is_some() && function.made_under == state) {
         return Ok(function);
     }
     let source = Source {

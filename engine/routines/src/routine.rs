@@ -17,7 +17,7 @@ pub use procedure::{
     FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
 };
 pub use query_text::read_query;
-pub(crate) use result::{Shape, shape_of_result};
+pub(crate) use result::{Shape, may_stop_early, same_columns, shape_of_result};
 pub use sql::{argument_names, body_to_inline};
 
 use redoubt_catalog::rows::PgProc;

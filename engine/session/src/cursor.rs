@@ -179,7 +179,7 @@ impl Session {
         Ok(())
     }
 
-    /// Moves a cursor for a function; gives its columns and how many rows were passed.
+    /// Moves a cursor for a function; gives its plan and how many rows were passed.
     ///
     /// # Errors
     /// `34000` when there is none of this name; those of the query.
@@ -188,8 +188,8 @@ impl Session {
         name: &str,
         direction: FetchDirection,
         sink: Sink<'_>,
-    ) -> PgResult<(Arc<[OutputColumn]>, u64)> {
-        self.with_cursor(name, |cursor| Ok((cursor.columns.clone(), cursor.go(self, direction, sink)?)))
+    ) -> PgResult<(Arc<Plan>, u64)> {
+        self.with_cursor(name, |cursor| Ok((cursor.planned.plan.clone(), cursor.go(self, direction, sink)?)))
     }
 
     /// Does something with a cursor, which is nobody else's meanwhile.

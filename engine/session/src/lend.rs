@@ -183,7 +183,7 @@ impl RoutineHost for Session {
         name: &str,
         direction: FetchDirection,
         sink: Sink<'_>,
-    ) -> PgResult<(Arc<[OutputColumn]>, u64)> {
+    ) -> PgResult<(Arc<redoubt_plan::Plan>, u64)> {
         Session::advance_cursor(self, name, direction, sink)
     }
 

@@ -1,6 +1,6 @@
 //! Putting values into variables and their parts (PostgreSQL's `exec_assign_value` and `exec_move_row`).
 
-use super::cast::{column_type, not_a_row};
+use super::cast::{UNKNOWN, column_type, not_a_row};
 use super::expression::{Columns, Value};
 use super::extra_checks::{report, severity_of};
 use super::machine::Machine;
@@ -93,7 +93,10 @@ impl Machine<'_> {
             VariableType::Row(ty, desc) => match &value.datum {
                 Datum::Null => Datum::Null,
                 Datum::Record(record) if record.type_oid == ty.type_oid => value.datum,
-                Datum::Record(record) => self.cast_row(record, ty.type_oid, desc)?,
+                Datum::Record(record) => {
+                    let desc = self.current_columns(ty.type_oid, desc)?;
+                    self.cast_row(record, ty.type_oid, &desc)?
+                }
                 Datum::Text(_) => self.cast(value.datum, value.ty, (ty.type_oid, -1))?,
                 _ => return Err(not_a_row()),
             },
@@ -402,33 +405,33 @@ impl Machine<'_> {
         if let [only] = targets
             && only.path.is_empty()
             && (self.function.variables[only.slot].ty.is_row()
-                || columns.len() > 1 && self.row_under_domain(self.type_of(only.slot).type_oid)?.is_some())
+                || self.row_under_domain(self.type_of(only.slot).type_oid)?.is_some())
         {
             return self.assign_whole_row(only.slot, row, columns);
         }
         for (at, target) in targets.iter().enumerate() {
             let value = match (row.and_then(|row| row.get(at)), columns.get(at)) {
-                (Some(datum), Some((_, ty))) => Value { datum: datum.clone(), ty: *ty },
-                _ => Value { datum: Datum::Null, ty: self.type_of(target.slot) },
+                (Some(datum), Some((_, ty))) if !datum.is_null() => Value { datum: datum.clone(), ty: *ty },
+                _ => Value { datum: Datum::Null, ty: UNKNOWN },
             };
-            match (&value.datum, target.path.is_empty()) {
-                (Datum::Null, true) => {
-                    let ty = self.type_of(target.slot);
-                    self.set(target.slot, Value { datum: Datum::Null, ty })?;
-                }
-                _ => self.assign(target, value)?,
-            }
+            self.assign(target, value)?;
         }
         Ok(())
     }
 
     fn assign_whole_row(&mut self, slot: Slot, row: Option<&[Datum]>, columns: &Columns) -> PgResult<()> {
         let function = self.function.clone();
-        // One column of a composite type is the row, unless the variable takes the columns as they are.
-        if let (Some([Datum::Record(record)]), [(_, ty)]) = (row, &columns[..])
-            && !matches!(function.variables[slot].ty, VariableType::Record)
+        let wanted = match &function.variables[slot].ty {
+            VariableType::Row(ty, desc) => Some((ty.type_oid, self.current_columns(ty.type_oid, desc)?)),
+            VariableType::Value(ty) => self.row_under_domain(ty.type_oid)?,
+            VariableType::Record | VariableType::Tested => None,
+        };
+        // One column of a composite type is the row, unless the first field is a row too.
+        if let (Some([record @ Datum::Record(_)]), [(_, ty)], Some((type_oid, desc))) =
+            (row, &columns[..], &wanted)
+            && (ty.type_oid == *type_oid || !self.begins_with_row(desc)?)
         {
-            return self.set(slot, Value { datum: Datum::Record(record.clone()), ty: *ty });
+            return self.set(slot, Value { datum: record.clone(), ty: *ty });
         }
         let attribute = |(name, ty): &(Arc<str>, ColumnType)| Attribute {
             typmod: ty.typmod,
@@ -446,21 +449,34 @@ impl Machine<'_> {
             None => vec![Datum::Null; columns.len()].into(),
         };
         let record = RecordValue { type_oid: types::RECORD, desc, fields };
-        match &function.variables[slot].ty {
-            VariableType::Row(ty, desc) if row.is_none() => {
-                let fields = vec![Datum::Null; desc.attrs.len()].into();
-                let nulls = RecordValue { type_oid: ty.type_oid, desc: desc.clone(), fields };
-                self.set(slot, Value { datum: Datum::Record(nulls.into()), ty: *ty })
-            }
-            VariableType::Row(ty, desc) => {
-                let datum = self.cast_row(&record, ty.type_oid, desc)?;
-                self.set(slot, Value { datum, ty: *ty })
-            }
-            _ => {
-                record.fields.iter().try_for_each(Datum::check_nesting)?;
-                self.values[slot] = Datum::Record(Arc::new(record));
-                Ok(())
-            }
+        let Some((type_oid, desc)) = wanted else {
+            record.fields.iter().try_for_each(Datum::check_nesting)?;
+            self.values[slot] = Datum::Record(Arc::new(record));
+            return Ok(());
+        };
+        let datum = match row {
+            Some(_) => self.cast_row(&record, type_oid, &desc)?,
+            None => super::returns::null_row(type_oid, &desc),
+        };
+        self.set(slot, Value { datum, ty: ColumnType { type_oid, ..UNKNOWN } })
+    }
+
+    fn begins_with_row(&mut self, desc: &TupleDesc) -> PgResult<bool> {
+        let Some(first) = desc.attrs.iter().find(|attribute| !attribute.dropped) else { return Ok(false) };
+        let base = self.null_type(column_type(first))?.type_oid;
+        Ok(self.kept_access()?.catalog().type_info_must(base)?.typtype == 'c')
+    }
+
+    /// The columns of a variable's composite type, which this call may have altered since it was compiled.
+    fn current_columns(&mut self, type_oid: Oid, compiled: &TupleDesc) -> PgResult<TupleDesc> {
+        if self.utilities_before == self.caller.routines.utilities_run.get() {
+            return Ok(compiled.clone());
+        }
+        let scope = self.kept_access()?;
+        // A variable may outlive its type.
+        match scope.catalog().type_info(type_oid)? {
+            Some(_) => scope.catalog().composite_desc(type_oid),
+            None => Ok(compiled.clone()),
         }
     }
 }

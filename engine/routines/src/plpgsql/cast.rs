@@ -14,6 +14,9 @@ use rustc_hash::FxHashMap;
 use std::cell::RefCell;
 use std::sync::Arc;
 
+/// The type of a NULL that stands for a missing value.
+pub(super) const UNKNOWN: ColumnType = ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 };
+
 /// The casts that a session has compiled, by the types and the modifier.
 #[derive(Default)]
 pub(crate) struct Casts(RefCell<FxHashMap<(Oid, Oid, i32), Cast>>);
@@ -30,6 +33,11 @@ impl Machine<'_> {
     pub fn cast(&mut self, value: Datum, from: ColumnType, to: (Oid, i32)) -> PgResult<Datum> {
         if from.type_oid == to.0 && (to.1 < 0 || to.1 == from.typmod) {
             return Ok(value);
+        }
+        if value.is_null() && from.type_oid == types::UNKNOWN {
+            // Only a domain can refuse it.
+            let base = self.null_type(ColumnType { type_oid: to.0, typmod: to.1, collation: 0 })?;
+            return self.cast(value, base, to);
         }
         let scope = self.kept_access()?;
         if let Datum::Record(record) = &value
@@ -109,13 +117,9 @@ impl Machine<'_> {
             }
             let (value, from) = match given.next() {
                 Some((from, value)) => (value.clone(), column_type(from)),
-                None => (Datum::Null, ColumnType { type_oid: types::UNKNOWN, typmod: -1, collation: 0 }),
+                None => (Datum::Null, UNKNOWN),
             };
-            let value = match value {
-                Datum::Null if from.type_oid == types::UNKNOWN => Datum::Null,
-                value => self.cast(value, from, (attribute.type_oid, attribute.typmod))?,
-            };
-            fields.push(value);
+            fields.push(self.cast(value, from, (attribute.type_oid, attribute.typmod))?);
         }
         let record = RecordValue { type_oid, desc: desc.clone(), fields: fields.into() };
         Ok(Datum::Record(Arc::new(record)))

@@ -152,11 +152,8 @@ fn compile_body(
         body: block,
         print_strict_params,
         rows,
-        made_under: if compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c' {
-            scope.catalog().state()
-        } else {
-            None
-        },
+        looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
+        made_under: scope.catalog().state(),
     })
 }
 

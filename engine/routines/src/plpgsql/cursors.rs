@@ -6,7 +6,6 @@ use super::machine::Machine;
 use super::program::*;
 use super::query::TEXT;
 use super::run::Flow;
-use redoubt_analyze::query::ColumnType;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
@@ -29,6 +28,10 @@ impl Machine<'_> {
         if !self.values[slot].is_null() {
             return self.cursor_name(slot);
         }
+        self.name_cursor(slot)
+    }
+
+    fn name_cursor(&mut self, slot: Slot) -> PgResult<String> {
         let counter = &self.caller.routines.unnamed_portals;
         counter.set(counter.get() + 1);
         let name = format!("<unnamed portal {}>", counter.get());
@@ -57,7 +60,17 @@ impl Machine<'_> {
         self.begin_statement()?;
         let (planned, _) = query.plan(self).map_err(|error| query.blame(error))?;
         let values = query.values(self);
-        self.caller.host.open_cursor(&name, planned, values, scroll, &query.origin.text)
+        let host = self.caller.host;
+        let variable = &self.function.variables[slot];
+        let has_first_name =
+            variable.cursor.is_some() && *variable.name == *name && !self.open_cursors.contains(&slot);
+        match host.open_cursor(&name, planned.clone(), values.clone(), scroll, &query.origin.text) {
+            // Another call has a cursor of this name. Released versions allow that, as PostgreSQL 16 does.
+            Err(error) if has_first_name && error.code() == code::DUPLICATE_CURSOR => {
+                host.open_cursor(&self.name_cursor(slot)?, planned, values, scroll, &query.origin.text)
+            }
+            opened => opened.map(|()| self.open_cursors.extend(has_first_name.then_some(slot))),
+        }
     }
 
     /// OPEN FOR.
@@ -121,15 +134,11 @@ impl Machine<'_> {
     ) -> PgResult<(Columns, Option<Vec<Datum>>, u64)> {
         self.forget_scope();
         let mut row = None;
-        let (columns, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {
+        let (plan, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {
             row = Some(values.to_vec());
             Ok(())
         })?;
-        let column = |column: &redoubt_statement::client::OutputColumn| {
-            let ty = ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 };
-            (column.name.clone(), ty)
-        };
-        Ok((columns.iter().map(column).collect(), row, passed))
+        Ok((plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect(), row, passed))
     }
 
     /// FOR over a declared cursor, which is opened for the loop.

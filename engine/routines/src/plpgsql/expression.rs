@@ -5,6 +5,7 @@
 use super::direct::Direct;
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
+use crate::routine::same_columns;
 use parking_lot::Mutex;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
 use redoubt_analyze::{
@@ -223,8 +224,7 @@ impl Expression {
                     (Shape::Tested(oid), _) => machine.tested_type(input.slot).type_oid == *oid,
                     (Shape::Unassigned, columns) => columns.is_none(),
                     (Shape::Record(type_oid, desc), Some((now, columns))) => {
-                        let same = Arc::ptr_eq(&desc.attrs, &columns.attrs);
-                        *type_oid == now && (same || same_columns(desc, columns))
+                        *type_oid == now && same_columns(desc, columns)
                     }
                     (Shape::Record(..) | Shape::Table(..), _) => false,
                 }
@@ -243,8 +243,15 @@ impl Expression {
                 _ => RecordFields::Typed,
             };
             let (qualifier, name) = (input.qualifier.clone(), input.name.clone());
-            let ColumnType { type_oid, collation, .. } = machine.type_of(input.slot);
-            names.push(VariableName { qualifier, qualified_only: false, name, fields, collation });
+            let ColumnType { type_oid, collation, typmod } = machine.type_of(input.slot);
+            names.push(VariableName {
+                qualifier,
+                qualified_only: false,
+                name,
+                fields,
+                collation,
+                typmod: Some(typmod),
+            });
             oids.push(type_oid);
         }
         let mut tables = Vec::new();
@@ -482,13 +489,6 @@ fn fields_of(desc: &TupleDesc) -> Vec<(Arc<str>, ColumnType)> {
         (name, ColumnType { type_oid, typmod: attribute.typmod, collation: attribute.collation })
     };
     desc.attrs.iter().map(field).collect()
-}
-
-fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
-    one.len() == other.len()
-        && one.attrs.iter().zip(other.attrs.iter()).all(|(a, b)| {
-            a.name == b.name && a.type_oid == b.type_oid && a.typmod == b.typmod && a.dropped == b.dropped
-        })
 }
 
 /// Of `array_append(variable, element)` and `variable || element`: the variable's place among the inputs, and the element.

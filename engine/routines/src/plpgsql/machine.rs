@@ -50,6 +50,10 @@ pub(super) struct Machine<'s> {
     pub blamed: bool,
     /// Loops over rows of queries that write: no transaction may end inside of them.
     pub writing_loops: u32,
+    /// Declared cursors that have been opened under their own names since their block began.
+    pub open_cursors: Vec<Slot>,
+    /// `Routines::utilities_run` when the call began.
+    pub utilities_before: u64,
 }
 
 impl<'s> Machine<'s> {
@@ -75,6 +79,8 @@ impl<'s> Machine<'s> {
             doing: "",
             blamed: false,
             writing_loops: 0,
+            open_cursors: Vec::new(),
+            utilities_before: caller.routines.utilities_run.get(),
         }
     }
 

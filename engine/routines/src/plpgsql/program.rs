@@ -32,7 +32,9 @@ pub(crate) struct Function {
     pub(super) print_strict_params: bool,
     /// `new` and `old` of a trigger function.
     pub(super) rows: Option<(Slot, Slot)>,
-    /// The state of the catalogs that its types were looked up in.
+    /// Whether it has types of tables' rows or columns.
+    pub(super) looks_up: bool,
+    /// The state of the catalogs that its types were looked up in; nothing while others were changing them.
     pub(super) made_under: Option<CatalogState>,
 }
 

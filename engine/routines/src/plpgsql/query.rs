@@ -5,7 +5,7 @@ use super::extra_checks::{report, severity_of};
 use super::machine::{Machine, Running, look};
 use super::program::*;
 use super::run::Flow;
-use crate::routine::{do_block, find_call, run_call};
+use crate::routine::{do_block, find_call, may_stop_early, run_call};
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
 use redoubt_error::Severity;
@@ -74,7 +74,7 @@ impl<'s> RowStream<'s> {
     /// Whether fewer rows may be fetched than there are.
     fn may_stop(&self) -> bool {
         match self {
-            RowStream::Running(running) => running.execution.plan().read_only,
+            RowStream::Running(running) => may_stop_early(running.execution.plan()),
             RowStream::Kept { .. } => true,
         }
     }
@@ -119,12 +119,11 @@ impl<'s> Machine<'s> {
                 }
                 _ => {}
             }
-            if into.is_some() {
-                return Err(no_rows_to_give());
-            }
-            return match self.utility(utility, &query.origin)? {
-                Some(_) => Err(no_destination()),
-                None => Ok(()),
+            return match (self.utility(utility, &query.origin)?, into) {
+                (Some(rows), Some(_)) => self.deliver(rows, into, Some(query)).map(drop),
+                (Some(_), None) => Err(no_destination()),
+                (None, Some(_)) => Err(no_rows_to_give()),
+                (None, None) => Ok(()),
             };
         }
         let processed = self.run_query(query, into, true)?;
@@ -269,7 +268,12 @@ impl<'s> Machine<'s> {
                         }
                         _ => {}
                     }
-                    self.utility(utility, &origin)?
+                    match &**utility {
+                        UtilityStatement::Call(call) if !using.is_empty() => {
+                            self.call_using(call, &using).map_err(|error| origin.blame(error))?
+                        }
+                        _ => self.utility(utility, &origin)?,
+                    }
                 }
                 kind => {
                     let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
@@ -370,6 +374,7 @@ impl<'s> Machine<'s> {
             other => self.check_volatile(&other.tag())?,
         }
         self.begin_statement()?;
+        self.caller.routines.utilities_run.update(|count| count + 1);
         let mut client = Captured::default();
         let mut meter = NestedMeter::new(self.caller.tx, None);
         let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, &mut client));
@@ -412,6 +417,11 @@ impl<'s> Machine<'s> {
             let argument = argument.or_else(|| call.args.get(at).filter(|arg| arg.name.is_none()));
             let target = match argument.map(|argument| &argument.value) {
                 Some(ast::Expr::Column(column)) => query.variable_of(column),
+                Some(ast::Expr::Param { number, .. }) => {
+                    let parameter =
+                        (*number as usize).checked_sub(1).and_then(|at| query.shown_inputs().nth(at));
+                    parameter.map(|(_, slot)| Target { slot, path: Vec::new() })
+                }
                 // What was left out has its default, and nobody asks for the result.
                 None => continue,
                 _ => None,
@@ -426,6 +436,20 @@ impl<'s> Machine<'s> {
             self.assign(&target, value)?;
         }
         Ok(())
+    }
+
+    /// EXECUTE of a CALL with parameters. Its output parameters are its one row.
+    fn call_using(&mut self, call: &FuncCall, using: &[Value]) -> PgResult<Option<RowStream<'s>>> {
+        self.check_volatile("CALL")?;
+        self.begin_statement()?;
+        let (oids, values): (Vec<_>, Vec<_>) =
+            using.iter().map(|value| (value.ty.type_oid, value.datum.clone())).unzip();
+        let found = find_call(self.caller.tx, call, Params::fixed(oids), &values)?;
+        let Datum::Record(record) = run_call(self.caller, &found, true)? else { return Ok(None) };
+        let columns =
+            record.desc.attrs.iter().map(|output| (output.name.clone(), super::cast::column_type(output)));
+        let rows = vec![record.fields.to_vec()].into_iter();
+        Ok(Some(RowStream::Kept { columns: columns.collect(), rows, current: Vec::new(), processed: 1 }))
     }
 
     /// The rows of a query that is known or made.

@@ -23,6 +23,7 @@ impl Machine<'_> {
             });
         }
         let mut state = raise.condition.as_ref().map(|(state, _)| *state);
+        let mut shown = raise.condition.as_ref().map(|(_, shown)| shown.clone());
         let mut message = match &raise.message {
             Some(format) => Some(self.formatted(format, &raise.arguments)?),
             None => None,
@@ -45,7 +46,7 @@ impl Machine<'_> {
                 return Err(PgError::new(code::SYNTAX_ERROR, message));
             }
             match option {
-                RaiseOption::Errcode => state = Some(condition(&text)?),
+                RaiseOption::Errcode => (state, shown) = (Some(condition(&text)?), Some(text)),
                 RaiseOption::Message => message = Some(text),
                 other => given.push((*other, text)),
             }
@@ -63,9 +64,7 @@ impl Machine<'_> {
             Level::Warning => code::WARNING,
             _ => code::SUCCESSFUL_COMPLETION,
         });
-        let message = message
-            .or_else(|| raise.condition.as_ref().map(|(_, shown)| shown.clone()))
-            .unwrap_or_else(|| code.as_str().to_string());
+        let message = message.or(shown).unwrap_or_else(|| code.as_str().to_string());
         let report = given.into_iter().fold(PgError::report(severity, code, message), with_option);
         if raise.level == Level::Exception {
             return Err(report);

@@ -14,7 +14,10 @@ impl Machine<'_> {
     /// RETURN NEXT.
     pub fn return_next(&mut self, value: Option<&Expression>) -> PgResult<()> {
         let Some(value) = value else {
-            let row = self.outputs()?;
+            let row = match (self.outputs()?, &self.function.shape) {
+                (Datum::Null, Shape::Row { type_oid, desc }) => null_row(*type_oid, desc),
+                (row, _) => row,
+            };
             return keep_value(&mut self.results, row);
         };
         let value = self.value(value)?;
@@ -96,7 +99,8 @@ impl Machine<'_> {
     pub fn outputs(&mut self) -> PgResult<Datum> {
         let function = self.function.clone();
         match &function.shape {
-            Shape::Row { type_oid, desc } => {
+            // A function's only output parameter is its value, also if that is a row.
+            Shape::Row { type_oid, desc } if *type_oid == types::RECORD => {
                 let fields = function.outputs.iter().map(|slot| self.values[*slot].clone()).collect();
                 Ok(Datum::Record(Arc::new(RecordValue { type_oid: *type_oid, desc: desc.clone(), fields })))
             }
@@ -149,7 +153,7 @@ pub(super) fn not_composite() -> PgError {
     PgError::new(code::DATATYPE_MISMATCH, message)
 }
 
-fn null_row(type_oid: Oid, desc: &TupleDesc) -> Datum {
+pub(super) fn null_row(type_oid: Oid, desc: &TupleDesc) -> Datum {
     let fields = vec![Datum::Null; desc.len()].into();
     Datum::Record(Arc::new(RecordValue { type_oid, desc: desc.clone(), fields }))
 }

@@ -179,6 +179,10 @@ impl Machine<'_> {
             let ty = self.type_of(*slot);
             let value = match default {
                 Some(default) => self.value(default)?,
+                None if self.function.variables[*slot].cursor.is_some() => {
+                    self.open_cursors.retain(|open| open != slot);
+                    Value { datum: Datum::Text(self.function.variables[*slot].name.clone()), ty }
+                }
                 // Of no type: a domain may refuse it.
                 None => Value { datum: Datum::Null, ty: self.null_type(ty)? },
             };
@@ -200,8 +204,9 @@ impl Machine<'_> {
         let before = (self.line, self.doing);
         self.caller.tx.host.begin_subtransaction()?;
         self.forget_scope();
-        let level = self.caller.tx.subtransactions();
+        let (level, writing_loops) = (self.caller.tx.subtransactions(), self.writing_loops);
         let result = self.run(body);
+        self.writing_loops = writing_loops;
         self.forget_scope();
         let error = match result {
             Ok(flow) => {
@@ -363,7 +368,7 @@ impl Machine<'_> {
                     })
                     .unzip();
                 self.assign_row(target, Some(&fields), &columns.into())?;
-            } else if let (0, [only], [row @ Datum::Record(_)]) = (slice, target, part) {
+            } else if let (0, [only], [row @ (Datum::Record(_) | Datum::Null)]) = (slice, target, part) {
                 self.assign(only, Value { datum: row.clone(), ty: columns[0].1 })?;
             } else if slice == 0 {
                 self.assign_row(target, Some(part), &columns)?;

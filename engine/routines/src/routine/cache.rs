@@ -33,6 +33,8 @@ pub struct Routines {
     pub(crate) casts: Casts,
     /// How many cursors without a name functions have opened.
     pub(crate) unnamed_portals: Cell<u32>,
+    /// How many utility statements PL/pgSQL has run. Each may have altered a type.
+    pub(crate) utilities_run: Cell<u64>,
     /// The cursors that FOR loops are reading.
     pub(crate) loop_cursors: RefCell<Vec<String>>,
     /// Whether `set_ttdummy` has turned the keeping of history off.

@@ -5,6 +5,7 @@ use redoubt_catalog::CatalogView;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, RecordValue, TupleDesc, types};
+use redoubt_plan::{NodeKind, Plan};
 use std::sync::Arc;
 
 /// The value of a function.
@@ -31,7 +32,11 @@ pub(crate) fn shape_of_result(
         return Ok(Shape::Void);
     }
     if result == types::RECORD {
-        let Some(outputs) = outputs.filter(|outputs| !outputs.is_empty()) else { return Ok(Shape::AnyRow) };
+        // A function's only output parameter is its value.
+        let fewest = if row.prokind == 'p' { 1 } else { 2 };
+        let Some(outputs) = outputs.filter(|outputs| outputs.len() >= fewest) else {
+            return Ok(Shape::AnyRow);
+        };
         let names = output_names(row);
         let attributes = outputs.iter().zip(names).map(|(oid, name)| Attribute::new(name, *oid));
         let mut attributes: Vec<Attribute> = attributes.collect();
@@ -63,6 +68,16 @@ fn output_names(row: &PgProc) -> Vec<Arc<str>> {
 }
 
 impl Shape {
+    /// Whether the composite type that it was made for still has these columns.
+    pub(crate) fn is_current(&self, catalog: &CatalogView<'_>) -> PgResult<bool> {
+        match self {
+            Shape::Row { type_oid, desc } if *type_oid != types::RECORD => {
+                Ok(same_columns(&catalog.composite_desc(*type_oid)?, desc))
+            }
+            _ => Ok(true),
+        }
+    }
+
     /// Whether a lone column of this type is the row. It never is for a procedure with one output.
     fn is_whole_row(&self, column: Oid) -> bool {
         matches!(self, Shape::Row { type_oid, desc } if column == *type_oid && (column != types::RECORD || desc.len() > 1))
@@ -109,6 +124,21 @@ impl Shape {
             }
         }
     }
+}
+
+/// Whether what was compiled for rows of one description is good for those of the other.
+pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
+    fn facts(column: &Attribute) -> (&str, Oid, i32, Oid, bool) {
+        (&column.name, column.type_oid, column.typmod, column.collation, column.dropped)
+    }
+    Arc::ptr_eq(&one.attrs, &other.attrs) || one.attrs.iter().map(facts).eq(other.attrs.iter().map(facts))
+}
+
+/// Whether a statement may be left before its last row: it changes nothing, though it may lock the rows that it gives.
+pub(crate) fn may_stop_early(plan: &Plan) -> bool {
+    plan.read_only
+        || plan.rewritten.is_none()
+            && !plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_)))
 }
 
 /// The error of a body that does not give what the function is declared to return.

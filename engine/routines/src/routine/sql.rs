@@ -3,7 +3,7 @@
 
 use super::cache::CallShape;
 use super::procedure::{find_call, run_call};
-use super::result::{Shape, mismatch, shape_of_result};
+use super::result::{Shape, may_stop_early, mismatch, shape_of_result};
 use super::{argument_types, called, deeper};
 use crate::caller::Caller;
 use parking_lot::Mutex;
@@ -148,7 +148,9 @@ fn prepare(
     let arguments = argument_types(&row, context, args);
     let result = if context.result_type == 0 { row.prorettype } else { context.result_type };
     let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
-    if let Some(known) = caller.routines.find(&shape, &row) {
+    if let Some(known) = caller.routines.find(&shape, &row)
+        && known.shape.is_current(&env.catalog)?
+    {
         return Ok(known);
     }
     let startup = |error: PgError| {
@@ -419,7 +421,7 @@ fn run_statement(
         }
         wants_more = each(function.shape.value(execution.row(), &columns));
         // What only reads need not be read to its end.
-        if !wants_more && plan.read_only {
+        if !wants_more && may_stop_early(plan) {
             break;
         }
     }

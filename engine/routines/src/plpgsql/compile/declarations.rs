@@ -8,7 +8,7 @@ use crate::plpgsql::holds::type_of_value;
 use crate::plpgsql::program::*;
 use redoubt_analyze::resolve_type_name;
 use redoubt_error::{PgError, PgResult, SqlState, code};
-use redoubt_functions::types;
+use redoubt_functions::{Attribute, types};
 use redoubt_sql::plpgsql::tree::{self as ast, DeclarationKind, DeclaredType, VariableRef};
 use redoubt_sql::tree::ObjectName;
 
@@ -160,8 +160,7 @@ impl Compiler<'_> {
                 (None, _) => return Ok(ty.clone()),
                 (Some(field), VariableType::Row(_, desc)) => {
                     if let Some(at) = desc.position(field.as_str()) {
-                        let attribute = &desc.attrs[at];
-                        return type_of_value(&self.scope.catalog(), attribute.type_oid, attribute.typmod);
+                        return self.type_of_column(&desc.attrs[at]);
                     }
                 }
                 _ => {}
@@ -181,8 +180,14 @@ impl Compiler<'_> {
                 format!("column \"{}\" of relation \"{}\" does not exist", column.as_str(), relation.name);
             return Err(PgError::new(code::UNDEFINED_COLUMN, message).at(Some(column.pos)));
         };
-        let attribute = &relation.desc.attrs[at];
-        type_of_value(&self.scope.catalog(), attribute.type_oid, attribute.typmod)
+        self.type_of_column(&relation.desc.attrs[at])
+    }
+
+    fn type_of_column(&self, column: &Attribute) -> PgResult<VariableType> {
+        Ok(match type_of_value(&self.scope.catalog(), column.type_oid, column.typmod)? {
+            VariableType::Value(ty) => VariableType::Value(ty.under(column.collation)),
+            row => row,
+        })
     }
 
     fn handlers(&mut self, handlers: &[ast::Handler]) -> PgResult<Handlers> {

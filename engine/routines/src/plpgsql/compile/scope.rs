@@ -26,9 +26,14 @@ impl Compiler<'_> {
         let in_scope = |scope: &Scope, name: &str| {
             scope.names.iter().rev().find(|(known, _)| **known == *name).map(|(_, slot)| *slot)
         };
+        // Before a dot, a label counts more than a variable that is not a row.
+        let mut scalar = None;
         for scope in self.scopes.iter().rev() {
             if let Some(slot) = in_scope(scope, first) {
-                return Some((slot, 1));
+                if reference.parts.len() == 1 || self.variables[slot].ty.is_row() {
+                    return scalar.or(Some((slot, 1)));
+                }
+                scalar = scalar.or(Some((slot, 1)));
             }
             if let (Some(label), Some(second)) = (&scope.label, reference.parts.get(1))
                 && **label == *first
@@ -37,7 +42,7 @@ impl Compiler<'_> {
                 return Some((slot, 2));
             }
         }
-        None
+        scalar
     }
 
     /// A target without subscripts.
