@@ -379,7 +379,9 @@ impl Division<'_> {
     }
 
     fn same_text(&self, a: Range<usize>, b: Range<usize>) -> bool {
-        self.text[a] == self.text[b]
+        let Some(letters) = self.regex.tree.caseless else { return self.text[a] == self.text[b] };
+        let lower = |range: Range<usize>| self.text[range].chars().map(|c| letters.lower(c));
+        lower(a).eq(lower(b))
     }
 
     /// True when the expression matches at a place, ahead of it or behind it.

@@ -44,7 +44,7 @@ fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize
         at: 0,
         last_relevant: None,
         pre_spaces,
-        digits: (picture.pre + picture.post).saturating_sub(1),
+        digits: (picture.pre + picture.multi + picture.post).saturating_sub(1),
         current: 0,
         in_number: false,
     };

@@ -116,6 +116,7 @@ pub(crate) fn parse(pattern: &str, flags: Flags) -> PgResult<Tree> {
         depth: 0,
     };
     parser.prefixes()?;
+    parser.tree.caseless = parser.flags.ignore_case.then_some(flags.letters);
     match parser.flags.flavor {
         Flavor::Basic => parser.tree.root = parser.basic_branch(false)?,
         Flavor::Literal => parser.tree.root = parser.literal(),

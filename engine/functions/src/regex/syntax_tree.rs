@@ -1,5 +1,6 @@
 //! The syntax tree of PostgreSQL's regular expressions, and how much its nodes like to match.
 
+use crate::text::unicode::Letters;
 use regex_syntax::hir::{ClassUnicode, Look};
 
 const MAX_NODES: usize = 2_000_000;
@@ -71,6 +72,8 @@ pub(crate) struct Tree {
     pub(crate) root: NodeId,
     /// Node of each group, from group 1.
     pub(crate) groups: Vec<NodeId>,
+    /// The letters whose case back references ignore.
+    pub(crate) caseless: Option<Letters>,
 }
 
 impl Tree {
