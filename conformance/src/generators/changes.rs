@@ -243,7 +243,7 @@ impl Changes {
 
     fn condition(&mut self, rows: &[&str]) -> String {
         let (row, n) = (*self.dice.pick(rows), self.dice.between(0, 7));
-        match self.dice.roll(11) {
+        match self.dice.roll(13) {
             0 => format!("{row}.k = {}", n * 3),
             1 => format!("{row}.k BETWEEN {n} AND {}", n * 4),
             2 => format!("{row}.a IS NULL"),
@@ -253,6 +253,8 @@ impl Changes {
             6 => format!("({} OR {})", self.condition(rows), self.condition(rows)),
             7 => format!("({} AND NOT {})", self.condition(rows), self.condition(rows)),
             8 => format!("{row}.a = ANY ('{{1, {n}}}')"),
+            9 => format!("NOT ({row}.a = ANY ('{{}}'))"),
+            10 => format!("(ARRAY[{row}.a] = '{{{n}}}' AND ARRAY[{row}.a] = '{{{}}}')", n / 2 * 2),
             _ => format!("{row}.a {} {}", self.dice.pick(&["<", "=", "<>", ">="]), self.number(rows)),
         }
     }

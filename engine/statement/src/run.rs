@@ -203,7 +203,10 @@ impl<'s> Transaction<'s> {
     /// The same without row security: constraints hold for all rows, whoever may see them.
     fn plan_as_it_is(self, scope: &StatementScope<'_>, query: Query, params: &Params) -> PgResult<Planned> {
         let guarded_functions = guarded_functions(&scope.catalog(), &query)?.into();
-        let (settings, began) = (self.planner_settings(), Instant::now());
+        let (mut settings, began) = (self.planner_settings(), Instant::now());
+        if scope.validates {
+            settings.constraint_exclusion = redoubt_plan::facts::ConstraintExclusion::Off;
+        }
         let plan = self.with_planner(scope, &settings, |context| redoubt_plan::plan(query, context))?;
         self.described(scope, plan, params, guarded_functions, began)
     }

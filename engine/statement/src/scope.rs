@@ -44,6 +44,8 @@ pub struct StatementScope<'a> {
     pub(crate) temporary_schema: Option<Oid>,
     /// It plans a constraint's query, which leaves out a half-detached partition at any isolation level.
     pub(crate) for_constraint: bool,
+    /// Its queries look for rows that violate constraints, so the planner may not take those for true.
+    pub validates: bool,
 }
 
 /// The first schema that `search_path` names.
@@ -102,6 +104,7 @@ impl<'a> StatementScope<'a> {
             creation: Creation::Nowhere,
             temporary_schema: None,
             for_constraint: false,
+            validates: false,
         };
         scope.set_path()?;
         Ok(scope)

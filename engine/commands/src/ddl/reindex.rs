@@ -7,7 +7,7 @@ use super::rewrite::rebuild_index;
 use super::truncate::check_not_in_use;
 use crate::options::option_boolean;
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{ObjectAddress, class};
+use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgClass;
 use redoubt_error::{PgError, PgResult, code};
@@ -205,6 +205,10 @@ impl ReindexOptions {
     fn rebuild(&self, tx: Transaction<'_>, table: Oid, index: Oid) -> PgResult<()> {
         let _shown = show_build(tx, Build::Reindex, table, index);
         rebuild_index(tx, table, index)?;
+        let scope = StatementScope::current(tx)?;
+        Ddl::new(scope.store(), &scope.path).change_index(index, |row| {
+            (row.indisvalid, row.indisready, row.indislive) = (true, true, true)
+        })?;
         self.finish(tx, index)
     }
 

@@ -142,7 +142,14 @@ pub(crate) fn rebuild_indexes(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
         return Ok(());
     }
     for index in &relation.indexes {
-        rebuild_index(tx, table, *index)?;
+        let scope = StatementScope::current(tx)?;
+        if scope.catalog().index_by_oid(*index)?.is_some_and(|index| index.row.indisready) {
+            drop(scope);
+            rebuild_index(tx, table, *index)?;
+        } else {
+            // A failed concurrent build has left it. Nobody keeps it up, and the rows may not fit it.
+            Ddl::new(scope.store(), &scope.path).replace_storage(*index)?;
+        }
         tx.facts.backend.progress.add(Param::CLUSTER_INDEX_REBUILD_COUNT, 1);
     }
     Ok(())
