@@ -19,7 +19,7 @@ execute both_states('paid', 'paid');
 -- An equality with a value that two tables make together is tested too.
 insert into invoice values (3, 'paid');
 select a.id, b.id, c.id from invoice a, invoice b, invoice c
-  where c.state = a.state and c.state = greatest(a.state, b.state) order by 1, 2, 3;
+  where a.state = c.state and c.state = greatest(a.state, b.state) order by 1, 2, 3;
 
 -- A full join may compare a date with a timestamp.
 create table sale (day date);
@@ -41,6 +41,7 @@ set join_collapse_limit = 1;
 :chain;
 set enable_hashjoin = off;
 :chain;
+select count(*) from (select v from loose offset 0) x join (select v::char(3) c, v || '' t from loose offset 0) y on x.v = c and x.v = t;
 
 -- A merge join needs its inner rows sorted by both keys, also if their outer side is one column.
 create table m (id int primary key, k int, j int);
@@ -97,6 +98,13 @@ set app.clock = 1;
 insert into token values (1, 5);
 set app.clock = 9;
 select id from token where expires <= current_setting('app.clock')::int;
+
+-- A user's hashable operator is called, in IN as in a join.
+create function same_size(int, int) returns bool language plpgsql immutable strict as 'begin return abs($1) = abs($2); end';
+create function size_hash(int) returns int language sql immutable strict as 'select abs($1)';
+create operator |=| (leftarg = int, rightarg = int, function = same_size, commutator = |=|, hashes);
+create operator class size_ops for type int using hash as operator 1 |=|, function 1 size_hash(int);
+select id, -id |=| any (select j from m) from m order by id;
 
 -- Rows are equal by fields that have no order.
 select r = r from (select row('1'::xid) r offset 0) s;

@@ -288,7 +288,7 @@ impl Builder<'_> {
     pub(super) fn hashable_tests(&self, tests: &[SubLinkTest]) -> PgResult<bool> {
         for test in tests {
             let CallForm::Operator { oid, .. } = test.call.form else { return Ok(false) };
-            let hashable = self.ctx.catalog.operator(oid)?.is_some_and(|facts| facts.can_hash);
+            let hashable = self.resolve_equality(&test.call, oid)?.is_some_and(|equality| equality.hashable);
             if !hashable || !test.call.strict {
                 return Ok(false);
             }

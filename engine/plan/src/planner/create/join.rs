@@ -156,14 +156,17 @@ impl Builder<'_> {
         let mut keys: Vec<SortKey> = Vec::with_capacity(exprs.len());
         for (expr, key) in exprs.iter().zip(order) {
             let slot = self.input_slot(child, expr)?;
-            let collator = self.sort_collator(expr, 0)?;
-            if keys.iter().any(|known| known.slot == slot && known.collator == collator) {
+            let (type_oid, collator) = (self.base_type(expr.ty().type_oid)?, self.sort_collator(expr, 0)?);
+            if keys
+                .iter()
+                .any(|known| (known.slot, known.type_oid, known.collator) == (slot, type_oid, collator))
+            {
                 continue;
             }
             keys.push(SortKey {
                 presorted: false,
                 slot,
-                type_oid: self.base_type(expr.ty().type_oid)?,
+                type_oid,
                 descending: key.descending,
                 nulls_first: key.nulls_first,
                 less: None,
