@@ -1,4 +1,72 @@
-use super::Generator;
+//! Every family of types in every place where values are compared.
+//!
+//! A round fills three tables with values of one family, many of them equal but not identical, and asks random
+//! statements under random planner settings. Answers consist of row numbers and counts, because which of several equal
+//! values stands for a group is up to the plan.
 
-pub const GENERATOR: Generator =
-    Generator { name: "types", cases: 0, run: |_, _, _| Err("not built".into()) };
+mod families;
+mod round;
+mod templates;
+
+use super::{Generator, Servers};
+use crate::Tally;
+use crate::dice::Dice;
+use crate::raw_client::Message;
+use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
+use families::{DEFINITIONS, FAMILIES};
+use round::Round;
+
+pub const GENERATOR: Generator = Generator { name: "types", cases: FAMILIES.len() * ROUND_CASES * 2, run };
+
+/// Statements over the same tables.
+const ROUND_CASES: usize = 40;
+/// What may be switched off on Redoubt.
+const METHODS: [&str; 8] =
+    ["hashjoin", "mergejoin", "nestloop", "hashagg", "sort", "seqscan", "indexscan", "bitmapscan"];
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let mut both = SideBySide::new(servers, DEFINITIONS)?;
+    let (mut dice, mut tally) = (Dice::new(seed), Tally::default());
+    for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
+        let mut round = Round::new(family, &mut dice);
+        let tables = round.tables();
+        both.execute(&tables)?;
+        for _ in first..cases.min(first + ROUND_CASES) {
+            let (statement, settings) = (round.statement(), settings(round.dice));
+            let (asked, answers) = ask(&mut both, &statement, &settings)?;
+            tally.record(&format!("{asked}\n  after: {tables}"), answers);
+        }
+        both.execute("DROP TABLE a, b, c")?;
+    }
+    Ok(tally)
+}
+
+fn settings(dice: &mut Dice) -> String {
+    let off = METHODS.iter().filter(|_| dice.in_hundred(40));
+    off.map(|method| format!("SET enable_{method} = off; ")).collect()
+}
+
+/// Asks the row executor, and then DataFusion, which may refuse. Returns the text that decided.
+fn ask(both: &mut SideBySide, statement: &str, settings: &str) -> Result<(String, Answers), String> {
+    let theirs = rolled_back(&mut both.theirs, statement)?;
+    let by_rows = format!("{settings}SET redoubt.executor = row; {statement}");
+    let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_rows)?, sorted_rows);
+    if answers == Answers::Same && statement.starts_with("SELECT") {
+        let by_columns = format!("SET redoubt.executor = datafusion; {statement}");
+        let answers = compare(&theirs, &rolled_back(&mut both.ours, &by_columns)?, sorted_rows);
+        if matches!(answers, Answers::Different(_)) {
+            return Ok((by_columns, answers));
+        }
+    }
+    // The row executor has to run whatever PostgreSQL does.
+    Ok((by_rows, if let Answers::Unsupported(what) = answers { Answers::Different(what) } else { answers }))
+}
+
+fn rolled_back(client: &mut crate::raw_client::RawClient, text: &str) -> Result<Vec<Message>, String> {
+    let answer = client.query(&format!("BEGIN; {text}"));
+    if answer.last().is_none_or(|last| last.kind != b'Z') {
+        return Err(format!("a server closed the connection on: {text}"));
+    }
+    client.query("ROLLBACK");
+    Ok(answer)
+}
