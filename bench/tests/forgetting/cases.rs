@@ -123,7 +123,9 @@ const OBSERVERS: &[Way] = &[
     (&[Replication], "", "START_REPLICATION SLOT stream LOGICAL 0/0", ":# mark[text]:'told'"),
 ];
 
-pub fn random_case(dice: &mut Dice) -> Case {
+/// Observing an asynchronous commit makes all commits synchronous for a while, which would hide faults. So only a seed's
+/// late cases do that.
+pub fn random_case(dice: &mut Dice, is_late: bool) -> Case {
     match dice.roll(10) {
         0..3 => Case { parts: vec![pick(dice, COMMITTERS)], promise: ROW },
         3..5 => {
@@ -143,7 +145,7 @@ pub fn random_case(dice: &mut Dice) -> Case {
         }
         _ => {
             let mut committer = pick(dice, &[(ANY, OBSERVED, "COMMIT", "COMMIT")]);
-            if dice.in_hundred(20) {
+            if is_late && dice.in_hundred(50) {
                 committer.setup += " / SET LOCAL synchronous_commit = off";
                 committer.sign = None;
             }

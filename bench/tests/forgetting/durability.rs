@@ -69,7 +69,9 @@ fn run(home: &Path, seed: u64) -> Vec<String> {
         let is_feedback = kill.is_none() && dice.in_hundred(2);
         let promise = match is_feedback {
             true => Some(machine.try_feedback(&mut publisher, number, &mut faults)),
-            false => machine.try_case(&random_case(&mut dice), number, kill, &mut faults),
+            false => {
+                machine.try_case(&random_case(&mut dice, number > CASES * 3 / 4), number, kill, &mut faults)
+            }
         };
         promises.extend(promise.map(|promise| promise.replace('#', &number.to_string())));
         if kill.is_some() || number == 9 + CASES {

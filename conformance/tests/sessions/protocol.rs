@@ -254,7 +254,7 @@ fn a_session_loses_superuser_when_another_takes_it() {
     let client = &mut RawClient::session(server.port);
     ask(client, "CREATE ROLE boss SUPERUSER; SET ROLE boss");
     server.psql("ALTER ROLE boss NOSUPERUSER");
-    assert_eq!(ask(client, "ALTER ROLE boss SUPERUSER"), "42501");
+    assert_eq!(ask(client, "SHOW data_directory"), "42501");
 }
 
 #[test]

@@ -121,3 +121,11 @@ fn refusals() {
         ],
     );
 }
+
+#[test]
+fn the_statements_of_one_message_can_be_prepared() {
+    let server = start("prepare-implicit", &["-cmax_prepared_transactions=1"]);
+    server.psql("CREATE TABLE t AS SELECT 1; PREPARE TRANSACTION 'p'");
+    server.psql("COMMIT PREPARED 'p'");
+    assert_eq!(server.psql("TABLE t"), "1");
+}
