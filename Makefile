@@ -101,6 +101,10 @@ differential: build
 	    $(if $(EXECUTOR),--executor $(EXECUTOR)) $(if $(ONLY),--only $(ONLY)) \
 	    $(if $(filter-out file,$(origin MINUTES)),--minutes $(MINUTES))
 
+durability:
+	@tools/install-client
+	DURABILITY_SEED=$(or $(SEED),8) DURABILITY_MINUTES=$(MINUTES) cargo test --release --workspace --test forgetting no_client
+
 fuzz: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) FUZZ_SEEDS=$(if $(filter-out file undefined,$(origin SEEDS)),$(SEEDS),0..100) \
