@@ -31,3 +31,11 @@ SELECT pg_get_viewdef('over_sample'::regclass);
 SELECT count(*) FROM over_sample TABLESAMPLE system (1);
 DELETE FROM over_sample;
 DROP TABLE sampled CASCADE;
+-- The sample of a partitioned table depends on the row beside it.
+create table parted (id int primary key) partition by hash (id);
+create table parted_0 partition of parted for values with (modulus 2, remainder 0);
+create table parted_1 partition of parted for values with (modulus 2, remainder 1);
+insert into parted select generate_series(1, 2000);
+analyze parted;
+select * from (values (1, 0), (2, 100), (3, 0)) v (id, percent)
+  join lateral (select * from parted tablesample bernoulli (percent)) s using (id);

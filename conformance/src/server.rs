@@ -113,7 +113,7 @@ impl Server {
     pub fn command(dir: &Path, port: u16, arguments: &[&str]) -> Command {
         let mut command = Command::new(redoubt_binary());
         command.arg("start").arg("-D").arg(dir).arg("-p").arg(port.to_string());
-        command.args(["-c", "wal_consistency_checking=all"]);
+        command.args(["-c", "wal_consistency_checking=all", "-c", "redoubt.verify_plans=on"]);
         command.args(["-c", &format!("unix_socket_directories={}", dir.parent().unwrap_or(dir).display())]);
         command.args(arguments);
         command

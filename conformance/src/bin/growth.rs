@@ -93,6 +93,7 @@ fn run(options: &Options) -> Result<bool, String> {
         Target::postgres(&readable_copy(&suite, &home)?, &[], home.join("postgresql"), unused_port());
     let mut ours = Target::redoubt(&suite, redoubt_binary(), home.join("redoubt"), unused_port());
     theirs.fsync = true;
+    ours.settings = &["redoubt.verify_plans=off"];
     theirs.start_fresh()?;
     ours.start_fresh()?;
     compare(options, [theirs.port, ours.port])

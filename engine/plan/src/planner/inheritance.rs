@@ -356,7 +356,7 @@ impl LevelPlanner<'_, '_> {
         let own = if single { 0.0 } else { 0.5 * self.builder.ctx.settings.cpu_tuple_cost * rows };
         Path {
             relids: RelSet::single(range),
-            outer,
+            outer: outer.union(&self.bases[&range].lateral),
             rows,
             startup: children[0].startup,
             total: run + own,

@@ -25,6 +25,7 @@ struct Phases {
 struct Verifier<'p> {
     plan: &'p Plan,
     phases: Vec<Phases>,
+    subtrees: &'p [Option<Effect>],
     /// The slots whose values depend on a row.
     variable: SlotSet,
 }
@@ -42,7 +43,7 @@ impl Pass<'_> {
         }
         self.effects.iter().flatten().for_each(|effect| variable.union_with(&effect.writes));
         variable.subtract(self.fixed);
-        let verifier = Verifier { plan, phases, variable };
+        let verifier = Verifier { plan, phases, subtrees: &self.subtree, variable };
         let visible = Vec::from_iter((0..plan.columns.len()).map(|at| plan.first_column.plus(at)));
         verifier.query(plan.root, &SlotSet::new(), &visible)?;
         // What these read from outside is among the needs of the nodes that use them.
@@ -134,7 +135,9 @@ impl Verifier<'_> {
     /// What is left of a node's row after it was held back.
     fn kept(&self, id: NodeId, outer: &SlotSet) -> PgResult<SlotSet> {
         let mut slots = self.supplied(id, outer)?;
-        slots.intersect_with(&self.plan.nodes[id.index()].live.iter().copied().collect());
+        let mut dropped = self.subtrees[id.index()].as_ref().expect("computed").writes.clone();
+        dropped.subtract(&self.plan.nodes[id.index()].live.iter().copied().collect());
+        slots.subtract(&dropped);
         Ok(slots)
     }
 
