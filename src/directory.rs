@@ -20,7 +20,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The format this binary writes. Since 3 a node may have several shards, and nodes may share page stores.
-pub const FORMAT_VERSION: u32 = 3;
+/// Since 4 the catalogs store definitions as trees.
+pub const FORMAT_VERSION: u32 = 4;
 /// The oldest format it reads.
 const OLDEST_VERSION: u32 = 2;
 const VERSION_FILE: &str = "REDOUBT_VERSION";
@@ -157,7 +158,7 @@ pub fn move_up(folder: &Path, dir: &Path) -> io::Result<()> {
 }
 
 /// Marks a cluster of an older format as one of this, before anything is written that an older server would overlook.
-/// The files of format 2 are valid in format 3 as they are.
+/// The files of formats 2 and 3 are valid in format 4 as they are.
 pub fn upgrade(dir: &Path) -> Result<(), String> {
     let Some(mode) = Mode::of(dir) else { return Ok(()) };
     let path = dir.join(VERSION_FILE);

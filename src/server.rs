@@ -250,7 +250,11 @@ impl Writing {
                 "temporary tables that a crash has left were not dropped"
             );
         }
-        // Snapshots see a commit once it is durable, and the first session must see the sweep's.
+        // Snapshots see a commit once it is durable, and each step must see the one before.
+        volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
+        instance
+            .bind_definitions()
+            .map_err(|error| format!("the catalogs could not be migrated: {error}"))?;
         volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
         instance.start_autovacuum().map_err(no_threads)?;
         instance.start_subscriptions().map_err(no_threads)?;

@@ -570,8 +570,10 @@ fn two_renamings_both_reach_a_view() {
         "CREATE TABLE a (x int); CREATE TABLE b (y int); CREATE VIEW v AS SELECT x, y FROM a, b",
         &[
             (0, "BEGIN; ALTER TABLE a RENAME TO c", Ends(""), None),
-            // PostgreSQL does not wait: it keeps no names in views.
-            (1, "ALTER TABLE b RENAME TO d", Blocks, None),
+            (1, "ALTER TABLE b RENAME TO d", Ends(""), None),
+            (0, "COMMIT; BEGIN; ALTER TABLE c ADD z int", Ends(""), None),
+            // A definition locks what it reads, so that it is bound to the columns that stay.
+            (1, "CREATE FUNCTION f() RETURNS bool RETURN EXISTS (TABLE c)", Blocks, None),
             (0, "COMMIT", Ends(""), Some((1, ""))),
             (0, "SELECT count(*) FROM v", Ends("0"), None),
         ],

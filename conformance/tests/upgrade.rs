@@ -45,9 +45,11 @@ fn check(name: &str, arguments: &[&str]) {
     ] {
         assert!(server.try_psql(sql).expect_err(sql).contains(error), "{sql}");
     }
+    server.psql("ALTER TABLE shop.customers RENAME name TO called");
+    assert_eq!(server.psql("SELECT count(name) FROM shop.spending"), "40", "the view is bound");
     assert_eq!(server.stop(), Some(0));
     let version = fs::read_to_string(dir.join("REDOUBT_VERSION")).expect("a cluster");
-    assert!(version.starts_with("3\n"), "an older server must refuse it now: {version}");
+    assert!(version.starts_with("4\n"), "an older server must refuse it now: {version}");
     let more = ["-c", "redoubt.shards=2", "-c", "redoubt.log_lazy_size=16MB"];
     let server = Server::start_with(&dir, unused_port(), &[arguments, &more].concat());
     assert_eq!(server.psql("SELECT count(*) FROM shop.customers"), "41");
@@ -79,6 +81,43 @@ fn format_2_is_archived_and_restored() {
         assert!(restore.status().expect("the binary starts").success());
         let expected = fs::read_to_string(fixture(&format!("{name}.dump"))).expect("it is committed");
         assert_eq!(dump(&Server::start(&new)), expected);
+    }
+}
+
+#[test]
+fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
+    let dir = unpack("format-3-definitions");
+    let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
+    restore.args(["restore", "--name", "made", "--from"]).arg(&dir).arg("-D").arg(&new);
+    assert!(restore.status().expect("the binary starts").success());
+    for dir in [dir, new] {
+        let server = Server::start(&dir);
+        server.psql("CREATE DATABASE copy TEMPLATE closed");
+        let mut psql = Command::new("psql");
+        psql.args([
+            "-XAtq",
+            "-h",
+            "127.0.0.1",
+            "-p",
+            &server.port.to_string(),
+            "-U",
+            "postgres",
+            "copy",
+            "-c",
+        ]);
+        psql.arg("ALTER FUNCTION f RENAME TO g; CREATE FUNCTION g(int) RETURNS int RETURN 2;
+             ALTER TABLE t RENAME a TO z; ALTER TYPE tier RENAME VALUE 'basic' TO 'free';
+             INSERT INTO t VALUES (5); DELETE FROM t; ANALYZE t; REFRESH MATERIALIZED VIEW m;
+             SELECT t.*, m.*, body(), qual, with_check, rowfilter FROM t, m, pg_policies, pg_publication_tables");
+        let output = psql.output().expect("psql runs");
+        assert_eq!(
+            String::from_utf8_lossy(&[output.stderr, output.stdout].concat()),
+            "5|2|1|1|free|1|f|2|(g(z) = 1)|(g(z) = 1)|(z > 0)\n"
+        );
+        // What could not be bound is tried again at the next start.
+        server.psql("DROP FUNCTION twin(int, int)");
+        assert_eq!(server.stop(), Some(0));
+        assert_eq!(Server::start(&dir).psql("ALTER FUNCTION twin RENAME TO single; TABLE ambiguous"), "1");
     }
 }
 

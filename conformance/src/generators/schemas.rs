@@ -1,4 +1,287 @@
-use super::Generator;
+//! Random histories of DDL. Definitions are made, then what they name is overloaded, replaced, renamed and reshaped; all
+//! of them are used after each change. At the end each server restores its own dump, and they are used once more.
 
-pub const GENERATOR: Generator =
-    Generator { name: "schemas", cases: 0, run: |_, _, _| Err("not built".into()) };
+use super::{Generator, Servers};
+use crate::Tally;
+use crate::dice::Dice;
+use crate::side_by_side::{Answers, SideBySide, compare, sorted_rows};
+
+pub const GENERATOR: Generator = Generator { name: "schemas", cases: 12, run };
+
+const STEPS: usize = 30;
+
+const CLEAR: &str =
+    "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
+
+/// In all templates `<name>` is what that object is called now, `#` is the number of the step, and `?` an expression.
+const START: &str = "CREATE SCHEMA app; CREATE SCHEMA lib; SET search_path = app, lib, public;
+    CREATE TYPE lib.<mood> AS ENUM ('<low>', 'high');
+    CREATE TYPE lib.<pair> AS (spare int, <left> int);
+    CREATE FUNCTION lib.<any>(anyelement) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
+    CREATE FUNCTION lib.<add>(n int8, m int DEFAULT 1) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n + m';
+    CREATE FUNCTION lib.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+    CREATE OPERATOR lib.+~ (FUNCTION = int8pl, LEFTARG = int8, RIGHTARG = int8);
+    CREATE TABLE <one> (spare int, <n> int, <word> citext, feels <mood>);
+    CREATE TABLE two (<word> citext, other int);
+    INSERT INTO <one> VALUES (0, 1, 'Ann', '<low>'), (0, 2, 'bob', 'high'), (0, NULL, NULL, NULL);
+    INSERT INTO two VALUES ('ANN', 5), ('cy', 6)";
+
+/// Integers, of the integer `?`.
+const EXPRESSIONS: &[&str] = &[
+    "<any>(?)",
+    "<add>(?)",
+    "<add>(m => 2, n => ?)",
+    "(? +~ 2)::int",
+    "(? + CASE 'Ann'::public.citext WHEN 'ANN' THEN 1 ELSE 2 END)",
+    "(? + ('a'::public.citext IS DISTINCT FROM 'A')::int)",
+    "(? + (NULLIF('a'::public.citext, 'A') IS NULL)::int)",
+    "(? + (('a'::public.citext, 'c'::public.citext) < ('B', 'd'))::int)",
+    "(? + ('<low>'::<mood> < 'high')::int)",
+    "coalesce(('{1,NULL}'::int[])[2], ?)",
+    "(? + (date '2020-03-02' - date '2020-02-03'))",
+    "(? + length(E'a\\\\b'))",
+    "coalesce((NULL::<pair>).<left>, ?)",
+];
+
+/// The innermost integer of its expressions, a definition, and what uses it.
+const DEFINITIONS: &[[&str; 3]] = &[
+    ["<n>", "CREATE VIEW d# AS SELECT ? AS x, feels::text FROM <one> WHERE ? > 1", "TABLE d#"],
+    ["<n>", "CREATE VIEW d# AS SELECT ? AS x, other FROM <one> FULL JOIN two USING (<word>)", "TABLE d#"],
+    ["j.<n>", "CREATE VIEW d# AS SELECT ? AS x, j.other FROM (<one> CROSS JOIN two) j", "TABLE d#"],
+    [
+        "<n>",
+        "CREATE VIEW d# AS SELECT to_jsonb(t) AS x, (SELECT max(other) + ? FROM two) AS y FROM <one> t",
+        "TABLE d#",
+    ],
+    [
+        "<n>",
+        "CREATE VIEW e# AS SELECT ? AS x FROM <one>; CREATE VIEW d# AS WITH w AS (TABLE e#) SELECT sum(x) OVER (ORDER BY x) FROM w",
+        "TABLE d#",
+    ],
+    [
+        "<n>",
+        "CREATE MATERIALIZED VIEW d# AS SELECT ? AS x FROM <one>",
+        "REFRESH MATERIALIZED VIEW d#; TABLE d#",
+    ],
+    ["3", "CREATE TABLE d# (x int8 DEFAULT ?)", "INSERT INTO d# DEFAULT VALUES RETURNING *"],
+    [
+        "x",
+        "CREATE TABLE d# (x int, y int GENERATED ALWAYS AS (?) STORED)",
+        "CREATE TABLE c (z int, LIKE d# INCLUDING ALL); INSERT INTO c (x) VALUES (1) RETURNING *",
+    ],
+    [
+        "x",
+        "CREATE TABLE d# (x int CHECK (? % 4 > 0))",
+        "CREATE TABLE c () INHERITS (two, d#); INSERT INTO c (x) VALUES (1)",
+    ],
+    ["VALUE", "CREATE DOMAIN d# AS int CHECK (? % 4 > 0)", "SELECT 2::d#"],
+    [
+        "4",
+        "CREATE DOMAIN d# AS int DEFAULT ?",
+        "CREATE TABLE c (x d#); INSERT INTO c DEFAULT VALUES RETURNING *",
+    ],
+    [
+        "x",
+        "CREATE TABLE d# (x int); CREATE UNIQUE INDEX ON d# ((?)) WHERE ? > 0",
+        "INSERT INTO d# VALUES (1), (2) ON CONFLICT DO NOTHING RETURNING *",
+    ],
+    [
+        "x",
+        "CREATE TABLE d# (x int, m <mood>) PARTITION BY LIST (m);
+        CREATE TABLE e# PARTITION OF d# FOR VALUES IN ('<low>') PARTITION BY LIST ((<any>(x) + x));
+        CREATE TABLE f# PARTITION OF e# FOR VALUES IN (2); CREATE TABLE g# PARTITION OF e# DEFAULT",
+        "INSERT INTO d# VALUES (1, '<low>'), (2, '<low>'); TABLE f#",
+    ],
+    [
+        "new.x",
+        "CREATE TABLE d# (x int); CREATE TRIGGER t BEFORE INSERT ON d# FOR EACH ROW WHEN (? % 2 = 0) EXECUTE FUNCTION refuse()",
+        "INSERT INTO d# VALUES (1), (2) RETURNING *",
+    ],
+    [
+        "new.x",
+        "CREATE TABLE d# (x int); CREATE RULE r AS ON INSERT TO d# DO UPDATE <one> SET <n> = ? WHERE <word> = 'ann'",
+        "INSERT INTO d# VALUES (1); TABLE <one>",
+    ],
+    [
+        "x",
+        "CREATE TABLE d# AS SELECT generate_series(1, 3) x; CREATE POLICY p ON d# USING (? % 2 = 0); ALTER TABLE d# ENABLE ROW LEVEL SECURITY",
+        "SET ROLE pg_read_all_data; TABLE d#",
+    ],
+    [
+        "5",
+        "CREATE FUNCTION d#(x int DEFAULT ?) RETURNS int8 RETURN x + (SELECT sum(<n> * ?) FROM <one>)",
+        "SELECT d#()",
+    ],
+];
+
+const CHANGES: &[&str] = &[
+    "CREATE OR REPLACE FUNCTION lib.<any>(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT $1 + 1'",
+    "CREATE OR REPLACE FUNCTION lib.<add>(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 7'",
+    "CREATE OR REPLACE FUNCTION lib.<add>(n int8, m int DEFAULT #) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n + m'",
+    "CREATE OPERATOR lib.+~ (FUNCTION = int4mul, LEFTARG = int, RIGHTARG = int)",
+    "ALTER TABLE <one> ADD c# int DEFAULT #",
+    "ALTER TABLE two ADD IF NOT EXISTS feels int",
+    "ALTER TABLE <one> DROP IF EXISTS spare",
+    "ALTER TYPE <pair> DROP ATTRIBUTE IF EXISTS spare, ADD ATTRIBUTE c# text",
+    "ALTER TYPE <mood> ADD VALUE 'v#' BEFORE 'high'",
+    "CREATE TEMP TABLE IF NOT EXISTS citext ()",
+    "DISCARD TEMP",
+];
+
+const RENAMINGS: &[[&str; 2]] = &[
+    ["one", "ALTER TABLE <one> RENAME TO one_#"],
+    ["n", "ALTER TABLE <one> RENAME <n> TO n_#"],
+    ["word", "ALTER TABLE <one> RENAME <word> TO word_#; ALTER TABLE two RENAME <word> TO word_#"],
+    ["mood", "ALTER TYPE <mood> RENAME TO mood_#"],
+    ["low", "ALTER TYPE <mood> RENAME VALUE '<low>' TO 'low_#'"],
+    ["pair", "ALTER TYPE <pair> RENAME TO pair_#"],
+    ["left", "ALTER TYPE <pair> RENAME ATTRIBUTE <left> TO left_#"],
+    ["any", "ALTER FUNCTION <any>(anyelement) RENAME TO any_#"],
+    ["add", "ALTER FUNCTION <add>(int8, int) RENAME TO add_#"],
+];
+
+/// Under which definitions are used.
+const SETTINGS: &[&str] = &[
+    "search_path = app",
+    "array_nulls = off",
+    "DateStyle = 'SQL, DMY'",
+    "standard_conforming_strings = off",
+];
+
+const PRINTED: &str = "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+    UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE connamespace = 'app'::regnamespace
+    UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'app'
+    UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition";
+
+fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
+    let mut history = History {
+        both: SideBySide::new(servers, "CREATE EXTENSION IF NOT EXISTS citext")?,
+        dice: Dice::new(seed),
+        tally: Tally::default(),
+        renamed_at: Vec::new(),
+        uses: Vec::new(),
+        script: String::new(),
+    };
+    for _ in 0..cases {
+        history.case(servers)?;
+    }
+    Ok(history.tally)
+}
+
+struct History {
+    both: SideBySide,
+    dice: Dice,
+    tally: Tally,
+    /// For each of [`RENAMINGS`], the step that gave the object its name.
+    renamed_at: Vec<usize>,
+    /// What uses each definition, and the step that made it.
+    uses: Vec<(&'static str, usize)>,
+    /// The DDL so far.
+    script: String,
+}
+
+impl History {
+    /// One history, up to the first step with a difference.
+    fn case(&mut self, servers: &Servers) -> Result<(), String> {
+        (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
+        self.script = self.filled(START, 0);
+        self.both.execute(CLEAR)?;
+        self.both.execute(&self.script)?;
+        let differences = self.tally.different.len();
+        for step in 1..=STEPS {
+            self.step(step)?;
+            if self.tally.different.len() > differences {
+                return Ok(());
+            }
+        }
+        self.ask(PRINTED)?;
+        let (ours, theirs) = (dump(servers, servers.our_port)?, dump(servers, servers.their_port)?);
+        self.both.execute(CLEAR)?;
+        self.script += ";\n-- dumped and restored";
+        let restored = compare(&self.both.theirs.query(&theirs), &self.both.ours.query(&ours), sorted_rows);
+        let is_there = restored == Answers::Same;
+        self.tally.record(&self.script, restored);
+        self.both.execute("RESET ALL; SET search_path = app, lib, public")?;
+        if is_there { self.use_all() } else { Ok(()) }
+    }
+
+    fn step(&mut self, step: usize) -> Result<(), String> {
+        if self.dice.roll(STEPS) >= step {
+            let [innermost, definition, used] = *self.dice.pick(DEFINITIONS);
+            let mut text = definition.to_owned();
+            while text.contains('?') {
+                let nested = (0..=self.dice.roll(2))
+                    .fold(innermost.to_owned(), |inner, _| self.dice.pick(EXPRESSIONS).replace('?', &inner));
+                text = text.replacen('?', &nested, 1);
+            }
+            if self.change(&text, step)? {
+                self.uses.push((used, step));
+            }
+            return Ok(());
+        }
+        let at = self.dice.roll(RENAMINGS.len() + CHANGES.len());
+        if let Some(change) = at.checked_sub(RENAMINGS.len()) {
+            self.change(CHANGES[change], step)?;
+        } else if self.change(RENAMINGS[at][1], step)? {
+            self.renamed_at[at] = step;
+        }
+        self.use_all()
+    }
+
+    fn change(&mut self, template: &str, step: usize) -> Result<bool, String> {
+        let text = self.filled(template, step);
+        let is_done = self.ask(&text)?;
+        self.script += &format!(";\n{text}");
+        Ok(is_done)
+    }
+
+    fn use_all(&mut self) -> Result<(), String> {
+        for (template, step) in self.uses.clone() {
+            let setting = *self.dice.pick(SETTINGS);
+            self.ask(&format!("BEGIN; SET {setting}; {}", self.filled(template, step)))?;
+            self.both.execute("ROLLBACK")?;
+        }
+        Ok(())
+    }
+
+    /// Says whether both succeeded alike.
+    fn ask(&mut self, text: &str) -> Result<bool, String> {
+        let answers = self.both.ask(text, sorted_rows)?;
+        let is_same = answers == Answers::Same;
+        self.tally.record(&format!("{};\n{text}", self.script), answers);
+        Ok(is_same)
+    }
+
+    fn filled(&self, template: &str, step: usize) -> String {
+        let names = RENAMINGS.iter().zip(&self.renamed_at);
+        names.fold(template.replace('#', &step.to_string()), |text, ([name, _], at)| {
+            text.replace(&format!("<{name}>"), &format!("{name}_{at}"))
+        })
+    }
+}
+
+/// The two schemas as SQL, without psql's commands and without emptying the search path: PostgreSQL's own dump
+/// cannot say which operator USING or NULLIF means.
+fn dump(servers: &Servers, port: u16) -> Result<String, String> {
+    let mut command = servers.suite.program("pg_dump");
+    command.args([
+        "-h",
+        "127.0.0.1",
+        "-p",
+        &port.to_string(),
+        "-U",
+        "postgres",
+        "--inserts",
+        "-n",
+        "app|lib",
+        "postgres",
+    ]);
+    let output = command.output().map_err(|error| format!("pg_dump: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("pg_dump of port {port}: {}", String::from_utf8_lossy(&output.stderr)));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout)
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with('\\') && !line.contains("set_config('search_path'"))
+        .collect())
+}

@@ -1,10 +1,13 @@
 //! Bodies of routines in the standard's form: RETURN, or BEGIN ATOMIC. Their names are settled when they are made.
 
 use crate::query::Query;
+use crate::stored::{self, Kind};
 use crate::{AnalyzeContext, Params};
 use redoubt_catalog::rows::PgProc;
+use redoubt_catalog::{CatalogView, join_expressions, split_expressions};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_sql::tree::{SqlBody, StatementKind, UtilityStatement};
+use redoubt_sql::tree::{DmlStatement, SqlBody, StatementKind, UtilityStatement};
+use std::sync::Arc;
 
 /// A body as it was written: defaults, rules and views of its targets apply when it runs.
 pub struct RoutineBody {
@@ -14,11 +17,32 @@ pub struct RoutineBody {
 }
 
 impl RoutineBody {
-    /// Parses `pg_proc.prosqlbody`.
+    /// `pg_proc.prosqlbody`: whether the body is atomic and which statements are RETURN, then the statements.
+    ///
+    /// # Errors
+    /// A constant cannot be stored.
+    pub fn store(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+        let returns: Vec<bool> = self.statements.iter().map(|(_, is_return)| *is_return).collect();
+        let mut parts = vec![stored::write(Kind::Body, &(self.is_atomic, returns), catalog)?];
+        for (query, _) in &self.statements {
+            parts.push(stored::store_query(query, catalog)?);
+        }
+        Ok(join_expressions(&parts).into())
+    }
+
+    /// The statements of `pg_proc.prosqlbody`, each to be analyzed when its turn comes.
     ///
     /// # Errors
     /// The text is damaged.
-    pub fn parse(stored: &str) -> PgResult<SqlBody> {
+    pub fn statements_of(stored: &str) -> PgResult<Vec<DmlStatement>> {
+        if redoubt_sql::is_stored_tree(stored) {
+            return Ok(split_expressions(stored).into_iter().skip(1).map(DmlStatement::Stored).collect());
+        }
+        Ok(Self::parse(stored)?.statements.iter().filter_map(|statement| statement.kind.as_dml()).collect())
+    }
+
+    /// A body that an older format has as SQL.
+    fn parse(stored: &str) -> PgResult<SqlBody> {
         // Earlier releases stored a column's name behind the value, which only SELECT takes.
         if let Some(value) = stored.strip_prefix("RETURN ") {
             let statements = redoubt_sql::parse(&format!("SELECT {value}"))?;
@@ -41,16 +65,19 @@ impl RoutineBody {
     /// # Errors
     /// Those of analysis.
     pub fn read(routine: &PgProc, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
-        let context = AnalyzeContext {
-            path: &[crate::view::PG_CATALOG],
-            params: Params::fixed(routine.proargtypes.clone()),
-            ..context
-        };
-        routine
-            .prosqlbody
-            .as_ref()
-            .map(|text| Self::analyze(&Self::parse(text)?, context).map_err(crate::without_position))
-            .transpose()
+        let Some(text) = &routine.prosqlbody else { return Ok(None) };
+        let context = AnalyzeContext { params: Params::fixed(routine.proargtypes.clone()), ..context };
+        if !redoubt_sql::is_stored_tree(text) {
+            return Self::analyze(&Self::parse(text)?, context).map(Some).map_err(crate::without_position);
+        }
+        let (mut analyzer, parts) = (context.analyzer(), split_expressions(text));
+        let (is_atomic, returns): (bool, Vec<bool>) = analyzer.read_stored(Kind::Body, &parts[0])?;
+        let read =
+            |(part, is_return): (&Arc<str>, bool)| Ok((analyzer.read_stored(Kind::Query, part)?, is_return));
+        Ok(Some(Self {
+            is_atomic,
+            statements: parts[1..].iter().zip(returns).map(read).collect::<PgResult<_>>()?,
+        }))
     }
 
     /// Resolves the names in a body.

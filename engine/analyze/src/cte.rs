@@ -160,6 +160,7 @@ impl Analyzer<'_> {
                 ast::DmlStatement::Insert(insert) => analyzer.insert(insert),
                 ast::DmlStatement::Update(update) => analyzer.update(update),
                 ast::DmlStatement::Delete(delete) => analyzer.delete(delete),
+                ast::DmlStatement::Stored(_) => unreachable!("the grammar makes no stored statements"),
                 ast::DmlStatement::Merge(_) => {
                     let message = "MERGE not supported in WITH query";
                     Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(Some(cte.pos)))

@@ -147,7 +147,17 @@ fn strip_casts(expr: Expr) -> Expr {
             strip_casts(*arg)
         }
         Expr::Call(mut call) if call.form == CallForm::ImplicitCast => strip_casts(call.args.swap_remove(0)),
+        Expr::ArrayCoerce { arg, element, .. } if is_implicit(&element) => strip_casts(*arg),
         expr => expr,
+    }
+}
+
+/// Whether the cast of an array's elements is one that nobody wrote.
+pub(crate) fn is_implicit(cast: &Expr) -> bool {
+    match cast {
+        Expr::Relabel { explicit, .. } | Expr::CoerceViaIo { explicit, .. } => !explicit,
+        Expr::Call(call) => call.form == CallForm::ImplicitCast,
+        _ => false,
     }
 }
 
@@ -163,7 +173,11 @@ pub fn analyze_generated(
 ) -> PgResult<Expr> {
     let mut analyzer = context.analyzer();
     let expr = analyzer.with_table(Some(table), |analyzer| {
-        let expr = analyzer.expr(raw, Place::GeneratedColumn)?;
+        let mut expr = analyzer.expr(raw, Place::GeneratedColumn)?;
+        // A stored one is cast to the type that the column had.
+        if (expr.ty().type_oid, expr.ty().typmod) != (column.type_oid, column.typmod) {
+            expr = strip_casts(expr);
+        }
         analyzer.cast_default(expr, column, raw.location())
     })?;
     let mut error = None;
@@ -198,7 +212,9 @@ pub fn analyze_generated(
     if let Some(error) = error {
         return Err(error);
     }
-    if !is_immutable(&expr) {
+    let is_retyped =
+        table.desc.position(&column.name).is_some_and(|at| table.desc.attrs[at].type_oid != column.type_oid);
+    if (is_retyped || !was_checked(raw)) && !is_immutable(&expr) {
         let message = "generation expression is not immutable";
         return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
     }
@@ -241,7 +257,7 @@ pub fn analyze_index_expression(
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let expr = analyze_expression(raw, Place::IndexExpression, Some(table), context)?;
-    if is_immutable(&expr) {
+    if was_checked(raw) || is_immutable(&expr) {
         return Ok(expr);
     }
     let message = "functions in index expression must be marked IMMUTABLE";
@@ -258,11 +274,16 @@ pub fn analyze_index_predicate(
     context: AnalyzeContext<'_>,
 ) -> PgResult<Expr> {
     let expr = analyze_condition(raw, Place::IndexPredicate, "WHERE", table, context)?;
-    if is_immutable(&expr) {
+    if was_checked(raw) || is_immutable(&expr) {
         return Ok(expr);
     }
     let message = "functions in index predicate must be marked IMMUTABLE";
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
+}
+
+/// A table stays usable when a function in one of its definitions is declared mutable later.
+fn was_checked(raw: &ast::Expr) -> bool {
+    matches!(raw, ast::Expr::Stored(_))
 }
 
 /// Whether an expression gives the same answer for ever (`contain_mutable_functions`).

@@ -1,10 +1,7 @@
 //! Typed trees back to SQL, as PostgreSQL's ruleutils.c prints them: what `pg_get_expr`,
-//! `pg_get_viewdef` and `pg_get_constraintdef` show, and what the catalogs keep of defaults, checks,
-//! index expressions and views.
+//! `pg_get_viewdef` and `pg_get_constraintdef` show.
 //!
-//! Names are qualified where `path` would not find them. What is to be kept is printed with a path
-//! of `pg_catalog` alone, and read back with the same path: it then means the same whatever the
-//! session's search path is.
+//! Names are qualified where `path` would not find them.
 
 mod body;
 mod call;

@@ -49,6 +49,7 @@ impl Analyzer<'_> {
                 Ok(Expr::Param { number, ty: self.plain_type(oid)?.under(self.params.collation(number)) })
             }
             ast::Expr::Literal { value, pos } => self.literal(value, *pos),
+            ast::Expr::Stored(stored) => self.stored_expression(stored),
             ast::Expr::Op(op) => self.operator(op),
             ast::Expr::OpArray(op) => {
                 let (left, right) = (self.transform(&op.left)?, self.transform(&op.right)?);

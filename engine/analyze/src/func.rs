@@ -4,7 +4,7 @@
 use crate::CalledFunction;
 use crate::analyzer::{Analyzer, Place};
 use crate::candidate::Candidate;
-use crate::coerce::{Coercion, Pathway, is_polymorphic};
+use crate::coerce::{Coercion, Pathway};
 use crate::func_match::arrange;
 use crate::query::{Call, CallForm, Expr, OrderKey, WindowFunc};
 use redoubt_catalog::rows::PgProc;
@@ -427,7 +427,7 @@ impl Analyzer<'_> {
             Some(order) => order.clone(),
             None => (0..parameters).map(|i| (i < args.len()).then_some(i)).collect(),
         };
-        let defaults = self.default_args(proc)?;
+        let defaults = self.parameter_defaults(proc)?;
         let first_default = parameters - defaults.len();
         let (given, given_positions) = (std::mem::take(args), std::mem::take(positions));
         for (parameter, source) in order.iter().enumerate() {
@@ -444,22 +444,6 @@ impl Analyzer<'_> {
         }
         *declared = proc.proargtypes.clone();
         Ok(true)
-    }
-
-    /// The defaults of a function's last parameters.
-    fn default_args(&mut self, proc: &PgProc) -> PgResult<Vec<Expr>> {
-        let Some(text) = &proc.proargdefaults else { return Ok(Vec::new()) };
-        let raw = crate::text::parse_expressions(text)?;
-        let declared = &proc.proargtypes[proc.proargtypes.len().saturating_sub(raw.len())..];
-        let typed = raw.iter().zip(declared).map(|(raw, &target)| {
-            let expr = self.expr(raw, Place::Other)?;
-            if is_polymorphic(target) {
-                return Ok(expr);
-            }
-            // The stored text leaves out an assignment cast, which an argument would not get.
-            self.coerce(expr, target, -1, Coercion::Assignment, false, None)
-        });
-        typed.collect()
     }
 
     /// The arguments from `first` on become one array.

@@ -90,13 +90,17 @@ fn match_named(proc: &PgProc, count: usize, names: &[Option<Arc<str>>]) -> Optio
 /// How a call is printed. Defaults are written out, and so a call that needs some goes by position.
 pub(crate) fn form_of(call: &redoubt_sql::tree::FuncCall, found: &Match) -> CallForm {
     match &found.order {
-        Some(order) if !call.variadic && order.iter().all(Option::is_some) => {
-            let mut places = Vec::from_iter(0..order.len());
+        Some(order) if !call.variadic => {
+            let mut places: Vec<usize> = (0..order.len()).filter(|place| order[*place].is_some()).collect();
             places.sort_by_key(|place| order[*place]);
             let names = call.args.iter().map(|arg| arg.name.as_ref().map(|name| name.name.clone()));
             CallForm::Named(places.into_iter().zip(names).collect())
         }
         _ if call.sql_syntax => CallForm::SqlSyntax,
+        // Defaults supply the rest.
+        None if call.args.len() < found.proc.pronargs as usize => {
+            CallForm::Named((0..call.args.len()).map(|place| (place, None)).collect())
+        }
         _ => CallForm::Function,
     }
 }

@@ -143,7 +143,7 @@ impl Analyzer<'_> {
     }
 
     /// As [`Analyzer::make_op`], for syntax that has no place for the operator's schema: NULLIF, IS DISTINCT FROM, CASE,
-    /// USING, rows. Stored texts are read along `pg_catalog` alone, where `citext` would be compared as `text`: there
+    /// USING, rows. Dumps are read along `pg_catalog` alone, where `citext` would be compared as `text`: there
     /// an extension's type brings its own operators.
     pub(crate) fn make_implied_op(
         &mut self,

@@ -41,9 +41,23 @@ impl Analyzer<'_> {
                 },
                 None => crate::coerce::constant(Datum::Null, types::INT4),
             });
-        let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty, names: Vec::new() });
+        let names = wanted.attrs.iter().map(|column| column.name.clone()).collect();
+        let otherwise = Box::new(Expr::Row { fields: fields.collect(), ty, names });
         let absent =
             (Expr::IsNull { arg, negated: false, row: false }, Expr::Const { value: Datum::Null, ty });
         Ok(Expr::Case { arg: None, whens: vec![absent], otherwise, ty })
+    }
+}
+
+/// The child's row, if the expression is its conversion. No other ROW of a named type has names for its fields.
+pub(crate) fn converted_row(expr: &Expr) -> Option<&Expr> {
+    let Expr::Case { whens, otherwise, .. } = expr else { return None };
+    match (&whens[..], &**otherwise) {
+        ([(Expr::IsNull { arg, .. }, _)], Expr::Row { ty, names, .. })
+            if ty.type_oid != types::RECORD && !names.is_empty() =>
+        {
+            Some(arg)
+        }
+        _ => None,
     }
 }

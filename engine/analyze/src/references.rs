@@ -1,7 +1,7 @@
 //! What the expressions and queries that the catalogs keep depend on: the rows that `pg_depend` gets
 //! (PostgreSQL's `recordDependencyOnSingleRelExpr` and `recordDependencyOnExpr`).
 
-use crate::query::{CallForm, Expr, Query, RteKind};
+use crate::query::{CallForm, Distinct, Expr, Query, RteKind, StorePart};
 use crate::visit;
 use redoubt_catalog::ddl::{ObjectAddress, class};
 use redoubt_functions::{Datum, Oid, types};
@@ -34,7 +34,7 @@ impl References {
 /// What an expression whose columns are `Var`s with `rt` 0 refers to.
 pub fn references_of(expr: &Expr) -> References {
     let mut found = References::default();
-    visit::visit(expr, 0, &mut |node, _| {
+    visit::rewrite(&mut expr.clone(), 0, &mut |node, _| {
         match node {
             Expr::Var(var) if var.attno >= 0 => found.columns.push(var.attno),
             node => note(node, &mut found.objects),
@@ -54,8 +54,24 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
         let arbiter = query.on_conflict.iter().filter_map(|conflict| conflict.target.as_ref());
         let constraints = query.constraint_deps.iter().chain(arbiter.map(|target| &target.constraint));
         found.extend(constraints.map(|oid| ObjectAddress::new(class::CONSTRAINT, *oid)));
+        let distinct = query.distinct.iter().flat_map(|(Distinct::All(keys) | Distinct::On(keys))| keys);
+        let windows =
+            query.windows.iter().flat_map(|window| window.partition_by.iter().chain(&window.order_by));
+        for key in query.sort.iter().chain(&query.group_by).chain(distinct).chain(windows) {
+            found.extend(
+                [key.sort_operator, key.eq_operator].map(|oid| ObjectAddress::new(class::OPERATOR, oid)),
+            );
+        }
         for entry in &mut query.rtable {
             if let RteKind::Function { functions, .. } = &entry.kind {
+                let defined =
+                    functions.iter().filter(|function| function.call.ty().type_oid == types::RECORD);
+                for column in defined.flat_map(|function| &function.columns) {
+                    found.extend([
+                        ObjectAddress::type_(column.type_oid),
+                        ObjectAddress::new(class::COLLATION, column.collation),
+                    ]);
+                }
                 let fields = functions.iter().flat_map(|function| {
                     (1..=function.columns.len() as i16)
                         .map(|field| field_of(function.call.ty().type_oid, field))
@@ -84,7 +100,7 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
             }
         }
     });
-    visit::visit_query(&own, 0, &mut |node, _| {
+    visit::rewrite_query(&mut own, 0, &mut |node, _| {
         note(node, &mut found);
         true
     });
@@ -96,7 +112,7 @@ pub fn references_of_query(query: &Query) -> Vec<ObjectAddress> {
 /// Everything that a policy's condition names: columns of its table, and what its subqueries read.
 pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     let mut found = Vec::new();
-    visit::visit(expr, 0, &mut |node, depth| {
+    visit::rewrite(&mut expr.clone(), 0, &mut |node, depth| {
         match node {
             Expr::Var(var) if var.levels_up == depth && var.attno > 0 => {
                 found.push(ObjectAddress::column(table, var.attno))
@@ -113,11 +129,20 @@ pub fn references_of_policy(expr: &Expr, table: Oid) -> Vec<ObjectAddress> {
     found
 }
 
-/// What one node names, columns apart.
-fn note(node: &Expr, found: &mut Vec<ObjectAddress>) {
+/// What one node names, columns apart. What a function's defaults name is the function's business, so they are cleared.
+fn note(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
+    if let Expr::Call(call) = node {
+        call.clear_defaults();
+    }
+    let node = &*node;
     found.extend(visit::own_calls(node).map(|call| called(&call.form, call.proc_oid)));
     match node {
-        Expr::Aggregate(aggregate) => found.push(ObjectAddress::new(class::PROC, aggregate.proc_oid)),
+        Expr::Aggregate(aggregate) => {
+            found.push(ObjectAddress::new(class::PROC, aggregate.proc_oid));
+            found.extend(
+                aggregate.order_by.iter().map(|key| ObjectAddress::new(class::OPERATOR, key.sort_operator)),
+            );
+        }
         Expr::WindowFunc(function) => found.push(ObjectAddress::new(class::PROC, function.proc_oid)),
         Expr::Const { ty, value } => {
             found.push(ObjectAddress::type_(ty.type_oid));
@@ -129,7 +154,12 @@ fn note(node: &Expr, found: &mut Vec<ObjectAddress>) {
         | Expr::Array { ty, .. }
         | Expr::Row { ty, .. } => found.push(ObjectAddress::type_(ty.type_oid)),
         Expr::FieldSelect { arg, field, .. } => found.extend(field_of(arg.ty().type_oid, *field)),
-        Expr::Store(store) => found.push(ObjectAddress::type_(store.ty.type_oid)),
+        Expr::Store(store) => {
+            found.push(ObjectAddress::type_(store.ty.type_oid));
+            if let StorePart::Field(field) = store.part {
+                found.extend(field_of(store.ty.type_oid, field));
+            }
+        }
         Expr::Collate { .. } => found.push(ObjectAddress::new(class::COLLATION, node.ty().collation)),
         _ => {}
     }
@@ -141,6 +171,8 @@ fn named_by(type_oid: Oid, value: &Datum) -> Option<ObjectAddress> {
         types::REGCLASS => class::RELATION,
         types::REGCONFIG => class::TS_CONFIG,
         types::REGDICTIONARY => class::TS_DICT,
+        types::REGNAMESPACE => class::NAMESPACE,
+        types::REGCOLLATION => class::COLLATION,
         types::REGTYPE => class::TYPE,
         types::REGPROC | types::REGPROCEDURE => class::PROC,
         types::REGOPER | types::REGOPERATOR => class::OPERATOR,

@@ -7,6 +7,7 @@ use crate::references::{references_of_policy, references_of_query};
 use crate::rewrite::action::source_of;
 use crate::rewrite::{event_word, refusal};
 use crate::statement::AnalyzeContext;
+use crate::stored::Kind;
 use crate::view::{PG_CATALOG, read_as, without_position};
 use crate::{equal, visit};
 use redoubt_catalog::Relation;
@@ -61,7 +62,8 @@ impl Rule {
     /// # Errors
     /// Those of reading the catalogs.
     pub fn read(row: &PgRewrite, relation: &Relation, context: AnalyzeContext<'_>) -> PgResult<Rule> {
-        context.analyzer().stored_rule(relation, row)
+        let path = context.path;
+        context.analyzer().stored_rule(relation, row, path)
     }
 
     /// Its actions but NOTIFY.
@@ -111,22 +113,27 @@ impl Rule {
 impl Analyzer<'_> {
     /// A rule acts with the privileges of its relation's owner.
     pub(crate) fn rule_to_fire(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
-        let mut rule = self.stored_rule(relation, row)?;
+        let mut rule = self.stored_rule(relation, row, &[PG_CATALOG])?;
         rule.each_query(&mut |query| read_as(relation.owner, query));
         Ok(rule)
     }
 
-    fn stored_rule(&self, relation: &Relation, row: &PgRewrite) -> PgResult<Rule> {
+    fn stored_rule(&self, relation: &Relation, row: &PgRewrite, path: &[Oid]) -> PgResult<Rule> {
+        if redoubt_sql::is_stored_tree(&row.ev_action) {
+            return self.detached(&[]).in_level(|analyzer| {
+                let condition = (&*row.ev_qual != NO_CONDITION)
+                    .then(|| analyzer.read_stored(Kind::Expression, &row.ev_qual));
+                Ok(Rule {
+                    condition: condition.transpose()?,
+                    actions: analyzer.read_stored(Kind::RuleActions, &row.ev_action)?,
+                })
+            });
+        }
         let read = || {
             let condition =
                 (&*row.ev_qual != NO_CONDITION).then(|| redoubt_sql::parse_expression(&row.ev_qual));
             let actions = redoubt_sql::parse(&row.ev_action)?;
-            self.detached(&[PG_CATALOG]).rule(
-                relation,
-                row.ev_type,
-                condition.transpose()?.as_ref(),
-                &actions,
-            )
+            self.detached(path).rule(relation, row.ev_type, condition.transpose()?.as_ref(), &actions)
         };
         read().map_err(without_position)
     }

@@ -68,13 +68,14 @@ pub fn analyze_copied_row(
 impl Analyzer<'_> {
     /// A statement before the rewriter has seen it.
     pub(crate) fn as_written(&mut self, stmt: &DmlStatement) -> PgResult<Query> {
-        self.in_level(|analyzer| match stmt {
-            DmlStatement::Select(query) => analyzer.query(query, true),
-            DmlStatement::Insert(insert) => analyzer.insert(insert),
-            DmlStatement::Update(update) => analyzer.update(update),
-            DmlStatement::Delete(delete) => analyzer.delete(delete),
-            DmlStatement::Merge(merge) => analyzer.merge(merge),
-        })
+        match stmt {
+            DmlStatement::Select(query) => self.in_level(|analyzer| analyzer.query(query, true)),
+            DmlStatement::Insert(insert) => self.in_level(|analyzer| analyzer.insert(insert)),
+            DmlStatement::Update(update) => self.in_level(|analyzer| analyzer.update(update)),
+            DmlStatement::Delete(delete) => self.in_level(|analyzer| analyzer.delete(delete)),
+            DmlStatement::Merge(merge) => self.in_level(|analyzer| analyzer.merge(merge)),
+            DmlStatement::Stored(text) => self.read_stored(crate::stored::Kind::Query, text),
+        }
     }
 }
 

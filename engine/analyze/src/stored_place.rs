@@ -1,7 +1,7 @@
 //! `pg_column_compression`. Values are expanded as they are read, so the function is also told where its argument is stored.
 
 use crate::analyzer::{Analyzer, Place};
-use crate::query::{Call, Expr, RteKind, Var};
+use crate::query::{Call, Expr, Query, RteKind, Var};
 use redoubt_functions::{Datum, Oid, types};
 
 const COLUMN_COMPRESSION: Oid = 2121;
@@ -29,5 +29,23 @@ impl Analyzer<'_> {
                 types::TEXT,
             ));
         }
+    }
+}
+
+/// Gives the calls in a stored query the present names of their columns.
+pub(crate) fn rename_columns(query: &mut Query) {
+    let Query { rtable, target_list, jointree, .. } = query;
+    for expr in target_list.iter_mut().map(|target| &mut target.expr).chain(&mut jointree.quals) {
+        crate::visit::rewrite(expr, 0, &mut |node, depth| {
+            if let Expr::Call(call) = node
+                && call.proc_oid == COLUMN_COMPRESSION
+                && let [Expr::Var(var), _, _, Expr::Const { value, .. }] = &mut call.args[..]
+                && var.levels_up == depth
+                && let RteKind::Relation { desc, .. } = &rtable[var.rt].kind
+            {
+                *value = Datum::Text(desc.attrs[var.attno as usize - 1].name.clone());
+            }
+            true
+        });
     }
 }

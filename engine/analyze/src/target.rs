@@ -260,6 +260,7 @@ pub fn index_column_name(raw: &ast::Expr, value: &Expr) -> Option<Arc<str>> {
 fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
     let strong = |name: &str| Some((Arc::from(name), true));
     match raw {
+        ast::Expr::Stored(stored) => stored.column_name.as_deref().and_then(strong),
         ast::Expr::Column(column) => column.parts.last().map(|part| (part.name.clone(), true)),
         ast::Expr::Indirection { arg, path } => {
             let field = path.iter().rev().find_map(|step| match step {

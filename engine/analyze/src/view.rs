@@ -1,4 +1,4 @@
-//! Views in FROM: the view's query, read from its text, in place of the view.
+//! Views in FROM: the view's query, in place of the view.
 
 use crate::analyzer::Analyzer;
 use crate::query::Expr;
@@ -35,18 +35,12 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// A view's text is analyzed by itself: names in it are qualified, or are found in `pg_catalog`
-    /// or else in the view's own schema, whatever the session's search path is.
+    /// A view's query. The built-in ones are SQL, whose names are found in `pg_catalog` or else in the view's own schema.
     ///
     /// # Errors
     /// `42P17` for a view that reads itself, which CREATE OR REPLACE VIEW can make.
     pub(crate) fn view_query(&mut self, view: &Relation) -> PgResult<Query> {
-        let damaged = || PgError::internal(format!("view \"{}\" has no query", view.name));
-        let text = view.view_definition().ok_or_else(damaged)?;
-        let statements = redoubt_sql::parse(text).map_err(without_position)?;
-        let [ast::Statement { kind: ast::StatementKind::Query(raw), .. }] = statements.as_slice() else {
-            return Err(damaged());
-        };
+        let raw = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
         if self.views.contains(&view.oid) {
             if self.allows_circles {
                 let nulls = view.desc.attrs.iter().map(|column| TargetEntry {
@@ -68,7 +62,7 @@ impl Analyzer<'_> {
         let mut inner = self.detached(&path);
         inner.views.push(view.oid);
         // Positions in the view's text mean nothing in the statement's.
-        let query = inner.analyze_subquery(raw, true).map_err(without_position);
+        let query = inner.as_written(&raw).map_err(without_position);
         self.depth = inner.depth;
         query
     }

@@ -52,6 +52,7 @@ pub use index_methods::{BRIN, GIN, HNSW, INDEX_METHODS, IVFFLAT, IndexMethod};
 pub use memory::MemoryCatalog;
 pub use nodes::{POSTGRES, TEMPLATE0, TEMPLATE1};
 pub use pages::PageStore;
+pub use redoubt_access::value as stored_value;
 pub use relation::{
     ColumnDefault, Index, IndexColumn, Relation, has_storage, join_expressions, missing_value,
     split_expressions,

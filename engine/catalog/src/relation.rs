@@ -69,7 +69,7 @@ pub struct ColumnDefault {
     pub oid: Oid,
     /// Attribute number, from 1.
     pub attnum: i16,
-    /// The expression, as canonical SQL text.
+    /// The expression, in its stored form.
     pub expression: Arc<str>,
 }
 
@@ -181,7 +181,7 @@ impl Relation {
             .filter(move |row| row.contype == 'f' && (row.conparentid == 0 || is_checked(row.oid)))
     }
 
-    /// A view's query, as canonical SQL text.
+    /// A view's query, in its stored form.
     pub fn view_definition(&self) -> Option<&str> {
         let rule = self.rules.iter().find(|rule| &*rule.rulename == "_RETURN")?;
         Some(&rule.ev_action)
@@ -253,7 +253,7 @@ pub struct Index {
     pub columns: Vec<IndexColumn>,
     /// How many of them make up the key.
     pub key_columns: usize,
-    /// A partial index's condition, as canonical SQL text.
+    /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
     /// The `pg_index` row: `indisunique`, `indisprimary`, `indisvalid` and so on.
     pub row: PgIndex,
@@ -268,7 +268,7 @@ pub struct Index {
 pub struct IndexColumn {
     /// The table's attribute number, or 0 for an expression.
     pub attnum: i16,
-    /// The expression, as canonical SQL text.
+    /// The expression, in its stored form.
     pub expression: Option<Arc<str>>,
     /// Type of the values in the index.
     pub type_oid: Oid,

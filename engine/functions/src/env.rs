@@ -73,6 +73,8 @@ pub struct Settings {
     pub bytea_output: ByteaOutput,
     /// `array_nulls`.
     pub array_nulls: bool,
+    /// `standard_conforming_strings`.
+    pub standard_strings: bool,
     /// `quote_all_identifiers`.
     pub quote_all_identifiers: bool,
     /// The database's collation.
@@ -92,6 +94,7 @@ impl Default for Settings {
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
             array_nulls: true,
+            standard_strings: true,
             quote_all_identifiers: false,
             collation: Collation::C,
             client_encoding: crate::Encoding::UTF8,

@@ -1,5 +1,7 @@
 //! What the sessions of one server share.
 
+mod migration;
+
 use crate::activity::SharedActivity;
 use crate::archive::Archiving;
 use crate::autovacuum::Autovacuum;
@@ -52,6 +54,8 @@ pub struct Instance {
     on_session_left: OnceLock<Box<dyn Fn() + Send + Sync>>,
     next_process_id: AtomicI32,
     stopping: AtomicBool,
+    /// The thread that migrates the catalogs. Its sessions enter databases that take no connections.
+    migrating: Mutex<Option<std::thread::ThreadId>>,
     started_us: i64,
     pub(crate) autovacuum: Arc<Autovacuum>,
     pub(crate) subscriptions: Arc<crate::subscriber::Subscriptions>,
@@ -143,6 +147,7 @@ impl Instance {
             on_session_left: OnceLock::new(),
             next_process_id: AtomicI32::new(1),
             stopping: AtomicBool::new(false),
+            migrating: Mutex::new(None),
             started_us: redoubt_functions::timestamp::now_us(),
             autovacuum: Arc::default(),
             subscriptions: Arc::default(),

@@ -64,7 +64,7 @@ pub(crate) fn find(
     let role = with_catalog(instance, &txn, |catalog| catalog.role_by_name(user))?.ok_or_else(|| {
         fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{user}\" does not exist"))
     })?;
-    if !role.rolcanlogin {
+    if !role.rolcanlogin && !instance.is_migrating() {
         return Err(fatal(
             code::INVALID_AUTHORIZATION_SPECIFICATION,
             format!("role \"{user}\" is not permitted to log in"),
@@ -85,7 +85,7 @@ pub(crate) fn find(
         let mut activity = registration.activity.lock();
         (activity.database, activity.user) = (row.oid, role.oid);
     }
-    if !row.datallowconn {
+    if !row.datallowconn && !instance.is_migrating() {
         return Err(fatal(
             code::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("database \"{database}\" is not currently accepting connections"),

@@ -2,7 +2,7 @@
 //! crate but the error type.
 //!
 //! [`parse`] gives the statements of a query string as raw trees; see [`tree`] for what they
-//! hold. [`parse_expression`] and [`parse_type_name`] read what the catalogs store as text.
+//! hold. [`parse_expression`] and [`parse_stored_query`] read what the catalogs store.
 
 pub mod keywords;
 pub mod lexer;
@@ -23,7 +23,7 @@ pub use normalise::{LiteralKind, LiteralToken, Normalised, normalise};
 pub use tree::{Statement, StatementKind, UtilityStatement};
 
 use cursor::Cursor;
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult};
 use sqlparser::tokenizer::Token;
 
 /// The longest query string, in bytes, as PostgreSQL's memory limit has it (1 GB).
@@ -55,8 +55,26 @@ pub fn parse(text: &str) -> PgResult<Vec<Statement>> {
     Ok(statements)
 }
 
-/// Parses an expression that stands alone, such as a stored default.
+/// Whether a definition in the catalogs is an analyzed tree. Built-in ones, and those of older formats, are SQL.
+pub fn is_stored_tree(text: &str) -> bool {
+    text.starts_with('{')
+}
+
+/// A view's query from the catalogs, for the analyzer. Not for a client's text: a stored tree is trusted.
+pub fn parse_stored_query(text: &str) -> PgResult<tree::DmlStatement> {
+    if is_stored_tree(text) {
+        return Ok(tree::DmlStatement::Stored(text.into()));
+    }
+    let query = parse(text)?.pop().and_then(|statement| statement.kind.as_dml());
+    query.ok_or_else(|| PgError::internal("a view has no query"))
+}
+
+/// An expression from the catalogs, for the analyzer. Not for a client's text: a stored tree is trusted.
 pub fn parse_expression(text: &str) -> PgResult<tree::Expr> {
+    if is_stored_tree(text) {
+        let stored = tree::StoredExpr { text: text.into(), copied_from: None, column_name: None };
+        return Ok(tree::Expr::Stored(Box::new(stored)));
+    }
     let mut cursor = Cursor::new(text);
     let expr = cursor.expr()?;
     cursor.expect_end().map(|()| expr)

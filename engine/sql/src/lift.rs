@@ -59,7 +59,7 @@ impl Lifter<'_> {
                 self.source(&mut update.from, &mut update.where_clause);
             }
             DmlStatement::Delete(delete) => self.source(&mut delete.using, &mut delete.where_clause),
-            DmlStatement::Merge(_) => {}
+            DmlStatement::Merge(_) | DmlStatement::Stored(_) => {}
         }
     }
 

@@ -87,7 +87,8 @@ impl StatementScope<'_> {
                     .collect::<String>()
                     .into(),
                 shown_as: shown.oid,
-                filter,
+                // The log is decoded without the table, and a filter uses only what is built in.
+                filter: filter.map(|text| crate::stored_text::as_sql(self, &text, &shown)).transpose()?,
                 columns: columns.map(|attnums| attnums.into_iter().map(name).collect()),
             });
             if description.tables.iter().all(|known| known.oid != shown.oid) {

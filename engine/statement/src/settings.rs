@@ -419,6 +419,7 @@ impl Settings {
             extra_float_digits: self.int(Parameter::ExtraFloatDigits) as i32,
             bytea_output,
             array_nulls: self.bool(Parameter::ArrayNulls),
+            standard_strings: self.bool(Parameter::StandardConformingStrings),
             quote_all_identifiers: self.bool(Parameter::QuoteAllIdentifiers),
             client_encoding: Encoding::named(self.text(Parameter::ClientEncoding))
                 .expect("checked when it was set"),

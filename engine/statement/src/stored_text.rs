@@ -1,21 +1,22 @@
-//! Expressions and queries as the catalogs keep them: SQL text in which every name is qualified unless it is in
-//! `pg_catalog`, and every constant is written as no setting can read it otherwise.
+//! Expressions and queries to and from the catalogs, which keep them as trees (`redoubt_analyze::stored`); and as canonical
+//! SQL, in which names outside `pg_catalog` are qualified and constants are as the default settings print them.
 
 use crate::env::StatementEnv;
 use crate::scope::StatementScope;
 use redoubt_analyze::query::{Expr, Query};
 use redoubt_analyze::{
     AnalyzeContext, DeparseContext, Params, Place, TableShape, analyze_expression, analyze_for_names,
-    analyze_generated, deparse_expr, deparse_query,
+    analyze_generated, deparse_expr, deparse_query, stored,
 };
 use redoubt_catalog::ddl::PG_CATALOG;
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Index, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Attribute, Oid};
+use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// The search path of stored texts.
+/// The search path of canonical SQL.
 const PATH: &[Oid] = &[PG_CATALOG];
 
 /// A table's shape for the analysis of expressions about it.
@@ -38,6 +39,36 @@ pub fn printing<'a>(scope: &'a StatementScope<'_>) -> StatementEnv<'a> {
 }
 
 /// An expression as the catalogs keep it.
+pub fn store_expression(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
+    stored::store_expression(expr, scope.catalog())
+}
+
+/// A stored expression about `table`, for a statement that gives it to another table with such columns.
+pub fn copied(text: &str, table: Oid) -> PgResult<ast::Expr> {
+    let mut raw = redoubt_sql::parse_expression(text)?;
+    if let ast::Expr::Stored(stored) = &mut raw {
+        stored.copied_from = Some(table);
+    }
+    Ok(raw)
+}
+
+/// A stored expression about a table as canonical SQL.
+pub fn as_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
+    canonical(scope, &read_expression(scope, text, table)?, Some(&shape_of(table)))
+}
+
+/// What the stored expressions of two tables are compared by, whatever their columns' numbers. The way through SQL moves
+/// some casts, and one of the two may have come that way: from a dump, or from an older format.
+pub fn comparable(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
+    let sql = as_sql(scope, text, table)?;
+    match as_sql(scope, &sql, table) {
+        // Its names or constants do not read back any more.
+        Err(error) if matches!(&error.code().as_str()[..2], "22" | "42") => Ok(sql),
+        again => again,
+    }
+}
+
+/// An expression as canonical SQL.
 pub fn canonical(scope: &StatementScope<'_>, expr: &Expr, table: Option<&TableShape>) -> PgResult<Arc<str>> {
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
@@ -45,18 +76,16 @@ pub fn canonical(scope: &StatementScope<'_>, expr: &Expr, table: Option<&TableSh
 }
 
 /// A view's query as the catalogs keep it; `columns` are the names of its output columns.
-pub fn canonical_query(
-    scope: &StatementScope<'_>,
-    query: &Query,
-    columns: &[Arc<str>],
-) -> PgResult<Arc<str>> {
+pub fn store_view(scope: &StatementScope<'_>, query: &Query, columns: &[Arc<str>]) -> PgResult<Arc<str>> {
     if query.ctes.iter().any(|cte| cte.query.result_relation.is_some()) {
         let message = "views must not contain data-modifying statements in WITH";
         return Err(PgError::new(redoubt_error::code::FEATURE_NOT_SUPPORTED, message));
     }
     let env = printing(scope);
     let context = DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false };
-    Ok(deparse_query(query, Some(columns), context)?.into())
+    // What cannot be printed could not be dumped.
+    deparse_query(query, Some(columns), context)?;
+    stored::store_query(query, scope.catalog())
 }
 
 /// Calls `analyze` with what a statement's expressions are analyzed against.
@@ -67,7 +96,8 @@ pub fn with_analysis<T>(
     analysis_under(scope, &scope.path, analyze)
 }
 
-fn analysis_under<T>(
+/// The same with another search path.
+pub fn analysis_under<T>(
     scope: &StatementScope<'_>,
     path: &[Oid],
     analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>,
@@ -105,10 +135,7 @@ pub fn read_generated(
 
 /// Reads the query that a view is kept as.
 pub fn read_query(scope: &StatementScope<'_>, view: &Relation) -> PgResult<Query> {
-    let damaged = || PgError::internal(format!("view \"{}\" has no query", view.name));
-    let statements = redoubt_sql::parse(view.view_definition().ok_or_else(damaged)?)?;
-    let [statement] = statements.as_slice() else { return Err(damaged()) };
-    let dml = statement.kind.as_dml().ok_or_else(damaged)?;
+    let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
     let path = [PG_CATALOG, view.namespace];
     analysis_under(scope, &path, |context| analyze_for_names(&dml, context))
 }
@@ -127,13 +154,14 @@ pub fn definition_of_index(scope: &StatementScope<'_>, index: &Index) -> PgResul
     context.index_definition(index)
 }
 
-/// The text of a routine's body.
+/// A routine's body as the catalogs keep it.
 ///
 /// # Errors
 /// Those of reading the catalogs.
-pub fn canonical_body(scope: &StatementScope<'_>, body: &redoubt_analyze::RoutineBody) -> PgResult<Arc<str>> {
+pub fn store_body(scope: &StatementScope<'_>, body: &redoubt_analyze::RoutineBody) -> PgResult<Arc<str>> {
     let env = printing(scope);
-    Ok(DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false }
-        .routine_body(body, None)?
-        .into())
+    // What cannot be printed could not be dumped.
+    DeparseContext { catalog: scope.catalog(), env: &env, path: PATH, pretty: false }
+        .routine_body(body, None)?;
+    body.store(scope.catalog())
 }

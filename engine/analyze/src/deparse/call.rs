@@ -3,10 +3,9 @@
 use super::Printer;
 use super::constant::Label;
 use crate::query::*;
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult};
-
-/// `pg_type.oid` of the pseudo-type that marks VARIADIC "any".
-const ANY: u32 = redoubt_functions::types::ANY;
+use redoubt_sql::tree::{Ident, ObjectName};
 
 impl Printer<'_> {
     pub(super) fn call(&mut self, call: &Call, whole: &Expr, show_implicit: bool) -> PgResult<()> {
@@ -41,7 +40,10 @@ impl Printer<'_> {
             return Err(redoubt_error::PgError::unsupported("WHERE CURRENT OF in a stored definition"));
         }
         let proc = self.proc(call.proc_oid)?;
-        let name = self.proc_name(&proc)?;
+        let name = match self.finds_other_overload(call)? {
+            true => self.context.catalog.quote_in_schema(Some(proc.pronamespace), &proc.proname)?,
+            false => self.proc_name(&proc)?,
+        };
         self.text(&name);
         self.text("(");
         match &call.form {
@@ -58,23 +60,29 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// Arguments; those that were gathered into the array of a VARIADIC parameter are printed one by one.
-    fn arguments(&mut self, args: &[Expr], variadic: u32) -> PgResult<()> {
-        let gathered = match args.last() {
-            _ if variadic == 0 => None,
-            // Nothing is ever gathered for VARIADIC "any".
-            Some(Expr::Array { elements, .. }) if variadic != ANY && !elements.is_empty() => Some(elements),
-            Some(_) => {
-                let (last, leading) = args.split_last().expect("there is a last argument");
-                self.list(leading, |p, arg| p.expr(arg, true))?;
-                self.text(if leading.is_empty() { "VARIADIC " } else { ", VARIADIC " });
-                return self.expr(last, true);
-            }
-            None => None,
+    /// Whether the bare name with these arguments means another function by now.
+    fn finds_other_overload(&self, call: &Call) -> PgResult<bool> {
+        let all = self.context.catalog.procs_by_name(&call.name)?;
+        let count = match &call.form {
+            _ if all.len() < 2 || all.iter().all(|proc| proc.oid < FIRST_NORMAL_OID) => return Ok(false),
+            CallForm::Named(written) if written.iter().any(|(_, name)| name.is_some()) => return Ok(false),
+            CallForm::Named(written) => written.len(),
+            _ => call.args.len(),
         };
-        let Some(elements) = gathered else { return self.list(args, |p, arg| p.expr(arg, true)) };
-        let all: Vec<&Expr> = args[..args.len() - 1].iter().chain(elements).collect();
-        self.list(&all, |p, arg| p.expr(arg, true))
+        let types: Vec<_> = call.args.iter().take(count).map(|arg| arg.ty().type_oid).collect();
+        let name = ObjectName { parts: vec![Ident { name: call.name.clone(), pos: 0 }] };
+        let found = self.context.reading(self.context.path).analyzer().function_for(&name, &types);
+        Ok(matches!(found, Ok(Some(found)) if found.proc.oid != call.proc_oid))
+    }
+
+    /// Arguments. The array of a VARIADIC parameter stays one: its elements could find another function.
+    fn arguments(&mut self, args: &[Expr], variadic: u32) -> PgResult<()> {
+        let Some((last, leading)) = args.split_last().filter(|_| variadic != 0) else {
+            return self.list(args, |p, arg| p.expr(arg, true));
+        };
+        self.list(leading, |p, arg| p.expr(arg, true))?;
+        self.text(if leading.is_empty() { "VARIADIC " } else { ", VARIADIC " });
+        self.expr(last, true)
     }
 
     /// The operator of a comparison that the analyzer made.

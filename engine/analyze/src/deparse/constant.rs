@@ -1,7 +1,8 @@
 //! Constants (ruleutils.c's `get_const_expr`).
 
 use super::Printer;
-use crate::query::ColumnType;
+use crate::query::{ColumnType, Expr};
+use crate::stored::{BoundEnd, StoredBound};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, io, types};
 
@@ -59,6 +60,36 @@ impl Printer<'_> {
         self.constant_collation(ty, label)
     }
 
+    pub(super) fn partition_bound(&mut self, bound: &StoredBound) -> PgResult<()> {
+        let value = |p: &mut Self, value: &Expr| match value {
+            Expr::Const { value, ty } => p.constant(value, *ty, Label::Never),
+            other => p.expr(other, false),
+        };
+        let end = |p: &mut Self, end: &BoundEnd| {
+            match end {
+                BoundEnd::Min => p.text("MINVALUE"),
+                BoundEnd::Max => p.text("MAXVALUE"),
+                BoundEnd::Value(expr) => value(p, expr)?,
+            }
+            Ok(())
+        };
+        let text = match bound {
+            StoredBound::Default => "DEFAULT".to_owned(),
+            StoredBound::Hash(modulus, remainder) => {
+                format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})")
+            }
+            StoredBound::List(values) => {
+                format!("FOR VALUES IN ({})", self.aside(|p| p.list(values, value))?)
+            }
+            StoredBound::Range(from, to) => {
+                let (from, to) = (self.aside(|p| p.list(from, end))?, self.aside(|p| p.list(to, end))?);
+                format!("FOR VALUES FROM ({from}) TO ({to})")
+            }
+        };
+        self.text(&text);
+        Ok(())
+    }
+
     /// A collation other than the type's own must be said.
     fn constant_collation(&mut self, ty: ColumnType, label: Label) -> PgResult<()> {
         if ty.collation == 0 || label == Label::Never {
@@ -72,10 +103,11 @@ impl Printer<'_> {
         Ok(())
     }
 
-    /// A string literal. Backslashes stand for themselves, as standard_conforming_strings is on.
+    /// A string literal, as the session would have to write it.
     pub(super) fn quoted(&mut self, text: &str) {
         self.out.push('\'');
-        self.out.push_str(&text.replace('\'', "''"));
+        let backslash = if self.context.env.settings().standard_strings { r"\" } else { r"\\" };
+        self.out.push_str(&text.replace('\'', "''").replace('\\', backslash));
         self.out.push('\'');
     }
 }

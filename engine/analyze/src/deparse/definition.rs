@@ -1,20 +1,20 @@
 //! Definitions of views, constraints and indexes, as `pg_get_viewdef`, `pg_get_constraintdef` and
 //! `pg_get_indexdef` show them.
 
-use super::{DeparseContext, deparse_expr, deparse_query};
+use super::{DeparseContext, Printer, deparse_expr, deparse_query};
 use crate::Place;
 use crate::default_expr::{TableShape, analyze_expression};
 use crate::domain::{domain_shape, with_capitals};
 use crate::params::Params;
 use crate::query::{CallForm, Expr, Query};
 use crate::statement::{AnalyzeContext, analyze_for_names};
+use crate::stored::StoredBound;
 use crate::view::PG_CATALOG;
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgConstraint;
 use redoubt_catalog::{Index, IndexColumn, Relation};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
-use redoubt_sql::tree as ast;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -36,22 +36,22 @@ impl<'a> DeparseContext<'a> {
     /// # Errors
     /// Those of reading the catalogs; `XX000` when the relation has no query.
     pub fn view_definition(&self, view: &Relation) -> PgResult<String> {
-        let damaged = || PgError::internal(format!("view \"{}\" has no query", view.name));
-        let text = view.view_definition().ok_or_else(damaged)?;
-        let statements = redoubt_sql::parse(text)?;
-        let [ast::Statement { kind, .. }] = statements.as_slice() else { return Err(damaged()) };
+        let raw = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
         let path = [PG_CATALOG, view.namespace];
-        let query: Query = analyze_for_names(&kind.as_dml().ok_or_else(damaged)?, self.reading(&path))?;
+        let query: Query = analyze_for_names(&raw, self.reading(&path))?;
         let live = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
         let names: Vec<Arc<str>> = live.map(|attribute| attribute.name.clone()).collect();
         Ok(deparse_query(&query, Some(&names), self.again())? + ";")
     }
 
-    /// A stored expression (`pg_get_expr`): a default, a condition, an index's expression.
+    /// A stored expression (`pg_get_expr`): a default, a condition, an index's expression, a partition's bound.
     ///
     /// # Errors
     /// Those of reading the catalogs.
     pub fn stored_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<String> {
+        if let Some(bound) = StoredBound::read(text, self.reading(&[]))? {
+            return Printer::new(self.again()).aside(|p| p.partition_bound(&bound));
+        }
         let expr = self.read_expression(text, table)?;
         self.print_expression(&expr, table)
     }

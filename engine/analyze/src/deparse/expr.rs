@@ -29,9 +29,7 @@ impl Printer<'_> {
                 self.coercion(arg, *ty, *explicit, expr, show_implicit)
             }
             Expr::ArrayCoerce { arg, element, ty } => {
-                let is_implicit =
-                    matches!(&**element, Expr::Call(call) if call.form == CallForm::ImplicitCast);
-                self.coercion(arg, *ty, !is_implicit, expr, show_implicit)
+                self.coercion(arg, *ty, !crate::default_expr::is_implicit(element), expr, show_implicit)
             }
             Expr::And(args) => self.connective(args, " AND ", expr),
             Expr::Or(args) => self.connective(args, " OR ", expr),
@@ -77,7 +75,10 @@ impl Printer<'_> {
                 self.text(")");
                 Ok(())
             }
-            Expr::Case { arg, whens, otherwise, .. } => self.case(arg.as_deref(), whens, otherwise),
+            Expr::Case { arg, whens, otherwise, .. } => match crate::parent_row::converted_row(expr) {
+                Some(row) => self.coercion(row, expr.ty(), true, expr, true),
+                None => self.case(arg.as_deref(), whens, otherwise),
+            },
             Expr::CaseTest(_) => {
                 self.text("CASE_TEST_EXPR");
                 Ok(())
@@ -87,17 +88,8 @@ impl Printer<'_> {
                 self.function_like(if *greatest { "GREATEST" } else { "LEAST" }, args)
             }
             Expr::ScalarArrayOp { call, any } => self.scalar_array_op(call, *any, expr),
-            Expr::Array { elements, ty, .. } => {
-                self.text("ARRAY[");
-                self.list(elements, |p, element| p.expr(element, true))?;
-                self.text("]");
-                // Elements say the type by themselves, if there are any.
-                if elements.is_empty() {
-                    self.text("::");
-                    self.type_name(ty.type_oid, -1)?;
-                }
-                Ok(())
-            }
+            Expr::Array { elements, ty, .. } => self.array(elements, *ty),
+            Expr::Row { .. } if self.whole_join(expr, ".*") => Ok(()),
             Expr::Row { fields, ty, .. } => self.row(fields, *ty),
             Expr::RowCompare { calls, .. } => self.row_compare(calls),
             Expr::FieldSelect { arg, field, name, .. } => self.field(arg, *field, name),
@@ -309,9 +301,27 @@ impl Printer<'_> {
         Ok(())
     }
 
+    fn array(&mut self, elements: &[Expr], ty: ColumnType) -> PgResult<()> {
+        self.text("ARRAY[");
+        self.list(elements, |p, element| p.expr(element, true))?;
+        self.text("]");
+        // Elements say the type by themselves, if there are any.
+        if elements.is_empty() {
+            self.text("::");
+            self.type_name(ty.type_oid, -1)?;
+        }
+        Ok(())
+    }
+
     fn row(&mut self, fields: &[Expr], ty: ColumnType) -> PgResult<()> {
         self.text("ROW(");
-        self.list(fields, |p, field| p.top_level(field, true))?;
+        let mut fields: Vec<&Expr> = fields.iter().collect();
+        if ty.type_oid != types::RECORD {
+            let desc = self.context.catalog.composite_desc(ty.type_oid)?;
+            let mut columns = desc.attrs.iter();
+            fields.retain(|_| columns.next().is_none_or(|column| !column.dropped));
+        }
+        self.list(&fields, |p, field| p.top_level(field, true))?;
         self.text(")");
         if ty.type_oid != types::RECORD {
             self.text("::");
@@ -324,6 +334,7 @@ impl Printer<'_> {
     pub(super) fn top_level(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Var(var) => self.variable(var, true).map(|_| ()),
+            _ if self.whole_join(expr, ".*::record") => Ok(()),
             expr => self.expr(expr, show_implicit),
         }
     }

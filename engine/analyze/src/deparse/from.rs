@@ -146,8 +146,13 @@ impl Printer<'_> {
                 self.column_aliases(&entry.column_names, &own_names(inner))
             }
             RteKind::Subquery(inner) => {
+                let unmarked = query.row_marks.iter().find(|mark| mark.rt == rt).map(|mark| {
+                    let mut inner = inner.clone();
+                    remove_marks(&mut inner, *mark);
+                    inner
+                });
                 self.text("(");
-                self.query(inner, None, true)?;
+                self.query(unmarked.as_ref().unwrap_or(inner), None, true)?;
                 self.text(") ");
                 self.ident(&name);
                 self.column_aliases(&columns, &own_names(inner))
@@ -319,5 +324,15 @@ impl Printer<'_> {
         }
         self.text(")");
         Ok(())
+    }
+}
+
+/// Takes away what FOR UPDATE of a subquery has marked within it.
+fn remove_marks(query: &mut Query, outer: RowMark) {
+    query.row_marks.retain(|mark| (mark.strength, mark.wait) != (outer.strength, outer.wait));
+    for entry in &mut query.rtable {
+        if let RteKind::Subquery(inner) = &mut entry.kind {
+            remove_marks(inner, outer);
+        }
     }
 }

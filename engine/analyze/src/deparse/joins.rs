@@ -108,6 +108,18 @@ impl Printer<'_> {
             .cloned()
     }
 
+    /// Prints the whole row of a join with an alias, if the expression is one.
+    pub(super) fn whole_join(&mut self, expr: &Expr, suffix: &str) -> bool {
+        let Expr::Row { fields, names, .. } = expr else { return false };
+        let first = fields.first().filter(|_| !names.is_empty());
+        let Some(alias) = first.and_then(|field| self.join_column(uncast(field))?.relation) else {
+            return false;
+        };
+        self.ident(&alias);
+        self.text(suffix);
+        true
+    }
+
     pub(super) fn print_join_column(&mut self, column: &JoinColumn) {
         if let Some(relation) = &column.relation {
             self.ident(relation);
@@ -160,4 +172,13 @@ fn uncast(expr: &Expr) -> &Expr {
 fn is_only_one_named(name: &str, value: &Expr, query: &Query) -> bool {
     let mut all = query.jointree.items.iter().flat_map(|item| named_columns(item, query));
     all.all(|(other, column)| *other != *name || same_value(&column, value, 0))
+}
+
+/// The columns that joins merge by name.
+pub(super) fn names_joined(item: &FromItem, found: &mut Vec<Arc<str>>) {
+    if let FromItem::Join { left, right, using, .. } = item {
+        found.extend(using.iter().cloned());
+        names_joined(left, found);
+        names_joined(right, found);
+    }
 }

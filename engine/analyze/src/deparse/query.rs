@@ -195,7 +195,7 @@ impl Printer<'_> {
                 let own = match &target.expr {
                     Expr::Var(var) => p.variable(var, true)?,
                     expr => {
-                        p.expr(expr, true)?;
+                        p.top_level(expr, true)?;
                         let merged = p.join_column(expr).map(|column| column.name.to_string());
                         // Nobody need see the name that an expression has for want of another.
                         merged.or_else(|| (!names_matter).then(|| "?column?".to_string()))
@@ -390,7 +390,7 @@ fn values_alone<'q>(query: &'q Query, columns: Option<&[Arc<str>]>) -> Option<&'
 fn as_written(arm: &Query) -> Query {
     let (mut arm, mut merged) = (arm.clone(), Vec::new());
     // The cast of a column that USING has merged must stay.
-    arm.jointree.items.iter().for_each(|item| crate::renamed::names_joined(item, &mut merged));
+    arm.jointree.items.iter().for_each(|item| super::joins::names_joined(item, &mut merged));
     for target in arm.target_list.iter_mut().filter(|_| merged.is_empty()) {
         match &target.expr {
             Expr::Call(call) if call.form == CallForm::ImplicitCast => target.expr = call.args[0].clone(),

@@ -6,6 +6,7 @@ use crate::conflict::ConflictTarget;
 use crate::query::*;
 use crate::rewrite::event_word;
 use crate::rule::{NO_CONDITION, Rule, RuleAction};
+use crate::stored::{self, Kind};
 use crate::update::shared_subquery;
 use redoubt_catalog::Relation;
 use redoubt_catalog::names::quote_identifier;
@@ -30,7 +31,7 @@ impl DeparseContext<'_> {
             return Ok(format!("{head} DO INSTEAD {}", self.view_definition(relation)?));
         }
         let (condition, actions) =
-            self.rule_parts(&Rule::read(row, relation, self.reading(&[]))?, relation)?;
+            self.rule_parts(&Rule::read(row, relation, self.reading(&[crate::view::PG_CATALOG]))?, relation)?;
         let condition = condition.map_or_else(String::new, |text| format!("\n   WHERE {text}"));
         let actions = match actions.as_slice() {
             [] => "NOTHING".to_string(),
@@ -47,8 +48,12 @@ impl DeparseContext<'_> {
     /// # Errors
     /// Those of reading the catalogs.
     pub fn rule_texts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Arc<str>, Arc<str>)> {
-        let (condition, actions) = self.rule_parts(rule, relation)?;
-        Ok((condition.as_deref().unwrap_or(NO_CONDITION).into(), actions.join(";\n").into()))
+        // What cannot be printed could not be dumped.
+        self.rule_parts(rule, relation)?;
+        let condition =
+            rule.condition.as_ref().map(|expr| stored::store_expression(expr, self.catalog)).transpose()?;
+        let actions = stored::write(Kind::RuleActions, &rule.actions, self.catalog)?;
+        Ok((condition.unwrap_or_else(|| NO_CONDITION.into()), actions))
     }
 
     fn rule_parts(&self, rule: &Rule, relation: &Relation) -> PgResult<(Option<String>, Vec<String>)> {

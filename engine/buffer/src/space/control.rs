@@ -55,6 +55,8 @@ pub enum Register {
     Session = 2,
     /// A checksum of the facts that the catalogs were last compared with; 0 if they never were.
     CatalogFacts = 3,
+    /// 1 once no database has definitions that are stored as SQL, as they were up to format 3.
+    DefinitionsBound = 4,
 }
 
 /// The control page's numbers, kept in memory beside the pinned page.

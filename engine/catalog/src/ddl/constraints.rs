@@ -38,7 +38,7 @@ pub struct NewConstraint {
     pub no_inherit: bool,
     /// The parent's constraint that a partition's belongs to, or 0.
     pub parent: Oid,
-    /// A CHECK's condition, as canonical SQL text.
+    /// A CHECK's condition, in its stored form.
     pub expression: Option<Arc<str>>,
     /// An exclusion constraint's operators.
     pub exclusion_operators: Option<Vec<Oid>>,

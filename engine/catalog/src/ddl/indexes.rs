@@ -43,7 +43,7 @@ pub struct NewIndex {
     pub valid: bool,
     /// Maintained by writers; not yet, while it is built concurrently.
     pub ready: bool,
-    /// A partial index's condition, as canonical SQL text.
+    /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
     /// `reloptions`.
     pub options: Option<Vec<Arc<str>>>,
@@ -60,7 +60,7 @@ pub struct NewIndexColumn {
     pub name: Arc<str>,
     /// The table's attribute number, 0 for an expression.
     pub attnum: i16,
-    /// The expression, as canonical SQL text, its type and type modifier.
+    /// The expression, in its stored form, its type and type modifier.
     pub expression: Option<(Arc<str>, Oid, i32)>,
     /// Operator class; 0 for an included column.
     pub opclass: Oid,

@@ -38,8 +38,8 @@ pub struct NewDomain {
     pub collation: Oid,
     /// NOT NULL.
     pub not_null: bool,
-    /// DEFAULT, as canonical SQL text.
-    pub default: Option<Arc<str>>,
+    /// DEFAULT: in its stored form, and as SQL.
+    pub default: Option<(Arc<str>, Arc<str>)>,
 }
 
 /// Where a new label of an enum goes.
@@ -295,8 +295,8 @@ impl Ddl<'_> {
             typtypmod: new.typmod,
             typndims: new.dimensions,
             typcollation: new.collation,
-            typdefaultbin: new.default.clone(),
-            typdefault: new.default.clone(),
+            typdefaultbin: new.default.clone().map(|(stored, _)| stored),
+            typdefault: new.default.clone().map(|(_, sql)| sql),
             ..plain_row(oid, &new.name, new.namespace, new.owner, io)
         };
         self.insert_type(&row)?;
@@ -311,14 +311,14 @@ impl Ddl<'_> {
         Ok(oid)
     }
 
-    /// Sets or removes the default of a domain, canonical SQL text that refers to these objects.
+    /// Sets or removes the default of a domain, in its stored form and as SQL. It refers to these objects.
     ///
     /// # Errors
     /// `XX000` when there is no such type; those of writing pages.
     pub fn set_domain_default(
         &self,
         oid: Oid,
-        default: Option<Arc<str>>,
+        default: Option<(Arc<str>, Arc<str>)>,
         referenced: &[ObjectAddress],
     ) -> PgResult<()> {
         let address = ObjectAddress::type_(oid);
@@ -326,10 +326,7 @@ impl Ddl<'_> {
         for class in [class::PROC, class::OPERATOR, class::RELATION] {
             self.forget_dependencies(address, Some(DependencyKind::Normal), Some(class))?;
         }
-        self.change_type(oid, |row| {
-            row.typdefaultbin = default.clone();
-            row.typdefault = default;
-        })?;
+        self.change_type(oid, |row| (row.typdefaultbin, row.typdefault) = default.unzip())?;
         self.record_dependencies(address, referenced, DependencyKind::Normal)
     }
 

@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, Oid};
 const RETURN_RULE: &str = "_RETURN";
 
 impl Ddl<'_> {
-    /// Sets a view's (or materialised view's) query, as canonical SQL text, with everything that it
+    /// Sets a view's (or materialised view's) query, in its stored form, with everything that it
     /// refers to.
     ///
     /// # Errors

@@ -215,7 +215,7 @@ fn make_dom(ddl: &Ddl<'_>, schema: Oid) -> Oid {
         dimensions: 0,
         collation: 0,
         not_null: false,
-        default: Some("3".into()),
+        default: Some(("3".into(), "3".into())),
     };
     let oid = ddl.create_domain(&domain, &[]).unwrap();
     let check = NewConstraint {

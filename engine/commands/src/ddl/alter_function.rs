@@ -1,7 +1,6 @@
 //! ALTER FUNCTION, PROCEDURE and ROUTINE.
 
 use super::database::check_member_of;
-use super::dependent_texts::DependentTexts;
 use super::find_object::find_object;
 use super::function_options::FunctionOptions;
 use super::function_parameters::type_names;
@@ -73,9 +72,7 @@ pub fn rename_function(
     check_free(&scope, &row, row.pronamespace, new.as_str())?;
     scope.check_may_create_in(row.pronamespace)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let texts = DependentTexts::naming(&scope, &[ObjectAddress::new(class::PROC, row.oid)])?;
-    ddl.change_function(row.oid, |row| row.proname = new.name.clone())?;
-    texts.write(&scope, None)
+    ddl.change_function(row.oid, |row| row.proname = new.name.clone())
 }
 
 /// ALTER FUNCTION ... OWNER TO.
@@ -119,9 +116,7 @@ pub fn move_function(
     }
     check_free(&scope, &row, schema, &row.proname)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let texts = DependentTexts::naming(&scope, &[ObjectAddress::new(class::PROC, row.oid)])?;
     ddl.change_function(row.oid, |row| row.pronamespace = schema)?;
-    texts.write(&scope, None)?;
     let namespace = |oid| ObjectAddress::new(class::NAMESPACE, oid);
     ddl.move_dependency(
         ObjectAddress::new(class::PROC, row.oid),

@@ -22,7 +22,7 @@ use redoubt_functions::{Attribute, Oid, TupleDesc};
 use redoubt_sql::tree::AlterTableCommand;
 use redoubt_sql::tree::{Expr, Ident, ObjectName, SequenceOption, SequenceOptionKind, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -88,6 +88,7 @@ impl TypeChanges {
 fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgResult<()> {
     let (scope, relation) = (StatementScope::current(tx)?, current(tx, before.oid)?);
     let (mut desc, mut values, mut adopted) = (relation.desc.clone(), Vec::new(), Vec::new());
+    let columns: Vec<i16> = changes.iter().map(|change| change.attnum).collect();
     for Change { attnum, new, cast } in changes {
         // The same statement may have dropped it.
         column_number(&relation, &Ident { name: new.name.clone(), pos: 0 })?;
@@ -114,7 +115,7 @@ fn convert(tx: Transaction<'_>, before: &Relation, changes: Vec<Change>) -> PgRe
     if !values.is_empty() {
         rebuild_indexes(tx, relation.oid)?;
     }
-    super::statistics::check_expressions(tx, relation.oid)
+    super::statistics::retype_expressions(tx, relation.oid, &columns)
 }
 
 fn prepare(
@@ -272,7 +273,7 @@ fn adopt_type(
         let mut objects = references.objects;
         let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);
         objects.extend(columns.map(|attnum| ObjectAddress::column(relation.oid, attnum)));
-        let text = canonical(&scope, &expr, Some(&shape_of(relation)))?;
+        let text = store_expression(&scope, &expr)?;
         ddl.add_default(relation.oid, attnum, &text, &objects)?;
     }
     if let Some(sequence) = identity_sequence(&scope, relation, attnum)? {

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, Expr};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::stored_text::{comparable, shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ fn add_check(
             catalog.choose_constraint_name(&relation.name, column, "check", relation.namespace, &taken)?
         }
     };
-    let text = canonical(&scope, &expr, Some(&shape))?;
+    let text = store_expression(&scope, &expr)?;
     if merge_check(&scope, &relation, &name, &text, spec)? {
         return Ok(name);
     }
@@ -119,7 +119,9 @@ fn merge_check(
     let ddl = Ddl::new(scope.store(), &scope.path);
     let Some(old) = ddl.find_constraint(table.oid, 0, name)? else { return Ok(false) };
     let from_parent = spec.inherited_count > 0;
-    let same = old.contype == 'c' && old.conbin.as_deref() == Some(text);
+    let same = old.contype == 'c'
+        && comparable(scope, old.conbin.as_deref().unwrap_or_default(), table)?
+            == comparable(scope, text, table)?;
     if !same || old.conislocal && !from_parent {
         let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
         return Err(PgError::new(code::DUPLICATE_OBJECT, message));

@@ -16,7 +16,7 @@ use super::index_build::{
 };
 use super::lookup::lock_existing;
 use super::owner::check_object_owner;
-use super::recreate::{name_of, parsed_index};
+use super::recreate::{copied_index, name_of};
 use super::reindex::tables_to_reindex;
 use super::rewrite::rebuild_index;
 use super::row_check::schema_of;
@@ -215,7 +215,7 @@ fn replace_index(steps: &mut dyn Steps, index: Oid) -> PgResult<()> {
         return Err(PgError::unsupported("REINDEX CONCURRENTLY of an exclusion constraint's index"));
     }
 
-    let mut create = parsed_index(&scope, &old)?;
+    let mut create = copied_index(&scope, &old)?;
     (create.concurrently, create.if_not_exists) = (true, false);
     create.name = Some(Ident { name: format!("{}_ccnew", old.name).into(), pos: 0 });
     create.relation.name = name_of(&schema_of(steps.tx(), &table)?, &table.name);

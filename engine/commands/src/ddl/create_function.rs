@@ -17,7 +17,7 @@ use redoubt_routines::routine::{self, PLPGSQL};
 use redoubt_sql::tree::{CreateFunction, Persistence, SqlBody};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::settings::Parameter;
-use redoubt_statement::stored_text::{canonical_body, with_analysis};
+use redoubt_statement::stored_text::{store_body, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -250,10 +250,16 @@ fn sql_body(scope: &StatementScope<'_>, sql: &SqlBody, row: &PgProc) -> PgResult
         return Err(invalid(message));
     }
     let params = Params::named(row.proargtypes.clone(), Arc::new(routine::argument_names(row)));
-    let body =
-        with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))?;
-    let referenced = body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
-    Ok(Body { sql: Some(canonical_body(scope, &body)?), referenced, ..Body::default() })
+    loop {
+        let (scope, params) = (&StatementScope::current(scope.tx)?, params.clone());
+        let body =
+            with_analysis(scope, |context| RoutineBody::analyze(sql, AnalyzeContext { params, ..context }))?;
+        let referenced: Vec<_> =
+            body.statements.iter().flat_map(|(query, _)| references_of_query(query)).collect();
+        if !super::view::lock_referenced(scope, &referenced)? {
+            return Ok(Body { sql: Some(store_body(scope, &body)?), referenced, ..Body::default() });
+        }
+    }
 }
 
 /// Whether a function may take the place of another (`ProcedureCreate`).

@@ -18,7 +18,7 @@ use redoubt_sql::tree::{
     DropBehavior, Expr as RawExpr, ObjectName, ObjectType, Persistence, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, with_analysis};
+use redoubt_statement::stored_text::{canonical, read_over, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -63,9 +63,13 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
                 let literal = Expr::Const { value, ty };
                 let ty = ColumnType { type_oid: base, typmod, collation };
                 let value = Expr::CoerceViaIo { arg: Box::new(literal), ty, explicit: true };
-                Some(canonical(&scope, &value, None)?)
+                Some((store_expression(&scope, &value)?, canonical(&scope, &value, None)?))
             }
-            (expression, _) => expression.clone(),
+            (Some(text), sql) => {
+                objects = references_of(&read_over(&scope, text, None)?).objects;
+                Some((text.clone(), sql.clone().unwrap_or_default()))
+            }
+            (None, None) => None,
         },
     };
     let ddl = Ddl::new(scope.store(), &scope.path);
@@ -87,7 +91,7 @@ pub fn create_domain(tx: Transaction<'_>, create: &CreateDomain) -> PgResult<()>
     Ok(())
 }
 
-/// A default as the catalogs keep it; nothing for NULL.
+/// A default as the catalogs keep it, and as SQL; nothing for NULL.
 fn domain_default(
     scope: &StatementScope<'_>,
     name: &str,
@@ -95,7 +99,7 @@ fn domain_default(
     typmod: i32,
     raw: &RawExpr,
     objects: &mut Vec<ObjectAddress>,
-) -> PgResult<Option<Arc<str>>> {
+) -> PgResult<Option<(Arc<str>, Arc<str>)>> {
     let mut attribute = Attribute::new(name, base);
     attribute.typmod = typmod;
     let expr = with_analysis(scope, |context| analyze_default(raw, &attribute, context))?;
@@ -103,7 +107,14 @@ fn domain_default(
         return Ok(None);
     }
     objects.extend(references_of(&expr).objects);
-    canonical(scope, &expr, None).map(Some)
+    let env = scope.env();
+    let context = redoubt_analyze::DeparseContext {
+        catalog: scope.catalog(),
+        env: &env,
+        path: &scope.path,
+        pretty: false,
+    };
+    Ok(Some((store_expression(scope, &expr)?, redoubt_analyze::deparse_expr(&expr, None, context)?.into())))
 }
 
 /// Adds a CHECK constraint; returns its name and its text.
@@ -130,7 +141,7 @@ fn add_domain_check(
             catalog.choose_constraint_name(&row.row.typname, None, "check", row.row.typnamespace, &[])?.into()
         }
     };
-    let text = canonical(&scope, &expr, Some(&shape))?;
+    let text = store_expression(&scope, &expr)?;
     let constraint = NewConstraint {
         domain,
         validated,

@@ -1,6 +1,6 @@
 //! Whether the rows that use a domain obey what it is to ask for from now on (`validateDomainConstraint`).
 
-use super::row_check::{qualified, query_latest, schema_of};
+use super::row_check::{any_row_fails, qualified, query_latest, schema_of};
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class};
 use redoubt_catalog::has_storage;
 use redoubt_catalog::names::quote_identifier;
@@ -45,22 +45,23 @@ pub(super) fn check_rows_of_domain(
         let (name, from) = (quote_identifier(&attribute.name), qualified(tx, &table)?);
         let base = scope.catalog().base_type(attribute.type_oid, -1)?.0;
         let base = scope.catalog().format_type(base, None, &[11])?;
-        let (text, what, code) = match violation {
+        let (is_violated, what, code) = match violation {
             Violation::Null => (
-                format!("SELECT 1 FROM ONLY {from} WHERE {name} IS NULL"),
+                !query_latest(tx, &format!("SELECT 1 FROM ONLY {from} WHERE {name} IS NULL"), 1)?.is_empty(),
                 "contains null values",
                 code::NOT_NULL_VIOLATION,
             ),
             Violation::Check(condition) => (
-                format!(
-                    "SELECT 1 FROM (SELECT {name}::{base} AS value FROM ONLY {from}) AS rows_of_domain \
-                     WHERE NOT ({condition})"
-                ),
+                any_row_fails(
+                    tx,
+                    &format!("(SELECT {name}::{base} AS value FROM ONLY {from}) AS rows"),
+                    condition,
+                )?,
                 "contains values that violate the new constraint",
                 code::CHECK_VIOLATION,
             ),
         };
-        if query_latest(tx, &text, 1)?.is_empty() {
+        if !is_violated {
             continue;
         }
         let message = format!("column \"{}\" of table \"{}\" {what}", attribute.name, table.name);

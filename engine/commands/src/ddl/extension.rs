@@ -1,7 +1,6 @@
 //! CREATE and ALTER EXTENSION. DROP goes by the dependencies, as for other objects.
 
 use super::comment::{address_of, check_may_comment};
-use super::dependent_texts::DependentTexts;
 use super::owner::check_object_owner;
 use super::role::BOOTSTRAP_SUPERUSER;
 use super::schema::check_may_create_in_database;
@@ -50,7 +49,9 @@ pub fn create_extension(
     let (schema, owner) = (lasting_schema(&scope, schema)?, tx.facts.user_oid());
     check_may_install(&scope, extension)?;
     let objects_owner = if tx.facts.superuser() { owner } else { BOOTSTRAP_SUPERUSER };
+    let first = Ddl::new(scope.store(), &scope.path).allocate_oid()?;
     extension.install(Ddl::new(scope.store(), &scope.path), Placement { schema, owner, objects_owner })?;
+    super::bind_texts(tx, first)?;
     if name.ends_with("_fdw") { add_wrapper(&scope, name, schema) } else { Ok(()) }
 }
 
@@ -176,7 +177,6 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     let members: Vec<ObjectAddress> =
         rows.iter().map(|row| ObjectAddress::new(row.classid, row.objid)).collect();
     members.iter().try_for_each(|member| check_object_owner(scope, *member, false))?;
-    let texts = DependentTexts::naming(scope, &members)?;
     for member in members {
         match member.class {
             class::CAST | class::ACCESS_METHOD | class::FOREIGN_DATA_WRAPPER => {}
@@ -200,8 +200,7 @@ fn relocate(scope: &StatementScope<'_>, extension: &PgExtension, schema: Oid) ->
     }
     let [from, to] = [extension.extnamespace, schema].map(|oid| ObjectAddress::new(class::NAMESPACE, oid));
     ddl.set_object_column(address(extension), "extnamespace", Datum::Oid(schema))?;
-    ddl.move_dependency(address(extension), from, to)?;
-    texts.write(scope, None)
+    ddl.move_dependency(address(extension), from, to)
 }
 
 fn change_member(ddl: Ddl<'_>, extension: &PgExtension, member: ObjectAddress, add: bool) -> PgResult<()> {

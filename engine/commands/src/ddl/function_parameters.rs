@@ -10,11 +10,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{CreateFunction, ParameterMode, TypeName};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, with_analysis};
+use redoubt_statement::stored_text::{store_expression, with_analysis};
 use std::sync::Arc;
-
-/// What separates expressions that are kept in one text.
-const SEPARATOR: &str = ", ";
 
 /// Parameters as `pg_proc` keeps them.
 #[derive(Debug, Default)]
@@ -115,8 +112,7 @@ impl Parameters {
         }
         read.default_count = defaults.len() as i16;
         if !defaults.is_empty() {
-            let texts: Vec<&str> = defaults.iter().map(|text| &**text).collect();
-            read.defaults = Some(texts.join(SEPARATOR).into());
+            read.defaults = Some(redoubt_catalog::join_expressions(&defaults).into());
         }
         read.say_result(create, scope, &outputs)?;
         if names.iter().any(|name| !name.is_empty()) {
@@ -171,7 +167,7 @@ impl Parameters {
             (ty.type_oid, ty.collation) = (types::UNKNOWN, 0);
         }
         self.referenced.extend(references_of(&expr).objects);
-        canonical(scope, &expr, None)
+        store_expression(scope, &expr)
     }
 
     fn say_result(

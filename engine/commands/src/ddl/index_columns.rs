@@ -15,7 +15,7 @@ use redoubt_functions::collation;
 use redoubt_functions::{Oid, types};
 use redoubt_sql::tree::{self as ast, CreateIndex, IndexElement, ObjectName, SortDirection};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use std::sync::Arc;
 
 /// `pg_namespace.oid` of `pg_catalog`.
@@ -55,7 +55,7 @@ impl IndexColumns {
             let shape = shape_of(table);
             let expr = with_analysis(scope, |context| analyze_index_predicate(condition, &shape, context))?;
             index.references.add(references_of(&expr));
-            index.predicate = Some(canonical(scope, &expr, Some(&shape))?);
+            index.predicate = Some(store_expression(scope, &expr)?);
         }
         for element in &create.columns {
             index.add_key(scope, table, method, element)?;
@@ -164,7 +164,7 @@ impl IndexColumns {
         }
         self.references.add(references_of(&expr));
         let name = index_column_name(&element.expr, &expr).unwrap_or_else(|| "expr".into());
-        let expression = Some(canonical(scope, &expr, Some(&shape))?);
+        let expression = Some(store_expression(scope, &expr)?);
         Ok(KeySource { name, attnum: 0, expression, ty })
     }
 

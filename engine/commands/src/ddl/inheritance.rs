@@ -10,6 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::comparable;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -106,7 +107,9 @@ pub(super) fn adopt_checks(scope: &StatementScope<'_>, child: &Relation, parent:
             return Err(PgError::new(code::DATATYPE_MISMATCH, message));
         };
         let mut conflict = None;
-        if own.conbin != row.conbin {
+        if comparable(scope, own.conbin.as_deref().unwrap_or_default(), child)?
+            != comparable(scope, row.conbin.as_deref().unwrap_or_default(), parent)?
+        {
             let message = format!(
                 "child table \"{}\" has different definition for check constraint \"{name}\"",
                 child.name

@@ -2,8 +2,8 @@
 
 use super::alter_column::{add_table_column, column_number};
 use super::alter_table::current;
+use redoubt_statement::stored_text::copied;
 
-use super::dependent_texts::DependentTexts;
 use super::drop::behavior_of;
 use super::inheritance::{locked_children, locked_tree};
 use super::inherited_constraints::pass_check_on;
@@ -125,7 +125,7 @@ pub(super) fn definition_of_column(
         kinds.push(ColumnConstraintKind::NotNull);
     }
     if let Some(default) = table.default_of(row.attnum) {
-        let expr = redoubt_sql::parse_expression(&default.expression)?;
+        let expr = copied(&default.expression, table.oid)?;
         kinds.push(match row.attgenerated {
             '\0' => ColumnConstraintKind::Default(expr),
             _ => ColumnConstraintKind::Generated { expr },
@@ -250,9 +250,7 @@ pub(super) fn rename_column_in_tree(
         if relation.attributes[attnum as usize - 1].attinhcount > *parents {
             return refuse(format!("cannot rename inherited column \"{}\"", name.name));
         }
-        let texts = DependentTexts::naming_relation(&scope, &relation)?;
         Ddl::new(scope.store(), &scope.path).rename_column(*oid, attnum, new_name)?;
-        texts.write(&scope, Some(&relation))?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{ConstraintAttributes, DropBehavior, Ident, TableConstraint, TableConstraintKind};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::copied;
 use redoubt_statement::transaction::Transaction;
 
 /// ADD CONSTRAINT. Tables that inherit get a CHECK constraint too.
@@ -58,7 +59,7 @@ pub(super) fn pass_check_on(tx: Transaction<'_>, row: &PgConstraint, check: bool
     let text = row.conbin.as_deref().unwrap_or_default();
     let spec = CheckSpec {
         name: Some(row.conname.clone()),
-        expr: redoubt_sql::parse_expression(text)?,
+        expr: copied(text, row.conrelid)?,
         no_inherit: false,
         attributes: ConstraintAttributes { not_valid: !row.convalidated, ..Default::default() },
         pos: 0,

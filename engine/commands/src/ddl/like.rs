@@ -7,7 +7,7 @@ use super::create_index::make_index;
 use super::identity::{IdentitySpec, identity_sequence};
 use super::lookup::lock_existing;
 use super::new_column::Constraints;
-use super::recreate::{comment_on, name_of, parsed_constraint, parsed_index};
+use super::recreate::{comment_on, copied_constraint, copied_index, name_of};
 use super::row_check::schema_of;
 use redoubt_analyze::references_of;
 use redoubt_catalog::Relation;
@@ -20,7 +20,7 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::object_names::{kind_word, not_for};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::read_expression;
+use redoubt_statement::stored_text::{copied, read_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub(super) fn take_like(
         let wanted = if row.attgenerated == '\0' { LikeOption::Defaults } else { LikeOption::Generated };
         if let Some(default) = source.default_of(row.attnum).filter(|_| including.contains(&wanted)) {
             new.generated = row.attgenerated;
-            constraints.defaults.push((at, redoubt_sql::parse_expression(&default.expression)?));
+            constraints.defaults.push((at, copied(&default.expression, source.oid)?));
         }
         if including.contains(&LikeOption::Identity)
             && let Some(sequence) = identity_sequence(&scope, &source, row.attnum)?
@@ -124,7 +124,7 @@ fn take_checks(
         }
         constraints.checks.push(CheckSpec {
             name: Some(row.conname.clone()),
-            expr: redoubt_sql::parse_expression(text)?,
+            expr: copied(text, source.oid)?,
             no_inherit: row.connoinherit,
             attributes: ConstraintAttributes::default(),
             pos: 0,
@@ -158,12 +158,12 @@ fn take_indexes(
         };
         match constraint {
             Some(row) => {
-                let mut constraint = parsed_constraint(scope, &row)?;
+                let mut constraint = copied_constraint(scope, &row)?;
                 constraint.name = None;
                 after.keys.push((constraint, comment));
             }
             None => {
-                let mut create = parsed_index(scope, &index)?;
+                let mut create = copied_index(scope, &index)?;
                 create.name = None;
                 after.indexes.push((create, comment));
             }

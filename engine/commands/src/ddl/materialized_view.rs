@@ -15,7 +15,7 @@ use redoubt_access::{Direction, Heap, HeapScan, Liveness};
 use redoubt_analyze::query::Query;
 use redoubt_analyze::{Params, analyze_statement, references_of_query};
 use redoubt_catalog::Relation;
-use redoubt_catalog::ddl::{Ddl, NewRelation, PG_CATALOG};
+use redoubt_catalog::ddl::{Ddl, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::Changes;
 use redoubt_exec::Relations;
@@ -24,7 +24,7 @@ use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, Object
 use redoubt_statement::executor::Origin;
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_query, with_analysis};
+use redoubt_statement::stored_text::{store_view, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
@@ -66,7 +66,7 @@ pub(super) fn create_materialized_view(
     relation.columns = columns;
     relation.method = super::access_method::for_table(&scope, into.access_method.as_ref())?;
     relation.options = table_options(None, &into.options)?;
-    let text = canonical_query(&scope, &query, &names)?;
+    let text = store_view(&scope, &query, &names)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     scope.check_type_usage(relation.columns.iter().map(|column| column.type_oid))?;
     let view = ddl.create_relation(&relation)?;
@@ -199,11 +199,8 @@ fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
 }
 
 fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<Planned> {
-    let damaged = || PgError::internal(format!("materialized view \"{}\" has no query", view.name));
-    let mut statements = redoubt_sql::parse(view.view_definition().ok_or_else(damaged)?)?;
-    let dml = statements.pop().and_then(|statement| statement.kind.as_dml()).ok_or_else(damaged)?;
-    let mut scope = StatementScope::current(tx)?;
-    scope.path = vec![PG_CATALOG];
+    let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
+    let scope = StatementScope::current(tx)?;
     let planned = tx.plan_under(&scope, &dml, &Params::fixed(Vec::new()), Origin::Client)?;
     tx.check_privileges(&scope, &planned)?;
     tx.lock_tables(&scope, &planned.plan)?;

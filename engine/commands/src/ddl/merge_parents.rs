@@ -11,6 +11,7 @@ use redoubt_catalog::rows::PgAttribute;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::{ConstraintAttributes, ObjectName};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::{comparable, copied};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -21,11 +22,12 @@ struct Merged {
     default: Inherited,
 }
 
-/// The default or generation expression that comes from parents, as the catalogs keep it.
-#[derive(Clone, PartialEq)]
+/// The default or generation expression that comes from parents.
+#[derive(Clone)]
 enum Inherited {
     None,
-    Text(Arc<str>),
+    /// With its canonical SQL, by which it is compared.
+    Expression(Box<redoubt_sql::tree::Expr>, Arc<str>),
     /// Parents disagree: the table must say which.
     Conflict,
 }
@@ -97,7 +99,12 @@ pub(super) fn merge_parents(
     let mut merged: Vec<Merged> = Vec::new();
     for parent in parents {
         for row in parent.attributes.iter().filter(|row| !row.attisdropped) {
-            let stored = parent.default_of(row.attnum).map(|default| default.expression.clone());
+            let stored = match parent.default_of(row.attnum).map(|default| &default.expression) {
+                Some(text) => {
+                    Inherited::Expression(copied(text, parent.oid)?.into(), comparable(&scope, text, parent)?)
+                }
+                None => Inherited::None,
+            };
             merge_inherited(&scope, &mut merged, row, stored)?;
         }
     }
@@ -120,13 +127,11 @@ pub(super) fn merge_parents(
     for (at, column) in merged.iter().enumerate() {
         match &column.default {
             Inherited::None => {}
-            Inherited::Text(text) => {
-                constraints.defaults.push((at, redoubt_sql::parse_expression(text)?));
-            }
+            Inherited::Expression(raw, _) => constraints.defaults.push((at, (**raw).clone())),
             Inherited::Conflict => return Err(conflicting_defaults(&column.column)),
         }
     }
-    let checks = inherited_checks(parents)?;
+    let checks = inherited_checks(&scope, parents)?;
     constraints.checks.splice(0..0, checks);
     Ok(merged.into_iter().map(|merged| merged.column).collect())
 }
@@ -136,9 +141,8 @@ fn merge_inherited(
     scope: &StatementScope<'_>,
     merged: &mut Vec<Merged>,
     row: &PgAttribute,
-    default: Option<Arc<str>>,
+    default: Inherited,
 ) -> PgResult<()> {
-    let default = default.map_or(Inherited::None, Inherited::Text);
     let Some(known) = merged.iter_mut().find(|known| known.column.name == row.attname) else {
         let mut column = NewColumn::new(row.attname.clone(), row.atttypid, row.atttypmod, row.attcollation);
         column.dimensions = row.attndims;
@@ -166,7 +170,9 @@ fn merge_inherited(
     let default = match (&known.default, default) {
         (known, Inherited::None) => known.clone(),
         (Inherited::None, new) => new,
-        (known, new) if *known == new => new,
+        (Inherited::Expression(_, old), Inherited::Expression(_, new)) if *old == new => {
+            known.default.clone()
+        }
         _ => Inherited::Conflict,
     };
     known.default = default;
@@ -229,10 +235,11 @@ fn merge_own(
 }
 
 /// The parents' CHECK constraints that children have too, those of one name and meaning once.
-fn inherited_checks(parents: &[Arc<Relation>]) -> PgResult<Vec<CheckSpec>> {
+fn inherited_checks(scope: &StatementScope<'_>, parents: &[Arc<Relation>]) -> PgResult<Vec<CheckSpec>> {
     let mut found: Vec<(Arc<str>, CheckSpec)> = Vec::new();
     for row in parents.iter().flat_map(|parent| parent.checks()).filter(|row| !row.connoinherit) {
-        let text = row.conbin.clone().unwrap_or_default();
+        let stored = row.conbin.as_deref().unwrap_or_default();
+        let text = comparable(scope, stored, &*scope.relation(row.conrelid)?)?;
         let known = found.iter_mut().find(|(_, spec)| spec.name.as_ref() == Some(&row.conname));
         if let Some((known, spec)) = known {
             if *known != text {
@@ -247,7 +254,7 @@ fn inherited_checks(parents: &[Arc<Relation>]) -> PgResult<Vec<CheckSpec>> {
         }
         let spec = CheckSpec {
             name: Some(row.conname.clone()),
-            expr: redoubt_sql::parse_expression(&text)?,
+            expr: copied(stored, row.conrelid)?,
             no_inherit: false,
             attributes: ConstraintAttributes::default(),
             pos: 0,

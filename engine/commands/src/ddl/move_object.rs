@@ -1,6 +1,5 @@
 //! ALTER ... SET SCHEMA and ALTER ... OWNER TO (PostgreSQL's `AlterTableNamespace` and `ATExecChangeOwner`).
 
-use super::dependent_texts::DependentTexts;
 use super::owner::check_object_owner;
 use super::rename::relation_to_alter;
 use super::role::role_oid;
@@ -72,10 +71,6 @@ pub fn set_schema(
 fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -> PgResult<()> {
     let ddl = Ddl::new(scope.store(), &scope.path);
     let sequences = owned_sequences(scope, &ddl, relation)?;
-    let mut named = vec![ObjectAddress::relation(relation.oid), ObjectAddress::type_(relation.class.reltype)];
-    named.extend(sequences.iter().map(|oid| ObjectAddress::relation(*oid)));
-    named.retain(|object| object.object != 0);
-    let texts = DependentTexts::naming(scope, &named)?;
     ddl.move_relation(relation.oid, schema)?;
     for oid in relation.indexes.iter().chain(&sequences) {
         ddl.move_relation(*oid, schema)?;
@@ -83,7 +78,7 @@ fn move_relation(scope: &StatementScope<'_>, relation: &Relation, schema: Oid) -
     for constraint in &relation.constraints {
         ddl.change_constraint(constraint.oid, |row| row.connamespace = schema)?;
     }
-    texts.write(scope, None)
+    Ok(())
 }
 
 /// ALTER ... OWNER TO, of what ALTER TABLE's grammar does not cover.

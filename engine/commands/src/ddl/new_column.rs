@@ -15,7 +15,7 @@ use redoubt_sql::tree::{
     ColumnConstraint, ColumnConstraintKind, ColumnDef, Expr, ObjectName, TableConstraint, TableConstraintKind,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 
 /// What stands behind columns and between them, sorted by what it becomes.
@@ -87,7 +87,7 @@ pub(crate) fn add_defaults(tx: Transaction<'_>, table: Oid, defaults: &[(usize, 
         let mut objects = references.objects;
         let columns = references.columns.into_iter().filter(|attnum| *attnum > 0);
         objects.extend(columns.map(|attnum| ObjectAddress::column(table, attnum)));
-        let text = canonical(&scope, &expr, Some(&shape))?;
+        let text = store_expression(&scope, &expr)?;
         Ddl::new(scope.store(), &scope.path).add_default(table, *at as i16 + 1, &text, &objects)?;
     }
     Ok(())

@@ -6,11 +6,11 @@ use super::lookup::lock_existing;
 use super::merge_parents::merge_parents;
 use super::new_column::{Constraints, new_column};
 use super::owner::check_object_owner;
-use super::partition_bound::{check_new_bound, print_bound, resolve_bound};
+use super::partition_bound::{check_new_bound, resolve_bound, store_bound};
 use super::partition_foreign_key::inherit_foreign_keys;
 use super::partition_index::inherit_indexes;
 use super::partition_trigger::inherit_triggers;
-use super::row_check::{qualified, query_latest, schema_of};
+use super::row_check::{any_row_fails, qualified, schema_of};
 use super::truncate::check_not_in_use;
 use redoubt_catalog::ddl::{Ddl, NewColumn, ObjectAddress};
 use redoubt_catalog::rows::PgPartitionedTable;
@@ -21,6 +21,7 @@ use redoubt_plan::partition::PartitionBound;
 use redoubt_plan::{CatalogFacts, Partitions};
 use redoubt_sql::tree::{self as ast, ColumnDef, ObjectName};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::store_expression;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -143,11 +144,11 @@ pub(super) fn note_partition(
     others: &Partitions,
     bound: &PartitionBound,
 ) -> PgResult<()> {
-    let text = print_bound(scope, &others.key, bound)?;
+    let text = store_bound(scope, &others.key, bound)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     ddl.change_relation(table, |row| {
         row.relispartition = true;
-        row.relpartbound = Some(text.into());
+        row.relpartbound = Some(text);
     })?;
     ddl.add_inheritance(table, parent.oid, 1, true)?;
     if bound.is_default() {
@@ -199,10 +200,7 @@ pub(super) fn refuse_foreign_rows(
             continue;
         }
         let condition = &facts.partition_conditions(&leaf)?[nearest];
-        let shape = redoubt_statement::stored_text::shape_of(&leaf);
-        let text = redoubt_statement::stored_text::canonical(&scope, condition, Some(&shape))?;
-        let query = format!("SELECT 1 FROM {} WHERE NOT ({text})", qualified(tx, &leaf)?);
-        if !query_latest(tx, &query, 1)?.is_empty() {
+        if any_row_fails(tx, &qualified(tx, &leaf)?, &store_expression(&scope, condition)?)? {
             let error = PgError::new(code::CHECK_VIOLATION, message(&leaf.name));
             return Err(error.table(schema_of(tx, &leaf)?, &*leaf.name));
         }

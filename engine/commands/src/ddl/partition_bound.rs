@@ -3,6 +3,8 @@
 
 use super::rewrite::evaluate;
 use redoubt_analyze::analyze_partition_value;
+use redoubt_analyze::query::{ColumnType, Expr};
+use redoubt_analyze::stored::{BoundEnd, StoredBound};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, io, quote_literal, types};
 use redoubt_plan::Partitions;
@@ -170,26 +172,33 @@ pub(super) fn check_new_bound(
     Err(refuse(format!("partition \"{name}\" would overlap partition \"{known}\"")).at(at))
 }
 
-/// A bound as SQL, which is also how the catalogs keep it (`get_range_partbound_string` and its kin).
-pub(super) fn print_bound(
+/// A bound as the catalogs keep it.
+pub(super) fn store_bound(
     scope: &StatementScope<'_>,
     key: &PartitionKey,
     bound: &PartitionBound,
-) -> PgResult<String> {
-    Ok(match bound {
-        PartitionBound::Default => "DEFAULT".to_owned(),
-        PartitionBound::Hash { modulus, remainder } => {
-            format!("FOR VALUES WITH (modulus {modulus}, remainder {remainder})")
-        }
+) -> PgResult<std::sync::Arc<str>> {
+    let constant = |column: &PartitionColumn, value: &Datum| Expr::Const {
+        value: value.clone(),
+        ty: ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 },
+    };
+    let ends = |ends: &[RangeEnd]| -> Vec<BoundEnd> {
+        let each = key.columns.iter().zip(ends).map(|(column, end)| match end {
+            RangeEnd::Min => BoundEnd::Min,
+            RangeEnd::Max => BoundEnd::Max,
+            RangeEnd::Value(value) => BoundEnd::Value(constant(column, value)),
+        });
+        each.collect()
+    };
+    let stored = match bound {
+        PartitionBound::Default => StoredBound::Default,
+        PartitionBound::Hash { modulus, remainder } => StoredBound::Hash(*modulus, *remainder),
         PartitionBound::List(values) => {
-            let values: PgResult<Vec<String>> =
-                values.iter().map(|value| print_value(scope, &key.columns[0], value)).collect();
-            format!("FOR VALUES IN ({})", values?.join(", "))
+            StoredBound::List(values.iter().map(|value| constant(&key.columns[0], value)).collect())
         }
-        PartitionBound::Range { from, to } => {
-            format!("FOR VALUES FROM {} TO {}", print_end(scope, key, from)?, print_end(scope, key, to)?)
-        }
-    })
+        PartitionBound::Range { from, to } => StoredBound::Range(ends(from), ends(to)),
+    };
+    stored.store(scope.catalog())
 }
 
 fn print_end(scope: &StatementScope<'_>, key: &PartitionKey, end: &[RangeEnd]) -> PgResult<String> {

@@ -8,7 +8,7 @@ use super::inheritance::locked_children;
 use super::key_constraint::add_key;
 use super::lookup::{check_owner, lock_existing};
 use super::new_column::Constraints;
-use super::recreate::{name_of, parsed_constraint, parsed_index};
+use super::recreate::{copied_constraint, copied_index, name_of};
 use super::row_check::schema_of;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, class};
 use redoubt_catalog::{Index, Relation};
@@ -17,6 +17,7 @@ use redoubt_functions::Oid;
 use redoubt_plan::CatalogFacts;
 use redoubt_sql::tree::ObjectName;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::comparable;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -94,7 +95,7 @@ pub(super) fn inherit_index(
         Some(constraint) => {
             let row = scope.catalog().constraint_by_oid(constraint)?;
             let row = row.ok_or_else(|| PgError::internal("an index's constraint has gone"))?;
-            let mut raw = parsed_constraint(&scope, &row)?;
+            let mut raw = copied_constraint(&scope, &row)?;
             raw.name = None;
             let mut constraints = Constraints::default();
             constraints.take(&raw)?;
@@ -106,7 +107,7 @@ pub(super) fn inherit_index(
             current(tx, partition)?.indexes.iter().copied().find(|oid| !before.contains(oid))
         }
         None => {
-            let mut create = parsed_index(&scope, parent)?;
+            let mut create = copied_index(&scope, parent)?;
             create.name = None;
             create.relation.name = name_of(&schema, &table.name);
             create.relation.inherit = true;
@@ -264,11 +265,14 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
     let columns = parent.columns.len() == own.columns.len()
         && parent.columns.iter().zip(&own.columns).all(|(a, b)| {
             name(&one, a.attnum) == name(&other, b.attnum)
-                && a.expression == b.expression
                 && a.opclass == b.opclass
                 && a.collation == b.collation
                 && (a.descending, a.nulls_first) == (b.descending, b.nulls_first)
         });
+    let expressions = |index: &Index, table: &Relation| -> PgResult<Vec<_>> {
+        let texts = index.columns.iter().flat_map(|column| &column.expression).chain(&index.predicate);
+        texts.map(|text| comparable(scope, text, table)).collect()
+    };
     Ok(columns
         && parent.method == own.method
         && parent.key_columns == own.key_columns
@@ -277,5 +281,5 @@ fn is_alike(scope: &StatementScope<'_>, parent: &Index, own: &Index) -> PgResult
         && !own.row.indisexclusion
         && parent.row.indimmediate == own.row.indimmediate
         && parent.row.indnullsnotdistinct == own.row.indnullsnotdistinct
-        && parent.predicate == own.predicate)
+        && expressions(parent, &one)? == expressions(own, &other)?)
 }

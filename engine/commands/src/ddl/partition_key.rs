@@ -12,7 +12,7 @@ use redoubt_plan::facts::column_type;
 use redoubt_plan::partition::PartitionStrategy;
 use redoubt_sql::tree::{IndexElement, PartitionSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -174,7 +174,7 @@ fn key_part(scope: &StatementScope<'_>, table: &Relation, element: &IndexElement
     if references.columns.is_empty() {
         return Err(refuse("cannot use constant expression as partition key".into()));
     }
-    let text = canonical(scope, &expr, Some(&shape))?;
+    let text = store_expression(scope, &expr)?;
     let References { columns, objects } = references;
     Ok(KeyPart { attnum: 0, expression: Some(text), ty, objects, columns })
 }

@@ -5,6 +5,7 @@ use super::alter_table::current;
 use super::drop::behavior_of;
 use super::inheritance::locked_children;
 use super::trigger::{condition_references, duplicate};
+use redoubt_analyze::query::Expr;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, DependencyKind, NewConstraint, ObjectAddress, class};
 use redoubt_catalog::rows::PgTrigger;
@@ -12,6 +13,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::DropBehavior;
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::store_expression;
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::read_condition;
 
@@ -49,15 +51,16 @@ fn inherit_trigger(
         at.map(|at| at as i16 + 1).ok_or_else(|| PgError::internal("a partition lacks a column"))
     };
     let columns = trigger.tgattr.iter().map(column).collect::<PgResult<Vec<i16>>>()?;
-    let mut depends = match &trigger.tgqual {
-        Some(text) => condition_references(&read_condition(&scope.env(), &table, text)?, table.oid),
-        None => Vec::new(),
-    };
+    let condition =
+        trigger.tgqual.as_ref().map(|text| condition_for(&scope, text, parent, &table)).transpose()?;
+    let mut depends =
+        condition.as_ref().map(|expr| condition_references(expr, table.oid)).unwrap_or_default();
     depends.extend(columns.iter().map(|attno| ObjectAddress::column(table.oid, *attno)));
     let mut own = PgTrigger {
         tgrelid: table.oid,
         tgparentid: trigger.oid,
         tgattr: columns,
+        tgqual: condition.map(|expr| store_expression(&scope, &expr)).transpose()?,
         tgconstraint: 0,
         ..trigger.clone()
     };
@@ -106,4 +109,30 @@ pub(super) fn disinherit_triggers(tx: Transaction<'_>, table: &Relation) -> PgRe
         ddl.drop_objects(&[address], behavior_of(DropBehavior::Restrict))?;
     }
     Ok(())
+}
+
+/// The parent's WHEN over the rows of a partition.
+fn condition_for(
+    scope: &StatementScope<'_>,
+    text: &str,
+    parent: &Relation,
+    table: &Relation,
+) -> PgResult<Expr> {
+    let (mut expr, mut has_whole_row) = (read_condition(&scope.env(), parent, text)?, false);
+    redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
+        has_whole_row |= matches!(node, Expr::Param { .. });
+        if let Expr::FieldSelect { arg, field, name, .. } = node
+            && let Expr::Param { ty, .. } = &mut **arg
+            && let Some(at) = table.desc.position(name)
+        {
+            (ty.type_oid, *field) = (table.class.reltype, at as i16 + 1);
+            return false;
+        }
+        true
+    });
+    if !has_whole_row {
+        return Ok(expr);
+    }
+    // The rows have another type here, for which casts and polymorphic calls have to be resolved.
+    read_condition(&scope.env(), table, &super::trigger::condition_text(scope, &expr)?)
 }

@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreatePolicy, ObjectName, ObjectRef, Policy, RoleSpec};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, read_expression, shape_of, with_analysis};
+use redoubt_statement::stored_text::{read_expression, shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -153,14 +153,23 @@ fn take_clauses(
     let shape = shape_of(table);
     for (raw, text) in [(&policy.using, &mut row.polqual), (&policy.with_check, &mut row.polwithcheck)] {
         let Some(raw) = raw else { continue };
-        let condition =
-            with_analysis(scope, |context| analyze_condition(raw, Place::Policy, "POLICY", &shape, context));
-        *text = Some(canonical(scope, &condition.map_err(redoubt_analyze::without_position)?, Some(&shape))?);
+        *text = loop {
+            let scope = &StatementScope::current(scope.tx)?;
+            let condition = with_analysis(scope, |context| {
+                analyze_condition(raw, Place::Policy, "POLICY", &shape, context)
+            })
+            .map_err(redoubt_analyze::without_position)?;
+            if !super::view::lock_referenced(scope, &references_of_policy(&condition, table.oid))? {
+                break Some(store_expression(scope, &condition)?);
+            }
+        };
     }
     Ok(())
 }
 
 fn record_dependencies(scope: &StatementScope<'_>, table: &Relation, row: &PgPolicy) -> PgResult<()> {
+    // The conditions may have waited for locks.
+    let scope = &StatementScope::current(scope.tx)?;
     let mut needs = Vec::new();
     for text in row.polqual.iter().chain(&row.polwithcheck) {
         needs.extend(references_of_policy(&read_expression(scope, text, table)?, table.oid));

@@ -15,7 +15,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, DefElem, Ident, ListAction, ObjectType, Published};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, shape_of, with_analysis};
+use redoubt_statement::stored_text::{shape_of, store_expression, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -370,7 +370,7 @@ fn table_row(
         })?;
         check_filter(&filter, raw)?;
         (row.prqual, needs) =
-            (Some(canonical(scope, &filter, Some(&shape))?), references_of_policy(&filter, table.oid));
+            (Some(store_expression(scope, &filter)?), references_of_policy(&filter, table.oid));
     }
     if listed.columns.is_empty() {
         return Ok((row, needs));

@@ -4,6 +4,7 @@
 use super::add_constraint::add_constraint;
 use super::create_index::make_index;
 use super::replica_identity::set_replica_identity;
+use redoubt_analyze::{TableShape, domain_shape, references_of};
 use redoubt_catalog::ddl::{Behavior, Ddl, ObjectAddress, class};
 use redoubt_catalog::names::quote_identifier;
 use redoubt_catalog::rows::{PgConstraint, PgDescription};
@@ -11,11 +12,13 @@ use redoubt_catalog::{Index, index_oids};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{
-    AlterTableCommand, CreateIndex, DefElem, DefValue, Ident, ObjectName, ReplicaIdentity, StatementKind,
-    TableConstraint, TableConstraintKind, UtilityStatement,
+    AlterTableCommand, CreateIndex, DefElem, DefValue, Expr, Ident, IndexElement, ObjectName,
+    ReplicaIdentity, StatementKind, TableConstraint, TableConstraintKind, UtilityStatement,
 };
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{definition_of_constraint, definition_of_index};
+use redoubt_statement::stored_text::{
+    canonical, copied, definition_of_constraint, definition_of_index, read_over, store_expression,
+};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -27,8 +30,8 @@ pub(super) struct Recreated {
     indexes: Vec<CreateIndex>,
     /// The indexes as they were, with their comments.
     marks: Vec<(Arc<Index>, Option<Arc<str>>)>,
-    /// Checks of domains, which stay: they only have to be valid for the new type.
-    domain_checks: Vec<(Oid, Arc<str>)>,
+    /// Checks of domains, which stay: their SQL is analyzed again for the new type.
+    domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }
 
@@ -43,7 +46,10 @@ impl Recreated {
         let row =
             row.ok_or_else(|| PgError::internal(format!("cache lookup failed for constraint {oid}")))?;
         if row.conrelid == 0 {
-            self.domain_checks.extend(row.conbin.clone().map(|text| (row.contypid, text)));
+            let shape = domain_shape(&scope.catalog().type_must(row.contypid)?.row, &scope.catalog())?;
+            let expr = read_over(scope, row.conbin.as_deref().unwrap_or_default(), Some(&shape))?;
+            let sql = canonical(scope, &expr, Some(&shape))?;
+            self.domain_checks.push((oid, shape, sql));
             return Ok(());
         }
         if row.contype != 'f' {
@@ -125,7 +131,7 @@ impl Recreated {
             let is_like = |new: &&Arc<Index>| {
                 new.row.indkey == old.row.indkey
                     && new.row.indisunique == old.row.indisunique
-                    && new.predicate == old.predicate
+                    && new.predicate.is_some() == old.predicate.is_some()
             };
             let Some(new) =
                 indexes.iter().find(|new| new.name == old.name).or_else(|| indexes.iter().rfind(is_like))
@@ -143,20 +149,58 @@ impl Recreated {
                 )?;
             }
         }
-        for (domain, text) in &self.domain_checks {
+        for (oid, shape, sql) in &self.domain_checks {
             let scope = StatementScope::current(tx)?;
-            redoubt_statement::stored_text::read_over(
-                &scope,
-                text,
-                Some(&super::dependent_texts::shape_of_domain(&scope, *domain)?),
+            let expr = read_over(&scope, sql, Some(shape))?;
+            let (ddl, text) = (Ddl::new(scope.store(), &scope.path), store_expression(&scope, &expr)?);
+            ddl.change_constraint(*oid, |row| row.conbin = Some(text))?;
+            super::bind_texts::add_dependencies(
+                &ddl,
+                ObjectAddress::new(class::CONSTRAINT, *oid),
+                references_of(&expr).objects,
             )?;
         }
         Ok(())
     }
 }
 
+/// The statement that makes an index's constraint again, on any table with such columns.
+pub(super) fn copied_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
+    let mut constraint = parsed_constraint(scope, row)?;
+    if let TableConstraintKind::Exclude { elements, where_clause, .. } = &mut constraint.kind
+        && let Some(index) = scope.catalog().index_by_oid(row.conindid)?
+    {
+        copy_expressions(&index, elements.iter_mut().map(|(element, _)| element), where_clause)?;
+    }
+    Ok(constraint)
+}
+
+/// The same for an index.
+pub(super) fn copied_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
+    let mut create = parsed_index(scope, index)?;
+    copy_expressions(index, create.columns.iter_mut(), &mut create.where_clause)?;
+    Ok(create)
+}
+
+/// Puts the stored expressions in the place of their SQL, whose names may mean something else by now.
+fn copy_expressions<'a>(
+    index: &Index,
+    elements: impl Iterator<Item = &'a mut IndexElement>,
+    predicate: &mut Option<Expr>,
+) -> PgResult<()> {
+    for ((element, column), attribute) in elements.zip(&index.columns).zip(index.desc.attrs.iter()) {
+        let Some(text) = &column.expression else { continue };
+        element.expr = copied(text, index.table)?;
+        if let Expr::Stored(stored) = &mut element.expr {
+            stored.column_name = Some(attribute.name.clone());
+        }
+    }
+    *predicate = index.predicate.as_ref().map(|text| copied(text, index.table)).transpose()?;
+    Ok(())
+}
+
 /// A constraint as ADD CONSTRAINT would say it, under its own name.
-pub(super) fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
+fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) -> PgResult<TableConstraint> {
     let text = definition_of_constraint(scope, row)?;
     let name = quote_identifier(&row.conname);
     let statement = parsed(&format!("ALTER TABLE t ADD CONSTRAINT {name} {text}"))?;
@@ -175,7 +219,7 @@ pub(super) fn parsed_constraint(scope: &StatementScope<'_>, row: &PgConstraint) 
 }
 
 /// An index as CREATE INDEX would say it, under its own name.
-pub(super) fn parsed_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
+fn parsed_index(scope: &StatementScope<'_>, index: &Index) -> PgResult<CreateIndex> {
     let text = definition_of_index(scope, index)?;
     match parsed(&text)? {
         UtilityStatement::CreateIndex(create) => {

@@ -1,7 +1,6 @@
 //! ALTER ... RENAME of relations, their columns and constraints, and of schemas (PostgreSQL's `RenameRelation`,
 //! `renameatt`, `RenameConstraint`, `RenameSchema`).
 
-use super::dependent_texts::DependentTexts;
 use super::inherited_columns::rename_column_in_tree;
 use super::inherited_constraints::rename_check_in_tree;
 use super::lookup::{check_owner, lock_by_name};
@@ -12,7 +11,6 @@ use super::trigger::rename_trigger;
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, class, system_column};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::Oid;
 use redoubt_sql::tree::{ObjectName, ObjectType, Rename};
 use redoubt_statement::object_names::not_for;
 use redoubt_statement::scope::StatementScope;
@@ -70,10 +68,8 @@ fn rename_relation(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
         tx.lock_relation(&scope, relation.oid, LockMode::AccessExclusive)?;
     }
     scope.check_may_create_in(relation.namespace)?;
-    let texts = DependentTexts::naming_relation(&scope, &relation)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
-    ddl.rename_relation(relation.oid, rename.new_name.as_str())?;
-    texts.write(&scope, Some(&relation))
+    ddl.rename_relation(relation.oid, rename.new_name.as_str())
 }
 
 fn rename_column(tx: Transaction<'_>, rename: &Rename) -> PgResult<()> {
@@ -127,9 +123,7 @@ fn rename_schema(tx: Transaction<'_>, name: &str, new_name: &str) -> PgResult<()
     }
     check_object_owner(&scope, ObjectAddress::new(class::NAMESPACE, oid), false)?;
     check_may_create_in_database(&scope)?;
-    let texts = DependentTexts::naming(&scope, &objects_in(&scope, &ddl, oid)?)?;
-    ddl.rename_schema(oid, new_name)?;
-    texts.write(&scope, None)
+    ddl.rename_schema(oid, new_name)
 }
 
 /// The relation that an ALTER names: locked, of the kind that the statement says, and the current role's.
@@ -181,23 +175,4 @@ fn check_alterable(scope: &StatementScope<'_>, relation: &Relation, object: Obje
         return Err(wrong(message).hint("Use ALTER TYPE instead."));
     }
     Ok(())
-}
-
-/// Everything in a schema that texts can name.
-pub(super) fn objects_in(
-    scope: &StatementScope<'_>,
-    ddl: &Ddl<'_>,
-    schema: Oid,
-) -> PgResult<Vec<ObjectAddress>> {
-    let mut objects = Vec::new();
-    for row in ddl.dependents_of(ObjectAddress::new(class::NAMESPACE, schema))? {
-        objects.push(ObjectAddress::new(row.classid, row.objid));
-    }
-    // Pinned objects note no schema, and indexes and row types follow their tables.
-    for row in scope.catalog().scan::<redoubt_catalog::rows::PgClass>()? {
-        if row.relnamespace == schema {
-            objects.push(ObjectAddress::relation(row.oid));
-        }
-    }
-    Ok(objects)
 }

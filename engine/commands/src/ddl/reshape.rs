@@ -1,11 +1,9 @@
-//! What follows when a relation gains or loses a column. Stored texts may list its columns, and a stored value of its
-//! row type has the fields that the type had when it was written: both are brought up to date.
+//! What follows when a relation gains or loses a column. A stored value of its row type has the fields that the type had
+//! when it was written, and is brought up to date.
 
 use super::alter_table::current;
-use super::dependent_texts::DependentTexts;
 use super::rewrite::{rebuild_indexes, rewrite_rows};
 use super::row_type::stored_columns;
-use redoubt_analyze::query::{ColumnType, Expr};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};
 use redoubt_error::PgResult;
@@ -23,9 +21,7 @@ pub(super) fn reshaping<T>(
     change: impl FnOnce() -> PgResult<T>,
 ) -> PgResult<T> {
     let before = relations.iter().map(|oid| current(tx, *oid)).collect::<PgResult<Vec<_>>>()?;
-    let texts = DependentTexts::shaped_by(tx, &before)?;
     let result = change()?;
-    texts.write_reshaped(&StatementScope::current(tx)?, &before)?;
     before.iter().try_for_each(|relation| conform_tables(tx, relation))?;
     Ok(result)
 }
@@ -48,20 +44,6 @@ fn conform_tables(tx: Transaction<'_>, before: &Relation) -> PgResult<()> {
         rebuild_indexes(tx, table)?;
     }
     Ok(())
-}
-
-/// Gives a constant or a ROW the fields that `shape` has now.
-pub(super) fn conform_node(node: &mut Expr, shape: &Relation) {
-    match node {
-        Expr::Const { value, .. } => conform(value, shape),
-        Expr::Row { fields, ty, .. } if ty.type_oid == shape.class.reltype => {
-            for new in shape.desc.attrs.iter().skip(fields.len()) {
-                let ty = ColumnType { type_oid: new.type_oid, typmod: new.typmod, collation: new.collation };
-                fields.push(Expr::Const { value: Datum::Null, ty });
-            }
-        }
-        _ => {}
-    }
 }
 
 fn conform(value: &mut Datum, shape: &Relation) {

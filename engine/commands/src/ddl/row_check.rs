@@ -6,6 +6,7 @@ use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution};
 use redoubt_functions::{Datum, Oid};
+use redoubt_sql::tree::{DmlStatement, Expr, QueryBody};
 use redoubt_statement::executor::Origin;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
@@ -13,15 +14,34 @@ use redoubt_statement::transaction::Transaction;
 /// Runs a query of the server's own over the latest rows, and gives up to `limit` of its rows. Names in the text
 /// are qualified unless they are in `pg_catalog`.
 pub(crate) fn query_latest(tx: Transaction<'_>, text: &str, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
-    const PG_CATALOG: Oid = 11;
+    run_latest(tx, &parsed(text)?, limit)
+}
+
+/// Whether a stored condition is false for one of the latest rows of a FROM item.
+pub(super) fn any_row_fails(tx: Transaction<'_>, from: &str, condition: &str) -> PgResult<bool> {
+    let mut dml = parsed(&format!("SELECT 1 FROM {from}"))?;
+    if let DmlStatement::Select(query) = &mut dml
+        && let QueryBody::Select(select) = &mut query.body
+    {
+        select.where_clause =
+            Some(Expr::Not { arg: Box::new(redoubt_sql::parse_expression(condition)?), pos: 0 });
+    }
+    Ok(!run_latest(tx, &dml, 1)?.is_empty())
+}
+
+fn parsed(text: &str) -> PgResult<DmlStatement> {
     let statements = redoubt_sql::parse(text)?;
     let [statement] = statements.as_slice() else {
         return Err(PgError::internal("an internal query is one statement"));
     };
-    let dml = statement.kind.as_dml().ok_or_else(|| PgError::internal("an internal query reads rows"))?;
+    statement.kind.as_dml().ok_or_else(|| PgError::internal("an internal query reads rows"))
+}
+
+fn run_latest(tx: Transaction<'_>, dml: &DmlStatement, limit: usize) -> PgResult<Vec<Vec<Datum>>> {
+    const PG_CATALOG: Oid = 11;
     let mut scope = StatementScope::new(tx, tx.txn().latest_snapshot()?)?;
     scope.path = vec![PG_CATALOG];
-    let planned = tx.plan_under(&scope, &dml, &Params::fixed(Vec::new()), Origin::Server)?;
+    let planned = tx.plan_under(&scope, dml, &Params::fixed(Vec::new()), Origin::Server)?;
     scope.check_may_call(&planned.guarded_functions)?;
     let env = scope.env();
     let storage = scope.storage();
@@ -63,8 +83,7 @@ pub(crate) fn check_rows_satisfy(
     constraint: &str,
     condition: &str,
 ) -> PgResult<()> {
-    let text = format!("SELECT 1 FROM ONLY {} WHERE NOT ({condition})", qualified(tx, table)?);
-    if table.kind == 'f' || query_latest(tx, &text, 1)?.is_empty() {
+    if table.kind == 'f' || !any_row_fails(tx, &format!("ONLY {}", qualified(tx, table)?), condition)? {
         return Ok(());
     }
     let message =

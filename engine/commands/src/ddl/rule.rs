@@ -14,7 +14,7 @@ use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateRule, ObjectRef, TriggerState};
 use redoubt_statement::object_names::not_for;
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical_query, printing, with_analysis};
+use redoubt_statement::stored_text::{printing, store_view, with_analysis};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -214,7 +214,7 @@ fn define_view(
         return Err(invalid(format!("view rule for \"{}\" must be named \"{RETURN_RULE}\"", table.name)));
     }
     let names: Vec<_> = table.desc.attrs.iter().map(|column| column.name.clone()).collect();
-    let (text, ddl) = (canonical_query(scope, query, &names)?, Ddl::new(scope.store(), &scope.path));
+    let (text, ddl) = (store_view(scope, query, &names)?, Ddl::new(scope.store(), &scope.path));
     if table.kind != 'v' {
         check_convertible(scope, table)?;
         ddl.turn_into_view(table)?;

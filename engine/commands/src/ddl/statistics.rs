@@ -4,7 +4,9 @@ use super::lookup::{check_owner, lock_existing};
 use super::named_object::{is_free, skipping};
 use super::recreate::{comment_on, name_of};
 use redoubt_analyze::query::Expr;
-use redoubt_analyze::{Place, analyze_expression, references_of_policy, visit, without_position};
+use redoubt_analyze::{
+    Place, analyze_expression, references_of, references_of_policy, visit, without_position,
+};
 use redoubt_catalog::Relation;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress, ObjectTies, class};
 use redoubt_catalog::index_oids as index;
@@ -14,7 +16,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::tree::{self as ast, CreateStatistics, Ident, ObjectName, ObjectRef, ObjectType};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::{canonical, read_expression, shape_of, with_analysis};
+use redoubt_statement::stored_text::{
+    as_sql, copied, read_expression, shape_of, store_expression, with_analysis,
+};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -47,7 +51,7 @@ pub(super) fn create(tx: Transaction<'_>, create: &CreateStatistics) -> PgResult
         goes_with.extend(references_of_policy(&key, table.oid));
         match key {
             Expr::Var(var) => push_new(&mut stxkeys, var.attno, "column name")?,
-            _ => push_new(&mut texts, canonical(&scope, &key, Some(&shape_of(&table)))?, "expression")?,
+            _ => push_new(&mut texts, store_expression(&scope, &key)?, "expression")?,
         }
     }
     stxkeys.sort_unstable();
@@ -118,7 +122,7 @@ pub(super) fn copy_all(
             name: name_of(&schema, &name),
             if_not_exists: false,
             kinds: kinds.map(|(word, _)| Ident { name: (*word).into(), pos: 0 }).collect(),
-            keys: texts.iter().map(|text| redoubt_sql::parse_expression(text)).collect::<PgResult<_>>()?,
+            keys: texts.iter().map(|text| copied(text, source.oid)).collect::<PgResult<_>>()?,
             table: name_of(&schema, &table.name),
         };
         if let Some(oid) = create(tx, &copy)?.filter(|_| with_comments) {
@@ -129,15 +133,25 @@ pub(super) fn copy_all(
     Ok(())
 }
 
-/// The expressions must still mean something after a column has changed its type.
-pub(super) fn check_expressions(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
+/// Analyzes the SQL of the expressions over these columns again, after they have changed their types.
+pub(super) fn retype_expressions(tx: Transaction<'_>, table: Oid, columns: &[i16]) -> PgResult<()> {
     let scope = StatementScope::current(tx)?;
-    for text in objects_on(&scope, table)?
-        .iter()
-        .filter_map(|row| row.stxexprs.as_deref())
-        .flat_map(split_expressions)
-    {
-        read_expression(&scope, &text, &*scope.relation(table)?).map_err(without_position)?;
+    let (ddl, table) = (Ddl::new(scope.store(), &scope.path), scope.relation(table)?);
+    for row in objects_on(&scope, table.oid)? {
+        let Some(mut texts) = row.stxexprs.as_deref().map(split_expressions) else { continue };
+        for text in &mut texts {
+            let read = references_of(&read_expression(&scope, text, &table)?).columns;
+            if read.iter().any(|attnum| columns.contains(attnum)) {
+                let expr = read_expression(&scope, &as_sql(&scope, text, &table)?, &table)
+                    .map_err(without_position)?;
+                *text = store_expression(&scope, &expr)?;
+                let address = ObjectAddress::new(class::STATISTIC_EXT, row.oid);
+                super::bind_texts::add_dependencies(&ddl, address, references_of(&expr).objects)?;
+            }
+        }
+        ddl.change::<PgStatisticExt>(index::STATISTIC_EXT_OID, row.oid, |row| {
+            row.stxexprs = Some(join_expressions(&texts).into())
+        })?;
     }
     Ok(())
 }

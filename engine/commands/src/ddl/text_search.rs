@@ -2,7 +2,6 @@
 
 use super::comment::commented_by_name;
 use super::definition::{function_name, needs};
-use super::dependent_texts::DependentTexts;
 use super::find_object::find_object;
 use super::move_object::check_may_become;
 use super::owner::{check_object_owner, owner_of};
@@ -55,9 +54,7 @@ pub(super) fn rename(
 ) -> PgResult<()> {
     let (scope, address) = lock_own(tx, object, target)?;
     scope.check_may_create_in(owner_and_schema(&scope, address)?.1)?;
-    let texts = DependentTexts::naming(&scope, &[address])?;
-    Ddl::new(scope.store(), &scope.path).rename_object(address, name)?;
-    texts.write(&scope, None)
+    Ddl::new(scope.store(), &scope.path).rename_object(address, name)
 }
 
 pub(super) fn set_schema(
@@ -78,9 +75,7 @@ pub(super) fn set_schema(
             "cannot move objects into or out of temporary schemas",
         ));
     }
-    let texts = DependentTexts::naming(&scope, &[address])?;
-    Ddl::new(scope.store(), &scope.path).move_object(address, new)?;
-    texts.write(&scope, None)
+    Ddl::new(scope.store(), &scope.path).move_object(address, new)
 }
 
 pub(super) fn set_owner(

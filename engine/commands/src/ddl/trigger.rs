@@ -16,7 +16,7 @@ use redoubt_sql::tree::{
     TriggerTiming,
 };
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
-use redoubt_statement::stored_text::printing;
+use redoubt_statement::stored_text::{printing, store_expression};
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::{ROWS, analyze_when};
 use redoubt_txn::LockMode;
@@ -418,10 +418,10 @@ fn condition(
     if let Some(error) = error {
         return Err(error);
     }
-    Ok((condition_text(scope, &expr)?, condition_references(&expr, table.oid)))
+    Ok((store_expression(scope, &expr)?, condition_references(&expr, table.oid)))
 }
 
-/// A condition as the catalogs keep it.
+/// A condition as canonical SQL.
 pub(super) fn condition_text(scope: &StatementScope<'_>, expr: &Expr) -> PgResult<Arc<str>> {
     let printing = printing(scope);
     let context =

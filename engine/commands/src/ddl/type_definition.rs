@@ -2,7 +2,6 @@
 
 use super::base_type::create_base_type;
 use super::database::check_member_of;
-use super::dependent_texts::DependentTexts;
 use super::domain::rename_domain_constraint;
 use super::find_object::find_type_object;
 use super::owner::check_object_owner;
@@ -11,7 +10,7 @@ use super::range_type::create_range;
 use super::role::role_oid;
 use redoubt_analyze::{resolve_collation, resolve_type_name};
 use redoubt_catalog::acl::{AclObject, Privileges};
-use redoubt_catalog::ddl::{Ddl, NewColumn, NewEnumLabel, NewRelation, ObjectAddress};
+use redoubt_catalog::ddl::{Ddl, NewColumn, NewEnumLabel, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{
@@ -90,12 +89,7 @@ pub fn alter_enum(tx: Transaction<'_>, alter: &AlterEnum) -> PgResult<()> {
     check_object_owner(&scope, address, false)?;
     let ddl = Ddl::new(scope.store(), &scope.path);
     match alter {
-        AlterEnum::RenameValue { old, new, .. } => {
-            // Texts have constants of the type in them, by their labels.
-            let texts = DependentTexts::naming(&scope, &[address])?;
-            ddl.rename_enum_label(address.object, old, new)?;
-            texts.write(&scope, None)
-        }
+        AlterEnum::RenameValue { old, new, .. } => ddl.rename_enum_label(address.object, old, new),
         AlterEnum::AddValue { if_not_exists, label, neighbour, .. } => {
             if *if_not_exists && scope.catalog().enum_by_label(address.object, label)?.is_some() {
                 let message = format!("enum label \"{label}\" already exists, skipping");
@@ -167,9 +161,7 @@ fn rename_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, new: 
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let oid = own_type(&scope, object, name)?;
-    let texts = DependentTexts::naming(&scope, &[ObjectAddress::type_(oid)])?;
-    Ddl::new(scope.store(), &scope.path).rename_type(oid, new.as_str())?;
-    texts.write(&scope, None)
+    Ddl::new(scope.store(), &scope.path).rename_type(oid, new.as_str())
 }
 
 /// ALTER TYPE and ALTER DOMAIN ... OWNER TO.
@@ -219,9 +211,7 @@ pub fn move_type(tx: Transaction<'_>, object: ObjectType, name: &ObjectName, sch
         return Ok(());
     }
     let ddl = Ddl::new(scope.store(), &scope.path);
-    let texts = DependentTexts::naming(&scope, &[ObjectAddress::type_(oid)])?;
-    ddl.move_type(oid, schema)?;
-    texts.write(&scope, None)
+    ddl.move_type(oid, schema)
 }
 
 /// ALTER TYPE ... RENAME ATTRIBUTE.
@@ -250,9 +240,7 @@ fn rename_attribute(
     for table in super::typed_table::tables_of(tx, &relation, cascade)? {
         super::inherited_columns::rename_column_in_tree(tx, table, old, new.as_str(), false)?;
     }
-    let texts = DependentTexts::naming_relation(&scope, &relation)?;
-    ddl.rename_column(relation.oid, at as i16 + 1, new.as_str())?;
-    texts.write(&scope, Some(&relation))
+    ddl.rename_column(relation.oid, at as i16 + 1, new.as_str())
 }
 
 /// The same error without a position: PostgreSQL tells none for the parts of types.

@@ -13,7 +13,7 @@ use redoubt_functions::collation;
 use redoubt_functions::{Oid, parse_bool, types};
 use redoubt_sql::tree::{CheckOption, CreateView, DefElem, DmlStatement, Persistence, StatementKind};
 use redoubt_statement::scope::StatementScope;
-use redoubt_statement::stored_text::canonical_query;
+use redoubt_statement::stored_text::store_view;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub fn create_view(tx: Transaction<'_>, create: &CreateView) -> PgResult<()> {
         }
     };
     let names: Vec<Arc<str>> = columns.iter().map(|column| column.name.clone()).collect();
-    let text = canonical_query(&scope, &query, &names)?;
+    let text = store_view(&scope, &query, &names)?;
     ddl.set_view_query(view, &text, &references)
 }
 

@@ -4,8 +4,9 @@
 use super::CatalogFacts;
 use crate::facts::{PlanCatalog, column_type, operator_call};
 use crate::partition::*;
-use redoubt_analyze::analyze_index_expression;
 use redoubt_analyze::query::{BOOL_TYPE, CallForm, ColumnType, Expr, Position, Var};
+use redoubt_analyze::stored::{BoundEnd, StoredBound};
+use redoubt_analyze::{DeparseContext, analyze_index_expression, deparse_key};
 use redoubt_catalog::rows::PgInherits;
 use redoubt_catalog::{Relation, index_oids, split_expressions};
 use redoubt_error::{PgError, PgResult};
@@ -53,7 +54,11 @@ impl CatalogFacts<'_> {
                 0 => {
                     let text = texts.next().ok_or_else(|| PgError::internal("too few partexprs"))?;
                     let raw = redoubt_sql::parse_expression(text)?;
-                    (analyze_index_expression(&raw, &shape, self.analysis())?, text.clone())
+                    let expr = analyze_index_expression(&raw, &shape, self.analysis())?;
+                    let pretty =
+                        DeparseContext { catalog: self.view, env: self.env, path: self.path, pretty: true };
+                    let text = deparse_key(&expr, &shape, pretty)?;
+                    (expr, text.into())
                 }
                 attno => (table_column(table, attno), table.desc.attrs[attno as usize - 1].name.clone()),
             };
@@ -111,6 +116,10 @@ impl CatalogFacts<'_> {
     ) -> PgResult<PartitionBound> {
         let text = partition.class.relpartbound.as_deref().unwrap_or_default();
         let damaged = || PgError::internal(format!("partition \"{}\" has no bound", partition.name));
+        if let Some(stored) = StoredBound::read(text, self.analysis())? {
+            return bound_from(stored).ok_or_else(damaged);
+        }
+        // Up to format 3 it is SQL.
         let statement = redoubt_sql::parse(&format!("CREATE TABLE p PARTITION OF t {text}"))?.pop();
         let StatementKind::Utility(utility) = statement.ok_or_else(damaged)?.kind else {
             return Err(damaged());
@@ -389,4 +398,22 @@ fn and(mut parts: Vec<Expr>) -> Expr {
         1 => parts.swap_remove(0),
         _ => Expr::And(parts),
     }
+}
+
+fn bound_from(stored: StoredBound) -> Option<PartitionBound> {
+    let value = |expr| if let Expr::Const { value, .. } = expr { Some(value) } else { None };
+    let end = |end| match end {
+        BoundEnd::Min => Some(RangeEnd::Min),
+        BoundEnd::Max => Some(RangeEnd::Max),
+        BoundEnd::Value(expr) => value(expr).map(RangeEnd::Value),
+    };
+    let ends = |ends: Vec<BoundEnd>| ends.into_iter().map(end).collect::<Option<Vec<_>>>();
+    Some(match stored {
+        StoredBound::Default => PartitionBound::Default,
+        StoredBound::Hash(modulus, remainder) => PartitionBound::Hash { modulus, remainder },
+        StoredBound::List(values) => {
+            PartitionBound::List(values.into_iter().map(value).collect::<Option<_>>()?)
+        }
+        StoredBound::Range(from, to) => PartitionBound::Range { from: ends(from)?, to: ends(to)? },
+    })
 }

@@ -9,7 +9,7 @@ use super::names::Names;
 use crate::node::Plan;
 use crate::range::RangeKind;
 use crate::subplan::{SubPlanId, SubPlanKind};
-use redoubt_analyze::query::{Expr, Var};
+use redoubt_analyze::query::{CallForm, Expr, Var};
 use redoubt_analyze::visit;
 use redoubt_analyze::{DeparseContext, TableShape, deparse_expr};
 use redoubt_error::PgResult;
@@ -77,6 +77,12 @@ impl Printer<'_> {
         let mut columns: Vec<(Attribute, String)> = Vec::new();
         let mut failure = None;
         visit::rewrite(&mut expr, 0, &mut |node, _| {
+            // A plan shows all arguments in their places, defaults included.
+            if let Expr::Call(call) = node
+                && matches!(call.form, CallForm::Named(_))
+            {
+                call.form = CallForm::Function;
+            }
             let replaced = match node {
                 Expr::Var(var) => self.column(var, prefix).map(Some),
                 Expr::Row { fields, .. } => Ok(self.whole_new_row(fields)),

@@ -64,16 +64,18 @@ type Columns = Arc<[(Arc<str>, Oid)]>;
 /// # Errors
 /// Those of syntax; `0A000` for what is no query.
 pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
-    let (statements, source, begins) = match &row.prosqlbody {
-        None => (redoubt_sql::parse(&row.prosrc)?, &*row.prosrc, 0),
-        Some(stored) => {
-            let body = redoubt_analyze::RoutineBody::parse(stored)?;
-            (body.statements, &**stored, body.range.start)
-        }
-    };
+    if let Some(stored) = &row.prosqlbody {
+        let statement = |dml| BodyStatement {
+            action: Action::Query(Box::new(dml)),
+            text: format!("-- body of {}", row.proname),
+            ready: Mutex::new(None),
+        };
+        return Ok(redoubt_analyze::RoutineBody::statements_of(stored)?.into_iter().map(statement).collect());
+    }
+    let (statements, source) = (redoubt_sql::parse(&row.prosrc)?, &*row.prosrc);
     let read = |statement: redoubt_sql::tree::Statement| {
         let (tag, range) = (statement.kind.tag(), &statement.text_range);
-        let text = source.get(range.start.saturating_sub(begins)..range.end.saturating_sub(begins));
+        let text = source.get(range.clone());
         let action = match (statement.kind.as_dml(), statement.kind) {
             (Some(dml), _) => Action::Query(dml.into()),
             (None, StatementKind::Utility(utility)) => Action::Utility(utility),
@@ -238,7 +240,7 @@ impl SqlFunction {
 pub(crate) fn body_path(row: &PgProc) -> Option<Vec<Oid>> {
     // One that is being made has no OID yet.
     let built_in = (1..FIRST_NORMAL_OID).contains(&row.oid);
-    let fixed = built_in || row.prosqlbody.is_some();
+    let fixed = built_in || row.prosqlbody.as_deref().is_some_and(|body| !redoubt_sql::is_stored_tree(body));
     fixed.then(|| vec![PG_CATALOG])
 }
 
@@ -457,7 +459,7 @@ pub fn body_to_inline(
         let [BodyStatement { action: Action::Query(dml), .. }] = &function.statements[..] else {
             return Ok(None);
         };
-        if !matches!(**dml, DmlStatement::Select(_)) {
+        if !matches!(**dml, DmlStatement::Select(_) | DmlStatement::Stored(_)) {
             return Ok(None);
         }
         let path = body_path(&row);
@@ -468,7 +470,10 @@ pub fn body_to_inline(
             params: function.params.clone(),
         };
         let (mut query, _) = analyze_statement(dml, context())?;
-        if !call.returns_set && !query.is_expression() {
+        if query.command != CommandType::Select
+            || query.rewritten.is_some()
+            || !call.returns_set && !query.is_expression()
+        {
             return Ok(None);
         }
         check_result(&mut query, &function.shape, &function.declared, context())?;

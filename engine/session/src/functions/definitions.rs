@@ -70,7 +70,7 @@ fn expression(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum>
         },
     };
     let text = args[0].as_str()?;
-    // A partition's bound is kept as it is shown.
+    // Up to format 3 a partition's bound is kept as it is shown.
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }

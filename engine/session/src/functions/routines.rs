@@ -2,7 +2,7 @@
 
 use super::{Family, session_functions};
 use redoubt_analyze::DeparseContext;
-use redoubt_analyze::RoutineBody;
+use redoubt_analyze::{RoutineBody, analyze_parameter_defaults, deparse_expr};
 use redoubt_catalog::names::{quote_identifier, quote_qualified};
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
@@ -140,31 +140,11 @@ fn argument_list(env: &Env<'_>, row: &PgProc, shown: Shown) -> PgResult<String> 
 
 /// The defaults of the last arguments, printed.
 fn default_texts(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
-    let Some(stored) = &row.proargdefaults else { return Ok(Vec::new()) };
-    let printer = DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
-    split_list(stored).iter().map(|text| printer.stored_expression(text, None)).collect()
-}
-
-/// Splits a list of expressions at its outermost commas.
-fn split_list(text: &str) -> Vec<String> {
-    let mut parts = vec![String::new()];
-    let (mut depth, mut quote) = (0_i32, None);
-    for c in text.chars() {
-        match (quote, c) {
-            (Some(open), _) if c == open => quote = None,
-            (Some(_), _) => {}
-            (None, '\'' | '"') => quote = Some(c),
-            (None, '(' | '[') => depth += 1,
-            (None, ')' | ']') => depth -= 1,
-            (None, ',' | '\u{1}') if depth == 0 => {
-                parts.push(String::new());
-                continue;
-            }
-            _ => {}
-        }
-        parts.last_mut().expect("there is always one").push(c);
-    }
-    parts.into_iter().map(|part| part.trim().to_string()).collect()
+    let defaults = redoubt_statement::stored_text::with_analysis(env.scope, |context| {
+        analyze_parameter_defaults(row, context)
+    })?;
+    let printer = || DeparseContext { catalog: env.catalog, env, path: env.path, pretty: false };
+    defaults.iter().map(|expr| deparse_expr(expr, None, printer())).collect()
 }
 
 fn result_type(env: &Env<'_>, row: &PgProc) -> PgResult<String> {
@@ -319,4 +299,26 @@ mod tests {
         check("'it''s, so'", &["'it''s, so'"]);
         check("ARRAY[1,2]\u{1}3", &["ARRAY[1,2]", "3"]);
     }
+}
+
+/// Splits a list at its outermost commas.
+fn split_list(text: &str) -> Vec<String> {
+    let mut parts = vec![String::new()];
+    let (mut depth, mut quote) = (0_i32, None);
+    for c in text.chars() {
+        match (quote, c) {
+            (Some(open), _) if c == open => quote = None,
+            (Some(_), _) => {}
+            (None, '\'' | '"') => quote = Some(c),
+            (None, '(' | '[') => depth += 1,
+            (None, ')' | ']') => depth -= 1,
+            (None, ',') if depth == 0 => {
+                parts.push(String::new());
+                continue;
+            }
+            _ => {}
+        }
+        parts.last_mut().expect("there is always one").push(c);
+    }
+    parts.into_iter().map(|part| part.trim().to_string()).collect()
 }

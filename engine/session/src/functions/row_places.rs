@@ -61,11 +61,8 @@ fn table_of_view(env: &StatementEnv<'_>, view: &Relation) -> PgResult<Oid> {
         return Err(refusal("ctid isn't of type TID"));
     }
     let unfit = || refusal("currtid cannot handle this view");
-    let select = redoubt_sql::parse(view.view_definition().ok_or_else(unfit)?)?
-        .pop()
-        .and_then(|statement| statement.kind.as_dml());
-    let Query { target_list, rtable, .. } =
-        analyze_statement(&select.ok_or_else(unfit)?, analysis(env.scope, env))?.0;
+    let select = redoubt_sql::parse_stored_query(view.view_definition().ok_or_else(unfit)?)?;
+    let Query { target_list, rtable, .. } = analyze_statement(&select, analysis(env.scope, env))?.0;
     let Expr::Var(var) = &target_list[at].expr else { return Err(unfit()) };
     match rtable[var.rt].kind {
         RteKind::Relation { relid, .. } if var.attno == -1 => Ok(relid),

@@ -207,6 +207,8 @@ pub enum Expr {
     Default {
         pos: usize,
     },
+    /// An analyzed expression from the catalogs. The grammar makes none.
+    Stored(Box<StoredExpr>),
     /// WHERE CURRENT OF cursor.
     CurrentOf {
         cursor: Ident,
@@ -483,6 +485,16 @@ pub struct TypeName {
     pub pos: usize,
 }
 
+/// An expression in its stored form, which the analyzer reads.
+#[derive(Clone, Debug)]
+pub struct StoredExpr {
+    pub text: Arc<str>,
+    /// The table that it was made for, if it is to be about the columns of the same names in another.
+    pub copied_from: Option<u32>,
+    /// What an index calls the column that it makes.
+    pub column_name: Option<Arc<str>>,
+}
+
 impl Expr {
     /// A column by its bare name.
     pub fn column(name: Ident) -> Expr {
@@ -495,6 +507,7 @@ impl Expr {
     pub fn location(&self) -> usize {
         match self {
             Expr::Column(c) => c.pos,
+            Expr::Stored(_) => 0,
             Expr::Param { pos, .. }
             | Expr::Literal { pos, .. }
             | Expr::Not { pos, .. }

@@ -12,6 +12,8 @@ pub enum DmlStatement {
     Update(Box<Update>),
     Delete(Box<Delete>),
     Merge(Box<Merge>),
+    /// An analyzed statement from the catalogs, in its stored form. The grammar makes none.
+    Stored(std::sync::Arc<str>),
 }
 
 /// A query expression: a SELECT, VALUES or set operation with what stands around it.

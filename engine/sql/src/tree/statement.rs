@@ -54,6 +54,7 @@ impl From<DmlStatement> for StatementKind {
             DmlStatement::Update(u) => StatementKind::Update(u),
             DmlStatement::Delete(d) => StatementKind::Delete(d),
             DmlStatement::Merge(m) => StatementKind::Merge(m),
+            DmlStatement::Stored(_) => unreachable!("a query string has no stored statements"),
         }
     }
 }

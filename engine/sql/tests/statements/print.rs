@@ -203,6 +203,7 @@ pub fn expr(e: &Expr) -> String {
         }
         Expr::Grouping { args, .. } => format!("grouping({})", list(args, expr)),
         Expr::Default { .. } => "default".into(),
+        Expr::Stored(stored) => stored.text.to_string(),
         Expr::CurrentOf { cursor, .. } => format!("current of {}", cursor.as_str()),
     }
 }
@@ -420,6 +421,7 @@ pub fn dml(statement: &DmlStatement) -> String {
             let with = d.with.as_ref().map_or(String::new(), with);
             format!("{with}delete {}{}", relation(&d.relation), tail(&d.using, &d.where_clause, &d.returning))
         }
+        DmlStatement::Stored(text) => text.to_string(),
         DmlStatement::Merge(m) => {
             let with = m.with.as_ref().map_or(String::new(), with);
             format!("{with}merge {} {:?}", relation(&m.relation), m.whens)

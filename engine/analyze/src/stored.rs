@@ -1,0 +1,123 @@
+//! Definitions as the catalogs keep them: the analyzed tree, in which objects and columns are numbers.
+//!
+//! What a name meant is stored. What an object is like (its name, a table's columns, a view's query, a function's
+//! defaults) is looked up when the tree is read. See docs/decisions/0010-definitions-are-stored-as-trees.md.
+
+mod codec;
+mod nodes;
+mod range_table;
+mod refresh;
+
+use crate::analyzer::Analyzer;
+use crate::query::{Expr, Query, RteKind, Var};
+use crate::statement::AnalyzeContext;
+use crate::visit;
+use redoubt_catalog::CatalogView;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Oid;
+use redoubt_sql::tree as ast;
+use std::sync::Arc;
+
+pub(crate) use codec::{Kind, write};
+
+/// An expression in its stored form. [`redoubt_sql::parse_expression`] and the analyzer read it.
+///
+/// # Errors
+/// A constant cannot be stored.
+pub fn store_expression(expr: &Expr, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    write(Kind::Expression, expr, catalog)
+}
+
+/// A statement as it was written, in its stored form. [`redoubt_sql::parse_stored_query`] and the analyzer read it.
+///
+/// # Errors
+/// A constant cannot be stored.
+pub fn store_query(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    write(Kind::Query, query, catalog)
+}
+
+/// `pg_class.relpartbound`.
+#[derive(Debug)]
+pub enum StoredBound {
+    /// DEFAULT.
+    Default,
+    /// The modulus and the remainder.
+    Hash(i32, i32),
+    /// Constants.
+    List(Vec<Expr>),
+    /// FROM and TO.
+    Range(Vec<BoundEnd>, Vec<BoundEnd>),
+}
+
+/// One column of a range partition's bound.
+#[derive(Debug)]
+pub enum BoundEnd {
+    /// MINVALUE.
+    Min,
+    /// A constant.
+    Value(Expr),
+    /// MAXVALUE.
+    Max,
+}
+
+impl StoredBound {
+    /// Its stored form.
+    ///
+    /// # Errors
+    /// A constant cannot be stored.
+    pub fn store(&self, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+        write(Kind::Bound, self, catalog)
+    }
+
+    /// The bound that a stored text holds, if it holds one.
+    ///
+    /// # Errors
+    /// The text is damaged.
+    pub fn read(text: &str, context: AnalyzeContext<'_>) -> PgResult<Option<Self>> {
+        Kind::Bound.content(text).map(|_| context.analyzer().read_stored(Kind::Bound, text)).transpose()
+    }
+}
+
+impl Analyzer<'_> {
+    /// A stored expression, over the range table of the current level.
+    pub(crate) fn stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
+        let mut expr: Expr = self.read_stored(Kind::Expression, &stored.text)?;
+        let mut result = Ok(());
+        visit::rewrite(&mut expr, 0, &mut |node, depth| {
+            if let Expr::Var(var) = node
+                && var.levels_up >= depth
+                && result.is_ok()
+            {
+                result = self.place_column(var, stored.copied_from);
+            }
+            true
+        });
+        result.map(|()| expr)
+    }
+
+    /// A column of an expression that is copied from another table becomes this table's of the same name.
+    fn place_column(&mut self, var: &mut Var, copied_from: Option<Oid>) -> PgResult<()> {
+        // `pg_get_expr` takes any table, or none.
+        let misfit = || PgError::new(code::INVALID_PARAMETER_VALUE, "expression contains variables");
+        let source = copied_from.map(|oid| self.relation_must(oid)).transpose()?;
+        let entry = self.level().rtable.get(var.rt).ok_or_else(misfit)?;
+        if let Some(source) = source
+            && !matches!(entry.kind, RteKind::Relation { relid, .. } if relid == source.oid)
+        {
+            if var.attno == 0 {
+                let message = "cannot convert whole-row table reference";
+                return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message));
+            }
+            if let Some(column) = usize::try_from(var.attno - 1).ok().and_then(|at| source.desc.attrs.get(at))
+            {
+                let at = entry.column_names.iter().position(|name| *name == column.name);
+                var.attno = at.ok_or_else(misfit)? as i16 + 1;
+            }
+        }
+        if var.attno > entry.columns.len() as i16 {
+            return Err(misfit());
+        }
+        self.mark_selected(0, var.rt, var.attno);
+        Ok(())
+    }
+}

@@ -1,0 +1,325 @@
+//! The syntax of stored trees.
+//!
+//! ```text
+//! {1 expression Not(arg:Var(var:(attno:2 type_oid:16 typmod:-1)))}
+//! ```
+//!
+//! After the version and the kind stands one value: a number, a word, a `"string"` with `\xx` escapes, `_` for
+//! nothing, a `[list]`, or `(name:value ...)` with the variant's name before it. Fields stand in the order of `nodes.rs`.
+//! One that is zero, false or empty is left out, so a field of such a type can be added without a new version.
+
+use crate::analyzer::Analyzer;
+use redoubt_catalog::{CatalogView, stored_value};
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_functions::Datum;
+use std::fmt::{Display, Write};
+use std::sync::Arc;
+
+/// What every tree of this version starts with.
+const START: &str = "{1 ";
+
+/// What a stored text holds.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Expression,
+    Query,
+    RuleActions,
+    Body,
+    Bound,
+}
+
+impl Kind {
+    fn word(self) -> &'static str {
+        match self {
+            Kind::Expression => "expression",
+            Kind::Query => "query",
+            Kind::RuleActions => "actions",
+            Kind::Body => "body",
+            Kind::Bound => "bound",
+        }
+    }
+
+    pub(crate) fn content(self, text: &str) -> Option<&str> {
+        text.strip_prefix(START)?.strip_prefix(self.word())?.strip_prefix(' ')?.strip_suffix('}')
+    }
+}
+
+pub(crate) fn write(kind: Kind, node: &impl Node, catalog: CatalogView<'_>) -> PgResult<Arc<str>> {
+    let mut writer = Writer { catalog, out: format!("{START}{} ", kind.word()) };
+    node.write(&mut writer)?;
+    Ok((writer.out + "}").into())
+}
+
+impl Analyzer<'_> {
+    pub(crate) fn read_stored<T: Node>(&mut self, kind: Kind, text: &str) -> PgResult<T> {
+        let Some(rest) = kind.content(text) else {
+            let message = format!("input is not a stored {} of version 1", kind.word());
+            return Err(PgError::new(code::INVALID_PARAMETER_VALUE, message));
+        };
+        let mut reader = Reader { analyzer: self, rest };
+        let node = T::read(&mut reader)?;
+        if reader.rest.is_empty() { Ok(node) } else { Err(reader.damaged()) }
+    }
+}
+
+/// A part of a stored tree.
+pub(crate) trait Node: Sized {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self>;
+
+    /// The value of a field that is left out.
+    fn omitted() -> Option<Self> {
+        None
+    }
+
+    fn is_omitted(&self) -> bool {
+        false
+    }
+}
+
+/// The stored fields of a [`Node`] that has more to it.
+pub(super) trait Fields: Sized {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self>;
+}
+
+pub(crate) struct Writer<'a> {
+    pub(super) catalog: CatalogView<'a>,
+    out: String,
+}
+
+impl Writer<'_> {
+    pub(super) fn put(&mut self, text: impl Display) -> PgResult<()> {
+        write!(self.out, "{text}").map_err(|_| PgError::internal("a stored definition could not be written"))
+    }
+
+    fn separate(&mut self) {
+        if !self.out.ends_with(['(', '[']) {
+            self.out.push(' ');
+        }
+    }
+
+    pub(super) fn field(&mut self, name: &str, value: &impl Node) -> PgResult<()> {
+        if value.is_omitted() {
+            return Ok(());
+        }
+        self.separate();
+        self.put(format_args!("{name}:"))?;
+        value.write(self)
+    }
+}
+
+pub(crate) struct Reader<'r, 'a> {
+    pub(super) analyzer: &'r mut Analyzer<'a>,
+    pub(super) rest: &'r str,
+}
+
+impl<'r> Reader<'r, '_> {
+    pub(super) fn damaged(&self) -> PgError {
+        let place: String = self.rest.chars().take(40).collect();
+        PgError::new(code::DATA_CORRUPTED, format!("a stored definition cannot be read at \"{place}\""))
+    }
+
+    fn eat(&mut self, sign: char) -> bool {
+        self.rest.strip_prefix(sign).map(|rest| self.rest = rest).is_some()
+    }
+
+    pub(super) fn sign(&mut self, sign: char) -> PgResult<()> {
+        if self.eat(sign) { Ok(()) } else { Err(self.damaged()) }
+    }
+
+    pub(super) fn word(&mut self) -> &'r str {
+        let len = self.rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'-').count();
+        let (word, rest) = self.rest.split_at(len);
+        self.rest = rest;
+        word
+    }
+
+    pub(super) fn field<T: Node>(&mut self, name: &str) -> PgResult<T> {
+        self.eat(' ');
+        match self.rest.strip_prefix(name).and_then(|rest| rest.strip_prefix(':')) {
+            Some(rest) => {
+                self.rest = rest;
+                T::read(self)
+            }
+            None => T::omitted().ok_or_else(|| self.damaged()),
+        }
+    }
+
+    fn hex_byte(&self, digits: Option<&str>) -> PgResult<u8> {
+        digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).ok_or_else(|| self.damaged())
+    }
+}
+
+/// For types whose default is left out.
+macro_rules! omit_default {
+    () => {
+        omit_default!(|value: &Self| *value == Self::default());
+    };
+    ($is_default:expr) => {
+        fn omitted() -> Option<Self> {
+            Some(Self::default())
+        }
+
+        fn is_omitted(&self) -> bool {
+            Some(self).is_some_and($is_default)
+        }
+    };
+}
+
+macro_rules! words {
+    ($($name:ty),*) => {$(
+        impl Node for $name {
+            fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+                writer.put(self)
+            }
+
+            fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+                reader.word().parse().map_err(|_| reader.damaged())
+            }
+
+            omit_default!();
+        }
+    )*};
+}
+
+words!(bool, char, i16, i32, u32, usize);
+
+impl Node for String {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        writer.put('"')?;
+        for letter in self.chars() {
+            match letter {
+                '"' | '\\' | ..' ' => writer.put(format_args!("\\{:02x}", letter as u8))?,
+                _ => writer.out.push(letter),
+            }
+        }
+        writer.put('"')
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        reader.sign('"')?;
+        let (escaped, rest) = reader.rest.split_once('"').ok_or_else(|| reader.damaged())?;
+        let mut parts = escaped.split('\\');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            text.push(reader.hex_byte(part.get(..2))?.into());
+            text.push_str(&part[2..]);
+        }
+        reader.rest = rest;
+        Ok(text)
+    }
+
+    omit_default!(Self::is_empty);
+}
+
+impl Node for Arc<str> {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        Node::write(&self.to_string(), writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        String::read(reader).map(Arc::from)
+    }
+
+    omit_default!();
+}
+
+/// A constant has the bytes that it has in a row, in hexadecimal: no setting and no name has a part in them.
+impl Node for Datum {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        if matches!(self, Datum::Void) {
+            return writer.put("void");
+        }
+        let mut bytes = Vec::new();
+        stored_value::encode(self, &mut bytes)?;
+        bytes.iter().try_for_each(|byte| writer.put(format_args!("{byte:02x}")))
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        let digits = reader.word();
+        if digits == "void" {
+            return Ok(Datum::Void);
+        }
+        let bytes = (0..digits.len()).step_by(2).map(|at| reader.hex_byte(digits.get(at..at + 2)));
+        stored_value::Values::new(&bytes.collect::<PgResult<Vec<u8>>>()?).read()
+    }
+}
+
+impl<T: Node> Node for Option<T> {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        match self {
+            Some(value) => value.write(writer),
+            None => writer.put('_'),
+        }
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        if reader.eat('_') { Ok(None) } else { T::read(reader).map(Some) }
+    }
+
+    omit_default!(Self::is_none);
+}
+
+impl<T: Node> Node for Vec<T> {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        writer.put('[')?;
+        for item in self {
+            writer.separate();
+            item.write(writer)?;
+        }
+        writer.put(']')
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        reader.sign('[')?;
+        let mut items = Vec::new();
+        while !reader.eat(']') {
+            items.push(T::read(reader)?);
+            reader.eat(' ');
+        }
+        Ok(items)
+    }
+
+    omit_default!(Self::is_empty);
+}
+
+impl<T: Node + Clone> Node for Arc<[T]> {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        self.to_vec().write(writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        Vec::<T>::read(reader).map(Arc::from)
+    }
+}
+
+impl<T: Node> Node for Box<T> {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        T::write(self, writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        T::read(reader).map(Box::new)
+    }
+}
+
+impl<A: Node, B: Node> Node for (A, B) {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        writer.put('[')?;
+        self.0.write(writer)?;
+        writer.put(' ')?;
+        self.1.write(writer)?;
+        writer.put(']')
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        reader.sign('[')?;
+        let first = A::read(reader)?;
+        reader.sign(' ')?;
+        let second = B::read(reader)?;
+        reader.sign(']').map(|()| (first, second))
+    }
+}

@@ -1,0 +1,184 @@
+//! Which fields of each node are stored. The names and their order are a format on disk: keep them when the tree's change.
+//!
+//! Fields behind a semicolon are not stored. They are positions, or are filled in by the reader, the rewriter or the planner.
+
+use super::codec::{Fields, Node, Reader, Writer};
+use super::range_table::{Entry, Source};
+use super::{BoundEnd, StoredBound};
+use crate::conflict::Element;
+use crate::query::*;
+use crate::rule::RuleAction;
+use redoubt_error::PgResult;
+
+macro_rules! structs {
+    ($as:ident for $($name:ident { $($field:ident),* $(; $($unstored:ident),*)? })*) => {$(
+        impl $as for $name {
+            fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+                writer.put('(')?;
+                $(writer.field(stringify!($field), &self.$field)?;)*
+                writer.put(')')
+            }
+
+            fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+                reader.sign('(')?;
+                let node = Self {
+                    $($field: reader.field(stringify!($field))?,)*
+                    $($($unstored: Default::default(),)*)?
+                };
+                reader.sign(')').map(|()| node)
+            }
+        }
+    )*};
+}
+
+macro_rules! enums {
+    ($as:ident for $($name:ident {
+        $($variant:ident $(($($item:ident),*))? $({ $($field:ident),* $(; $unstored:ident)? })?),* $(,)?
+    })*) => {$(
+        impl $as for $name {
+            fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+                match self {$(
+                    Self::$variant $(($($item),*))? $({ $($field,)* .. })? => {
+                        writer.put(concat!(stringify!($variant), "("))?;
+                        $($(writer.field(stringify!($item), $item)?;)*)?
+                        $($(writer.field(stringify!($field), $field)?;)*)?
+                    }
+                )*}
+                writer.put(')')
+            }
+
+            fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+                // A function for each variant keeps the frames of a deep tree small.
+                let read: fn(&mut Reader<'_, '_>) -> PgResult<Self> = match reader.word() {
+                    $(stringify!($variant) => |reader| {
+                        reader.sign('(')?;
+                        Ok(Self::$variant
+                            $(($(reader.field(stringify!($item))?),*))?
+                            $({ $($field: reader.field(stringify!($field))?,)* $($unstored: Default::default())? })?)
+                    },)*
+                    _ => return Err(reader.damaged()),
+                };
+                let node = read(reader)?;
+                reader.sign(')').map(|()| node)
+            }
+        }
+    )*};
+}
+
+structs! { Fields for
+    Query {
+        command, jointree, target_list, result_relation, on_conflict, returning, merge, group_by, grouping_sets,
+        having, has_aggs, windows, has_target_srfs, distinct, sort, limit_offset, limit_count, with_ties, row_marks,
+        set_operation, constraint_deps, overriding_system;
+        ctes, rtable, view_checks, policy_checks, rewritten
+    }
+    Cte { name, query, recursive, materialized, references, column_names, columns, written }
+    Call {
+        proc_oid, name, strict, volatility, returns_set, variadic, args, arg_types, ty, input_collation, form;
+        function, position
+    }
+}
+
+structs! { Node for
+    Entry {
+        source, alias, column_names, columns, lateral, in_from_clause, required_perms, selected_columns,
+        modified_columns, also_updated, sample, only
+    }
+    MergeStep { matched, condition, command, assigned }
+    TableSample { method, args }
+    ColumnType { type_oid, typmod, collation }
+    RangeFunction { call, columns }
+    FromExpr { items, quals }
+    TargetEntry { expr, name, junk, target_attno, origin }
+    SortGroup { target, descending, nulls_first, sort_operator, eq_operator }
+    RowMark { rt, strength, wait }
+    WrittenCte { plain, clauses, marks, path }
+    OnConflict { target, set, do_update, where_clause, excluded_rt; arbiter_indexes }
+    ConflictTarget { elements, condition, constraint }
+    Element { expr, collation, opclass }
+    WindowClause { name, partition_by, order_by, frame; run_conditions }
+    WindowFrame { mode, start, end, exclude }
+    Store { old, part, new, ty }
+    Var { rt, attno, type_oid, typmod, collation, levels_up; position }
+    Aggregate {
+        proc_oid, args, direct_args, arg_types, star, distinct, order_by, filter, ty, input_collation, levels_up;
+        name, position, identity
+    }
+    OrderKey { expr, descending, nulls_first, sort_operator, eq_operator }
+    WindowFunc { proc_oid, args, arg_types, filter, is_aggregate, star, window, ty, input_collation; name, position, identity }
+    SubLink { kind, query, tests, ty, assignment; identity }
+    SubLinkTest { left, call }
+}
+
+enums! { Fields for
+    Expr {
+        Const { value, ty },
+        Var(var),
+        Param { number, ty },
+        Call(call),
+        Relabel { arg, ty, explicit },
+        CoerceViaIo { arg, ty, explicit },
+        ArrayCoerce { arg, element, ty },
+        And(args),
+        Or(args),
+        Not(arg),
+        IsNull { arg, negated, row },
+        BooleanTest { arg, value, negated },
+        Distinct { equality, negated },
+        NullIf { equality, ty },
+        Case { arg, whens, otherwise, ty },
+        CaseTest(ty),
+        Coalesce { args, ty },
+        MinMax { greatest, args, ty },
+        ScalarArrayOp { call, any },
+        Array { elements, element_type, multidim, ty },
+        Row { fields, ty, names },
+        RowCompare { calls, equalities, op },
+        FieldSelect { name, arg, field, ty },
+        Subscript { arg, indexes, slice, ty },
+        Store(store),
+        Aggregate(call),
+        Grouping { keys, levels_up },
+        WindowFunc(call),
+        SubLink(link),
+        SqlValue { function, ty },
+        SetToDefault(ty),
+        Collate { arg, collation; position },
+    }
+}
+
+enums! { Node for
+    Source {
+        Relation(relid),
+        Subquery(query),
+        Join(origins),
+        Function { functions, with_ordinality },
+        Values(rows),
+        Cte { name, levels_up, index, self_reference },
+        Excluded,
+    }
+    CommandType { Select, Insert, Update, Delete, Merge }
+    MergeCommand { Nothing, Insert, Update, Delete }
+    SampleMethod { Bernoulli, System }
+    FromItem { Rte(rt), Join { kind, left, right, quals, rt, using } }
+    JoinKind { Inner, Left, Right, Full }
+    Distinct { All(keys), On(keys) }
+    LockStrength { KeyShare, Share, NoKeyUpdate, Update }
+    LockWait { Block, Error, Skip }
+    SetOperation { Leaf(rt), Node { op, all, left, right, columns, keys } }
+    SetOp { Union, Intersect, Except }
+    FrameMode { Rows, Range, Groups }
+    FrameBound { UnboundedPreceding, Preceding(offset), CurrentRow, Following(offset), UnboundedFollowing }
+    FrameExclude { NoOthers, CurrentRow, Group, Ties }
+    StorePart { Field(attno), Subscript { indexes, slice } }
+    RowCompareOp { Less, LessEqual, GreaterEqual, Greater }
+    CallForm { Function, SqlSyntax, Named(written), Operator { oid, symbol }, ExplicitCast, ImplicitCast }
+    SubLinkKind { Exists, Any, All, Expr, Array, RowCompare }
+    SqlValueFunction {
+        CurrentDate, CurrentTime, CurrentTimestamp, LocalTime, LocalTimestamp, CurrentRole, CurrentUser, User,
+        SessionUser, CurrentCatalog, CurrentSchema,
+    }
+    RuleAction { Query(query), Notify { channel, payload } }
+    StoredBound { Default, Hash(modulus, remainder), List(values), Range(from, to) }
+    BoundEnd { Min, Value(value), Max }
+}

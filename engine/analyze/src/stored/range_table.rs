@@ -1,0 +1,416 @@
+//! Stored queries and their range tables. Relations get their present columns and names when a query is read, and views
+//! their present queries.
+//!
+//! A name that is the relation's or the column's own is stored empty, and so follows a renaming. An alias stays. So does
+//! a name by which USING joins: the printer then shows it as a column alias, as PostgreSQL does.
+
+use super::codec::{Fields, Node, Reader, Writer};
+use crate::analyzer::Analyzer;
+use crate::assign::column_type;
+use crate::deparse::joins::join_columns;
+use crate::query::*;
+use crate::visit;
+use redoubt_catalog::{CatalogView, Relation};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Oid, TupleDesc, types};
+use redoubt_sql::tree as ast;
+use std::sync::Arc;
+
+const UNNAMED: &str = "unnamed_join";
+
+/// What is stored of a [`RangeTblEntry`].
+pub(super) struct Entry {
+    pub source: Source,
+    pub alias: Arc<str>,
+    pub column_names: Vec<Arc<str>>,
+    pub columns: Vec<ColumnType>,
+    pub lateral: bool,
+    pub in_from_clause: bool,
+    pub required_perms: u32,
+    pub selected_columns: Vec<i16>,
+    pub modified_columns: Vec<i16>,
+    pub also_updated: Vec<i16>,
+    pub sample: Option<Box<TableSample>>,
+    pub only: bool,
+}
+
+/// What is stored of a [`RteKind`].
+pub(super) enum Source {
+    /// A table or a view.
+    Relation(Oid),
+    Subquery(Box<Query>),
+    /// Under an alias: the entry and the column that each of its named columns comes from.
+    Join(Vec<Origin>),
+    Function {
+        functions: Vec<RangeFunction>,
+        with_ordinality: bool,
+    },
+    Values(Vec<Vec<Expr>>),
+    Cte {
+        name: Arc<str>,
+        levels_up: usize,
+        index: usize,
+        self_reference: bool,
+    },
+    Excluded,
+}
+
+type Origin = (usize, i16);
+
+impl Node for Query {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        let joins = Joins::of(&self.jointree);
+        let entries = (0..self.rtable.len()).map(|rt| Entry::of(self, rt, &joins, writer.catalog));
+        let entries = entries.collect::<PgResult<Vec<_>>>()?;
+        writer.put('(')?;
+        writer.field("ctes", &self.ctes)?;
+        writer.field("rtable", &entries)?;
+        writer.put(')')?;
+        Fields::write(self, writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        let mut rest = reader.rest;
+        let query = reader.analyzer.in_level(|analyzer| {
+            analyzer.env.check_interrupts()?;
+            let mut inner = Reader { analyzer, rest };
+            inner.sign('(')?;
+            let (ctes, entries) = (inner.field("ctes")?, inner.field("rtable")?);
+            inner.sign(')')?;
+            let mut query = Query { ctes, ..Fields::read(&mut inner)? };
+            rest = &rest[rest.len() - inner.rest.len()..];
+            analyzer.restore_range_table(&mut query, entries).map(|()| query)
+        });
+        reader.rest = rest;
+        query
+    }
+}
+
+impl Node for Cte {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        Fields::write(self, writer)
+    }
+
+    /// Its levels count again wherever it is referred to.
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        let (before, index) = (reader.analyzer.depth, reader.analyzer.level().cte_levels.len());
+        reader.analyzer.depth.deepest = before.now;
+        let cte = Fields::read(reader)?;
+        let deepest = reader.analyzer.depth.deepest;
+        reader.analyzer.level().cte_levels.splice(index.., [deepest - before.now]);
+        reader.analyzer.depth.deepest = deepest.max(before.deepest);
+        Ok(cte)
+    }
+}
+
+/// The joins of one query level.
+#[derive(Default)]
+struct Joins<'a> {
+    /// With their entries and how many columns they merge; inner ones first.
+    items: Vec<(&'a FromItem, usize, usize)>,
+    /// The names of all merged columns.
+    using: Vec<Arc<str>>,
+}
+
+impl<'a> Joins<'a> {
+    fn of(from: &'a FromExpr) -> Self {
+        let mut joins = Joins::default();
+        from.items.iter().for_each(|item| joins.add(item));
+        joins
+    }
+
+    fn add(&mut self, item: &'a FromItem) {
+        let FromItem::Join { left, right, rt, using, .. } = item else { return };
+        self.add(left);
+        self.add(right);
+        self.items.push((item, *rt, using.len()));
+        self.using.extend(using.iter().cloned());
+    }
+
+    fn clear_own_names(&self, names: &mut [Arc<str>], desc: &TupleDesc) {
+        for (name, own) in names.iter_mut().zip(desc.attrs.iter()) {
+            if *name == own.name && !self.using.contains(name) {
+                *name = Arc::default();
+            }
+        }
+    }
+
+    /// The reverse of `clear_own_names`. `others` are further names of the same entry.
+    fn present_names(&self, stored: &[Arc<str>], others: &[Arc<str>], desc: &TupleDesc) -> Vec<Arc<str>> {
+        let all = stored.iter().chain(others).chain(&self.using);
+        let mut taken: Vec<Arc<str>> = all.filter(|name| !name.is_empty()).cloned().collect();
+        let names = desc.attrs.iter().enumerate().map(|(at, column)| match stored.get(at) {
+            _ if column.dropped => Arc::default(),
+            Some(name) if !name.is_empty() => name.clone(),
+            _ if !taken.contains(&column.name) => column.name.clone(),
+            _ => {
+                let name = unused(&column.name, |name| taken.contains(name) || desc.position(name).is_some());
+                taken.push(name.clone());
+                name
+            }
+        });
+        names.collect()
+    }
+}
+
+impl Entry {
+    fn of(query: &Query, rt: usize, joins: &Joins<'_>, catalog: CatalogView<'_>) -> PgResult<Entry> {
+        let entry = &query.rtable[rt];
+        let (mut alias, mut column_names, mut columns) =
+            (entry.alias.clone(), entry.column_names.clone(), entry.columns.clone());
+        let source = match &entry.kind {
+            RteKind::Subquery(inner) if entry.perms_relid == 0 => Source::Subquery(inner.clone()),
+            RteKind::Relation { .. } | RteKind::Subquery(_) => {
+                let relation = relation_must(catalog, entry.perms_relid)?;
+                if alias == relation.name {
+                    alias = Arc::default();
+                }
+                joins.clear_own_names(&mut column_names, &relation.desc);
+                while column_names.pop_if(|name| name.is_empty()).is_some() {}
+                columns.clear();
+                Source::Relation(relation.oid)
+            }
+            RteKind::Join => {
+                let mut origins = Vec::new();
+                if let Some((item, _, merged)) = joins.items.iter().find(|(_, of, _)| *of == rt) {
+                    columns.truncate(*merged);
+                    if &*alias != UNNAMED {
+                        origins.extend(join_columns(item, query).iter().map(|(_, value)| origin(value)));
+                    }
+                }
+                column_names.truncate(origins.len());
+                Source::Join(origins)
+            }
+            RteKind::Function { functions, with_ordinality } => {
+                Source::Function { functions: functions.clone(), with_ordinality: *with_ordinality }
+            }
+            RteKind::Values(rows) => Source::Values(rows.clone()),
+            &RteKind::Cte { ref name, levels_up, index, self_reference, .. } => {
+                Source::Cte { name: name.clone(), levels_up, index, self_reference }
+            }
+            RteKind::Excluded => {
+                (column_names, columns) = Default::default();
+                Source::Excluded
+            }
+        };
+        Ok(Entry {
+            source,
+            alias,
+            column_names,
+            columns,
+            lateral: entry.lateral,
+            in_from_clause: entry.in_from_clause,
+            required_perms: entry.required_perms.0,
+            selected_columns: entry.selected_columns.clone(),
+            modified_columns: entry.modified_columns.clone(),
+            also_updated: entry.also_updated.clone(),
+            sample: entry.sample.clone(),
+            only: entry.only,
+        })
+    }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn relation_must(&self, oid: Oid) -> PgResult<Arc<Relation>> {
+        relation_must(self.catalog, oid)
+    }
+
+    fn restore_range_table(&mut self, query: &mut Query, mut entries: Vec<Entry>) -> PgResult<()> {
+        let mut origins = Vec::new();
+        let joins = Joins { using: Joins::of(&query.jointree).using, items: Vec::new() };
+        for (rt, entry) in entries.iter_mut().enumerate() {
+            if let Source::Join(own) = &mut entry.source
+                && !own.is_empty()
+            {
+                origins.push((rt, std::mem::take(own)));
+            }
+        }
+        for entry in entries {
+            self.restore_entry(entry, query.result_relation, &joins)?;
+        }
+        query.rtable = std::mem::take(&mut self.level().rtable);
+        for rt in 0..query.rtable.len() {
+            for (last, added) in self.restore_function_columns(&mut query.rtable[rt], &joins)? {
+                // The columns of later functions, and the ordinality, make room for new fields.
+                let shift = |(of, attno): Origin| attno + if of == rt && attno > last { added } else { 0 };
+                visit::rewrite_query(query, 0, &mut |node, depth| {
+                    if let Expr::Var(var) = node
+                        && var.levels_up == depth
+                    {
+                        var.attno = shift((var.rt, var.attno));
+                    }
+                    true
+                });
+                origins.iter_mut().flat_map(|(_, own)| own).for_each(|origin| origin.1 = shift(*origin));
+            }
+        }
+        restore_joins(query, &origins);
+        crate::stored_place::rename_columns(query);
+        if let Some(conflict) = &mut query.on_conflict
+            && let Some(target) = &conflict.target
+            && let Some(constraint) = self.catalog.constraint_by_oid(target.constraint)?
+        {
+            conflict.arbiter_indexes = vec![constraint.conindid];
+        }
+        // FOR UPDATE of a view goes to the tables that it has now.
+        for RowMark { rt, strength, wait } in query.row_marks.clone() {
+            let entry = &query.rtable[rt];
+            if entry.perms_relid != 0 && matches!(entry.kind, RteKind::Subquery(_)) {
+                let clause = locking_of(&entry.alias, strength, wait);
+                self.locking_clause(query, &clause)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an entry to the current level.
+    fn restore_entry(&mut self, stored: Entry, target: Option<usize>, joins: &Joins<'_>) -> PgResult<()> {
+        let Entry { alias, mut column_names, mut columns, .. } = stored;
+        let rt = self.level().rtable.len();
+        let kind = match stored.source {
+            Source::Relation(relid) => {
+                let relation = self.relation_must(relid)?;
+                if relation.kind == 'v' && target != Some(rt) {
+                    self.range_view(&relation, None)?;
+                } else {
+                    self.add_relation(&relation, None, Perms::default())?;
+                }
+                // The columns of a target cannot have aliases.
+                if target != Some(rt) {
+                    self.level().rtable[rt].column_names =
+                        joins.present_names(&column_names, &[], &relation.desc);
+                }
+                None
+            }
+            Source::Subquery(inner) => Some(RteKind::Subquery(inner)),
+            Source::Join(_) => Some(RteKind::Join),
+            Source::Function { functions, with_ordinality } => {
+                Some(RteKind::Function { functions, with_ordinality })
+            }
+            Source::Values(rows) => Some(RteKind::Values(rows)),
+            Source::Cte { name, levels_up, index, self_reference } => {
+                let levels =
+                    self.levels.iter().rev().nth(levels_up).and_then(|level| level.cte_levels.get(index));
+                self.depth.reach(levels.copied().unwrap_or(0))?;
+                Some(RteKind::Cte { name, levels_up, index, self_reference, outer: Vec::new() })
+            }
+            Source::Excluded => {
+                let rtable = &self.level().rtable;
+                if let Some(table) = target.and_then(|rt| rtable.get(rt)) {
+                    (column_names, columns) = (table.column_names.clone(), table.columns.clone());
+                }
+                Some(RteKind::Excluded)
+            }
+        };
+        if let Some(kind) = kind {
+            self.add_entry(kind, &alias, column_names, columns, None)?;
+        }
+        let entry = &mut self.level().rtable[rt];
+        if !alias.is_empty() {
+            entry.alias = alias;
+        }
+        (entry.lateral, entry.in_from_clause) = (stored.lateral, stored.in_from_clause);
+        (entry.required_perms, entry.selected_columns) =
+            (Perms(stored.required_perms), stored.selected_columns);
+        (entry.modified_columns, entry.also_updated) = (stored.modified_columns, stored.also_updated);
+        (entry.sample, entry.only) = (stored.sample, stored.only);
+        Ok(())
+    }
+
+    /// Gives functions of composite types their present columns. Says behind which columns how many are new.
+    fn restore_function_columns(
+        &self,
+        entry: &mut RangeTblEntry,
+        joins: &Joins<'_>,
+    ) -> PgResult<Vec<(i16, i16)>> {
+        let (mut first, mut grown) = (0, Vec::new());
+        let RteKind::Function { functions, .. } = &mut entry.kind else { return Ok(grown) };
+        for function in functions {
+            if let Some(desc) = result_desc(function, self.catalog)? {
+                let places = first..first + function.columns.len();
+                let names =
+                    joins.present_names(&entry.column_names[places.clone()], &entry.column_names, &desc);
+                function.columns = desc.attrs.iter().map(column_type).collect();
+                if desc.len() > places.len() {
+                    grown.push((places.end as i16, (desc.len() - places.len()) as i16));
+                }
+                entry.column_names.splice(places.clone(), names);
+                entry.columns.splice(places, function.columns.iter().copied());
+            }
+            first += function.columns.len();
+        }
+        Ok(grown)
+    }
+}
+
+fn relation_must(catalog: CatalogView<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
+    catalog
+        .relation_by_oid(oid)?
+        .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
+}
+
+/// The fields of the named composite type that a function returns, if it returns one.
+fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<Option<TupleDesc>> {
+    let base = catalog.base_type(function.call.ty().type_oid, -1)?.0;
+    let is_named = base != types::RECORD && catalog.type_info_must(base)?.typtype == 'c';
+    is_named.then(|| catalog.composite_desc(base)).transpose()
+}
+
+/// Joins have the columns that their sides have now. Under an alias the old ones keep their names, and all names differ.
+fn restore_joins(query: &mut Query, origins: &[(usize, Vec<Origin>)]) {
+    let from = std::mem::take(&mut query.jointree);
+    let joins = Joins::of(&from);
+    for &(item, rt, merged) in &joins.items {
+        let columns = join_columns(item, query);
+        let entry = &mut query.rtable[rt];
+        entry.columns.extend(columns.iter().skip(merged).map(|(_, value)| value.ty()));
+        let old = std::mem::take(&mut entry.column_names);
+        let Some((_, origins)) = origins.iter().find(|(of, _)| *of == rt) else {
+            entry.column_names = columns.into_iter().map(|(name, _)| name).collect();
+            continue;
+        };
+        for (own, value) in columns {
+            let kept =
+                origins.iter().zip(&old).find(|(from, _)| **from == origin(&value)).map(|(_, name)| name);
+            let name = unused(kept.unwrap_or(&own), |name| {
+                entry.column_names.contains(name)
+                    || kept != Some(name) && (old.contains(name) || joins.using.contains(name))
+            });
+            entry.column_names.push(name);
+        }
+    }
+    query.jointree = from;
+}
+
+fn origin(column: &Expr) -> Origin {
+    match column {
+        Expr::Var(var) => (var.rt, var.attno),
+        Expr::Coalesce { args, .. } => origin(&args[0]),
+        _ => unreachable!("a join has its sides' columns, some merged"),
+    }
+}
+
+fn unused(name: &Arc<str>, is_taken: impl Fn(&Arc<str>) -> bool) -> Arc<str> {
+    // The number must survive the cut to 63 bytes.
+    let stem: String = name.char_indices().take_while(|(at, _)| *at < 54).map(|(_, letter)| letter).collect();
+    let numbered = (1..).map(|number| Arc::from(format!("{stem}_{number}")));
+    std::iter::once(name.clone()).chain(numbered).find(|name| !is_taken(name)).expect("numbers do not end")
+}
+
+fn locking_of(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::Locking {
+    ast::Locking {
+        pos: 0,
+        of: vec![ast::ObjectName { parts: vec![ast::Ident { name: alias.clone(), pos: 0 }] }],
+        strength: match strength {
+            LockStrength::KeyShare => ast::LockStrength::KeyShare,
+            LockStrength::Share => ast::LockStrength::Share,
+            LockStrength::NoKeyUpdate => ast::LockStrength::NoKeyUpdate,
+            LockStrength::Update => ast::LockStrength::Update,
+        },
+        wait: match wait {
+            LockWait::Block => ast::LockWait::Block,
+            LockWait::Error => ast::LockWait::Error,
+            LockWait::Skip => ast::LockWait::Skip,
+        },
+    }
+}

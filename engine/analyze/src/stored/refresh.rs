@@ -1,0 +1,163 @@
+//! Expressions that are read take on what their functions and composite types are like now.
+
+use super::codec::{Fields, Node, Reader, Writer};
+use crate::analyzer::Analyzer;
+use crate::assign::column_type;
+use crate::coerce::{Coercion, constant};
+use crate::query::{Call, CallForm, ColumnType, Expr};
+use redoubt_error::{PgError, PgResult};
+use redoubt_functions::{Datum, Env, RecordValue, io, types};
+use std::sync::Arc;
+
+/// Gives the composite values within a value the fields that their types have now.
+fn conform_value(value: &mut Datum, env: &dyn Env) -> PgResult<()> {
+    match value {
+        Datum::Array(array)
+            if array.elems.iter().any(|one| matches!(one, Datum::Record(_) | Datum::Array(_))) =>
+        {
+            Arc::make_mut(array).elems.iter_mut().try_for_each(|element| conform_value(element, env))
+        }
+        Datum::Record(row) if row.type_oid != types::RECORD => {
+            let (desc, mut fields) = (env.composite_desc(row.type_oid)?, Vec::new());
+            for (at, column) in desc.attrs.iter().enumerate() {
+                let mut field =
+                    row.fields.get(at).filter(|_| !column.dropped).cloned().unwrap_or(Datum::Null);
+                conform_value(&mut field, env)?;
+                if !field.is_null() && row.desc.attrs[at].type_oid != column.type_oid {
+                    let text = io::output_string(&field, row.desc.attrs[at].type_oid, env)?;
+                    field = io::input(column.type_oid, column.typmod, &text, env)?;
+                }
+                fields.push(field);
+            }
+            *row =
+                Arc::new(RecordValue { type_oid: row.type_oid, desc, fields: fields.into_iter().collect() });
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Call {
+    /// The places of the arguments that defaults have supplied.
+    fn defaulted(&self) -> Vec<usize> {
+        let CallForm::Named(written) = &self.form else { return Vec::new() };
+        (0..self.args.len()).filter(|at| written.iter().all(|(place, _)| place != at)).collect()
+    }
+
+    /// Leaves only the types of those arguments: their values belong to the function, which may be replaced.
+    pub(crate) fn clear_defaults(&mut self) {
+        for at in self.defaulted() {
+            self.args[at] = Expr::Const { value: Datum::Null, ty: self.args[at].ty() };
+        }
+    }
+}
+
+impl Node for Call {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        if self.defaulted().is_empty() {
+            return Fields::write(self, writer);
+        }
+        let mut call = self.clone();
+        call.clear_defaults();
+        Fields::write(&call, writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        let mut call = Fields::read(reader)?;
+        reader.analyzer.refresh_call(&mut call).map(|()| call)
+    }
+}
+
+impl Node for Expr {
+    fn write(&self, writer: &mut Writer<'_>) -> PgResult<()> {
+        Fields::write(self, writer)
+    }
+
+    fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        let mut expr = Fields::read(reader)?;
+        reader.analyzer.refresh_node(&mut expr).map(|()| expr)
+    }
+}
+
+impl Analyzer<'_> {
+    fn refresh_call(&mut self, call: &mut Call) -> PgResult<()> {
+        // The XML forms are no functions of the catalog.
+        if call.proc_oid == 0 {
+            return Ok(());
+        }
+        let proc = self.proc_must(call.proc_oid)?;
+        let now = self.call_of(&proc, Vec::new());
+        (call.function, call.name, call.strict, call.volatility) =
+            (now.function, now.name, now.strict, now.volatility);
+        let defaulted = call.defaulted();
+        if defaulted.is_empty() {
+            return Ok(());
+        }
+        let defaults = self.parameter_defaults(&proc)?;
+        for at in defaulted {
+            let default = (at + defaults.len()).checked_sub(call.args.len()).and_then(|at| defaults.get(at));
+            let default = default.ok_or_else(|| PgError::internal("not enough default arguments"))?;
+            call.args[at] =
+                self.assigned_as(default.clone(), ColumnType { typmod: -1, ..call.args[at].ty() })?;
+        }
+        Ok(())
+    }
+
+    fn refresh_node(&mut self, expr: &mut Expr) -> PgResult<()> {
+        if let Some(row) = crate::parent_row::converted_row(expr)
+            && self.row_descends_from(row.ty().type_oid, expr.ty().type_oid)?
+        {
+            *expr = self.as_parent_row(row.clone(), expr.ty().type_oid)?;
+        }
+        match expr {
+            Expr::Const { value, .. } => conform_value(value, self.env)?,
+            Expr::Param { number, .. } => {
+                self.params.refer(*number, 0)?;
+            }
+            Expr::Aggregate(call) => call.name = self.proc_must(call.proc_oid)?.proname.clone(),
+            Expr::WindowFunc(call) => call.name = self.proc_must(call.proc_oid)?.proname.clone(),
+            Expr::Row { fields, ty, .. } if ty.type_oid != types::RECORD => {
+                let mut stored = std::mem::take(fields).into_iter();
+                for column in self.catalog.composite_desc(ty.type_oid)?.attrs.iter() {
+                    fields.push(match stored.next() {
+                        _ if column.dropped => constant(Datum::Null, types::INT4),
+                        Some(field) => self.assigned_as(field, column_type(column))?,
+                        None => Expr::Const { value: Datum::Null, ty: column_type(column) },
+                    });
+                }
+            }
+            Expr::FieldSelect { name, arg, field, ty } if arg.ty().type_oid != types::RECORD => {
+                let desc = self.catalog.composite_desc(arg.ty().type_oid)?;
+                let column = usize::try_from(*field - 1).ok().and_then(|at| desc.attrs.get(at));
+                let Some(column) = column.filter(|column| !column.dropped) else {
+                    *expr = Expr::Const { value: Datum::Null, ty: *ty };
+                    return Ok(());
+                };
+                *name = column.name.clone();
+                if column.type_oid != ty.type_oid {
+                    let expected = std::mem::replace(ty, column_type(column));
+                    *expr = self.assigned_as(expr.clone(), expected)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Casts a value whose type, or the type of whose place, may have changed.
+    fn assigned_as(&mut self, value: Expr, wanted: ColumnType) -> PgResult<Expr> {
+        if value.ty().type_oid == wanted.type_oid {
+            return Ok(value);
+        }
+        let cast = self.coerce_to_target(
+            value.clone(),
+            wanted.type_oid,
+            wanted.typmod,
+            Coercion::Assignment,
+            false,
+            None,
+        )?;
+        // Without a cast it may fail when it is computed, but the definition can still be shown and dumped.
+        Ok(cast.unwrap_or_else(|| Expr::CoerceViaIo { arg: Box::new(value), ty: wanted, explicit: true }))
+    }
+}
