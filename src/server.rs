@@ -225,6 +225,16 @@ pub(crate) fn prepare_catalogs(
         .map_err(|error| format!("could not finish directory \"{}\": {error}", start.directory.display()))
 }
 
+/// Migrates definitions on a stack like a session's, which held them when they were made.
+fn bind_definitions(instance: &Arc<Instance>) -> Result<(), String> {
+    let (instance, thread) =
+        (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));
+    let bound = thread.spawn(move || instance.bind_definitions()).map_err(no_threads)?.join();
+    bound
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        .map_err(|error| format!("the catalogs could not be migrated: {error}"))
+}
+
 /// What runs on the writer alone.
 pub(crate) struct Writing {
     storage: Storage,
@@ -252,9 +262,7 @@ impl Writing {
         }
         // Snapshots see a commit once it is durable, and each step must see the one before.
         volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
-        instance
-            .bind_definitions()
-            .map_err(|error| format!("the catalogs could not be migrated: {error}"))?;
+        bind_definitions(instance)?;
         volume.wait_durable_blocking(engine.txns().last_commit()).map_err(|error| error.to_string())?;
         instance.start_autovacuum().map_err(no_threads)?;
         instance.start_subscriptions().map_err(no_threads)?;

@@ -112,7 +112,7 @@ fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
         let output = psql.output().expect("psql runs");
         assert_eq!(
             String::from_utf8_lossy(&[output.stderr, output.stdout].concat()),
-            "5|2|1|1|free|1|f|2|(g(z) = 1)|(g(z) = 1)|(z > 0)\n"
+            "5|2|1|1|free|1|f|2|(public.g(z) = 1)|(public.g(z) = 1)|(z > 0)\n"
         );
         // What could not be bound is tried again at the next start.
         server.psql("DROP FUNCTION twin(int, int)");

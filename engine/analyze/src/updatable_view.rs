@@ -71,7 +71,7 @@ impl Analyzer<'_> {
 
     /// Adds the relation under a view to the range table.
     fn view_step(&mut self, view: &Relation, command: CommandType) -> PgResult<Step> {
-        let mut query = self.view_query(view)?;
+        let mut query = *self.view_query(view)?;
         if let Some(reason) = not_updatable(&query) {
             return Err(cannot(view, command).detail(reason));
         }
@@ -165,7 +165,7 @@ impl Analyzer<'_> {
         rt: usize,
         view: &Relation,
     ) -> PgResult<()> {
-        let mut query = self.view_query(view)?;
+        let mut query = *self.view_query(view)?;
         read_as_owner(view, &mut query);
         entry.security_barrier = is_barrier(view);
         for mut condition in entry.security_quals.drain(..) {

@@ -19,13 +19,25 @@ impl Analyzer<'_> {
     /// Adds a view to the range table as a subquery. Privileges on the view are the user's
     /// business, those on what it reads its owner's (unless it says `security_invoker`).
     pub(crate) fn range_view(&mut self, view: &Relation, alias: Option<&ast::Alias>) -> PgResult<NsItem> {
-        let mut query = self.view_query(view)?;
+        let query = self.view_query(view)?;
+        self.add_view(view, query, alias)
+    }
+
+    // Views within views recurse through `range_view` and `view_query`. What holds a query is kept out of their frames.
+    #[inline(never)]
+    #[allow(clippy::boxed_local)] // The box keeps the query out of the caller's frame.
+    fn add_view(
+        &mut self,
+        view: &Relation,
+        mut query: Box<Query>,
+        alias: Option<&ast::Alias>,
+    ) -> PgResult<NsItem> {
         let columns = view.desc.attrs.iter().filter(|attribute| !attribute.dropped);
         for (entry, column) in query.target_list.iter_mut().filter(|entry| !entry.junk).zip(columns) {
             entry.name = column.name.clone();
         }
         read_as_owner(view, &mut query);
-        let mut item = self.add_subquery(query, &view.name, alias, false)?;
+        let mut item = self.add_subquery(*query, &view.name, alias, false)?;
         let entry = &mut self.level().rtable[item.rt];
         entry.perms_relid = view.oid;
         entry.security_barrier = view.boolean_option("security_barrier") == Some(true);
@@ -39,21 +51,11 @@ impl Analyzer<'_> {
     ///
     /// # Errors
     /// `42P17` for a view that reads itself, which CREATE OR REPLACE VIEW can make.
-    pub(crate) fn view_query(&mut self, view: &Relation) -> PgResult<Query> {
-        let raw = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
+    pub(crate) fn view_query(&mut self, view: &Relation) -> PgResult<Box<Query>> {
+        let text = view.view_definition().unwrap_or_default();
         if self.views.contains(&view.oid) {
             if self.allows_circles {
-                let nulls = view.desc.attrs.iter().map(|column| TargetEntry {
-                    expr: Expr::Const {
-                        value: redoubt_functions::Datum::Null,
-                        ty: crate::assign::column_type(column),
-                    },
-                    name: column.name.clone(),
-                    junk: false,
-                    target_attno: 0,
-                    origin: (0, 0),
-                });
-                return Ok(Query { target_list: nulls.collect(), ..crate::setop::placeholder() });
+                return Ok(nulls_for(view));
             }
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
             return Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message));
@@ -61,10 +63,18 @@ impl Analyzer<'_> {
         let path = [PG_CATALOG, view.namespace];
         let mut inner = self.detached(&path);
         inner.views.push(view.oid);
-        // Positions in the view's text mean nothing in the statement's.
-        let query = inner.as_written(&raw).map_err(without_position);
+        let query = match redoubt_sql::is_stored_tree(text) {
+            true => inner.read_stored(crate::stored::Kind::Query, text),
+            false => inner.query_in_sql(text),
+        };
         self.depth = inner.depth;
         query
+    }
+
+    #[inline(never)]
+    fn query_in_sql(&mut self, text: &str) -> PgResult<Box<Query>> {
+        // Positions in the view's text mean nothing in the statement's.
+        self.as_written(&redoubt_sql::parse_stored_query(text)?).map(Box::new).map_err(without_position)
     }
 }
 
@@ -100,4 +110,17 @@ pub fn without_position(error: PgError) -> PgError {
         plain = plain.hint(hint);
     }
     plain
+}
+
+/// What stands for a view within itself.
+#[inline(never)]
+fn nulls_for(view: &Relation) -> Box<Query> {
+    let nulls = view.desc.attrs.iter().map(|column| TargetEntry {
+        expr: Expr::Const { value: redoubt_functions::Datum::Null, ty: crate::assign::column_type(column) },
+        name: column.name.clone(),
+        junk: false,
+        target_attno: 0,
+        origin: (0, 0),
+    });
+    Box::new(Query { target_list: nulls.collect(), ..crate::setop::placeholder() })
 }

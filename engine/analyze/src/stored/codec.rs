@@ -68,6 +68,10 @@ pub(crate) trait Node: Sized {
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self>;
 
+    fn read_boxed(reader: &mut Reader<'_, '_>) -> PgResult<Box<Self>> {
+        Self::read(reader).map(Box::new)
+    }
+
     /// The value of a field that is left out.
     fn omitted() -> Option<Self> {
         None
@@ -302,7 +306,7 @@ impl<T: Node> Node for Box<T> {
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
-        T::read(reader).map(Box::new)
+        T::read_boxed(reader)
     }
 }
 

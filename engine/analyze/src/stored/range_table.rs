@@ -70,6 +70,11 @@ impl Node for Query {
     }
 
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
+        Self::read_boxed(reader).map(|query| *query)
+    }
+
+    /// Views within views recurse through here, so no query lies on the stack.
+    fn read_boxed(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
         let mut rest = reader.rest;
         let query = reader.analyzer.in_level(|analyzer| {
             analyzer.env.check_interrupts()?;
@@ -77,13 +82,19 @@ impl Node for Query {
             inner.sign('(')?;
             let (ctes, entries) = (inner.field("ctes")?, inner.field("rtable")?);
             inner.sign(')')?;
-            let mut query = Query { ctes, ..Fields::read(&mut inner)? };
+            let mut query = read_clauses(&mut inner)?;
+            query.ctes = ctes;
             rest = &rest[rest.len() - inner.rest.len()..];
             analyzer.restore_range_table(&mut query, entries).map(|()| query)
         });
         reader.rest = rest;
         query
     }
+}
+
+#[inline(never)]
+fn read_clauses(reader: &mut Reader<'_, '_>) -> PgResult<Box<Query>> {
+    <Query as Fields>::read(reader).map(Box::new)
 }
 
 impl Node for Cte {
