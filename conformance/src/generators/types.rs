@@ -20,12 +20,15 @@ pub const GENERATOR: Generator = Generator { name: "types", cases: FAMILIES.len(
 
 /// Statements over the same tables.
 const ROUND_CASES: usize = 40;
+/// For PostgreSQL, which loses rows where it prunes partitions below a Memoize node.
+const PLAIN_PLANS: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
 /// What may be switched off on Redoubt.
 const METHODS: [&str; 8] =
     ["hashjoin", "mergejoin", "nestloop", "hashagg", "sort", "seqscan", "indexscan", "bitmapscan"];
 
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
     let mut both = SideBySide::new(servers, DEFINITIONS)?;
+    both.theirs.query(PLAIN_PLANS);
     let (mut dice, mut tally) = (Dice::new(seed), Tally::default());
     for (first, family) in (0..cases).step_by(ROUND_CASES).zip(FAMILIES.iter().cycle()) {
         let mut round = Round::new(family, &mut dice);

@@ -102,6 +102,9 @@ impl<'a> Round<'a> {
         match hole {
             "a" | "b" | "c" => self.operand(hole),
             "column" => self.one_of(self.family.types, '|').into(),
+            // PostgreSQL's actions reach other keys' rows if only the referencing column ignores case.
+            "referenced" if self.family.types.contains("caseless") => self.expand("{type} COLLATE caseless"),
+            "referenced" => self.fill("column"),
             "type" => self.one_of(self.family.types, '|').split(' ').next().unwrap_or_default().into(),
             // Only a value's first spelling is valid in every type.
             "literal" => {

@@ -93,9 +93,9 @@ pub const OF_KEYS: &[&str] = &[
 ];
 
 pub const OF_FOREIGN_KEYS: &[&str] = &[
-    "CREATE TABLE p (id int, k {column} UNIQUE); INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT DO NOTHING; \
+    "CREATE TABLE p (id int, k {referenced} UNIQUE); INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT DO NOTHING; \
      CREATE TABLE f (id int, k {column} REFERENCES p (k) ON DELETE {CASCADE|SET NULL|RESTRICT}); \
      INSERT INTO f SELECT id, k FROM a WHERE id < {3|13}; DELETE FROM p WHERE id = {1|5}; SELECT id, k IS NULL FROM f",
-    "CREATE TABLE p (id int, k {column} UNIQUE); INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT DO NOTHING; \
+    "CREATE TABLE p (id int, k {referenced} UNIQUE); INSERT INTO p SELECT id, k FROM a ORDER BY id ON CONFLICT DO NOTHING; \
      CREATE TABLE f AS SELECT id, k FROM b WHERE id < 4; ALTER TABLE f ADD FOREIGN KEY (k) REFERENCES p (k)",
 ];
