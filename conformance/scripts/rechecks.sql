@@ -64,6 +64,11 @@ select * from account a left join lateral (select a.visits + account as sum from
 :meanwhile
 delete from account a where exists (select from member m where m.team = 0 and m.account = a.id);
 select count(*) from account where id < 2;
+-- A subquery without FROM is joined anew, unless it is volatile.
+\setenv CHANGE 'update account set visits = 1 where id = 3'
+:meanwhile
+select * from account a left join (select 1 as x) s on x = visits, lateral (select nextval('ticket') + id offset 0) t (n)
+  where id = 3 for update of a;
 -- A job is claimed from a partitioned table.
 create table job (id int primary key, state int, visits int) partition by range (id);
 create table job_old partition of job for values from (0) to (2);

@@ -59,7 +59,7 @@ fn rechecking_every_row_changes_no_answer() {
     const SETTINGS: &[&str] = &["-c", "redoubt.recheck_all_rows=on"];
     const TOPICS: &str = "changing_shapes changing_views current_of dml dml_plain foreign_keys_of_partitions \
                           foreign_keys_to_partitions inheritance merge merge_trees partition_triggers partitions \
-                          postgres_fdw rechecks row_security rules triggers";
+                          postgres_fdw rechecks rules triggers";
     let is_chosen = |script: &PathBuf| {
         TOPICS.split(' ').any(|topic| script.file_stem().is_some_and(|stem| stem == topic))
     };

@@ -9,6 +9,7 @@ use crate::modify::{MarkedRow, Recheck, SourceMark};
 use crate::node::{NodeId, NodeKind};
 use crate::program::{Program, Step};
 use crate::range::RangeKind;
+use redoubt_analyze::query::Expr;
 use redoubt_functions::{Datum, Oid};
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ impl Builder<'_> {
         let mut open = vec![input];
         while let Some(id) = open.pop() {
             let kind = &self.nodes[id.index()].kind;
-            match kind.scanned_range().filter(|_| !self.is_simple_lateral(level, kind)) {
+            match kind.scanned_range().filter(|_| !self.is_run_again(level, kind)) {
                 Some(range) => {
                     items.entry(self.ranges[range].parent.unwrap_or(range)).or_default().push((id, range))
                 }
@@ -35,15 +36,23 @@ impl Builder<'_> {
         Recheck { marks, written: Default::default(), is_forced: self.ctx.settings.rechecks_all_rows }
     }
 
-    /// Whether a node scans a LATERAL subquery that only joins and filters. PostgreSQL pulls those up even below an outer
-    /// join, so they see the new version of the row beside them. Their own FROM items are marked instead.
-    fn is_simple_lateral(&self, level: &Level, kind: &NodeKind) -> bool {
+    /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins and
+    /// filters. PostgreSQL pulls those up even below an outer join. Their own FROM items are marked instead.
+    fn is_run_again(&self, level: &Level, kind: &NodeKind) -> bool {
         let &NodeKind::SubqueryScan { child, range } = kind else { return false };
-        level.from.contains(range)
-            && level.rtable[self.local_index[range]].lateral
-            && matches!(self.ranges[range].kind, RangeKind::Subquery)
-            && !self.nodes[child.index()].output.iter().any(is_volatile)
-            && self.only_joins(child)
+        let top = &self.nodes[child.index()];
+        let may_be_volatile = |expr: &Expr| match expr {
+            Expr::Var(var) => matches!(self.ranges[var.rt].kind, RangeKind::Computed(_)),
+            _ => is_volatile(expr),
+        };
+        if !level.from.contains(range)
+            || !matches!(self.ranges[range].kind, RangeKind::Subquery)
+            || top.output.iter().any(may_be_volatile)
+        {
+            return false;
+        }
+        matches!(top.kind, NodeKind::Result { child: None, once: None })
+            || level.rtable[self.local_index[range]].lateral && self.only_joins(child)
     }
 
     fn only_joins(&self, id: NodeId) -> bool {
