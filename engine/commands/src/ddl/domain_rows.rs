@@ -44,10 +44,15 @@ pub(super) fn check_rows_of_domain(
         let attribute = &table.desc.attrs[column.attnum as usize - 1];
         let (name, from) = (quote_identifier(&attribute.name), qualified(tx, &table)?);
         let base = scope.catalog().base_type(attribute.type_oid, -1)?.0;
-        let base = scope.catalog().format_type(base, None, &[11])?;
+        let base = scope.catalog().format_type(base, Some(-1), &[11])?;
         let (is_violated, what, code) = match violation {
             Violation::Null => (
-                !query_latest(tx, &format!("SELECT 1 FROM ONLY {from} WHERE {name} IS NULL"), 1)?.is_empty(),
+                !query_latest(
+                    tx,
+                    &format!("SELECT 1 FROM ONLY {from} WHERE {name} IS NOT DISTINCT FROM NULL"),
+                    1,
+                )?
+                .is_empty(),
                 "contains null values",
                 code::NOT_NULL_VIOLATION,
             ),

@@ -41,6 +41,7 @@ fn run_latest(tx: Transaction<'_>, dml: &DmlStatement, limit: usize) -> PgResult
     const PG_CATALOG: Oid = 11;
     let mut scope = StatementScope::new(tx, tx.txn().latest_snapshot()?)?;
     scope.path = vec![PG_CATALOG];
+    scope.validates = true;
     let planned = tx.plan_under(&scope, dml, &Params::fixed(Vec::new()), Origin::Server)?;
     scope.check_may_call(&planned.guarded_functions)?;
     let env = scope.env();
@@ -61,8 +62,11 @@ fn run_latest(tx: Transaction<'_>, dml: &DmlStatement, limit: usize) -> PgResult
 /// # Errors
 /// `23502` when it has.
 pub(crate) fn check_no_nulls(tx: Transaction<'_>, table: &Relation, column: &str) -> PgResult<()> {
-    let text =
-        format!("SELECT 1 FROM ONLY {} WHERE {} IS NULL", qualified(tx, table)?, quote_identifier(column));
+    let text = format!(
+        "SELECT 1 FROM ONLY {} WHERE {} IS NOT DISTINCT FROM NULL",
+        qualified(tx, table)?,
+        quote_identifier(column)
+    );
     // What is said of a foreign table's rows is believed.
     if table.kind == 'f' || query_latest(tx, &text, 1)?.is_empty() {
         return Ok(());
