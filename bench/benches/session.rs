@@ -78,7 +78,7 @@ fn run(session: &mut Session, client: &mut Output<Nobody, Nobody>, statement: &s
 
 /// Does what writing to a client would: empties the buffer, which stays.
 fn take_answer(client: &Output<Nobody, Nobody>, look: impl FnOnce(&[u8])) {
-    let (mut buffer, _, drain) = client.take().expect("an answer");
+    let (mut buffer, drain) = client.take(1).expect("an answer");
     look(&buffer);
     buffer.clear();
     client.written(buffer, drain);
