@@ -105,3 +105,44 @@ fn a_timeout_reaches_into_a_scan_of_dead_rows() {
         (1..8000).contains(&(blocks(client) - before))
     });
 }
+
+/// The answer to `sql`, which has to wait for a transaction that has run `before` and goes on with `after`.
+fn answer_behind(port: u16, before: &str, sql: &str, after: &str) -> String {
+    let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::session(port));
+    assert_eq!(ask(&mut holder, &format!("BEGIN; {before}")), "");
+    begin(&mut waiter, sql);
+    wait_until(sql, || ask(&mut holder, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
+    assert_eq!(ask(&mut holder, &format!("{after}; COMMIT")), "", "{sql}");
+    gist(&waiter.until_ready())
+}
+
+#[test]
+fn a_migration_does_not_deadlock_with_the_users_of_a_view() {
+    let server = start("view-locks", &[]);
+    let create = "CREATE VIEW v AS SELECT n FROM t";
+    server.psql(&format!("CREATE TABLE t AS SELECT 1 AS n; {create}"));
+    let migrate = format!("DROP VIEW IF EXISTS v; ALTER TABLE t ALTER n TYPE bigint; {create}");
+    for (before, sql) in [
+        ("LOCK v IN SHARE MODE", "UPDATE v SET n = 1 RETURNING n"),
+        ("DROP VIEW v", "SELECT n FROM v"),
+        ("DROP VIEW v", "SELECT (SELECT n FROM v FOR UPDATE)"),
+        ("LOCK t", "SELECT v.n FROM t, v"),
+    ] {
+        assert_eq!(answer_behind(server.port, before, sql, &migrate), "1", "{sql}");
+    }
+}
+
+#[test]
+fn a_query_reads_the_first_refresh_that_it_has_waited_for() {
+    let server = start("first-refresh", &[]);
+    server.psql("CREATE MATERIALIZED VIEW m AS SELECT 1 WITH NO DATA");
+    assert_eq!(answer_behind(server.port, "REFRESH MATERIALIZED VIEW m", "TABLE m", ""), "1");
+}
+
+#[test]
+fn a_refresh_reads_the_definition_that_it_has_waited_for() {
+    let server = start("refresh-replans", &[]);
+    server.psql("CREATE VIEW v AS SELECT 1; CREATE MATERIALIZED VIEW m AS TABLE v");
+    let replace = "CREATE OR REPLACE VIEW v AS SELECT 2";
+    assert_eq!(answer_behind(server.port, replace, "REFRESH MATERIALIZED VIEW m; TABLE m", ""), "2");
+}

@@ -252,7 +252,19 @@ impl<'s> Transaction<'s> {
         for other in plan.others() {
             any_new |= self.lock_tables(scope, other)?;
         }
-        for range in &plan.ranges {
+        let mut views = plan
+            .permissions
+            .iter()
+            .filter(|used| used.relkind == 'v' && used.relid >= FIRST_NORMAL_OID)
+            .peekable();
+        for (at, range) in plan.ranges.iter().enumerate() {
+            // A view comes before its tables, or this would deadlock with whoever drops it in order to alter them.
+            while let Some(view) = views.next_if(|view| view.range <= at) {
+                let writes =
+                    view.perms.0 & (Perms::INSERT.0 | Perms::DELETE.0) != 0 || !view.modified.is_empty();
+                let mode = if writes { LockMode::RowExclusive } else { LockMode::AccessShare };
+                any_new |= self.lock_relation(scope, view.relid, mode)?;
+            }
             let RangeKind::Relation { relid, .. } = range.kind else { continue };
             // What is done to a table is done to those that inherit from it.
             let of = match range.parent.map(|parent| &plan.ranges[parent].kind) {
@@ -269,14 +281,12 @@ impl<'s> Transaction<'s> {
             any_new |= self.lock_relation(scope, relid, mode)?;
             if let Some(relation) = scope.catalog().relation_by_oid(relid)? {
                 self.check_not_others_temporary(scope, &relation)?;
-                check_populated(&relation)?;
+                if check_populated(&relation).is_err() {
+                    // The lock may have waited for its first REFRESH.
+                    let now = StatementScope::latest(self)?.catalog().relation_by_oid(relid)?;
+                    now.map_or(Ok(()), |relation| check_populated(&relation))?;
+                }
             }
-        }
-        // Of a view, only its permission is left in the plan.
-        for used in
-            plan.permissions.iter().filter(|used| used.relid >= FIRST_NORMAL_OID && !reads(plan, used.relid))
-        {
-            any_new |= self.lock_relation(scope, used.relid, LockMode::AccessShare)?;
         }
         for node in &plan.nodes {
             let NodeKind::ModifyTable(modify) = &node.kind else { continue };

@@ -21,7 +21,6 @@ use redoubt_exec::Changes;
 use redoubt_exec::Relations;
 use redoubt_functions::Oid;
 use redoubt_sql::tree::{CreateTableAs, CreateTableAsSource, DmlStatement, ObjectName};
-use redoubt_statement::executor::Origin;
 use redoubt_statement::run::Planned;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{store_view, with_analysis};
@@ -200,11 +199,7 @@ fn has_key(tx: Transaction<'_>, view: &Relation) -> PgResult<bool> {
 
 fn plan_of_view(tx: Transaction<'_>, view: &Relation) -> PgResult<Planned> {
     let dml = redoubt_sql::parse_stored_query(view.view_definition().unwrap_or_default())?;
-    let scope = StatementScope::current(tx)?;
-    let planned = tx.plan_under(&scope, &dml, &Params::fixed(Vec::new()), Origin::Client)?;
-    tx.check_privileges(&scope, &planned)?;
-    tx.lock_tables(&scope, &planned.plan)?;
-    Ok(planned)
+    tx.plan(&dml, &Params::fixed(Vec::new()))
 }
 
 fn set_populated(tx: Transaction<'_>, view: Oid, populated: bool) -> PgResult<()> {
