@@ -57,3 +57,6 @@ select lag(nextval('tickets')) over () from generate_series(1, 3);
 -- The arguments of a built-in function in SQL stay in their own query.
 select col_description(unnest(array[1, 2]), 1) is null;
 select col_description(grouping(id), 1) is null from orders group by rollup (id);
+-- ORDER BY repeats a window call of SELECT DISTINCT.
+select distinct count(*) over (partition by g / 3) from generate_series(1, 6) g order by count(*) over (partition by g / 3) desc;
+select distinct count(*) over (partition by g / 3) from generate_series(1, 6) g order by count(*) over (partition by g / 2);

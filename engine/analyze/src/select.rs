@@ -73,11 +73,14 @@ impl Analyzer<'_> {
         let quals = self.condition(select.where_clause.as_ref(), Place::Where, "WHERE")?;
         let having = self.condition(select.having.as_ref(), Place::Having, "HAVING")?;
         // ORDER BY first: grouping and DISTINCT take over its operators.
-        let sort = self.sort_clause(&query.order_by, &mut targets, Place::OrderBy)?;
+        let mut sort = self.sort_clause(&query.order_by, &mut targets, Place::OrderBy)?;
         let (group_by, grouping_sets) = self.group_clause(select, &mut targets, &sort)?;
         let distinct = match &select.distinct {
             None => None,
-            Some(ast::Distinct::All) => Some(self.distinct_clause(&mut targets, &sort)?),
+            Some(ast::Distinct::All) => {
+                self.sort_by_shown_windows(&mut sort, &mut targets)?;
+                Some(self.distinct_clause(&mut targets, &sort)?)
+            }
             Some(ast::Distinct::On(exprs)) => Some(self.distinct_on_clause(exprs, &mut targets, &sort)?),
         };
         let (limit_offset, limit_count) = self.limits(&query.limit)?;

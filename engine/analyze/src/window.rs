@@ -46,6 +46,34 @@ impl Analyzer<'_> {
         Ok(())
     }
 
+    /// Points the keys of ORDER BY that repeat a window call of the select list to that column, as DISTINCT demands.
+    /// Only analyzed definitions can be compared.
+    pub(crate) fn sort_by_shown_windows(
+        &mut self,
+        sort: &mut [SortGroup],
+        targets: &mut Targets,
+    ) -> PgResult<()> {
+        if !self.level().has_window_funcs || sort.iter().all(|key| !targets.entries[key.target].junk) {
+            return Ok(());
+        }
+        self.window_clauses(targets)?;
+        let windows = &self.level().windows;
+        let mut exprs = Vec::from_iter(targets.entries.iter().map(|entry| entry.expr.clone()));
+        for expr in &mut exprs {
+            visit::rewrite(expr, 0, &mut |node, depth| {
+                if let (Expr::WindowFunc(call), 0) = (node, depth) {
+                    let first = windows.iter().position(|window| same_window(window, &windows[call.window]));
+                    call.window = first.unwrap_or(call.window);
+                }
+                depth == 0
+            });
+        }
+        for key in sort.iter_mut().filter(|key| targets.entries[key.target].junk) {
+            key.target = exprs.iter().position(|expr| *expr == exprs[key.target]).unwrap_or(key.target);
+        }
+        Ok(())
+    }
+
     fn window_clause(
         &mut self,
         spec: &ast::WindowSpec,

@@ -61,6 +61,8 @@ pub(crate) struct Builder<'a> {
     pub param_numbers: usize,
     /// Subqueries compiled into the expressions of each level under construction, innermost last.
     pub trails: Vec<Vec<SubPlanId>>,
+    /// For about how many rows the node under construction computes its expressions: its own, or an input's if more.
+    pub expression_rows: f64,
     /// The last one that was given out.
     pub last_identity: Identity,
     /// The plans of each written subquery: one, unless rewrites have put its copies over different columns.
@@ -115,9 +117,12 @@ impl ChildColumns {
 }
 
 /// A stored WITH query while the statement is planned.
+#[derive(Default)]
 pub(crate) struct CteState {
     /// Its definition, with ranges numbered; taken when it is planned.
     pub definition: Option<Cte>,
+    /// Of one that reads outer columns, once planned.
+    pub correlated: Option<Box<CorrelatedCte>>,
     /// The plan.
     pub plan: Option<CtePlan>,
     /// Estimated rows, once planned.
@@ -128,6 +133,16 @@ pub(crate) struct CteState {
     pub total_cost: f64,
     /// Of a recursive one: the slot that stands for its working table's contents.
     pub work: Option<Slot>,
+}
+
+/// What it takes to plan a WITH query again over other outer columns.
+pub(crate) struct CorrelatedCte {
+    /// As it was numbered.
+    pub definition: Cte,
+    /// Where its range-table entries were before any was pulled up.
+    pub places: Vec<(usize, usize)>,
+    /// What stands for its outer columns, and the store that was planned over that.
+    pub stores: Vec<(Vec<Expr>, usize)>,
 }
 
 /// A reference to a column of a range-table entry.
@@ -173,6 +188,7 @@ impl<'a> Builder<'a> {
             prunable_partitions: Cell::new(0),
             has_pages: Cell::new(false),
             copy_condition: None,
+            expression_rows: 0.0,
             last_identity: Identity::default(),
             planned_sublinks: BTreeMap::new(),
             proc_costs: RefCell::default(),

@@ -338,6 +338,8 @@ impl Node for HashJoinState {
                 (self.table, self.batches) = (None, None);
                 self.inner.rescan(x, changed)?;
             }
+            // The scan before did not get to build it, but nodes below may keep rows of an earlier one.
+            None if depends => self.inner.rescan(x, changed)?,
             None => {}
         }
         self.outer.rescan(x, changed)

@@ -81,10 +81,11 @@ impl LevelPlanner<'_, '_> {
             }
             RteKind::Function { .. } => BaseKind::Function,
             RteKind::Values(rows) => BaseKind::Values { rows: rows.len() },
-            RteKind::Cte { index, self_reference, .. } => {
-                let (number, work_table) = (*index, *self_reference);
+            RteKind::Cte { index, self_reference, outer, .. } => {
+                let (mut number, work_table) = (*index, *self_reference);
                 if !work_table {
-                    self.builder.plan_cte(number)?;
+                    number = self.builder.store_for(number, outer.clone())?;
+                    self.builder.ranges[range].kind = crate::range::RangeKind::Cte(number);
                 }
                 BaseKind::Cte { number, work_table }
             }

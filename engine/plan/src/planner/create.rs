@@ -26,7 +26,9 @@ use std::rc::Rc;
 impl Builder<'_> {
     /// Makes a path of a level a subtree of the plan.
     pub(crate) fn create(&mut self, level: &Level, path: &Path) -> PgResult<NodeId> {
+        let rows_above = std::mem::replace(&mut self.expression_rows, path.rows);
         let id = self.create_node(level, path)?;
+        self.expression_rows = rows_above.max(path.rows);
         // A projection is part of the node that it is computed on.
         if !matches!(path.kind, PathKind::Compute { .. }) {
             self.nodes[id.index()].estimate =

@@ -3,10 +3,12 @@
 use super::inspect;
 use super::level::{LevelPlanner, PlannedLevel};
 use super::path;
-use crate::builder::Builder;
+use super::sublink::outer_columns;
+use crate::builder::{Builder, CorrelatedCte, CteState};
 use crate::slot::{Slot, SlotSet};
 use crate::subplan::CtePlan;
 use redoubt_analyze::query::*;
+use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
@@ -17,9 +19,47 @@ impl Builder<'_> {
         self.plan_level(query, 0.0)
     }
 
+    /// The store that a reference to a WITH query reads. Rewrites do not reach the definition, only the reference's `inputs`:
+    /// there an outer column may have become a group's key, or a column of the row that is written.
+    pub(super) fn store_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
+        if inputs.is_empty() || self.ctes[number].changes_data() {
+            return self.plan_cte(number).map(|()| number);
+        }
+        if let Some(definition) = self.ctes[number].definition.take() {
+            let places = self.places_of(&definition.query);
+            self.ctes[number].correlated =
+                Some(Box::new(CorrelatedCte { definition, places, stores: Vec::new() }));
+        }
+        let unused = self.ctes.len();
+        let known = self.ctes[number].correlated.as_mut().expect("its first reference has made it");
+        if let Some((_, store)) = known.stores.iter().find(|(over, _)| *over == inputs) {
+            return Ok(*store);
+        }
+        let (mut cte, places) = (known.definition.clone(), known.places.clone());
+        let written = outer_columns(&cte.query);
+        visit::rewrite_query(&mut cte.query, 0, &mut |node, _| {
+            let Expr::Var(var) = *node else { return true };
+            let is_same = |column: &Expr| matches!(column, Expr::Var(own) if (own.rt, own.attno) == (var.rt, var.attno));
+            if let Some(at) = written.iter().position(is_same) {
+                *node = inputs[at].clone();
+            }
+            false
+        });
+        let store = if known.stores.is_empty() { number } else { unused };
+        known.stores.push((inputs, store));
+        self.ctes.extend((store == unused).then(CteState::default));
+        self.restore_places(&places);
+        self.plan_store(number, store, cte).map(|()| store)
+    }
+
     /// Plans a WITH query, at its first use.
-    pub(crate) fn plan_cte(&mut self, number: usize) -> PgResult<()> {
+    fn plan_cte(&mut self, number: usize) -> PgResult<()> {
         let Some(cte) = self.ctes[number].definition.take() else { return Ok(()) };
+        self.plan_store(number, number, cte)
+    }
+
+    /// All stores of a recursive query use the working table of its `number`.
+    fn plan_store(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
         let query = *cte.query;
         let command = query.command;
         if command != CommandType::Select {
@@ -37,7 +77,7 @@ impl Builder<'_> {
         let columns = self.output_slots(root, &planned)?;
         self.subplan_numbers += 1;
         let plan_number = self.subplan_numbers;
-        let state = &mut self.ctes[number];
+        let state = &mut self.ctes[store];
         (state.rows, state.width, state.total_cost) = (path.rows, path.width, path.total);
         state.plan = Some(CtePlan {
             name: cte.name,
@@ -53,8 +93,7 @@ impl Builder<'_> {
     /// Plans the data-modifying WITH queries that nothing reads: they run all the same.
     pub(crate) fn plan_unread_changes(&mut self) -> PgResult<()> {
         for number in 0..self.ctes.len() {
-            let definition = &self.ctes[number].definition;
-            if definition.as_ref().is_some_and(|cte| cte.query.command != CommandType::Select) {
+            if self.ctes[number].changes_data() {
                 self.plan_cte(number)?;
             }
         }
@@ -87,6 +126,15 @@ impl Builder<'_> {
         }
         self.project_row(root, outputs)?;
         Ok(slots)
+    }
+}
+
+impl CteState {
+    fn changes_data(&self) -> bool {
+        let written = self.definition.as_ref().map(|cte| cte.query.command);
+        written
+            .or(self.plan.as_ref().map(|plan| plan.command))
+            .is_some_and(|command| command != CommandType::Select)
     }
 }
 

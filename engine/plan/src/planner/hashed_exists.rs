@@ -14,6 +14,8 @@ use redoubt_error::PgResult;
 
 /// Kilobytes of a page.
 const PAGE_KB: f64 = 8.0;
+/// For so many outer rows a scan each is bearable. For more, PostgreSQL hashes too, whatever the conditions are.
+const FEW_ROWS: f64 = 20.0;
 
 impl Builder<'_> {
     /// The hashed form of a subquery, if it has one that pays.
@@ -58,7 +60,7 @@ impl Builder<'_> {
             });
             tests.push(test);
         }
-        if rest.iter().any(may_rely_on_link) {
+        if self.expression_rows <= FEW_ROWS && rest.iter().any(may_rely_on_link) {
             return Ok(None);
         }
         query.jointree.quals = Some(Expr::And(rest));

@@ -61,7 +61,9 @@ impl Builder<'_> {
         // Pulling up moves the range-table entries of this copy of the query; another starts from what the query says.
         let places = self.places_of(&link.query);
         self.trails.push(Vec::new());
+        let rows = std::mem::take(&mut self.expression_rows);
         let planned = self.plan_sublink_level(link);
+        self.expression_rows = rows;
         self.trails.pop();
         self.restore_places(&places);
         planned
@@ -104,6 +106,9 @@ impl Builder<'_> {
         let kind = self.sublink_kind(link, root, &columns, hashed)?;
         let is_read_again = matches!(kind, SubPlanKind::Quantified { .. } | SubPlanKind::RowCompare { .. });
         let is_volatile = super::inspect::is_volatile_query(&link.query);
+        if is_volatile && correlated {
+            self.read_outer_keys(root, &link.query)?;
+        }
         let root = if is_read_again && !correlated { self.keeping_rows(root, is_volatile) } else { root };
         // Subqueries inside it have got their numbers before.
         self.subplan_numbers += 1;
@@ -129,6 +134,21 @@ impl Builder<'_> {
             tests: link.tests.iter().map(|test| Expr::Call(Box::new(test.call.clone()))).collect(),
         });
         Ok(SubPlanId(self.subplans.len() as u32 - 1))
+    }
+
+    /// A sort leaves out a key that is an outer column. Yet `ORDER BY random(), outer.id` has to run for each outer row.
+    fn read_outer_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
+        let (outside, mut read) = (outer_ranges(query), Vec::new());
+        visit::each_query(&mut query.clone(), 0, &mut |query, _| {
+            for key in query.sort.iter().chain(&query.group_by) {
+                super::inspect::each_var(&query.target_list[key.target].expr, &mut |var| {
+                    if outside.contains(var.rt) {
+                        read.push((Expr::Var(*var), self.new_slot()));
+                    }
+                });
+            }
+        });
+        self.project(root, &read)
     }
 
     /// A node that has the rows of this one, and computes them once.

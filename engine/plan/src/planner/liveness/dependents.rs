@@ -6,6 +6,7 @@
 
 use super::{Effect, children};
 use crate::node::{NodeKind, Plan};
+use crate::program::Step;
 use crate::slot::SlotSet;
 use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::CommandType;
@@ -48,7 +49,9 @@ fn arguments(plan: &Plan, effects: &[Option<Effect>]) -> Vec<Option<SlotSet>> {
     while let Some((id, mut supplier, mut supplied)) = pending.pop() {
         let node = &plan.nodes[id.index()];
         supplied.intersect_with(&node.external);
-        for call in effects[id.index()].iter().flat_map(|effect| &effect.calls) {
+        let mut calls = effects[id.index()].as_ref().map_or_else(Vec::new, |effect| effect.calls.clone());
+        while let Some(call) = calls.pop() {
+            calls.extend(left_calls(&plan.subplans[call.index()].kind));
             let mut own = plan.subplans[call.index()].external.clone();
             // Callers under different suppliers may be at different outer rows.
             if *first_suppliers[call.index()].get_or_insert(supplier) == supplier {
@@ -67,6 +70,17 @@ fn arguments(plan: &Plan, effects: &[Option<Effect>]) -> Vec<Option<SlotSet>> {
         }
     }
     arguments
+}
+
+/// The subqueries on the left side of IN and the like. They see the row of the node that asks for the comparison.
+fn left_calls(kind: &SubPlanKind) -> impl Iterator<Item = SubPlanId> {
+    let steps = match kind {
+        SubPlanKind::Quantified { left, .. }
+        | SubPlanKind::RowCompare { left, .. }
+        | SubPlanKind::HashedAny { left, .. } => &left.steps[..],
+        SubPlanKind::Exists | SubPlanKind::Scalar | SubPlanKind::Array { .. } => &[],
+    };
+    steps.iter().filter_map(|step| if let Step::SubPlan { id, .. } = step { Some(*id) } else { None })
 }
 
 fn supplied_by(kind: &NodeKind) -> SlotSet {
