@@ -51,3 +51,13 @@ analyze tagged;
 create function plan_of(query text) returns setof text language plpgsql as $$ begin return query execute 'explain ' || query; end $$;
 select bool_or(line like '%hashed SubPlan%') from plan_of(
   'select * from tagged t where id < 0 or exists (select from tagged u where u.id = t.id and u.tag::int > 5)') line;
+-- Each partition has its own rows in ON CONFLICT.
+create table parted (id int primary key, n int) partition by list (id);
+create table parted_1 partition of parted for values in (1);
+create table parted_2 partition of parted for values in (2);
+insert into parted values (1, 1), (2, 2);
+insert into parted values (1, 10), (2, 20) on conflict (id) do update
+  set n = (with c as materialized (select parted.n + excluded.n) table c) returning n;
+-- An outer column among the keys needs no sorting.
+set enable_hashagg = off;
+select (select w.id from wide w group by w.id, i.id order by 1 limit 1) from item i where id < 3;

@@ -225,7 +225,9 @@ impl PartialEq for RteKind {
                 Function { functions: b, with_ordinality: y },
             ) => (a, x) == (b, y),
             (Values(a), Values(b)) => a == b,
-            (Cte { index: a, levels_up: x, .. }, Cte { index: b, levels_up: y, .. }) => (a, x) == (b, y),
+            (Cte { index: a, levels_up: x, outer: p, .. }, Cte { index: b, levels_up: y, outer: q, .. }) => {
+                (a, x, p) == (b, y, q)
+            }
             (Join, Join) | (Excluded, Excluded) => true,
             _ => false,
         }

@@ -107,6 +107,14 @@ impl Verifier<'_> {
         match kind {
             _ if is_empty(kind) => Ok(self.variable.clone()),
             NodeKind::NestedLoop(join) => self.supplied(join.inner, &self.supplied(join.outer, outer)?),
+            // A bounded sort reads the volatile count that its Limit has computed.
+            NodeKind::Limit(limit) => {
+                let mut outer = outer.clone();
+                outer.union_with(&self.phases[id.index()].making.writes);
+                let mut all = self.kept(limit.child, &outer)?;
+                all.union_with(&outer);
+                Ok(all)
+            }
             NodeKind::Append { .. } | NodeKind::MergeAppend(_) | NodeKind::RecursiveUnion(_) => {
                 let (mut outer, mut common, mut keys) =
                     (outer.clone(), self.variable.clone(), SlotSet::new());

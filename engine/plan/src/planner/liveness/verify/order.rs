@@ -28,14 +28,16 @@ struct Need {
 }
 
 pub(super) fn verify(plan: &Plan) -> PgResult<()> {
-    let needs = Vec::from_iter(plan.nodes.iter().flat_map(|node| needs(&node.kind)));
+    let needs = Vec::from_iter(
+        plan.nodes.iter().flat_map(|node| needs(&node.kind).into_iter().map(move |need| (node, need))),
+    );
     if needs.is_empty() {
         return Ok(());
     }
     let classes = Classes::of(plan);
-    for Need { input, keys, is_grouping } in needs {
+    for (node, Need { input, keys, is_grouping }) in needs {
         let Some(order) = order_of(plan, input) else { continue };
-        let outer = &plan.nodes[input.index()].external;
+        let outer = &node.external;
         let (keys, order) = (classes.deciding(&keys, outer), classes.deciding(&order, outer));
         let is_met = order.get(..keys.len()).is_some_and(|leading| match is_grouping {
             true => keys.iter().all(|key| leading.iter().any(|own| own.0 == key.0)),
