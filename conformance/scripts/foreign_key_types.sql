@@ -95,3 +95,17 @@ insert into slot values ('a', '2023-05-01');
 insert into booking values ('a ', '2023-05-01');
 update slot set room = 'b', day = day + 366;
 table booking;
+-- An action needs no privilege on the schema of a domain's base type.
+begin;
+create role parcel_owner;
+create schema hidden;
+create type hidden.code as (number int);
+create domain depot_code as hidden.code;
+create table depot (code depot_code primary key);
+create table parcel (depot depot_code references depot on delete cascade);
+insert into depot values ('(1)'), ('(2)');
+insert into parcel table depot;
+alter table parcel owner to parcel_owner;
+delete from depot where (code).number = 1;
+table parcel;
+rollback;

@@ -98,6 +98,10 @@ set app.clock = 1;
 insert into token values (1, 5);
 set app.clock = 9;
 select id from token where expires <= current_setting('app.clock')::int;
+-- Its immutable conjuncts still exclude a table.
+create table visit (site int, at timestamptz);
+create table visit_1 (check (site = 1 and at < now())) inherits (visit);
+explain (costs off) select * from visit where site = 2;
 
 -- A user's hashable operator is called, in IN as in a join.
 create function same_size(int, int) returns bool language plpgsql immutable strict as 'begin return abs($1) = abs($2); end';

@@ -2,7 +2,7 @@
 
 use super::CatalogView;
 use redoubt_error::{PgError, PgResult};
-use redoubt_functions::{Attribute, Oid, quote_identifier};
+use redoubt_functions::{Attribute, Oid, quote_identifier, types};
 
 impl CatalogView<'_> {
     /// A condition that applies exactly this operator, under the referenced column's collation. Each operand is its
@@ -30,8 +30,12 @@ impl CatalogView<'_> {
     /// Without the cast, another operator of the same name might fit better.
     fn key_operand(&self, (text, column): (&str, &Attribute), declared: Oid) -> PgResult<String> {
         let type_of = |oid| self.type_by_oid(oid)?.ok_or_else(|| missing("type", oid));
-        let is_polymorphic = type_of(declared)?.row.typtype == 'p';
-        let wanted = if is_polymorphic { self.base_type(column.type_oid, -1)?.0 } else { declared };
+        let wanted = match declared {
+            types::ANYENUM => self.base_type(column.type_oid, -1)?.0,
+            // Other polymorphic operators accept domains. Naming the base type would need USAGE on its schema.
+            _ if type_of(declared)?.row.typtype == 'p' => column.type_oid,
+            _ => declared,
+        };
         if wanted == column.type_oid {
             return Ok(text.to_owned());
         }

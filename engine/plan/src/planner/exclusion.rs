@@ -59,14 +59,16 @@ impl LevelPlanner<'_, '_> {
         }
         let mut known = Vec::new();
         for constraint in self.builder.ctx.catalog.table_constraints(relid)? {
-            if !self.holds_for_stored_rows(&constraint.expr) {
-                continue;
+            let mut parts = Vec::new();
+            conjuncts(over_range(&constraint.expr, range), &mut parts);
+            parts.retain(|part| self.holds_for_stored_rows(part));
+            for part in parts {
+                let expr = self.spelled_out(&part)?;
+                if self.has_other_hash(&expr, &wanted)? {
+                    return Ok(true);
+                }
+                known.push(Known { expr, never_null: constraint.never_null });
             }
-            let expr = self.spelled_out(&over_range(&constraint.expr, range))?;
-            if self.has_other_hash(&expr, &wanted)? {
-                return Ok(true);
-            }
-            known.push(Known { expr, never_null: constraint.never_null });
         }
         // Conditions may contradict each other as well.
         known.extend(wanted.iter().map(|expr| Known { expr: expr.clone(), never_null: true }));
