@@ -102,6 +102,11 @@ select id from token where expires <= current_setting('app.clock')::int;
 create table visit (site int, at timestamptz);
 create table visit_1 (check (site = 1 and at < now())) inherits (visit);
 explain (costs off) select * from visit where site = 2;
+-- So does a list of varchar values, which compare as text.
+create table outlet (region varchar(9));
+create table outlet_north (check (region in ('no', 'se'))) inherits (outlet);
+create table outlet_south (check (region in ('es', 'it'))) inherits (outlet);
+explain (costs off) select * from outlet where region = 'it';
 
 -- A user's hashable operator is called, in IN as in a join.
 create function same_size(int, int) returns bool language plpgsql immutable strict as 'begin return abs($1) = abs($2); end';

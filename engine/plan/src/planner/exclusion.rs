@@ -15,6 +15,7 @@ use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_functions::collation::nests_bpchar_domain;
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::rc::Rc;
 
@@ -240,7 +241,12 @@ impl LevelPlanner<'_, '_> {
 
     fn elements_of(&self, call: &Call, any: bool) -> PgResult<Option<Expr>> {
         let CallForm::Operator { oid, .. } = call.form else { return Ok(None) };
-        let values = match strip_relabel(&call.args[1]) {
+        let mut list = Cow::Borrowed(strip_relabel(&call.args[1]));
+        // Constraints are not folded, and `varchar IN (...)` casts its whole array.
+        if matches!(*list, Expr::ArrayCoerce { .. }) {
+            self.builder.fold(list.to_mut())?;
+        }
+        let values = match &*list {
             Expr::Const { value: Datum::Array(array), ty } if array.elems.len() <= MAX_ELEMENTS => {
                 let element = self.builder.ctx.env.type_info(ty.type_oid)?.map_or(0, |info| info.elem);
                 let ty = ColumnType { type_oid: element, typmod: -1, collation: ty.collation };
