@@ -106,6 +106,7 @@ pub(crate) fn run(start: &Start) -> Result<(), Box<dyn Error>> {
     let source =
         Location::parse(source.trim_end(), dir).map_err(|error| format!("{PRIMARY_FILE}: {error}"))?;
     let _lock = DirectoryLock::acquire(&folder)?;
+    directory::upgrade(dir)?;
     let origin = Arc::new(Origin::open(&folder)?);
     let mirror = Mirror::open(origin.clone(), source.clone())?;
     let following = Following::start(origin, mirror, source, settings.int(Parameter::Port) as u16)?;

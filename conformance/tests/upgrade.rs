@@ -114,11 +114,37 @@ fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
             String::from_utf8_lossy(&[output.stderr, output.stdout].concat()),
             "5|2|1|1|free|1|f|2|(public.g(z) = 1)|(public.g(z) = 1)|(z > 0)\n"
         );
+        server.psql("ALTER TABLE lists RENAME a TO items");
+        let error =
+            server.try_psql("INSERT INTO lists VALUES ('{2}')").expect_err("the index has its old keys");
+        assert!(error.contains("one_of_each_length"), "{error}");
+        server.psql("INSERT INTO short (items, c) VALUES ('{2}', 'X') ON CONFLICT (nullif(c, '')) DO UPDATE SET items = '{3}'");
+        assert_eq!(server.psql("TABLE lists"), "{3}|1|x");
         // What could not be bound is tried again at the next start.
         server.psql("DROP FUNCTION twin(int, int)");
         assert_eq!(server.stop(), Some(0));
         assert_eq!(Server::start(&dir).psql("ALTER FUNCTION twin RENAME TO single; TABLE ambiguous"), "1");
     }
+}
+
+#[test]
+fn a_standby_of_format_3_is_marked_and_reads_definitions_that_are_not_bound() {
+    let dir = unpack("format-3-definitions");
+    let (new, mut restore) = (dir.with_file_name("new"), Command::new(redoubt_conformance::redoubt_binary()));
+    restore.args(["restore", "--standby", "--from"]).arg(&dir).arg("-D").arg(&new);
+    assert!(restore.status().expect("the binary starts").success());
+    let version = new.join("REDOUBT_VERSION");
+    fs::write(&version, "3\nembedded\n").expect("written");
+    assert_eq!(Server::start(&new).psql("SELECT n FROM lists WHERE pg_catalog.cardinality(a) = 1"), "1");
+    assert_eq!(fs::read_to_string(version).expect("a cluster"), "4\nembedded\n");
+}
+
+#[test]
+fn a_child_with_the_name_of_its_parent_inherits_a_check_of_the_whole_row() {
+    let server = Server::start(&scratch_dir("namesake"));
+    server.psql("CREATE TABLE t (a int, CONSTRAINT whole CHECK (t::text <> '(1)')); CREATE SCHEMA s");
+    server.psql("CREATE TABLE s.t () INHERITS (t); INSERT INTO s.t VALUES (2)");
+    assert!(server.try_psql("INSERT INTO s.t VALUES (1)").expect_err("it is checked").contains("whole"));
 }
 
 #[test]

@@ -23,6 +23,20 @@ CREATE MATERIALIZED VIEW m AS TABLE s.v;
 \c postgres
 ALTER DATABASE closed ALLOW_CONNECTIONS false;
 ALTER DATABASE closed SET default_transaction_read_only = on;
+-- The overload at the end means nothing to these, and must not after an upgrade.
+CREATE EXTENSION citext;
+CREATE TABLE lists (a int[] CHECK (cardinality(a) = 1), n int GENERATED ALWAYS AS (cardinality(a)) STORED, c citext,
+    CHECK (c = 'X' AND cardinality(a) = 1)) PARTITION BY LIST (cardinality(a));
+CREATE TABLE short PARTITION OF lists FOR VALUES IN (1);
+CREATE UNIQUE INDEX one_of_each_length ON short (cardinality(a));
+CREATE UNIQUE INDEX ON short (nullif(c, ''));
+INSERT INTO lists (a, c) VALUES ('{1}', 'x');
+CREATE FUNCTION cardinality(int[]) RETURNS int IMMUTABLE RETURN 99;
+-- Reading this view's constant raises an error.
+CREATE FUNCTION passes(int) RETURNS bool RETURN true;
+CREATE DOMAIN passed AS int CHECK (passes(VALUE));
+CREATE VIEW raising AS SELECT '{1}'::passed[];
+CREATE OR REPLACE FUNCTION passes(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN RAISE ''refused''; END';
 -- This one cannot be read any more.
 CREATE FUNCTION twin(int) RETURNS int RETURN 1;
 CREATE VIEW ambiguous AS SELECT twin(1);

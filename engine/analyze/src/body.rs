@@ -71,6 +71,7 @@ impl RoutineBody {
             return Self::analyze(&Self::parse(text)?, context).map(Some).map_err(crate::without_position);
         }
         let (mut analyzer, parts) = (context.analyzer(), split_expressions(text));
+        analyzer.allows_circles = true;
         let (is_atomic, returns): (bool, Vec<bool>) = analyzer.read_stored(Kind::Body, &parts[0])?;
         let read =
             |(part, is_return): (&Arc<str>, bool)| Ok((analyzer.read_stored(Kind::Query, part)?, is_return));

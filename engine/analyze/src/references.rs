@@ -134,6 +134,10 @@ fn note(node: &mut Expr, found: &mut Vec<ObjectAddress>) {
     if let Expr::Call(call) = node {
         call.clear_defaults();
     }
+    // A child's row as its parent's has the columns that the parent has when it is read, and needs none of them.
+    if let Some(row) = crate::parent_row::converted_row(node) {
+        *node = Expr::Relabel { arg: Box::new(row.clone()), ty: node.ty(), explicit: true };
+    }
     let node = &*node;
     found.extend(visit::own_calls(node).map(|call| called(&call.form, call.proc_oid)));
     match node {

@@ -63,7 +63,7 @@ impl Rule {
     /// Those of reading the catalogs.
     pub fn read(row: &PgRewrite, relation: &Relation, context: AnalyzeContext<'_>) -> PgResult<Rule> {
         let path = context.path;
-        context.analyzer().stored_rule(relation, row, path)
+        Analyzer { allows_circles: true, ..context.analyzer() }.stored_rule(relation, row, path)
     }
 
     /// Its actions but NOTIFY.

@@ -82,6 +82,9 @@ impl Analyzer<'_> {
     /// A stored expression, over the range table of the current level.
     pub(crate) fn stored_expression(&mut self, stored: &ast::StoredExpr) -> PgResult<Expr> {
         let mut expr: Expr = self.read_stored(Kind::Expression, &stored.text)?;
+        if let Some(sql) = self.sql_for_namesake(stored, &expr)? {
+            return self.expr(&redoubt_sql::parse_expression(&sql)?, self.place());
+        }
         let mut result = Ok(());
         visit::rewrite(&mut expr, 0, &mut |node, depth| {
             if let Expr::Var(var) = node
@@ -93,6 +96,19 @@ impl Analyzer<'_> {
             true
         });
         result.map(|()| expr)
+    }
+
+    /// Unlike in PostgreSQL, a table inherits a condition over the whole row of a parent with the same name.
+    fn sql_for_namesake(&mut self, stored: &ast::StoredExpr, expr: &Expr) -> PgResult<Option<String>> {
+        let Some(source) = stored.copied_from else { return Ok(None) };
+        let source = self.relation_must(source)?;
+        let is_namesake = self.level().rtable.first().is_some_and(|entry| entry.alias == source.name);
+        if !is_namesake || !crate::references_of(expr).columns.contains(&0) {
+            return Ok(None);
+        }
+        let printer =
+            crate::DeparseContext { catalog: self.catalog, env: self.env, path: self.path, pretty: false };
+        printer.stored_expression(&stored.text, Some(&*source)).map(Some)
     }
 
     /// A column of an expression that is copied from another table becomes this table's of the same name.

@@ -268,7 +268,11 @@ impl Analyzer<'_> {
             let entry = &query.rtable[rt];
             if entry.perms_relid != 0 && matches!(entry.kind, RteKind::Subquery(_)) {
                 let clause = locking_of(&entry.alias, strength, wait);
-                self.locking_clause(query, &clause)?;
+                let locked = self.locking_clause(query, &clause);
+                // Like a circle, a view that cannot be locked any more must still be shown and dumped.
+                if !self.allows_circles {
+                    locked?;
+                }
             }
         }
         Ok(())

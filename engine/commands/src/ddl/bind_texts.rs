@@ -7,12 +7,13 @@ use redoubt_analyze::{
     stored,
 };
 use redoubt_catalog::ddl::{Ddl, DependencyKind, ObjectAddress, PG_CATALOG, class};
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::{
     PgAttrdef, PgConstraint, PgIndex, PgPartitionedTable, PgPolicy, PgProc, PgPublicationRel, PgRewrite,
     PgStatisticExt, PgTrigger, PgType,
 };
 use redoubt_catalog::{index_oids, join_expressions, split_expressions};
-use redoubt_error::PgResult;
+use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use redoubt_sql::{is_stored_tree, parse_expression, parse_stored_query};
 use redoubt_statement::scope::StatementScope;
@@ -70,29 +71,73 @@ struct Text<'a> {
     binder: &'a Binder<'a>,
     holder: ObjectAddress,
     sql: &'a str,
-    path: Vec<Oid>,
+    path: &'a [Oid],
+    /// Whether to refuse functions and operators that `pg_depend` does not list for it.
+    only_recorded: bool,
+}
+
+/// Where formats 2 and 3 looked for the names in a definition when they ran it.
+#[derive(Clone, Copy, PartialEq)]
+enum Path {
+    Catalog,
+    /// Also in its relation's schema: views and column defaults.
+    OwnSchema,
+}
+
+/// Whether the definition is at fault and not the server. A constant of a domain runs checks, which may raise anything.
+fn is_of_definition(error: &PgError) -> bool {
+    !matches!(&error.code().as_str()[..2], "08" | "40" | "53" | "55" | "57" | "58" | "XX")
 }
 
 impl Binder<'_> {
     /// Calls `bind` if there is a definition and it is SQL. `table` is what it belongs to, or 0.
     fn each(
         &self,
+        holder: (Oid, Oid),
+        table: Oid,
+        sql: Option<&str>,
+        bind: impl FnMut(&Text<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
+        self.each_under(Path::Catalog, holder, table, sql, bind)
+    }
+
+    /// SQL has no place for the schema of the operator in USING, NULLIF, CASE and IS DISTINCT FROM.
+    fn equality_schemas(&self, holder: ObjectAddress) -> PgResult<Vec<Oid>> {
+        let mut schemas = Vec::new();
+        for row in self.ddl.dependencies_of(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR) {
+            let operator = self.scope.catalog().operator_by_oid(row.refobjid)?;
+            schemas.extend(operator.filter(|one| &*one.oprname == "=").map(|one| one.oprnamespace));
+        }
+        Ok(schemas)
+    }
+
+    fn each_under(
+        &self,
+        path: Path,
         (class, oid): (Oid, Oid),
         table: Oid,
         sql: Option<&str>,
-        bind: impl FnOnce(&Text<'_>) -> PgResult<()>,
+        mut bind: impl FnMut(&Text<'_>) -> PgResult<()>,
     ) -> PgResult<()> {
         let Some(sql) = sql.filter(|sql| oid >= self.first && !is_stored_tree(sql)) else { return Ok(()) };
-        let (holder, mut path) = (ObjectAddress::new(class, oid), vec![PG_CATALOG]);
-        // SQL has no place for the schema of the operator in USING, NULLIF, CASE and IS DISTINCT FROM.
-        for row in self.ddl.dependencies_of(holder)?.iter().filter(|row| row.refclassid == class::OPERATOR) {
-            path.extend(
-                self.scope.catalog().operator_by_oid(row.refobjid)?.map(|operator| operator.oprnamespace),
-            );
+        let holder = ObjectAddress::new(class, oid);
+        let schema = self.scope.catalog().relation_by_oid(table)?.map(|table| table.namespace);
+        // Rows were indexed, routed and checked under this path. Another schema may hold a closer overload.
+        let used: Vec<Oid> =
+            [PG_CATALOG].into_iter().chain(schema.filter(|_| path == Path::OwnSchema)).collect();
+        let mut wider = [used.clone(), self.equality_schemas(holder)?].concat();
+        let mut attempt =
+            |path: &[Oid], only_recorded| bind(&Text { binder: self, holder, sql, path, only_recorded });
+        let mut result = attempt(&wider, wider != used);
+        if wider != used && result.as_ref().is_err_and(is_of_definition) {
+            result = attempt(&used, false);
         }
-        path.extend(self.scope.catalog().relation_by_oid(table)?.map(|table| table.namespace));
-        match bind(&Text { binder: self, holder, sql, path }) {
-            Err(error) if matches!(&error.code().as_str()[..2], "0A" | "22" | "23" | "3F" | "42" | "54") => {
+        wider.extend(schema);
+        if result.as_ref().is_err_and(is_of_definition) {
+            result = attempt(&wider, false);
+        }
+        match result {
+            Err(error) if is_of_definition(&error) => {
                 let object = self.ddl.describe(holder)?;
                 tracing::warn!(object, error = error.message(), "a definition cannot be read and stays SQL");
                 self.is_complete.set(false);
@@ -128,10 +173,16 @@ impl Binder<'_> {
                 text.set("typdefaultbin", text.over(None)?)
             })?;
         }
-        for row in catalog.scan::<PgAttrdef>()? {
-            self.each((class::ATTRDEF, row.oid), row.adrelid, Some(&row.adbin), |text| {
-                let (table, raw) = (self.scope.relation(row.adrelid)?, parse_expression(text.sql)?);
-                let column = &table.desc.attrs[row.adnum as usize - 1];
+        for row in catalog
+            .scan::<PgAttrdef>()?
+            .iter()
+            .filter(|row| row.oid >= self.first && !is_stored_tree(&row.adbin))
+        {
+            let table = self.scope.relation(row.adrelid)?;
+            let column = &table.desc.attrs[row.adnum as usize - 1];
+            let path = if column.generated == 0 { Path::OwnSchema } else { Path::Catalog };
+            self.each_under(path, (class::ATTRDEF, row.oid), row.adrelid, Some(&row.adbin), |text| {
+                let raw = parse_expression(text.sql)?;
                 let expr = text.analyzed(|context| match column.generated {
                     0 => analyze_default(&raw, column, context),
                     _ => analyze_generated(&raw, column, &shape_of(&table), context),
@@ -169,10 +220,7 @@ impl Binder<'_> {
         for row in catalog.scan::<PgTrigger>()? {
             self.each((class::TRIGGER, row.oid), 0, row.tgqual.as_deref(), |text| {
                 let (table, raw) = (self.scope.relation(row.tgrelid)?, parse_expression(text.sql)?);
-                text.set(
-                    "tgqual",
-                    text.stored(&[analyze_when(&raw, &table, &self.scope.env(), &text.path)?])?,
-                )
+                text.set("tgqual", text.stored(&[analyze_when(&raw, &table, &self.scope.env(), text.path)?])?)
             })?;
         }
         Ok(())
@@ -223,7 +271,8 @@ impl Binder<'_> {
 
     fn rules(&self) -> PgResult<()> {
         for row in self.scope.catalog().scan::<PgRewrite>()? {
-            self.each((class::REWRITE, row.oid), row.ev_class, Some(&row.ev_action), |text| {
+            let path = if row.ev_type == '1' { Path::OwnSchema } else { Path::Catalog };
+            self.each_under(path, (class::REWRITE, row.oid), row.ev_class, Some(&row.ev_action), |text| {
                 if row.ev_type == '1' {
                     let query =
                         text.analyzed(|context| analyze_for_names(&parse_stored_query(text.sql)?, context))?;
@@ -245,7 +294,7 @@ impl Binder<'_> {
 
 impl Text<'_> {
     fn analyzed<T>(&self, analyze: impl FnOnce(AnalyzeContext<'_>) -> PgResult<T>) -> PgResult<T> {
-        analysis_under(self.binder.scope, &self.path, analyze)
+        analysis_under(self.binder.scope, self.path, analyze)
     }
 
     fn over_table(&self, table: Oid) -> PgResult<Arc<str>> {
@@ -267,6 +316,20 @@ impl Text<'_> {
     }
 
     fn needs(&self, objects: Vec<ObjectAddress>) -> PgResult<()> {
+        if self.only_recorded {
+            let known = self.binder.ddl.dependencies_of(self.holder)?;
+            let is_new = |need: &ObjectAddress| {
+                [class::PROC, class::OPERATOR].contains(&need.class)
+                    && need.object >= FIRST_NORMAL_OID
+                    && !known.iter().any(|row| (row.refclassid, row.refobjid) == (need.class, need.object))
+            };
+            if objects.iter().any(is_new) {
+                return Err(PgError::new(
+                    code::AMBIGUOUS_FUNCTION,
+                    "a name finds another function than it did",
+                ));
+            }
+        }
         add_dependencies(&self.binder.ddl, self.holder, objects)
     }
 

@@ -97,7 +97,7 @@ fn columns_of_type(
         }
         let Some(table) = catalog.relation_by_oid(row.objid)? else { continue };
         let attribute = &table.desc.attrs[row.objsubid as usize - 1];
-        if table.kind == 'c' {
+        if table.kind == 'c' || inside && table.kind == 'v' {
             columns_of_type(scope, table.class.reltype, true, domain, found)?;
         } else if inside {
             let message = format!(

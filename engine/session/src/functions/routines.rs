@@ -288,19 +288,6 @@ fn option_words(env: &Env<'_>, row: &PgProc) -> PgResult<Vec<String>> {
     Ok(words)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::split_list;
-
-    #[test]
-    fn lists_are_split_at_outermost_commas() {
-        let check = |text: &str, expect: &[&str]| assert_eq!(split_list(text), expect, "{text}");
-        check("1, 'a,b', f(1, 2)", &["1", "'a,b'", "f(1, 2)"]);
-        check("'it''s, so'", &["'it''s, so'"]);
-        check("ARRAY[1,2]\u{1}3", &["ARRAY[1,2]", "3"]);
-    }
-}
-
 /// Splits a list at its outermost commas.
 fn split_list(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
@@ -321,4 +308,17 @@ fn split_list(text: &str) -> Vec<String> {
         parts.last_mut().expect("there is always one").push(c);
     }
     parts.into_iter().map(|part| part.trim().to_string()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split_list;
+
+    #[test]
+    fn lists_are_split_at_outermost_commas() {
+        let check = |text: &str, expect: &[&str]| assert_eq!(split_list(text), expect, "{text}");
+        check("1, 'a,b', f(1, 2)", &["1", "'a,b'", "f(1, 2)"]);
+        check("'it''s, so'", &["'it''s, so'"]);
+        check("ARRAY[1,2], 3", &["ARRAY[1,2]", "3"]);
+    }
 }
