@@ -113,7 +113,7 @@ fn look_after(instance: &Arc<Instance>, database: Oid, tables: &[(TableKey, Coun
         if !vacuum && !analyze {
             continue;
         }
-        session.begin_message();
+        session.begin_work();
         session.report_running(&format!(
             "autovacuum: {} {}",
             if vacuum { "VACUUM" } else { "ANALYZE" },

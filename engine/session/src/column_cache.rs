@@ -37,7 +37,7 @@ impl Instance {
 
 fn renew_table(instance: &Arc<Instance>, TableId { database, relation }: TableId) -> PgResult<()> {
     let Some(mut session) = Session::start_worker(instance, USER, database)? else { return Ok(()) };
-    session.begin_message();
+    session.begin_work();
     session.report_running("renewing the column cache");
     session.lifeline().attend(|| {
         let tx = session.tx();

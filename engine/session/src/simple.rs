@@ -72,11 +72,16 @@ impl Session {
         })
     }
 
-    /// A message has arrived: the clock is read, and a cancel that came too late is forgotten.
+    /// A client's message has arrived.
     pub(crate) fn begin_message(&mut self) {
+        self.has_client = true;
+        self.begin_work();
+    }
+
+    /// For a message or a background job: the clock is read, and a cancel that came too late is forgotten.
+    pub(crate) fn begin_work(&mut self) {
         self.facts.statement_timestamp_us = timestamp::now_us();
         self.facts.backend.interrupts().clear(Interrupt::Cancel);
-        self.has_client = true;
         self.observe_asynchronous_commits();
         self.adopt_reloaded_settings();
         self.withdraw_slot_snapshot();

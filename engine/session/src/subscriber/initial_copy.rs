@@ -31,7 +31,7 @@ pub(super) fn copy_tables(
         .ok_or_else(violation)?;
     let remote = Rc::new(RefCell::new(remote));
     for table in tables.iter().filter(|table| table.srsubstate == 'i') {
-        session.begin_message();
+        session.begin_work();
         session.tx().lock_relation(
             &Definition::lock(session, row.oid)?,
             table.srrelid,
