@@ -208,7 +208,9 @@ fn table(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
     let oid = object(env, RegKind::Class, object_arg)?;
     let wanted = wanted(list.as_str()?, AclObject::Table)?;
     match env.catalog.relation_by_oid(oid)? {
-        Some(_) if who != 0 && env.catalog.is_superuser(who)? => Ok(Datum::Bool(true)),
+        Some(_) if who != 0 && env.catalog.is_superuser(who)? => {
+            Ok(Datum::Bool(wanted.iter().any(|one| one.privileges != Privileges::NONE)))
+        }
         Some(relation) => Ok(Datum::Bool(any_held(&wanted, relation_held(env, who, &relation)?))),
         None => Ok(Datum::Null),
     }
