@@ -35,5 +35,6 @@ revoke execute on function secret from public;
 set role pg_monitor;
 prepare echo (int) as select $1;
 execute echo (secret());
+reset role;
 -- Nobody has the obsolete privilege RULE.
 select has_table_privilege('pg_class', 'RULE');
