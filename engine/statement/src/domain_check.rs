@@ -30,8 +30,8 @@ struct Rules {
     names: Vec<Arc<str>>,
     /// What the conditions call.
     functions: Vec<Oid>,
-    /// One output per name. Taken out while they are being checked: a condition may use the domain itself.
-    checks: Option<RowEvaluator>,
+    /// One per name. Taken out while they are being checked: a condition may use the domain itself.
+    checks: Option<Vec<RowEvaluator>>,
 }
 
 impl Rules {
@@ -39,6 +39,21 @@ impl Rules {
     fn is_free(&self) -> bool {
         self.checks.is_some() || self.names.is_empty()
     }
+}
+
+/// Later checks do not run: they may fail on a value that an earlier one refuses.
+fn first_violated(
+    checks: &mut [RowEvaluator],
+    context: &ExecContext<'_>,
+    value: &Datum,
+) -> PgResult<Option<usize>> {
+    for (at, check) in checks.iter_mut().enumerate() {
+        check.evaluate(context, std::slice::from_ref(value))?;
+        if matches!(check.output(0), Datum::Bool(false)) {
+            return Ok(Some(at));
+        }
+    }
+    Ok(None)
 }
 
 impl StatementEnv<'_> {
@@ -59,16 +74,12 @@ impl StatementEnv<'_> {
         let Some(mut checks) = rules.lock().checks.take() else { return Ok(()) };
         let storage = self.scope.storage();
         let context = ExecContext { env: self, storage: &storage };
-        let computed = checks.evaluate(&context, std::slice::from_ref(value));
-        let failed = computed.map(|()| {
-            let rules = rules.lock();
-            let failed = |at: &usize| matches!(checks.output(*at), Datum::Bool(false));
-            (0..rules.names.len()).find(failed).map(|at| rules.names[at].clone())
-        });
+        let failed = first_violated(&mut checks, &context, value);
         rules.lock().checks = Some(checks);
         match failed? {
             None => Ok(()),
-            Some(name) => {
+            Some(at) => {
+                let name = rules.lock().names[at].clone();
                 let shown = self.type_name(domain, -1)?;
                 let message = format!("value for domain {shown} violates check constraint \"{name}\"");
                 refuse(code::CHECK_VIOLATION, message).map_err(|error| error.constraint(&*name))
@@ -134,7 +145,11 @@ impl StatementEnv<'_> {
                 params: None,
                 tuple_fraction: 0.0,
             };
-            rules.checks = Some(RowEvaluator::new(plan_row(&exprs, &desc, &planner)?));
+            let mut checks = Vec::with_capacity(exprs.len());
+            for expr in &exprs {
+                checks.push(RowEvaluator::new(plan_row(std::slice::from_ref(expr), &desc, &planner)?));
+            }
+            rules.checks = Some(checks);
         }
         Ok(rules)
     }

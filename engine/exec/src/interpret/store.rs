@@ -94,6 +94,7 @@ fn in_slice(old: &Datum, element: u32, indexes: &Indexes, new: &Datum, frame: &[
     let bounds = bounds?;
     let source = match new {
         // There is nothing to take the elements from.
+        Datum::Null if old.is_null() => return Ok(Datum::Array(Arc::new(ArrayValue::empty(element)))),
         Datum::Null => return Ok(old.clone()),
         Datum::Array(source) => source,
         other => return Err(other.mismatch("array")),
