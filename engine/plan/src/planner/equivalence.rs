@@ -74,6 +74,12 @@ impl EquivalenceClass {
         self.members.push(member);
     }
 
+    /// The member that is this expression. A constant below an outer join does not count: above the join it keeps its
+    /// value where the other members are NULL.
+    pub(crate) fn member_for(&self, expr: &Expr) -> Option<&Member> {
+        self.members.iter().find(|member| !(member.constant && self.below_outer) && same(&member.expr, expr))
+    }
+
     /// A member computed from these relations alone, for sorting a path by the class.
     pub(crate) fn member_within(&self, relids: &RelSet) -> Option<&Member> {
         self.members.iter().find(|member| !member.constant && member.relids.is_subset_of(relids))
@@ -119,10 +125,7 @@ impl LevelPlanner<'_, '_> {
                 && !class.volatile
                 && class.collation == collation
                 && class.families.iter().any(|family| families.contains(family))
-                && class
-                    .members
-                    .iter()
-                    .any(|member| !(member.constant && class.below_outer) && same(&member.expr, expr))
+                && class.member_for(expr).is_some()
         })
     }
 
@@ -147,6 +150,9 @@ impl LevelPlanner<'_, '_> {
         let families = equality.families.clone();
         let left_member = self.member(left, equality.left_type);
         let right_member = self.member(right, equality.right_type);
+        if below_outer && (self.may_stay_non_null(&left_member) || self.may_stay_non_null(&right_member)) {
+            return Ok(false);
+        }
         // A shared constant does not make columns equal across an outer join.
         let find = |member: &Member| match below_outer && member.constant {
             true => None,
@@ -178,6 +184,13 @@ impl LevelPlanner<'_, '_> {
         self.classes[class].sources.push(clause.clone());
         self.classes[class].below_outer |= below_outer;
         Ok(true)
+    }
+
+    /// Whether a member may have a value where an outer join has made its columns NULL, as `coalesce(x, 0)` does. An
+    /// order by it is then no order by the other members.
+    fn may_stay_non_null(&self, member: &Member) -> bool {
+        let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.locals.contains(var.rt));
+        !member.constant && !super::inspect::yields_null(&member.expr, &is_local)
     }
 
     fn member(&self, expr: &Expr, type_oid: Oid) -> Member {

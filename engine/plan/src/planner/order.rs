@@ -159,10 +159,7 @@ impl LevelPlanner<'_, '_> {
         let stripped = super::equivalence::strip_relabel(expr);
         let relids = self.local_relids(&alias);
         for class in &mut self.classes {
-            let Some(member) = class.members.iter().find(|member| crate::equal::same(&member.expr, stripped))
-            else {
-                continue;
-            };
+            let Some(member) = class.member_for(stripped) else { continue };
             let type_oid = member.type_oid;
             class.relids.add(&relids);
             class.members.push(super::equivalence::Member {

@@ -4,7 +4,7 @@
 //! column, and leaves out keys that are constant. So slots that the plan equates or copies form one class, and a class
 //! that may be constant or holds a computed value is left out of both orders.
 
-use super::{children, invalid};
+use super::{children, invalid, is_empty};
 use crate::aggregate::AggStrategy;
 use crate::join::JoinType;
 use crate::node::{GroupKey, NodeId, NodeKind, Plan, SortKey};
@@ -31,7 +31,8 @@ pub(super) fn verify(plan: &Plan) -> PgResult<()> {
     let needs = Vec::from_iter(
         plan.nodes.iter().flat_map(|node| needs(&node.kind).into_iter().map(move |need| (node, need))),
     );
-    if needs.is_empty() {
+    // Scans and joins that cannot have a row are not in the plan, nor are the equalities that they would have tested.
+    if needs.is_empty() || plan.nodes.iter().any(|node| is_empty(&node.kind)) {
         return Ok(());
     }
     let classes = Classes::of(plan);
