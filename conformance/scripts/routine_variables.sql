@@ -105,3 +105,6 @@ do $$ begin raise using errcode = 'unique_violation'; end $$;
 do $$ declare c cursor for select 'a'::text collate "en-x-icu" t, 1::required d; begin
   for r in c loop raise notice '% %', r.t < 'B', pg_typeof(r.d); end loop;
 end $$;
+
+-- A NULL slice makes a NULL array empty.
+do $$ declare a int[]; begin a[1:2] := null; raise notice '%', a; end $$;

@@ -335,9 +335,12 @@ impl Machine<'_> {
         let new = match place {
             Place::Slice(bounds) => {
                 let source = self.cast(value.datum, value.ty, (base, typmod))?;
-                // Nothing is stored of a NULL in the place of a slice.
-                let Datum::Array(source) = source else { return Ok(old.clone()) };
-                assign_slice(&array, bounds, &source)?
+                match source {
+                    Datum::Array(source) => assign_slice(&array, bounds, &source)?,
+                    // Nothing is stored of a NULL in the place of a slice, but a NULL array becomes empty.
+                    _ if old.is_null() => ArrayValue::empty(info.elem),
+                    _ => return Ok(old.clone()),
+                }
             }
             Place::Element(subscripts) => {
                 let part = if rest.is_empty() { Datum::Null } else { element_at(&array, subscripts) };

@@ -46,7 +46,8 @@ pub(crate) struct SqlFunction {
 pub(crate) struct BodyStatement {
     /// What it says.
     pub action: Action,
-    text: String,
+    /// Nothing for a body that is stored as trees.
+    text: Option<String>,
     /// Its plan, and the names and types of its columns.
     ready: Mutex<Option<(Arc<CachedPlan>, Columns)>>,
 }
@@ -65,11 +66,8 @@ type Columns = Arc<[(Arc<str>, Oid)]>;
 /// Those of syntax; `0A000` for what is no query.
 pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     if let Some(stored) = &row.prosqlbody {
-        let statement = |dml| BodyStatement {
-            action: Action::Query(Box::new(dml)),
-            text: format!("-- body of {}", row.proname),
-            ready: Mutex::new(None),
-        };
+        let statement =
+            |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, ready: Mutex::new(None) };
         return Ok(redoubt_analyze::RoutineBody::statements_of(stored)?.into_iter().map(statement).collect());
     }
     let (statements, source) = (redoubt_sql::parse(&row.prosrc)?, &*row.prosrc);
@@ -81,7 +79,7 @@ pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
             (None, StatementKind::Utility(utility)) => Action::Utility(utility),
             _ => return Err(PgError::unsupported(format!("{tag} in a function in language SQL"))),
         };
-        Ok(BodyStatement { action, text: text.unwrap_or(source).into(), ready: Mutex::new(None) })
+        Ok(BodyStatement { action, text: Some(text.unwrap_or(source).into()), ready: Mutex::new(None) })
     };
     statements.into_iter().map(read).collect()
 }
@@ -338,7 +336,7 @@ fn run(
                 Action::Utility(utility) => {
                     let mut meter = NestedMeter::new(env.tx, None);
                     let done = meter.around(|| run_utility(caller, function, utility, args));
-                    done.map(|()| meter.finish(env.tx, 0, || statement.text.clone()))
+                    done.map(|()| meter.finish(env.tx, 0, || statement.text.clone().unwrap_or_default()))
                 }
             };
             done.map_err(|error| {
@@ -412,6 +410,11 @@ fn run_statement(
     let body_env = scope.env();
     let storage = scope.storage();
     let context = ExecContext { env: &body_env, storage: &storage };
+    // Statistics must not fail a call: what cannot be printed is counted under the function's name.
+    let printed = (statement.1.text.is_none() && tx.host.counts_nested()).then(|| {
+        print_stored(&body_env, statement.0, &function.params)
+            .unwrap_or_else(|_| function.row.proname.to_string())
+    });
     let mut execution = Execution::new(plan.clone(), args);
     let gives = is_last && !matches!(function.shape, Shape::Void);
     let mut wants_more = gives;
@@ -428,8 +431,18 @@ fn run_statement(
         }
     }
     let rows = if plan.command == CommandType::Select { fetched } else { execution.processed() };
-    meter.finish(tx, rows, || statement.1.text.clone());
+    meter.finish(tx, rows, || printed.or_else(|| statement.1.text.clone()).unwrap_or_default());
     Ok(())
+}
+
+/// A statement of a stored body as SQL, for `pg_stat_statements`.
+fn print_stored(env: &StatementEnv<'_>, dml: &DmlStatement, params: &Params) -> PgResult<String> {
+    let (catalog, path) = (env.catalog, env.path);
+    let (query, _) = analyze_statement(dml, AnalyzeContext { catalog, env, path, params: params.clone() })?;
+    let body = redoubt_analyze::RoutineBody { is_atomic: true, statements: vec![(query, false)] };
+    let text =
+        redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }.routine_body(&body, None)?;
+    Ok(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string())
 }
 
 /// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
