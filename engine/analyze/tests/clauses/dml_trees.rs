@@ -278,6 +278,8 @@ fn locking() {
         target a = 0.1
         target a = 1.1
         target b = 1.2
+        lock 0 KeyShare Skip
+        lock 1 KeyShare Skip
     "#]],
     );
 }
