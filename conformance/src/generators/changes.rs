@@ -28,6 +28,8 @@ const VIEWS: &[&str] = &["filtered", "checked", "barrier", "instead"];
 /// Targets in which `k` is unique.
 const KEYED: &[&str] = &["plain", "parted", "triggered", "filtered", "checked", "barrier"];
 const MERGED: &[&str] = &["plain", "parted", "listed", "base", "ONLY base", "triggered", "cascading"];
+/// PostgreSQL 15 omits or repeats rows in UPDATE's transition tables when MERGE moves them to another partition.
+const FORGET_MOVED_ROWS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
 const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
 
 fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
@@ -43,6 +45,9 @@ fn run(servers: &Servers, seed: u64, cases: usize) -> Result<Tally, String> {
             let statement = changes.transaction();
             history += &format!(";\n  {statement}");
             let answers = ask(&mut both, &statement);
+            if statement.contains("MERGE") {
+                both.execute(FORGET_MOVED_ROWS)?;
+            }
             let answers = match (answers, both.ask(&contents, sorted_rows)?) {
                 (Answers::Same | Answers::Refused, Answers::Different(what)) => {
                     Answers::Different(format!("the tables afterwards: {what}"))
