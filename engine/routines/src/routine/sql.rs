@@ -437,7 +437,7 @@ fn run_statement(
 
 /// A statement of a stored body as SQL, for `pg_stat_statements`.
 fn print_stored(env: &StatementEnv<'_>, dml: &DmlStatement, params: &Params) -> PgResult<String> {
-    let (catalog, path) = (env.catalog, env.path);
+    let (catalog, path) = (env.catalog, &[PG_CATALOG][..]);
     let (query, _) = analyze_statement(dml, AnalyzeContext { catalog, env, path, params: params.clone() })?;
     let body = redoubt_analyze::RoutineBody { is_atomic: true, statements: vec![(query, false)] };
     let text =
