@@ -412,8 +412,7 @@ fn run_statement(
     let context = ExecContext { env: &body_env, storage: &storage };
     // Statistics must not fail a call: what cannot be printed is counted under the function's name.
     let printed = (statement.1.text.is_none() && tx.host.counts_nested()).then(|| {
-        print_stored(&body_env, statement.0, &function.params)
-            .unwrap_or_else(|_| function.row.proname.to_string())
+        print_stored(&body_env, function, statement.1).unwrap_or_else(|| function.row.proname.to_string())
     });
     let mut execution = Execution::new(plan.clone(), args);
     let gives = is_last && !matches!(function.shape, Shape::Void);
@@ -436,13 +435,17 @@ fn run_statement(
 }
 
 /// A statement of a stored body as SQL, for `pg_stat_statements`.
-fn print_stored(env: &StatementEnv<'_>, dml: &DmlStatement, params: &Params) -> PgResult<String> {
+fn print_stored(env: &StatementEnv<'_>, function: &SqlFunction, statement: &BodyStatement) -> Option<String> {
     let (catalog, path) = (env.catalog, &[PG_CATALOG][..]);
-    let (query, _) = analyze_statement(dml, AnalyzeContext { catalog, env, path, params: params.clone() })?;
-    let body = redoubt_analyze::RoutineBody { is_atomic: true, statements: vec![(query, false)] };
-    let text =
-        redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }.routine_body(&body, None)?;
-    Ok(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string())
+    let context = AnalyzeContext { catalog, env, path, params: function.params.clone() };
+    let mut body = redoubt_analyze::RoutineBody::read(&function.row, context).ok()??;
+    let at = function.statements.iter().position(|other| std::ptr::eq(other, statement))?;
+    let (query, _) = std::mem::take(&mut body.statements).into_iter().nth(at)?;
+    body.statements.push((query, false));
+    let text = redoubt_analyze::DeparseContext { catalog, env, path, pretty: false }
+        .routine_body(&body, None)
+        .ok()?;
+    Some(text.trim_start_matches("BEGIN ATOMIC").trim_end_matches(";\nEND").trim().to_string())
 }
 
 /// The analyzed body of a function, if it is one SELECT that needs no privileges or settings of its own.
