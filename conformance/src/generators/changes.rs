@@ -199,7 +199,9 @@ impl Changes {
                 ),
             };
         }
-        text
+        // PostgreSQL 15 can crash if two actions assign several columns from a subquery.
+        let several = "(t, a) = (SELECT i.t, ";
+        text.replacen(several, "a = (SELECT ", text.matches(several).count().saturating_sub(1))
     }
 
     /// Rows called `s`, in which `k` is unique.
