@@ -72,7 +72,7 @@ test-install:
 	@tools/install-client
 	root=$$(mktemp -d); trap 'rm -rf "$$root"' EXIT; \
 	cargo install --locked --git file://$(CURDIR) --rev $$(git rev-parse HEAD) --root $$root --target-dir $$root/target redoubt; \
-	REDOUBT_BIN=$$root/bin/redoubt cargo test --release --package redoubt-conformance --test package
+	REDOUBT_BIN=$$root/bin/redoubt cargo test --release --package redoubt-conformance --test server package::
 
 advisories:
 	@tools/check-dependencies --fetch
@@ -108,7 +108,7 @@ durability:
 fuzz: build
 	@tools/install-client
 	@REDOUBT_BIN=$(BIN) FUZZ_SEEDS=$(if $(filter-out file undefined,$(origin SEEDS)),$(SEEDS),0..100) \
-	    cargo test --release --workspace --test fuzz
+	    cargo test --release --workspace --test sql fuzz::
 
 clients: build
 	@tools/install-client
@@ -138,7 +138,7 @@ bench: build
 MINUTES ?= 30
 soak:
 	@tools/install-client
-	SOAK_MINUTES=$(MINUTES) cargo test --release --package redoubt-conformance --test soak -- --nocapture
+	SOAK_MINUTES=$(MINUTES) cargo test --release --package redoubt-conformance --test server soak:: -- --nocapture
 
 FAULT_MINUTES ?= 20
 faults: build
@@ -174,7 +174,7 @@ bench-serverless: build
 
 opening: build
 	@tools/install-client
-	@REDOUBT_BIN=$(BIN) REDOUBT_OPENING_MIB=2048 cargo test --quiet --release --package redoubt-conformance --test opening -- --nocapture
+	@REDOUBT_BIN=$(BIN) REDOUBT_OPENING_MIB=2048 cargo test --quiet --release --package redoubt-conformance --test server opening:: -- --nocapture
 
 # Without a seed: a range that takes a minute or two.
 SEEDS ?= 0..200

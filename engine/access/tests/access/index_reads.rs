@@ -1,8 +1,6 @@
 //! What a scan through an index does besides reading: it removes dead entries and fetches pages ahead.
 
-mod common;
-
-use common::{begin, insert, table, via_index};
+use crate::common::{begin, insert, table, via_index};
 use redoubt_access::{BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, KeyRange, Tid, Unique};
 use redoubt_buffer::RelNode;
 use redoubt_txn::{LockWait, Snapshot, Xid};

@@ -1,14 +1,12 @@
 //! Vacuum with everything else going on: rows are found through indexes and by scanning alike, at any snapshot and
 //! after any crash; what is gone makes room.
 
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use common::{Dice, HOT, KEY, NODE, TABLE, all, begin, insert, read, row};
+use crate::common::{Dice, HOT, KEY, NODE, TABLE, all, begin, insert, read, row};
 use redoubt_access::{
     AccessMethod, BTree, BTreeScan, Direction, Engine, FetchBuf, Heap, InsertOptions, KeyRange, Tid,
     TmResult, UpdateOptions, VacuumOptions, VacuumStats,
@@ -190,7 +188,7 @@ fn an_empty_tail_goes_and_the_table_grows_again() {
 
 #[test]
 fn a_table_without_indexes_needs_one_pass() {
-    let (engine, volume, heap) = common::table();
+    let (engine, volume, heap) = crate::common::table();
     let txn = begin(&engine);
     let tids: Vec<Tid> = (0..500).map(|id| insert(&heap, &txn, id, 0)).collect();
     txn.commit().unwrap();

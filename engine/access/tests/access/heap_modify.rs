@@ -1,10 +1,8 @@
 //! Updates, deletions and row locks: who gets what, and what others see.
 
-mod common;
-
 use std::thread;
 
-use common::{HOT, KEY, all, begin, insert, row, table, via_index};
+use crate::common::{HOT, KEY, all, begin, insert, row, table, via_index};
 use redoubt_access::{FetchBuf, Heap, Tid, TmResult, Updated};
 use redoubt_buffer::PageVolume;
 use redoubt_txn::{LockWait, RowLockMode, Txn};
@@ -247,7 +245,7 @@ fn whoever_waited_goes_on_with_the_latest_version() {
             let mut buf = FetchBuf::default();
             let locked =
                 heap.lock_latest(&second, tid, RowLockMode::Update, LockWait::Block, &mut buf).unwrap();
-            (locked, common::read(buf.tuple()))
+            (locked, crate::common::read(buf.tuple()))
         });
         while engine.locks().blockers(second.backend()).is_empty() {
             thread::yield_now();

@@ -1,11 +1,9 @@
 //! Values longer than a page: stored in pieces, shared by versions, gone with the last of them.
 
-mod common;
-
 use std::sync::Arc;
 use std::thread;
 
-use common::{Dice, HOT, NODE, TABLE, begin, desc, table};
+use crate::common::{Dice, HOT, NODE, TABLE, begin, desc, table};
 use redoubt_access::{
     Direction, Engine, FetchBuf, Heap, HeapScan, InsertOptions, Tid, TmResult, TupleRef, VacuumOptions,
     deform, form_tuple,
@@ -230,7 +228,7 @@ fn a_row_changed_where_it_lies_by_many() {
             scope.spawn(|| {
                 for _ in 0..500 {
                     let changed = heap.modify_in_place(tid, 200, |old| {
-                        let (id, amount) = common::read(old);
+                        let (id, amount) = crate::common::read(old);
                         Ok(Some(row(id, amount + 1, "sequence")))
                     });
                     assert!(changed.unwrap().is_some());
@@ -240,7 +238,7 @@ fn a_row_changed_where_it_lies_by_many() {
     });
     let mut buf = FetchBuf::default();
     assert!(heap.fetch_any(tid, &mut buf).unwrap());
-    assert_eq!(common::read(buf.tuple()), (1, 2000));
+    assert_eq!(crate::common::read(buf.tuple()), (1, 2000));
     assert_eq!(heap.modify_in_place(tid, 200, |_| Ok(None)).unwrap(), None);
     let too_long = heap.modify_in_place(tid, 200, |_| Ok(Some(row(1, 1, &text(1, 300)))));
     assert_eq!(too_long.unwrap_err().code().as_str(), "54000");

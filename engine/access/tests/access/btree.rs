@@ -1,14 +1,12 @@
 //! B-trees against a model, alone and under threads; every tree ends by being checked and compared with the log.
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use common::{Dice, begin};
+use crate::common::{Dice, begin};
 use parking_lot::Mutex;
 use redoubt_access::{BTree, BTreeScan, BulkBuilder, Direction, Engine, KeyRange, MAX_ENTRY_BYTES, Tid};
 use redoubt_buffer::{MemVolume, PageVolume, RelNode};

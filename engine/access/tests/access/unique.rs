@@ -1,14 +1,12 @@
 //! Unique indexes: one living row per key, whoever races whom.
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use common::{Dice, HOT, KEY, all, begin, insert, row, table};
+use crate::common::{Dice, HOT, KEY, all, begin, insert, row, table};
 use redoubt_access::{BTree, Engine, Heap, Inserted, Tid, TmResult, Unique};
 use redoubt_buffer::{MemVolume, RelNode};
 use redoubt_error::PgResult;

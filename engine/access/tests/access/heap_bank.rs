@@ -1,14 +1,12 @@
 //! Transfers between accounts by several connections: every snapshot shows the same total, found by scanning and by
 //! following chains; so does every crash. In the end the pool equals what the log makes.
 
-mod common;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use common::{Dice, HOT, KEY, NODE, TABLE, all, begin, read, row, table, via_index};
+use crate::common::{Dice, HOT, KEY, NODE, TABLE, all, begin, read, row, table, via_index};
 use redoubt_access::{Engine, FetchBuf, Heap, InsertOptions, Tid, TmResult};
 use redoubt_error::PgResult;
 use redoubt_txn::{Isolation, LockWait, RowLockMode, Snapshot, Txn};

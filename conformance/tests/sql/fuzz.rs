@@ -27,7 +27,7 @@ impl Fuzzer {
         let bounds: Vec<u64> =
             seeds.split("..").map(|bound| bound.parse().expect("FUZZ_SEEDS=a..b")).collect();
         let server = Server::start(&scratch_dir(name).join("data"));
-        server.psql(include_str!("../fuzz/schema.sql"));
+        server.psql(include_str!("../../fuzz/schema.sql"));
         let mut fuzzer =
             Fuzzer { client: RawClient::session(server.port), server, state: 0, findings: BTreeMap::new() };
         for seed in bounds[0]..bounds[1] {
@@ -142,7 +142,7 @@ fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
 #[test]
 fn sql() {
     Fuzzer::run("fuzz-sql", |fuzzer| {
-        for sample in include_str!("../fuzz/statements.txt").lines() {
+        for sample in include_str!("../../fuzz/statements.txt").lines() {
             fuzzer.try_out(sample.as_bytes(), false, |sql| [parse(sql), message(b'S', b"")].concat());
         }
     });
@@ -153,7 +153,7 @@ fn sql() {
 fn plpgsql() {
     let head = b"CREATE OR REPLACE FUNCTION f(n int) RETURNS SETOF int LANGUAGE plpgsql AS $body$";
     Fuzzer::run("fuzz-plpgsql", |fuzzer| {
-        for sample in include_str!("../fuzz/plpgsql.txt").lines() {
+        for sample in include_str!("../../fuzz/plpgsql.txt").lines() {
             fuzzer
                 .try_out(sample.as_bytes(), false, |body| message(b'Q', &[head, body, b"$body$\0"].concat()));
         }
@@ -163,7 +163,7 @@ fn plpgsql() {
 #[test]
 fn text_and_binary_input_of_types() {
     Fuzzer::run("fuzz-types", |fuzzer| {
-        for line in include_str!("../fuzz/values.txt").lines() {
+        for line in include_str!("../../fuzz/values.txt").lines() {
             let (name, sample) = line.split_once(' ').expect("a type and a value");
             let sql = format!("SELECT $1::{name}, $1::{name}::text");
             let answer = fuzzer.try_out(sample.as_bytes(), false, |text| with_parameter(&sql, text, false));

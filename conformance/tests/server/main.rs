@@ -1,0 +1,21 @@
+//! A server as a whole: installing, starting, logging in, load, crashes and upgrades.
+
+mod authentication;
+mod caches;
+mod devices;
+mod encryption;
+mod flushes;
+mod groups;
+mod inspect;
+mod memory;
+mod opening;
+mod package;
+mod pgbench;
+mod processes_wiped;
+mod readme;
+mod small_log;
+mod soak;
+mod starting;
+mod survival;
+mod upgrade;
+mod wire;

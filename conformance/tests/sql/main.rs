@@ -1,0 +1,19 @@
+//! What statements answer, through real clients.
+
+mod concurrency;
+mod concurrent_ddl;
+mod databases;
+mod differential;
+mod executors;
+mod extensions;
+mod fuzz;
+mod index_methods;
+mod isolation;
+mod orders;
+mod psql;
+mod queries;
+mod ratchet;
+mod scripts;
+mod sequences;
+mod temporary;
+mod value_limits;

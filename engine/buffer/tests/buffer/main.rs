@@ -1,0 +1,4 @@
+//! The buffer pool, and space on the volume.
+
+mod pool;
+mod space;

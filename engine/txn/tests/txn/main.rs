@@ -1,0 +1,4 @@
+//! Locks and visibility.
+
+mod locks;
+mod visibility;
