@@ -1,0 +1,198 @@
+//! A compare-and-set store, as etcd looks to its clients: it loses requests and answers, hangs, applies a write after its
+//! caller has given up, and can be restored from an older backup.
+
+use std::collections::BTreeMap;
+
+use crate::rng::Rng;
+
+/// A caller gives up after this long.
+pub const STORE_TIMEOUT_MS: u64 = 50;
+const MAX_DELAY_MS: u64 = 3;
+const RNG_STREAM: u64 = 0xe7cd;
+
+/// How often each fault strikes, in a thousand requests. The default is a sound store.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreFaults {
+    /// The request has no effect.
+    pub lost_request: u64,
+    /// The request takes effect, and its caller times out.
+    pub lost_answer: u64,
+    /// The request takes effect after its caller has timed out, perhaps after that caller's next ones.
+    pub late_request: u64,
+    /// The store serves nobody for up to ten timeouts, then applies what has queued up.
+    pub hang: u64,
+    /// The store goes back to an earlier state, revisions included.
+    pub rollback: u64,
+}
+
+impl StoreFaults {
+    /// Every fault that leaves the store linearizable.
+    pub const UNRELIABLE: Self =
+        Self { lost_request: 30, lost_answer: 50, late_request: 20, hang: 5, rollback: 0 };
+}
+
+/// The outcome of a request. Every request gets exactly one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StoreAnswer<V> {
+    /// The key's revision and value, if it exists.
+    Read(Option<(u64, V)>),
+    /// The key was set, and has this revision.
+    Written(u64),
+    /// The key was not at the expected revision. Nothing changed.
+    Conflict,
+    /// A write may have been applied, or may still be.
+    TimedOut,
+}
+
+/// The store's contents at one moment. The default is an empty store.
+#[derive(Clone, Debug)]
+pub struct StoreBackup<V> {
+    revision: u64,
+    values: BTreeMap<String, (u64, V)>,
+}
+
+impl<V> Default for StoreBackup<V> {
+    fn default() -> Self {
+        Self { revision: 0, values: BTreeMap::new() }
+    }
+}
+
+struct Request<V> {
+    key: String,
+    /// The expected revision and the new value.
+    write: Option<(Option<u64>, V)>,
+}
+
+enum Event<T, V> {
+    /// With the tag only if the caller will get the answer.
+    Apply(Request<V>, Option<T>),
+    Answer(T, StoreAnswer<V>),
+}
+
+/// The store, with values of type `V`. A caller's tag `T` comes back with the answer.
+pub struct SimulatedStore<T, V> {
+    /// May be changed at any time.
+    pub faults: StoreFaults,
+    rng: Rng,
+    contents: StoreBackup<V>,
+    earlier: StoreBackup<V>,
+    rollbacks: u64,
+    hangs_until_ms: u64,
+    /// By time, then by order of scheduling.
+    events: BTreeMap<(u64, u64), Event<T, V>>,
+    scheduled: u64,
+}
+
+impl<T, V: Clone> SimulatedStore<T, V> {
+    /// An empty store.
+    pub fn new(seed: u64, faults: StoreFaults) -> Self {
+        Self {
+            faults,
+            rng: Rng::new(seed, RNG_STREAM),
+            contents: StoreBackup::default(),
+            earlier: StoreBackup::default(),
+            rollbacks: 0,
+            hangs_until_ms: 0,
+            events: BTreeMap::new(),
+            scheduled: 0,
+        }
+    }
+
+    /// Starts a read.
+    pub fn read(&mut self, now_ms: u64, tag: T, key: &str) {
+        self.submit(now_ms, tag, Request { key: key.to_owned(), write: None });
+    }
+
+    /// Starts a write of a key that is expected at this revision, or to be absent.
+    pub fn compare_and_set(&mut self, now_ms: u64, tag: T, key: &str, expected: Option<u64>, value: V) {
+        self.submit(now_ms, tag, Request { key: key.to_owned(), write: Some((expected, value)) });
+    }
+
+    /// Applies the requests that are due, and returns the next answer that is.
+    pub fn poll(&mut self, now_ms: u64) -> Option<(T, StoreAnswer<V>)> {
+        loop {
+            match self.events.first_entry().filter(|first| first.key().0 <= now_ms)?.remove() {
+                Event::Answer(tag, answer) => return Some((tag, answer)),
+                Event::Apply(request, tag) => {
+                    let answer = self.apply(request);
+                    if let Some(tag) = tag {
+                        let at_ms = now_ms + self.rng.between(0, MAX_DELAY_MS);
+                        self.schedule(at_ms, Event::Answer(tag, answer));
+                    }
+                }
+            }
+        }
+    }
+
+    /// A key's value right now, for checkers.
+    pub fn peek(&self, key: &str) -> Option<&V> {
+        self.contents.values.get(key).map(|(_, value)| value)
+    }
+
+    /// Sets a key at once, for setting a run up. Returns its revision.
+    pub fn put(&mut self, key: &str, value: V) -> u64 {
+        self.contents.revision += 1;
+        self.contents.values.insert(key.to_owned(), (self.contents.revision, value));
+        self.contents.revision
+    }
+
+    /// Requests that are made from now on wait until then.
+    pub fn hang_until(&mut self, until_ms: u64) {
+        self.hangs_until_ms = until_ms;
+    }
+
+    /// The contents right now.
+    pub fn backup(&self) -> StoreBackup<V> {
+        self.contents.clone()
+    }
+
+    /// Goes back to a backup. The revisions after it will be given out again, for other values.
+    pub fn restore(&mut self, backup: StoreBackup<V>) {
+        self.contents = backup;
+        self.rollbacks += 1;
+    }
+
+    /// How often the store has gone back in time.
+    pub fn rollbacks(&self) -> u64 {
+        self.rollbacks
+    }
+
+    fn submit(&mut self, now_ms: u64, tag: T, request: Request<V>) {
+        if self.rng.permille(self.faults.rollback) {
+            self.restore(self.earlier.clone());
+        } else if self.rng.permille(2 * self.faults.rollback) {
+            self.earlier = self.backup();
+        }
+        if now_ms >= self.hangs_until_ms && self.rng.permille(self.faults.hang) {
+            self.hangs_until_ms = now_ms + self.rng.between(1, 10 * STORE_TIMEOUT_MS);
+        }
+        let deadline_ms = now_ms + STORE_TIMEOUT_MS;
+        let mut at_ms = now_ms.max(self.hangs_until_ms) + self.rng.between(1, MAX_DELAY_MS);
+        if self.rng.permille(self.faults.late_request) {
+            at_ms += self.rng.between(STORE_TIMEOUT_MS, 4 * STORE_TIMEOUT_MS);
+        }
+        let is_lost = self.rng.permille(self.faults.lost_request);
+        if !is_lost && at_ms + MAX_DELAY_MS < deadline_ms && !self.rng.permille(self.faults.lost_answer) {
+            self.schedule(at_ms, Event::Apply(request, Some(tag)));
+            return;
+        }
+        if !is_lost {
+            self.schedule(at_ms, Event::Apply(request, None));
+        }
+        self.schedule(deadline_ms, Event::Answer(tag, StoreAnswer::TimedOut));
+    }
+
+    fn apply(&mut self, Request { key, write }: Request<V>) -> StoreAnswer<V> {
+        let stored = self.contents.values.get(&key);
+        match write {
+            None => StoreAnswer::Read(stored.cloned()),
+            Some((expected, _)) if expected != stored.map(|(revision, _)| *revision) => StoreAnswer::Conflict,
+            Some((_, value)) => StoreAnswer::Written(self.put(&key, value)),
+        }
+    }
+
+    fn schedule(&mut self, at_ms: u64, event: Event<T, V>) {
+        self.scheduled += 1;
+        self.events.insert((at_ms, self.scheduled), event);
+    }
+}
