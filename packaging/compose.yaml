@@ -9,6 +9,8 @@ services:
     volumes:
       - data:/var/lib/redoubt
     restart: unless-stopped
+    # Time to end the sessions and archive the last records.
+    stop_grace_period: 1m
 
 volumes:
   data:

@@ -1,0 +1,148 @@
+# promtool test rules alerts.test.yml. In each test all is well for 20 minutes, and then not.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="redoubt"}', values: 1+0x20 0+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtInstanceDown, eval_time: 20m }
+      - alertname: RedoubtInstanceDown
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: An instance does not answer Prometheus.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_is_writer{job="redoubt"}', values: 1+0x20 0+0x20 }
+      - { series: 'up{job="redoubt"}', values: 1+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtNoWriter, eval_time: 20m }
+      - alertname: RedoubtNoWriter
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: No instance is the writer. Check etcd and the storage nodes.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_write_failures_tolerated{job="redoubt"}', values: 0+0x20 -1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtNoWriteQuorum, eval_time: 20m }
+      - alertname: RedoubtNoWriteQuorum
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: Commits wait for storage nodes. See redoubt ctl status.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_write_failures_tolerated{job="redoubt"}', values: 2+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtCopiesMissing, eval_time: 20m }
+      - alertname: RedoubtCopiesMissing
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A protection group has fewer than six copies. See redoubt ctl status.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_data_failures_tolerated{job="redoubt"}', values: 1+0x20 0+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtDataAtRisk, eval_time: 20m }
+      - alertname: RedoubtDataAtRisk
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: The loss of one more storage node may lose data.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_vdl{job="redoubt"}', values: 0+1x20 20+0x20 }
+      - { series: 'redoubt_unacked_bytes{job="redoubt"}', values: 100+0x41 }
+    alert_rule_test:
+      - { alertname: RedoubtCommitsStalled, eval_time: 20m }
+      - alertname: RedoubtCommitsStalled
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: The durable end of the log stands still. A disk may be full.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_reader_lag_seconds{job="redoubt"}', values: 0.01+0x20 6+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtReaderLagging, eval_time: 20m }
+      - alertname: RedoubtReaderLagging
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A reader is more than five seconds behind.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_lag_seconds{job="redoubt"}', values: 1+0x20 400+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveLagging, eval_time: 20m }
+      - alertname: RedoubtArchiveLagging
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: The archive lacks more than five minutes of commits.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_lsn{job="redoubt"}', values: 0+1x20 stale }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveStopped, eval_time: 20m }
+      - alertname: RedoubtArchiveStopped
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: The cluster was archived within the last day, and is not now.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_gaps_total{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveGap, eval_time: 20m }
+      - alertname: RedoubtArchiveGap
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: Some moments cannot be restored. See redoubt ctl backup list.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_archive_damaged_total{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtArchiveDamaged, eval_time: 20m }
+      - alertname: RedoubtArchiveDamaged
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: critical }
+            exp_annotations:
+              summary: An archived object was read back damaged.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_damaged_reads_total{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtDamagedReads, eval_time: 20m }
+      - alertname: RedoubtDamagedReads
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: A storage node had a damaged copy of a page. Check its disk.
+  - interval: 1m
+    input_series:
+      - { series: 'redoubt_configuration_differences{job="redoubt"}', values: 0+0x20 1+0x20 }
+    alert_rule_test:
+      - { alertname: RedoubtConfigurationDiffers, eval_time: 20m }
+      - alertname: RedoubtConfigurationDiffers
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { job: redoubt, severity: warning }
+            exp_annotations:
+              summary: An instance's configuration is not the cluster's. See redoubt ctl config status.

@@ -1,0 +1,79 @@
+# Alert rules for Prometheus. Scrape all instances of a cluster in one job, whose name begins with "redoubt".
+groups:
+  - name: redoubt
+    rules:
+      - alert: RedoubtInstanceDown
+        expr: up{job=~"redoubt.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: An instance does not answer Prometheus.
+      - alert: RedoubtNoWriter
+        expr: count by (job) (up{job=~"redoubt.*"}) unless on (job) redoubt_is_writer == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No instance is the writer. Check etcd and the storage nodes.
+      - alert: RedoubtNoWriteQuorum
+        expr: redoubt_write_failures_tolerated < 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: Commits wait for storage nodes. See redoubt ctl status.
+      - alert: RedoubtCopiesMissing
+        expr: redoubt_write_failures_tolerated < 2
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A protection group has fewer than six copies. See redoubt ctl status.
+      - alert: RedoubtDataAtRisk
+        expr: redoubt_data_failures_tolerated < 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The loss of one more storage node may lose data.
+      - alert: RedoubtCommitsStalled
+        expr: redoubt_unacked_bytes > 0 and changes(redoubt_vdl[2m]) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The durable end of the log stands still. A disk may be full.
+      - alert: RedoubtReaderLagging
+        expr: redoubt_reader_lag_seconds > 5
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A reader is more than five seconds behind.
+      - alert: RedoubtArchiveLagging
+        expr: redoubt_archive_lag_seconds > 300
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The archive lacks more than five minutes of commits.
+      - alert: RedoubtArchiveStopped
+        expr: count by (job) (last_over_time(redoubt_archive_lsn[1d])) unless on (job) redoubt_archive_lsn
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster was archived within the last day, and is not now.
+      - alert: RedoubtArchiveGap
+        expr: increase(redoubt_archive_gaps_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Some moments cannot be restored. See redoubt ctl backup list.
+      - alert: RedoubtArchiveDamaged
+        expr: increase(redoubt_archive_damaged_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: An archived object was read back damaged.
+      - alert: RedoubtDamagedReads
+        expr: increase(redoubt_damaged_reads_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A storage node had a damaged copy of a page. Check its disk.
+      - alert: RedoubtConfigurationDiffers
+        expr: redoubt_configuration_differences > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: An instance's configuration is not the cluster's. See redoubt ctl config status.
