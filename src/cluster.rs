@@ -9,15 +9,17 @@ mod orders;
 mod replay;
 mod router;
 pub(crate) mod scaling;
+pub(crate) mod standby;
 mod state;
 mod stream;
 mod volume;
 mod warming;
+pub(crate) mod writing;
 
-pub(crate) use addresses::CustomEndpoint;
-pub(crate) use instance::{Arguments as ReaderArguments, run as run_instance};
+pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
 pub(crate) use router::{Router, RouterHandle};
 
+use crate::error::Result;
 use link::{Link, Order, Request};
 use redoubt_session::cluster::Member;
 use std::path::Path;
@@ -28,13 +30,6 @@ pub(crate) const MAX_INSTANCES: u16 = 16;
 /// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
 pub(crate) const PROTOCOL_VERSION: u32 = 2;
 
-/// The number in `instance-N`, or in `N`.
-pub(crate) fn parse_instance(name: &str) -> Result<u16, String> {
-    let number = name.strip_prefix("instance-").unwrap_or(name).parse().ok();
-    let number = number.filter(|number| *number > 0);
-    number.ok_or_else(|| format!("\"{name}\" is not the name of an instance"))
-}
-
 /// The instances of a cluster that runs with readers.
 pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
     match Link::ask(directory, &Request::Status) {
@@ -44,16 +39,16 @@ pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
 }
 
 /// Makes a reader the writer. Returns the new writer when it serves.
-pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member, String> {
+pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
     let warmed = warming::ask(directory, to).ok();
     match Link::ask(directory, &Request::Failover { to: to.or(warmed) })?.1 {
         Order::Promoted(writer) if to.is_none_or(|to| to == writer.id) => Ok(writer),
-        Order::Promoted(writer) => Err(format!("{} has become the writer instead", writer.name())),
+        Order::Promoted(writer) => Err(format!("{} has become the writer instead", writer.name()).into()),
         _ => Err("the router gave an unexpected answer".into()),
     }
 }
 
 /// Has a reader begin to start again. Its sessions wait for it.
-pub(crate) fn restart_reader(directory: &Path, id: u16) -> Result<(), String> {
+pub(crate) fn restart_reader(directory: &Path, id: u16) -> Result<()> {
     Link::ask(directory, &Request::Restart { id }).map(drop)
 }

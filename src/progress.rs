@@ -1,21 +1,21 @@
-//! A bar on standard error for what takes time, when that is a terminal.
+//! How far long work has come. As with the log, the work reports and the command line decides what is shown.
 
-use std::io::{IsTerminal, Write, stderr};
+use std::sync::OnceLock;
 
-const WIDTH: usize = 40;
+/// Makes a display with a label. It is told how much of how much is done, and ends when it is dropped.
+pub(crate) type Display = fn(&str) -> Box<dyn FnMut(u64, u64)>;
+
+static DISPLAY: OnceLock<Display> = OnceLock::new();
+
+/// The first call counts.
+pub(crate) fn set_display(display: Display) {
+    DISPLAY.get_or_init(|| display);
+}
 
 /// Runs `work`, which tells how much of how much it has done.
 pub(crate) fn show<T>(label: &str, work: impl FnOnce(&mut dyn FnMut(u64, u64)) -> T) -> T {
-    let (is_terminal, mut shown) = (stderr().is_terminal(), None);
-    let result = work(&mut |done, total| {
-        let percent = (done.min(total) * 100 / total.max(1)) as usize;
-        if is_terminal && shown.replace(percent) != Some(percent) {
-            let _gone =
-                write!(stderr(), "\r{label} [{:<WIDTH$}] {percent}%", "#".repeat(percent * WIDTH / 100));
-        }
-    });
-    if shown.is_some() {
-        let _gone = write!(stderr(), "\r\x1b[K");
+    match DISPLAY.get() {
+        Some(display) => work(&mut *display(label)),
+        None => work(&mut |_, _| ()),
     }
-    result
 }

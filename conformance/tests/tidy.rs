@@ -43,6 +43,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("bench", &["conformance"]),
 ];
 
+/// The modules of the binary, from the bottom. Each may import those before it.
+const BINARY_LAYERS: &str =
+    "error program progress signals datadir instance backup cluster admin launch cli main";
+
 /// Longest source file.
 const MAX_LINES: usize = 600;
 /// Longest function, apart from those named in `conformance/long_functions.txt`.
@@ -119,6 +123,49 @@ fn imports_point_one_way() {
                 wrong.push(format!("{name} may not import {dependency}: only columnar knows DataFusion"));
             }
         }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The top-level modules that the code of a module, `depth` levels below the crate's root, names in its paths.
+fn modules_named(code: &str, depth: usize) -> BTreeSet<String> {
+    let code = code.replace(&"super::".repeat(depth), "crate::");
+    let word =
+        |text: &str| text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+    let mut named = BTreeSet::new();
+    for path in code.split("crate::").skip(1) {
+        let mut braces = 0;
+        named.insert(word(path));
+        for (at, c) in path.char_indices() {
+            braces += i32::from(c == '{') - i32::from(c == '}');
+            match (braces, c) {
+                (..=0, _) => break,
+                (1, '{' | ',') => named.extend([word(&path[at + 1..])]),
+                _ => {}
+            }
+        }
+    }
+    named.remove("");
+    named
+}
+
+#[test]
+fn the_binary_is_in_layers() {
+    let sample = "use crate::{a::{x, y},\n b}; crate::c::z(1, w); super::v; super::super::d";
+    assert_eq!(Vec::from_iter(modules_named(sample, 2)), ["a", "b", "c", "d"]);
+    let level = |name: &str| BINARY_LAYERS.split(' ').position(|layer| layer == name);
+    let mut wrong = Vec::new();
+    for path in tracked("src/*.rs") {
+        let (text, module) = (read(&path), path.with_extension(""));
+        let layer = module.iter().nth(1).expect("it is below src").to_string_lossy();
+        let code =
+            Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with("//"))).join("\n");
+        assert!(level(&layer).is_some(), "{} has no place in the order of layers", path.display());
+        let named = modules_named(&code, module.iter().count() - 1);
+        let above = named.iter().map(String::as_str).filter(|name| level(name) > level(&layer));
+        let of_cli = ["clap::", "indicatif::", "print!(", "println!(", "stdout()", "stderr()"];
+        let of_cli = of_cli.into_iter().filter(|word| layer != "cli" && code.contains(word));
+        wrong.extend(above.chain(of_cli).map(|name| format!("{} may not use {name}", path.display())));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

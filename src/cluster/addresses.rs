@@ -1,42 +1,21 @@
 //! The ports that stay, and the clients that wait there for an instance.
 
 use super::MAX_INSTANCES;
-use crate::{Start, server};
+use crate::datadir::options::Start;
+use crate::error::{Context, Result};
+use crate::instance::{server, web};
 use redoubt_session::cluster::{Member, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_wire::{SocketFile, bind_sockets};
 use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
-use std::str::FromStr;
 
 /// Beyond so many at one address, clients wait in the kernel's backlog.
 const MAX_WAITING: usize = 256;
 /// The reader address passes over a reader that is further behind.
 pub(super) const MAX_LAG_US: u64 = 5_000_000;
 const DATA_API: &str = "Data API";
-
-/// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CustomEndpoint {
-    pub(super) name: String,
-    pub(super) port: u16,
-    pub(super) instances: Vec<u16>,
-}
-
-impl FromStr for CustomEndpoint {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let parts = text.split_once('=').and_then(|(address, list)| Some((address.split_once(':')?, list)));
-        let ((name, port), instances) = parts.ok_or("expected NAME:PORT=INSTANCE,...")?;
-        Ok(Self {
-            name: name.to_owned(),
-            port: port.parse().ok().filter(|port| *port > 0).ok_or(format!("\"{port}\" is not a port"))?,
-            instances: instances.split(',').map(super::parse_instance).collect::<Result<_, _>>()?,
-        })
-    }
-}
 
 /// Where an address leads.
 pub(super) enum Target {
@@ -82,7 +61,7 @@ pub(super) struct Address {
 
 impl Address {
     /// The cluster address first.
-    pub(super) fn bind_all(start: &Start, settings: &Settings) -> Result<Vec<Self>, String> {
+    pub(super) fn bind_all(start: &Start, settings: &Settings) -> Result<Vec<Self>> {
         let port = settings.int(Parameter::Port) as u16;
         let last = port
             .checked_add(1 + MAX_INSTANCES)
@@ -91,9 +70,9 @@ impl Address {
             Self::bind("cluster", port, Target::Writer, settings)?,
             Self::bind("reader", port + 1, Target::Readers, settings)?,
         ];
-        if let Some(port) = crate::web::data_api_port(settings) {
-            let (tcp, _) = bind_sockets(&server::listen_addresses(settings)?, &[], port)
-                .map_err(|error| format!("Data API: {error}"))?;
+        if let Some(port) = web::data_api_port(settings) {
+            let (tcp, _) =
+                bind_sockets(&server::listen_addresses(settings)?, &[], port).context("Data API")?;
             let (name, listeners) = (DATA_API.into(), tcp.into_iter().map(OwnedFd::from).collect());
             addresses.push(Self {
                 name,
@@ -106,7 +85,9 @@ impl Address {
         }
         for custom in &start.endpoint {
             if (port..=last).contains(&custom.port) {
-                return Err(format!("{} address: ports {port} to {last} are the cluster's own", custom.name));
+                return Err(
+                    format!("{} address: ports {port} to {last} are the cluster's own", custom.name).into()
+                );
             }
             addresses.push(Self::bind(
                 &custom.name,
@@ -118,10 +99,10 @@ impl Address {
         Ok(addresses)
     }
 
-    fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self, String> {
+    fn bind(name: &str, port: u16, target: Target, settings: &Settings) -> Result<Self> {
         let (tcp, unix) =
             bind_sockets(&server::listen_addresses(settings)?, &server::socket_directories(settings), port)
-                .map_err(|error| format!("{name} address: {error}"))?;
+                .context(format!("{name} address"))?;
         let (unix, _files): (Vec<_>, _) = unix.into_iter().unzip();
         let listeners =
             tcp.into_iter().map(OwnedFd::from).chain(unix.into_iter().map(OwnedFd::from)).collect();

@@ -4,6 +4,7 @@
 use super::link::Request;
 use super::state::State;
 use super::stream::{self, ToReader, ToWriter};
+use crate::error::Result;
 use redoubt_client::{Follower, Volume};
 use redoubt_page::Lsn;
 use redoubt_protocol::{Floors, Roster};
@@ -60,10 +61,10 @@ impl Log {
         Self { volume: volume.clone(), opened_at: follower.hold_read_floor(Lsn::ZERO), follower }
     }
 
-    pub(super) fn records(&self, mut after: Lsn, upto: Lsn) -> Result<Vec<u8>, String> {
+    pub(super) fn records(&self, mut after: Lsn, upto: Lsn) -> Result<Vec<u8>> {
         let mut records = Vec::new();
         while after < upto {
-            let stretch = self.follower.records(after, upto).map_err(|error| error.to_string())?;
+            let stretch = self.follower.records(after, upto)?;
             let stretch =
                 stretch.ok_or_else(|| format!("the records after LSN {after} are no longer kept"))?;
             records.extend(stretch.records);
@@ -138,7 +139,7 @@ pub(super) fn start(
 }
 
 impl Feed {
-    fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<(), String> {
+    fn run(&mut self, events: &mpsc::Receiver<Event>) -> Result<()> {
         let (bell, volume) = (Waker::from(Arc::new(Bell(self.events.clone()))), self.log.volume.clone());
         loop {
             let mut durable = Box::pin(volume.watch_durable(self.head.read_point.next()));
@@ -147,7 +148,7 @@ impl Feed {
             let first = events.recv_timeout(due.saturating_duration_since(Instant::now()));
             first.into_iter().chain(events.try_iter()).try_for_each(|event| self.handle(event))?;
             if let Some(error) = volume.ended() {
-                return Err(error.to_string());
+                return Err(error.into());
             }
             if Instant::now() >= due || self.outlets.values().any(|outlet| outlet.question.is_some()) {
                 self.ship()?;
@@ -157,7 +158,7 @@ impl Feed {
         }
     }
 
-    fn handle(&mut self, event: Event) -> Result<(), String> {
+    fn handle(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Durable => {}
             Event::Connected(reader, socket) => self.listen_to(reader, Arc::new(socket)),
@@ -213,7 +214,7 @@ impl Feed {
     }
 
     /// Begins to send: to a new reader from the end of the stream, to another from where it is.
-    fn greet(&mut self, reader: u64, applied: Option<Lsn>) -> Result<(), String> {
+    fn greet(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
         self.ship()?;
         let Some(outlet) = self.outlets.get_mut(&reader) else { return Ok(()) };
         let (Some(queue), Some(socket)) = (outlet.unsent.take(), outlet.socket.clone()) else {
@@ -237,7 +238,7 @@ impl Feed {
                     let mut messages = [Arc::new(stream::encode(&first, &records))].into_iter().chain(queue);
                     let _reader_has_gone = messages.try_for_each(|message| (&*socket).write_all(&message));
                 }
-                Err(error) => tracing::warn!(error, "a reader cannot go on from where it is"),
+                Err(error) => tracing::warn!(%error, "a reader cannot go on from where it is"),
             }
             let _closed_already = socket.shutdown(Shutdown::Both);
             Ok(())
@@ -246,7 +247,7 @@ impl Feed {
     }
 
     /// Sends a frame with all that is durable, and answers the questions that came before.
-    fn ship(&mut self) -> Result<(), String> {
+    fn ship(&mut self) -> Result<()> {
         // A deposed writer does not know of all commits.
         let may_answer = self.state.has_lease();
         let (settled, vdl, sent_us) = (self.txns.settled(), self.log.volume.vdl(), now_us());

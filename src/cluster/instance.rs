@@ -9,16 +9,20 @@ use super::replay::{self, Replay};
 use super::state::{End, READ_LEASE_MS, State};
 use super::stream;
 use super::volume::Leased;
-use crate::directory::{self, Found, Mode};
-use crate::members::{Cluster, MemberLock};
-use crate::server::{self, Front, Server, Storage, Writing};
-use crate::writer::Nodes;
-use crate::{Start, archiving, cloning, owner, signals};
+use super::writing::Writing;
+use crate::backup::{archiving, cloning};
+use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::members::{Cluster, MemberLock};
+use crate::datadir::options::Start;
+use crate::datadir::owner;
+use crate::error::Result;
+use crate::instance::server::{self, Front, Server, Services};
+use crate::instance::storage::{Nodes, Storage};
+use crate::{program, signals};
 use parking_lot::Mutex;
 use redoubt_access::Engine;
 use redoubt_catalog::Catalog;
 use redoubt_client::Volume;
-use redoubt_error::PgError;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
 use redoubt_session::Instance;
@@ -33,21 +37,13 @@ use std::time::Duration;
 /// A writer that no quorum of nodes has answered for so long lets another machine try.
 const CUT_OFF: Duration = Duration::from_secs(10);
 
-/// Arguments of `redoubt reader`.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    /// The cluster's directory.
-    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
-    directory: PathBuf,
-    /// The instance's number; the first unused one by default.
-    #[arg(long, value_parser = super::parse_instance)]
-    id: Option<u16>,
-    /// A setting for this instance, over those given to `redoubt start`; may be given several times.
-    #[arg(short = 'c', value_name = "NAME=VALUE")]
-    settings: Vec<String>,
-    /// Stops when standard input ends.
-    #[arg(long, hide = true)]
-    owned: bool,
+/// What an instance is started with. The router gives it the rest.
+pub(crate) struct Options {
+    pub(crate) directory: PathBuf,
+    pub(crate) id: Option<u16>,
+    pub(crate) settings: Vec<String>,
+    /// It stops when standard input ends.
+    pub(crate) owned: bool,
 }
 
 /// One run of an instance.
@@ -61,47 +57,52 @@ struct Run {
     writing: Mutex<Option<(Writing, MemberLock)>>,
 }
 
-/// Runs an instance until it is told to stop. The error is the one line that the user sees.
-pub(crate) fn run(arguments: &Arguments) -> Result<(), String> {
+/// Runs an instance until it is told to stop.
+pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
     // Asked now: later the file may have been replaced.
-    let binary = owner::binary()?;
+    let binary = program::binary()?;
     let (link, Order::Admitted(admission)) =
-        Link::ask(&arguments.directory, &Request::Join { id: arguments.id })?
+        Link::ask(&options.directory, &Request::Join { id: options.id })?
     else {
         return Err("the router gave an unexpected answer".into());
     };
     let state = State::new(link, admission);
     let (assignments, own) = (orders::obey(&state), state.status().own);
-    let home = arguments.directory.join(own.name());
+    let home = options.directory.join(own.name());
     let _lock = MemberLock::exclusive(&home, own.name())?;
     let start = Start {
-        directory: arguments.directory.clone(),
+        directory: options.directory.clone(),
         port: Some(own.port),
         readers: state.admission.readers,
         listen: state.admission.listen.clone(),
-        settings: [&state.admission.settings[..], &arguments.settings].concat(),
+        settings: [&state.admission.settings[..], &options.settings].concat(),
         ..Start::default()
     };
     let found = directory::examine(&start.directory, Mode::Processes)?;
-    let front =
-        Front::bind(&start, &found, &own.name(), if state.admission.is_alone { 0 } else { own.id - 1 })?;
+    let front = Front::bind(
+        &start,
+        &found,
+        &own.name(),
+        if state.admission.is_alone { 0 } else { own.id - 1 },
+        services,
+    )?;
     let cluster = Cluster::read(&start.directory)?;
     let nodes = Nodes::dial(&cluster)?;
     let run = Arc::new(Run { state, start, cluster, home, nodes, writing: Mutex::default() });
     let server = run.take_first_role(front, &found, assignments)?;
-    match run.serve(server, arguments.owned)? {
+    match run.serve(server, options.owned)? {
         None => return Ok(()),
         // The router appoints the next writer now, and not when the kernel has taken this program's memory apart.
         Some(End::StepDown) => run.state.link.close(),
         Some(End::Failed(_)) => {}
     }
     let mut again = std::process::Command::new(binary);
-    again.args(std::env::args_os().skip(1)).args(arguments.id.is_none().then(|| format!("--id={}", own.id)));
-    Err(format!("could not start again: {}", again.exec()))
+    again.args(std::env::args_os().skip(1)).args(options.id.is_none().then(|| format!("--id={}", own.id)));
+    Err(format!("could not start again: {}", again.exec()).into())
 }
 
 /// On several machines nodes are drained, and a writer may reach etcd but not them.
-fn watch_nodes(state: &State, volume: &Volume) -> Result<(), String> {
+fn watch_nodes(state: &State, volume: &Volume) -> Result<()> {
     let begun = std::time::Instant::now();
     while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF || state.status().members.len() < 2 {
         let _reported_by_the_router = volume.follow_placement();
@@ -110,17 +111,13 @@ fn watch_nodes(state: &State, volume: &Volume) -> Result<(), String> {
     Err("the storage nodes do not answer".into())
 }
 
-fn plain(error: PgError) -> String {
-    error.message().to_owned()
-}
-
 impl Run {
     fn take_first_role(
         self: &Arc<Self>,
         front: Front,
         found: &Found,
         assignments: mpsc::Receiver<Assignment>,
-    ) -> Result<Server, String> {
+    ) -> Result<Server> {
         loop {
             let stream = match assignments.recv().map_err(|_| "the router has closed its link")? {
                 Assignment::Lead(lead) => return self.start_as_writer(front, found, lead),
@@ -132,8 +129,8 @@ impl Run {
             {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
                 let volume = self.nodes.read_only()?;
-                volume.inherit(&cloning::opener(&self.start.directory)).map_err(|error| error.to_string())?;
-                let replay = Replay::attach(&self.state, first, volume, pages).map_err(plain)?;
+                volume.inherit(&cloning::opener(&self.start.directory))?;
+                let replay = Replay::attach(&self.state, first, volume, pages)?;
                 let server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
                 self.state.take_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
@@ -144,20 +141,20 @@ impl Run {
         }
     }
 
-    fn assemble(&self, front: Front, engine: &Arc<Engine>, catalog: Arc<Catalog>) -> Result<Server, String> {
+    fn assemble(&self, front: Front, engine: &Arc<Engine>, catalog: Arc<Catalog>) -> Result<Server> {
         let durability = Box::new(Leased { state: self.state.clone(), commits: OnceLock::new() });
         let server = front.assemble(&self.start, &self.home, engine, catalog, durability)?;
         server.instance.join_cluster(self.state.clone());
-        server.instance.share_queries(self.state.clone(), crate::VERSION);
+        server.instance.share_queries(self.state.clone(), program::VERSION);
         self.state.server.get_or_init(|| (server.instance.clone(), server.host.clone()));
         Ok(server)
     }
 
     /// Fences the writer before. Nothing is written unless this instance is still the writer afterwards: one that was deposed
     /// before it got here does not know its readers.
-    fn open(&self, found: &Found, lead: &Lead, settings: &Settings) -> Result<(Storage, Log), String> {
+    fn open(&self, found: &Found, lead: &Lead, settings: &Settings) -> Result<(Storage, Log)> {
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
-        storage.volume.inherit(&cloning::opener(&self.start.directory)).map_err(|error| error.to_string())?;
+        storage.volume.inherit(&cloning::opener(&self.start.directory))?;
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
         if state.admission.is_alone {
             volume.ask_for_confirmation();
@@ -167,7 +164,7 @@ impl Run {
         Ok((storage, log))
     }
 
-    fn start_as_writer(&self, front: Front, found: &Found, lead: Lead) -> Result<Server, String> {
+    fn start_as_writer(&self, front: Front, found: &Found, lead: Lead) -> Result<Server> {
         let (storage, log) = self.open(found, &lead, &front.settings)?;
         self.state.written.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
@@ -186,9 +183,9 @@ impl Run {
         mut stream: Arc<UnixStream>,
         instance: &Arc<Instance>,
         assignments: &mpsc::Receiver<Assignment>,
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let lead = loop {
-            replay.follow(&stream, instance).map_err(plain)?;
+            replay.follow(&stream, instance)?;
             stream = match assignments.recv().map_err(|_| "the writer has dropped this reader")? {
                 Assignment::Follow(stream) => stream,
                 Assignment::Lead(lead) => break lead,
@@ -197,11 +194,11 @@ impl Run {
         };
         let begun_ms = self.state.now_ms();
         let (storage, log) = self.open(&Found::Cluster, &lead, &instance.settings())?;
-        replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at).map_err(plain)?;
+        replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at)?;
         feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
         self.state.written.get_or_init(|| storage.volume.clone());
         replay.engine.txns().refuse_borrowing_below(Lsn::MAX);
-        replay.engine.promote().map_err(plain)?;
+        replay.engine.promote()?;
         // The writer before may have been an older program.
         server::prepare_catalogs(&self.start, &Found::Cluster, Mode::Processes, &replay.engine)?;
         replay.catalog.invalidate(self.state.vdl());
@@ -210,7 +207,7 @@ impl Run {
         Ok(())
     }
 
-    fn write(&self, storage: Storage, engine: &Engine, instance: &Arc<Instance>) -> Result<(), String> {
+    fn write(&self, storage: Storage, engine: &Engine, instance: &Arc<Instance>) -> Result<()> {
         let home = self.cluster.member_dir(MemberName::Writer);
         let lock = MemberLock::shared(&home)?;
         let writing = Writing::begin(storage, engine, instance, &self.start, &home)?;
@@ -221,7 +218,7 @@ impl Run {
     }
 
     /// Serves clients. Returns why the instance is to start again, if it is.
-    fn serve(&self, server: Server, owned: bool) -> Result<Option<End>, String> {
+    fn serve(&self, server: Server, owned: bool) -> Result<Option<End>> {
         let (instance, host, mut watched) =
             (server.instance.clone(), server.host.clone(), self.state.end.subscribe());
         let mut end = None;

@@ -1,6 +1,7 @@
 //! What instances and the router say to each other: JSON in the packets of a Unix-domain socket, with open files attached.
 
-use crate::Start;
+use crate::datadir::options::Start;
+use crate::error::{Error, Result};
 use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
 use rustix::io::retry_on_intr;
@@ -110,6 +111,12 @@ pub(super) enum Order {
     Promoted(Member),
 }
 
+impl Order {
+    pub(super) fn refusal(reason: Error) -> Self {
+        Self::Refused(reason.to_string())
+    }
+}
+
 /// An instance's number, and what `redoubt start` was given.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Admission {
@@ -165,14 +172,17 @@ impl Link {
     }
 
     /// Connects to the router and waits for its answer to a request.
-    pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order), String> {
+    pub(super) fn ask(directory: &Path, request: &Request) -> Result<(Self, Order)> {
         let link = Self::connect(directory).map_err(|error| {
-            format!("no cluster started with --readers is running in \"{}\": {error}", directory.display())
+            Error::Unavailable(format!(
+                "no cluster started with --readers is running in \"{}\": {error}",
+                directory.display()
+            ))
         })?;
         match link.send(request, &[]).and_then(|()| link.receive()) {
-            Ok((Order::Refused(reason), _)) => Err(reason),
+            Ok((Order::Refused(reason), _)) => Err(Error::Refused(reason)),
             Ok((order, _)) => Ok((link, order)),
-            Err(error) => Err(format!("the router did not answer: {error}")),
+            Err(error) => Err(Error::Unavailable(format!("the router did not answer: {error}"))),
         }
     }
 

@@ -8,8 +8,9 @@ mod roles;
 use super::addresses::Address;
 use super::link::{Admission, Link, Order, Request};
 use super::router::{RouterHandle, Wishes};
-use crate::Start;
-use crate::joining::Machine;
+use crate::datadir::joining::Machine;
+use crate::datadir::options::Start;
+use crate::error::Result;
 use parking_lot::{Condvar, Mutex};
 use peers::{Call, Peers};
 use redoubt_etcd::Etcd;
@@ -18,7 +19,6 @@ use redoubt_session::cluster::{Member, Role};
 use redoubt_session::settings::{Parameter, Settings};
 use roles::{Own, Presence, View};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
-use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -71,7 +71,7 @@ pub(crate) fn spawn(
     machine: &Machine,
     identity: &Identity,
     settings: &Settings,
-) -> Result<RouterHandle, Box<dyn Error>> {
+) -> Result<RouterHandle> {
     let (addresses, port) = (Address::bind_all(start, settings)?, settings.int(Parameter::Port) as u16);
     let (runtime, etcd) = (tokio::runtime::Runtime::new()?, machine.etcd()?);
     let segment_pages = machine.registry(&etcd)?.segment_pages;
@@ -254,7 +254,7 @@ impl MachineRouter {
         members.filter(|member| member.role == Role::Starting || roles.names(member.run)).collect()
     }
 
-    fn failover(&self, to: Option<u16>) -> Result<Member, Box<dyn Error>> {
+    fn failover(&self, to: Option<u16>) -> Result<Member> {
         let (before, begun) = (election::ask_for_switchover(&self.etcd, to)?, Instant::now());
         while begun.elapsed() < self.failover_wait {
             if let Some(found) = self

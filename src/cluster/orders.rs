@@ -3,6 +3,7 @@
 use super::feed::{Event, Events};
 use super::link::{Order, Request};
 use super::state::{End, State};
+use crate::error::Result;
 use redoubt_wire::Ends;
 use std::io::{self, Read, Seek, Write};
 use std::net::Shutdown;
@@ -57,7 +58,7 @@ fn listen(
     state: &Arc<State>,
     assign: &mpsc::Sender<Assignment>,
     admit: &mpsc::Sender<(Vec<OwnedFd>, Option<Ends>)>,
-) -> Result<(), String> {
+) -> Result<()> {
     let (feed, events) = mpsc::channel();
     let mut events = Some((feed.clone(), events));
     let mut followed = Followed(None);

@@ -4,8 +4,10 @@
 use super::MAX_INSTANCES;
 use super::addresses::{Address, Waiting};
 use super::link::{Admission, Link, Order, Request};
-use super::scaling::{self, Scaler, Wanted};
-use crate::Start;
+use super::scaling::{Scaler, Wanted};
+use crate::datadir::options::Start;
+use crate::datadir::settings;
+use crate::error::Result;
 use redoubt_page::Lsn;
 use redoubt_protocol::{Appointment, LeaseCore};
 use redoubt_session::cluster::{Member, Role};
@@ -96,8 +98,9 @@ impl Router {
     }
 
     /// Takes the addresses. Touches nothing in the directory.
-    pub(crate) fn bind(start: &Start, settings: &Settings) -> Result<Self, String> {
-        let scaler = scaling::is_on(settings).then(|| Scaler::new(start.readers, settings)).transpose()?;
+    pub(crate) fn bind(start: &Start, settings: &Settings) -> Result<Self> {
+        let scaler =
+            settings::is_scaling(settings).then(|| Scaler::new(start.readers, settings)).transpose()?;
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
         let admission = Admission { readers, ..Admission::of(start, settings) };
         Ok(Self {
@@ -167,7 +170,7 @@ impl Router {
         let is_writer = self.writer() == Some(key);
         let returns_at = self.peers.get(&key).and_then(|peer| peer.returns_at);
         let answer = match request {
-            Request::Join { id } => self.admit(key, id).map_or_else(Order::Refused, Order::Admitted),
+            Request::Join { id } => self.admit(key, id).map_or_else(Order::refusal, Order::Admitted),
             Request::Heartbeat { sent_ms, member } => return self.on_heartbeat(key, sent_ms, member),
             Request::Ready => return self.hand_over(key),
             Request::Evict { reader } if is_writer && reader != key => return self.remove(reader),
@@ -190,17 +193,17 @@ impl Router {
             }
             Request::Failover { to } => match self.begin_failover(key, to) {
                 Ok(()) => return,
-                Err(reason) => Order::Refused(reason),
+                Err(reason) => Order::refusal(reason),
             },
             Request::Restart { id } => {
-                self.restart(id).map_or_else(Order::Refused, |()| Order::Members(self.members()))
+                self.restart(id).map_or_else(Order::refusal, |()| Order::Members(self.members()))
             }
             Request::Status => Order::Members(self.members()),
         };
         self.tell(key, &answer, &[]);
     }
 
-    fn admit(&mut self, key: u64, id: Option<u16>) -> Result<Admission, String> {
+    fn admit(&mut self, key: u64, id: Option<u16>) -> Result<Admission> {
         if self.wishes.wind_down.load(Ordering::SeqCst) {
             return Err("the cluster is stopping".into());
         }
@@ -212,7 +215,7 @@ impl Router {
             .ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?;
         let member = Member { id, run: key, ..Member::default() };
         if self.find(id).is_some() {
-            return Err(format!("{} is running already", member.name()));
+            return Err(format!("{} is running already", member.name()).into());
         }
         self.lease.on_joined(id, self.now_ms);
         self.peers.entry(key).and_modify(|peer| peer.member = Some(member));
@@ -234,14 +237,14 @@ impl Router {
     }
 
     /// The run and the number of the reader that a switchover goes to.
-    fn successor(&self, to: Option<u16>) -> Result<(u64, u16), String> {
+    fn successor(&self, to: Option<u16>) -> Result<(u64, u16)> {
         let to =
             to.or_else(|| self.lease.next_writer(self.now_ms)).ok_or("there is no reader to fail over to")?;
         let reader = self.serving().find(|(_, member)| member.id == to && member.role == Role::Reader);
-        reader.map(|(key, _)| (key, to)).ok_or(format!("instance-{to} is not a running reader"))
+        reader.map(|(key, _)| (key, to)).ok_or(format!("instance-{to} is not a running reader").into())
     }
 
-    fn begin_failover(&mut self, key: u64, to: Option<u16>) -> Result<(), String> {
+    fn begin_failover(&mut self, key: u64, to: Option<u16>) -> Result<()> {
         let (writer, _) = self.serving_writer().ok_or("a failover is under way")?;
         let (_, to) = self.successor(to)?;
         if !self.tell(writer, &Order::StepDown, &[]) {
@@ -253,7 +256,7 @@ impl Router {
         Ok(())
     }
 
-    fn restart(&mut self, id: u16) -> Result<(), String> {
+    fn restart(&mut self, id: u16) -> Result<()> {
         let reader = self.serving().find(|(_, member)| member.id == id && member.role == Role::Reader);
         let key = reader.map(|(key, _)| key).filter(|key| self.tell(*key, &Order::StepDown, &[]));
         let key = key.ok_or(format!("instance-{id} is not a running reader"))?;

@@ -3,6 +3,7 @@
 //! The router decides and `redoubt start` follows. An instance gets no more clients from before it is told to stop, so those
 //! that come meanwhile wait in the router, as in a failover.
 
+use crate::error::Result;
 use parking_lot::Mutex;
 use redoubt_session::cluster::{Member, Role};
 use redoubt_session::settings::{Parameter, Settings};
@@ -15,19 +16,6 @@ const DRAIN_MS: u64 = 2000;
 
 /// The instances that should run.
 pub(crate) type Wanted = Arc<Mutex<BTreeSet<u16>>>;
-
-/// Whether the number of instances may change.
-pub(crate) fn is_on(settings: &Settings) -> bool {
-    settings.int(Parameter::PauseAfter) > 0 || settings.int(Parameter::MaxReaders) > 0
-}
-
-/// For servers that have no router to decide.
-pub(crate) fn refuse(settings: &Settings) -> Result<(), String> {
-    match is_on(settings) {
-        true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),
-        false => Ok(()),
-    }
-}
 
 pub(super) struct Scaler {
     pub(super) wanted: Wanted,
@@ -48,10 +36,10 @@ pub(super) struct Scaler {
 
 impl Scaler {
     /// For the calling thread to follow.
-    pub(super) fn new(min_readers: u16, settings: &Settings) -> Result<Self, String> {
+    pub(super) fn new(min_readers: u16, settings: &Settings) -> Result<Self> {
         let max_readers = settings.int(Parameter::MaxReaders) as u16;
         if max_readers > 0 && !(1..=max_readers).contains(&min_readers) {
-            return Err(format!("redoubt.max_readers needs --readers between 1 and {max_readers}"));
+            return Err(format!("redoubt.max_readers needs --readers between 1 and {max_readers}").into());
         }
         Ok(Scaler {
             wanted: Arc::new(Mutex::new([1].into())),

@@ -4,6 +4,7 @@ use super::addresses::MAX_LAG_US;
 use super::link::{Admission, Link, Request};
 use super::stream::{self, ToWriter};
 use super::warming::Warming;
+use crate::error::Result;
 use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
 use redoubt_page::Lsn;
@@ -109,7 +110,7 @@ impl State {
     }
 
     /// Waits for the router's word that it is still the writer `after_ms` from now.
-    pub(super) fn confirm_appointment(&self, after_ms: u64) -> Result<(), String> {
+    pub(super) fn confirm_appointment(&self, after_ms: u64) -> Result<()> {
         let (asked_ms, mut pause) = (self.now_ms() + after_ms, Duration::from_millis(1));
         while self.renewed_ms.load(Ordering::Acquire) <= asked_ms {
             if self.end.borrow().is_some() {
@@ -197,16 +198,12 @@ impl State {
     }
 
     /// Runs something that the instance cannot do without: its failure or panic is the instance's end.
-    pub(super) fn spawn(
-        self: &Arc<Self>,
-        name: &str,
-        run: impl FnOnce() -> Result<(), String> + Send + 'static,
-    ) {
+    pub(super) fn spawn(self: &Arc<Self>, name: &str, run: impl FnOnce() -> Result<()> + Send + 'static) {
         let state = self.clone();
         let spawned = std::thread::Builder::new().name(name.into()).stack_size(8 << 20).spawn(move || {
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
             if let Err(reason) = outcome.unwrap_or_else(|_| Err("a thread has panicked".into())) {
-                state.finish(End::Failed(reason));
+                state.finish(End::Failed(reason.to_string()));
             }
         });
         if let Err(error) = spawned {

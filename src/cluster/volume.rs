@@ -1,7 +1,7 @@
 //! The volume under an instance's engine: read-only until the instance is promoted.
 
 use super::state::State;
-use crate::group_commit::GroupCommit;
+use crate::instance::group_commit::GroupCommit;
 use redoubt_buffer::{Appended, Budget, Filtering, PageChange, PageVolume, blocking, report_volume_error};
 use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_error::{PgError, PgResult, Severity, code};

@@ -4,7 +4,7 @@
 
 use super::link::{Link, Request};
 use super::state::State;
-use crate::caches;
+use crate::instance::caches;
 use parking_lot::Mutex;
 use redoubt_buffer::{Access, BufferPool};
 use std::io::{self, Read, Write};

@@ -3,10 +3,10 @@
 use super::roles::{Presence, Roles, View};
 use super::{LOOK, Local, MachineRouter};
 use crate::cluster::link::Order;
+use crate::error::Result;
 use redoubt_client::{MetadataError, MetadataStore};
 use redoubt_etcd::{Etcd, Lease};
 use redoubt_session::cluster::Role;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const ROLES_KEY: &str = "instances/roles";
 const POLL: Duration = Duration::from_millis(100);
 
 /// The view, and the revision of its roles.
-fn read(etcd: &Etcd) -> Result<(View, Option<u64>), Box<dyn Error>> {
+fn read(etcd: &Etcd) -> Result<(View, Option<u64>)> {
     let mut keys = etcd.list(FOLDER)?;
     let stored = keys.remove(ROLES_KEY);
     let roles =
@@ -28,7 +28,7 @@ fn read(etcd: &Etcd) -> Result<(View, Option<u64>), Box<dyn Error>> {
 }
 
 /// Returns the view with the roles that `change` has made of it.
-fn change_roles(etcd: &Etcd, change: impl Fn(View) -> Result<Roles, String>) -> Result<View, Box<dyn Error>> {
+fn change_roles(etcd: &Etcd, change: impl Fn(View) -> Result<Roles>) -> Result<View> {
     loop {
         let (view, revision) = read(etcd)?;
         let roles = change(view.clone())?;
@@ -42,7 +42,7 @@ fn change_roles(etcd: &Etcd, change: impl Fn(View) -> Result<Roles, String>) -> 
 }
 
 /// Returns the writer that is to step down.
-pub(super) fn ask_for_switchover(etcd: &Etcd, to: Option<u16>) -> Result<u64, Box<dyn Error>> {
+pub(super) fn ask_for_switchover(etcd: &Etcd, to: Option<u16>) -> Result<u64> {
     let asked = change_roles(etcd, |view| {
         view.serving().find(|found| found.member.role == Role::Writer).ok_or("a failover is under way")?;
         Ok(Roles { successor: Some(view.successor(to)?.id), ..view.roles })
@@ -80,7 +80,7 @@ pub(super) fn run(router: &Arc<MachineRouter>) {
     }
 }
 
-fn step(router: &Arc<MachineRouter>, lease: &mut Option<Lease>) -> Result<(), Box<dyn Error>> {
+fn step(router: &Arc<MachineRouter>, lease: &mut Option<Lease>) -> Result<()> {
     let (local, ended) = {
         let known = router.known.lock();
         (known.local.clone().filter(|local| local.heard.elapsed() < router.lease()), known.ended)

@@ -6,6 +6,7 @@ use super::{LOOK, Local, MachineRouter};
 use crate::cluster::addresses::{Address, Target};
 use crate::cluster::link::Order;
 use crate::cluster::{orders, stream};
+use crate::error::{Context, Result};
 use parking_lot::Mutex;
 use redoubt_quic::{Identity, MemberName, tls};
 use redoubt_session::cluster::{Member, Role};
@@ -13,7 +14,6 @@ use redoubt_wire::Ends;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -95,12 +95,10 @@ async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result
 }
 
 impl Peers {
-    pub(super) async fn bind(address: SocketAddr, identity: &Identity) -> Result<Self, Box<dyn Error>> {
+    pub(super) async fn bind(address: SocketAddr, identity: &Identity) -> Result<Self> {
         Ok(Self {
             address,
-            listener: TcpListener::bind(address)
-                .await
-                .map_err(|error| format!("cannot listen on {address}: {error}"))?,
+            listener: TcpListener::bind(address).await.context(format!("cannot listen on {address}"))?,
             connector: Arc::new(identity.tls_client_config()?).into(),
             acceptor: Arc::new(identity.tls_server_config()?).into(),
             probed: Mutex::default(),

@@ -1,6 +1,7 @@
 //! Who is the writer and who may follow it, as etcd has it; and what each machine does about that. No I/O.
 
 use crate::cluster::MAX_INSTANCES;
+use crate::error::Result;
 use redoubt_session::cluster::{Member, Role};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -79,11 +80,11 @@ impl View {
     }
 
     /// The reader that a switchover goes to.
-    pub(super) fn successor(&self, to: Option<u16>) -> Result<&Member, String> {
+    pub(super) fn successor(&self, to: Option<u16>) -> Result<&Member> {
         let to = to.or(self.next_writer().map(|next| next.id)).ok_or("there is no reader to fail over to")?;
         let mut serving = self.serving().map(|found| &found.member);
         let reader = serving.find(|member| member.id == to && member.role == Role::Reader);
-        reader.ok_or(format!("instance-{to} is not a running reader"))
+        reader.ok_or(format!("instance-{to} is not a running reader").into())
     }
 
     /// The roles as the machine of `own` wants them.

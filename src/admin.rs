@@ -1,0 +1,16 @@
+//! What operators ask of a cluster, by `redoubt ctl` or the console. Answers are typed, and nothing here prints.
+
+pub(crate) mod backups;
+pub(crate) mod clones;
+pub(crate) mod console;
+pub(crate) mod inspect;
+pub(crate) mod maintenance;
+pub(crate) mod nodes;
+pub(crate) mod status;
+pub(crate) mod upgrade;
+
+use crate::backup::archiving;
+use crate::instance::server::Services;
+
+/// What every server offers of this layer.
+pub(crate) const SERVICES: Services = Services { operate: console::operate, measure: archiving::measure };

@@ -1,0 +1,131 @@
+//! Base backups and snapshots: what an archive holds, and whether it can be read back.
+//!
+//! A `place` is a cluster's directory or an archive.
+
+use crate::admin::status::Status;
+use crate::backup::archiving;
+use crate::error::Result;
+use crate::instance::reports::ArchiverStatus;
+use crate::progress;
+use redoubt_archive::{Archive, Kind, Moment, Name, Position, Request, Window};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// The document of `redoubt ctl backup list --json`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Listing {
+    pub(crate) location: String,
+    pub(crate) objects: usize,
+    pub(crate) bytes: u64,
+    pub(crate) windows: Vec<Restorable>,
+    pub(crate) base_backups: Vec<BaseBackup>,
+    pub(crate) restore_points: Vec<RestorePoint>,
+    pub(crate) snapshots: Vec<Snapshot>,
+    pub(crate) archiver: Option<ArchiverStatus>,
+}
+
+/// In the forms that users give as targets.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ArchivedMoment {
+    pub(crate) time: String,
+    pub(crate) lsn: String,
+}
+
+/// Every moment between the two can be restored.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Restorable {
+    pub(crate) from: ArchivedMoment,
+    pub(crate) to: ArchivedMoment,
+}
+
+/// A complete base backup.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BaseBackup {
+    pub(crate) at: ArchivedMoment,
+    pub(crate) bytes: u64,
+}
+
+/// A damaged one has no name.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RestorePoint {
+    pub(crate) at: ArchivedMoment,
+    pub(crate) name: Option<String>,
+}
+
+/// A damaged one has no moment.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Snapshot {
+    pub(crate) at: Option<ArchivedMoment>,
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+}
+
+/// The archive is sound if there are no problems.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Verified {
+    pub(crate) location: String,
+    pub(crate) objects: usize,
+    pub(crate) snapshots: usize,
+    pub(crate) problems: Vec<String>,
+}
+
+/// Has the running cluster make a base backup. Returns how far it has archived then.
+pub(crate) fn create(place: &str) -> Result<Position> {
+    archiving::ask(Path::new(place), &Request::Base, None).map(Position)
+}
+
+pub(crate) fn create_snapshot(place: &str, name: &str) -> Result<Position> {
+    let lsn = archiving::ask(Path::new(place), &Request::Flush, None)?;
+    archiving::open(place)?.create_snapshot(name, lsn)?;
+    Ok(Position(lsn))
+}
+
+pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
+    Ok(archiving::open(place)?.drop_snapshot(name)?)
+}
+
+pub(crate) fn verify(place: &str) -> Result<Verified> {
+    let check = |archive: &Archive| {
+        progress::show("verifying", |progress| archive.verify(&std::env::temp_dir(), progress))
+    };
+    let archive = archiving::open(place)?;
+    let (mut problems, snapshots) = (check(&archive)?, archive.snapshots()?);
+    for name in &snapshots {
+        problems.extend(
+            check(&archive.snapshot(name)?)?.iter().map(|problem| format!("snapshot \"{name}\": {problem}")),
+        );
+    }
+    let (objects, snapshots) = (archive.catalog.names().len(), snapshots.len());
+    Ok(Verified {
+        location: archive.location().to_string(),
+        objects,
+        snapshots,
+        problems: Vec::from_iter(problems),
+    })
+}
+
+pub(crate) fn list(place: &str) -> Result<Listing> {
+    let archiver = Status::of(Path::new(place)).ok().and_then(|status| status.writer?.archiver);
+    let archive = archiving::open(place)?;
+    let catalog = &archive.catalog;
+    let moment = |at: Moment| ArchivedMoment { time: at.time.to_string(), lsn: Position(at.lsn).to_string() };
+    let window = |window: Window| Restorable { from: moment(window.from), to: moment(window.to) };
+    let base = |base: &Name| BaseBackup { at: moment(base.end()), bytes: catalog.base_bytes(base) };
+    let point = |point: &Name| RestorePoint { at: moment(point.end()), name: archive.point_name(point).ok() };
+    let mut snapshots = Vec::new();
+    for name in archive.snapshots()? {
+        let kept = archive.snapshot(&name).map(|snapshot| snapshot.catalog).unwrap_or_default();
+        let at = kept.of(Kind::Point).next().map(|end| moment(end.end()));
+        snapshots.push(Snapshot { at, name, bytes: kept.bytes() });
+    }
+    Ok(Listing {
+        location: archive.location().to_string(),
+        objects: catalog.names().len(),
+        bytes: catalog.bytes(),
+        windows: catalog.windows().into_iter().map(window).collect(),
+        base_backups: catalog.of(Kind::Base).map(base).collect(),
+        restore_points: catalog.of(Kind::Point).map(point).collect(),
+        snapshots,
+        archiver,
+    })
+}

@@ -1,0 +1,83 @@
+//! `redoubt ctl inspect`: what a storage node has on disk, in words. The cluster must not be running.
+
+use crate::datadir::directory::{self, Mode};
+use crate::datadir::encryption;
+use crate::datadir::members::{Cluster, MemberLock};
+use crate::datadir::topology::Topology;
+use crate::error::{Context, Result};
+use redoubt_io::portable::{PortableOptions, PortableStorage};
+use redoubt_io::{DirectoryLock, LockError, block_on};
+use redoubt_node::Inspector;
+use redoubt_page::{Lsn, PageId};
+use redoubt_protocol::NodeId;
+use redoubt_quic::MemberName;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+/// What is to be described.
+#[derive(Clone, Copy)]
+pub(crate) enum Subject {
+    Page { page: PageId, at: Option<Lsn> },
+    Log { from: Lsn, to: Lsn },
+}
+
+/// What keeps others out while the files are read.
+enum Held {
+    Directory { _lock: DirectoryLock },
+    Member { _lock: MemberLock },
+}
+
+/// Describes what was asked for.
+pub(crate) fn run(directory: &Path, id: u16, subject: Subject) -> Result<String> {
+    let (_held, files) = take(directory, id)?;
+    let cipher = encryption::cipher_of(directory)?;
+    let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
+    let storage = PortableStorage::open(&files, options).context(format!("\"{}\"", files.display()))?;
+    let node = NodeId::new(id);
+    let storages = redoubt_embedded::shard_storages(&storage, 1);
+    let read = async {
+        let mut shards = Vec::new();
+        for storage in storages? {
+            shards.push(Inspector::open(Rc::new(storage), cipher).await?);
+        }
+        let mut text = String::new();
+        let count = shards.len();
+        for (number, shard) in shards.iter_mut().enumerate() {
+            match subject {
+                // The last one says why there is no such page.
+                Subject::Page { page, .. } if number + 1 < count && !shard.holds(node, page).await? => {}
+                Subject::Page { page, at } => return shard.page(node, page, at).await,
+                Subject::Log { from, to } => {
+                    text.extend((count > 1).then(|| format!("shard {number}\n")));
+                    text += &shard.log(node, from, to).await?;
+                }
+            }
+        }
+        Ok(text)
+    };
+    block_on(read).context(format!("node {id}"))
+}
+
+/// Takes the files of a node for reading: a running server changes them under a reader it does not know of.
+fn take(directory: &Path, node: u16) -> Result<(Held, PathBuf)> {
+    match Topology::of(directory)?.mode() {
+        Mode::Embedded => {
+            let files = directory::volume_dir(directory);
+            let lock = DirectoryLock::acquire(&files).map_err(|error| match error {
+                LockError::Held { .. } => {
+                    format!("a server is running in \"{}\"; stop it first", directory.display())
+                }
+                other => other.to_string(),
+            })?;
+            Ok((Held::Directory { _lock: lock }, files))
+        }
+        Mode::Processes => {
+            let cluster = Cluster::read(directory)?;
+            let member = MemberName::Node(cluster.node(node)?.node());
+            let home = cluster.member_dir(member);
+            let lock =
+                MemberLock::exclusive(&home, member).map_err(|error| format!("{error}; stop it first"))?;
+            Ok((Held::Member { _lock: lock }, home.join("data")))
+        }
+    }
+}

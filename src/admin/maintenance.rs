@@ -1,0 +1,67 @@
+//! Work for which a running cluster is stopped and started again.
+
+use crate::admin::status::Status;
+use crate::backup::archiving;
+use crate::backup::backtrack::{self, Backtracked};
+use crate::backup::restore::RecoveryTarget;
+use crate::cluster::standby;
+use crate::datadir::owner::{self, Description, MAINTENANCE_FILE, Request};
+use crate::datadir::settings;
+use crate::datadir::topology::Topology;
+use crate::error::Result;
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::Duration;
+
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Takes a cluster back, or forward again. `overrides` are settings for the storage nodes.
+pub(crate) fn backtrack(place: &str, target: &RecoveryTarget, overrides: &[String]) -> Result<Backtracked> {
+    let dir = Path::new(place);
+    let topology = Topology::of(dir)?;
+    archiving::open(place)?;
+    if matches!(topology, Topology::Machine(_)) {
+        return Err("a cluster on several machines cannot be backtracked; use redoubt restore".into());
+    }
+    let Ok(running) = owner::ask::<Description>(dir, &Request::Describe) else {
+        return backtrack::run(place, target, topology.mode(), &settings::load_for_node(dir, overrides)?);
+    };
+    // A slip in the command costs no session.
+    let settings = settings::load_for_node(dir, &[&running.settings[..], overrides].concat())?;
+    target.plan(place)?;
+    while_suspended(dir, running.pid, || backtrack::run(place, target, topology.mode(), &settings))?
+}
+
+/// Promotes a standby. Returns its report once there is a writer.
+pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Promoted> {
+    let report = standby::promote(dir, allow_data_loss)?;
+    wait_for_writer(dir, report.pid)?;
+    Ok(report)
+}
+
+/// Does `work` while a running cluster is stopped. It starts again however that ends.
+pub(crate) fn while_suspended<T>(directory: &Path, pid: u32, work: impl FnOnce() -> T) -> Result<T> {
+    let lock = File::create(directory.join(MAINTENANCE_FILE))?;
+    lock.try_lock().map_err(|_| "another backtrack is under way")?;
+    owner::ask::<()>(directory, &Request::Suspend)?;
+    let done = work();
+    drop(lock);
+    if let Err(error) = wait_for_writer(directory, pid) {
+        tracing::error!("{error}");
+    }
+    Ok(done)
+}
+
+/// Waits for as long as the process lives that is to start one.
+pub(crate) fn wait_for_writer(directory: &Path, pid: u32) -> Result<()> {
+    while !Status::of(directory).is_ok_and(|status| status.writer.is_some()) {
+        let has_ended =
+            || !fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+        let had_ended = has_ended();
+        std::thread::park_timeout(LOOK);
+        if had_ended && has_ended() {
+            return Err("the server did not start again; its log says why".into());
+        }
+    }
+    Ok(())
+}

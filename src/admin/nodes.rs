@@ -1,0 +1,102 @@
+//! `redoubt ctl node`: which storage nodes of a cluster on several machines hold segments.
+
+use crate::datadir::joining::Machine;
+use crate::datadir::members::NodeEntry;
+use crate::datadir::topology::Topology;
+use crate::error::Result;
+use redoubt_client::Placement;
+use redoubt_etcd::Etcd;
+use redoubt_protocol::NodeId;
+use std::path::Path;
+use std::time::Duration;
+
+/// How often `drain` looks how far the writer is.
+const LOOK: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Active,
+    Draining,
+    Spare,
+}
+
+pub(crate) struct NodeRow {
+    pub(crate) entry: NodeEntry,
+    pub(crate) segments: usize,
+    pub(crate) state: State,
+}
+
+/// The storage nodes of a cluster, as its metadata have them.
+pub(crate) struct Nodes {
+    machine: Machine,
+    etcd: Etcd,
+}
+
+impl Nodes {
+    pub(crate) fn of(directory: &Path) -> Result<Self> {
+        match Topology::of(directory)? {
+            Topology::Machine(machine) => Ok(Self { etcd: machine.etcd()?, machine }),
+            _ => Err("only a cluster made with redoubt cluster init can change its nodes".into()),
+        }
+    }
+
+    pub(crate) fn list(&self) -> Result<Vec<NodeRow>> {
+        let (registry, placement) = (self.machine.registry(&self.etcd)?, Placement::read(&self.etcd)?);
+        let row = |entry: NodeEntry| NodeRow {
+            segments: placement.segments.get(&entry.node()).copied().unwrap_or(0),
+            state: state(entry.id, &placement),
+            entry,
+        };
+        Ok(registry.nodes.into_iter().map(row).collect())
+    }
+
+    pub(crate) fn find(&self, id: u16) -> Result<NodeRow> {
+        Ok(self
+            .list()?
+            .into_iter()
+            .find(|row| row.entry.id == id)
+            .ok_or(format!("the cluster has no node {id}"))?)
+    }
+
+    pub(crate) fn add(&self, id: u16) -> Result<()> {
+        let NodeRow { entry, state, .. } = self.find(id)?;
+        if state != State::Active {
+            Placement::add(&self.etcd, entry.node(), entry.protocol_zone())?;
+        }
+        Ok(())
+    }
+
+    /// Returns when the node holds no segment. `report` gets the number that are left whenever it changes.
+    pub(crate) fn drain(&self, id: u16, report: impl Fn(usize)) -> Result<()> {
+        let (node, mut said) = (NodeId::new(id), None);
+        if self.find(id)?.state != State::Spare {
+            Placement::drain(&self.etcd, node)?;
+        }
+        while let Some(left) = Placement::read(&self.etcd)?.segments.remove(&node) {
+            if said.replace(left) != Some(left) {
+                report(left);
+            }
+            std::thread::park_timeout(LOOK);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn remove(&self, id: u16) -> Result<()> {
+        if self.find(id)?.state != State::Spare {
+            return Err(format!("node {id} has to be drained first").into());
+        }
+        self.machine
+            .change_registry(&self.etcd, |registry| registry.nodes.retain(|entry| entry.id != id))
+            .map(drop)
+    }
+}
+
+fn state(id: u16, placement: &Placement) -> State {
+    let node = NodeId::new(id);
+    match (placement.nodes.iter().any(|(active, _)| *active == node), placement.segments.contains_key(&node))
+    {
+        (true, _) => State::Active,
+        (false, true) => State::Draining,
+        (false, false) => State::Spare,
+    }
+}

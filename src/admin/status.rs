@@ -1,0 +1,77 @@
+//! What all members of a cluster say of themselves.
+
+use crate::cluster::standby::{self, StandbyStatus};
+use crate::cluster::{self};
+use crate::datadir::control;
+use crate::datadir::members::{Cluster, NodeEntry};
+use crate::datadir::topology::Topology;
+use crate::error::{Error, Result};
+use crate::instance::reports::{NodeStatus, WriterStatus};
+use redoubt_protocol::NodeId;
+use redoubt_quic::MemberName;
+use redoubt_session::cluster::Member;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// The document of `redoubt ctl status --json`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Status {
+    pub(crate) mode: Kind,
+    pub(crate) writer: Option<WriterStatus>,
+    /// Left out where there can be only one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) instances: Option<Vec<Member>>,
+    pub(crate) nodes: Vec<NodeStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) standby: Option<StandbyStatus>,
+}
+
+/// The name of a [`Topology`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kind {
+    #[default]
+    Embedded,
+    Processes,
+    Machine,
+    Standby,
+}
+
+impl Status {
+    /// Asks the members of the cluster that a directory is a part of.
+    pub(crate) fn of(dir: &Path) -> Result<Self> {
+        let home = |member: MemberName| dir.join(member.to_string());
+        let (mode, nodes) = match Topology::of(dir)? {
+            Topology::Standby(_) => {
+                return Ok(Self {
+                    mode: Kind::Standby,
+                    standby: Some(standby::status(dir)?),
+                    ..Self::default()
+                });
+            }
+            Topology::Embedded => {
+                let absent = || Error::Unavailable(format!("no server is running in \"{}\"", dir.display()));
+                return Ok(Self { writer: Some(control::ask(dir).ok_or_else(absent)?), ..Self::default() });
+            }
+            Topology::Machine(machine) => (
+                Kind::Machine,
+                Vec::from_iter(control::ask(&home(MemberName::Node(NodeId::new(machine.id))))),
+            ),
+            Topology::Processes => {
+                let ask = |entry: &NodeEntry| {
+                    control::ask(&home(MemberName::Node(entry.node())))
+                        .unwrap_or(NodeStatus::silent(entry.id, entry.zone))
+                };
+                (Kind::Processes, Cluster::read(dir)?.nodes.iter().map(ask).collect())
+            }
+        };
+        let writer = control::ask(&home(MemberName::Writer));
+        Ok(Self {
+            mode,
+            writer,
+            instances: Some(cluster::members(dir).unwrap_or_default()),
+            nodes,
+            ..Self::default()
+        })
+    }
+}

@@ -1,0 +1,255 @@
+//! The archive of a running writer: its settings, and what it tells SQL, `ctl` and `/metrics`.
+
+use crate::backup::restore;
+use crate::datadir::requests::{self, Call};
+use crate::datadir::{config, directory, settings};
+use crate::error::{Error, Result};
+use crate::instance::reports::ArchiverStatus;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use redoubt_archive::{
+    Archive, Archiver, CommitTime, Files, Host, Limits, Location, Position, Request, Time,
+};
+use redoubt_client::Volume;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, Page};
+use redoubt_session::settings::{Parameter, Settings, Source};
+use redoubt_session::{ArchiverStatistics, Archiving, Instance};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::RecvTimeoutError;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// What is archived beside the volume. Keys are not.
+pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_hba.conf", "pg_ident.conf"];
+/// The engine counts time from 2000-01-01.
+pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
+/// Says where a data directory was last archived, whichever way the server was told.
+const LOCATION_FILE: &str = "archive_location";
+/// Where commands reach the archiver, whichever process is the writer.
+const SOCKET: &str = "archiver";
+/// How often a session that waits for the archive looks whether it was cancelled.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// A process has one writer at most, which it may become long after it began to answer `ctl` and `/metrics`.
+static RUNNING: Mutex<Option<Archiver>> = Mutex::new(None);
+
+/// The archive that a user means: that of a data directory, or one by its own path.
+pub(crate) fn open(place: &str) -> Result<Archive> {
+    let directory = Path::new(place);
+    let location = match fs::read_to_string(directory.join(LOCATION_FILE)) {
+        Ok(text) => Location::parse(text.trim_end(), directory),
+        Err(_) if directory::Mode::of(directory).is_some() => {
+            return Err(format!(
+                "directory \"{place}\" has no archive; a server keeps one with archive_mode=on"
+            )
+            .into());
+        }
+        Err(_) => Location::parse(place, Path::new("")),
+    };
+    Ok(Archive::open(&location?)?)
+}
+
+/// Begins to archive, if the settings say so. For the writer, once its volume holds a database.
+pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path) -> Result<()> {
+    let settings = instance.settings();
+    let Some(location) = settings::archive_location(&settings, directory)? else { return Ok(()) };
+    if !(settings.text(Parameter::ArchiveCommand).is_empty()
+        && settings.text(Parameter::ArchiveLibrary).is_empty())
+    {
+        tracing::warn!(%location, "archive_command and archive_library are not used; see redoubt.archive_location");
+    }
+    let asked = Arc::clone(instance);
+    let archiver = spawn(volume, directory, move || asked.settings())?;
+    let asked = archiver.clone();
+    let answer =
+        move |request, call: Call| call.answer(asked.wait_for(request).map(Lsn::get).map_err(Error::from));
+    if let Err(error) = requests::serve(directory, SOCKET, answer) {
+        tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
+    }
+    instance.set_archiving(Box::new(ForSessions(archiver.clone(), directory.into())));
+    *RUNNING.lock().expect("nothing panics under it") = Some(archiver);
+    Ok(())
+}
+
+/// Has the archiver of the cluster in this directory do something. Returns a position that can be restored then.
+pub(crate) fn ask(directory: &Path, request: &Request, limit: Option<Duration>) -> Result<Lsn> {
+    let call = Call::to(directory, SOCKET).map_err(|error| {
+        Error::Unavailable(format!(
+            "no server with archive_mode=on answers in \"{}\": {error}",
+            directory.display()
+        ))
+    })?;
+    call.ask(request, limit).map(Lsn::new)
+}
+
+/// Goes on with the archive of a cluster that does not run, wherever that was last kept. Nothing expires meanwhile.
+pub(crate) fn resume(volume: &Volume, directory: &Path) -> Result<Archiver> {
+    let noted = fs::read_to_string(directory.join(LOCATION_FILE))?;
+    let location = &*Location::parse(noted.trim_end(), Path::new(""))?.parent().to_string();
+    let most = &*i32::MAX.to_string();
+    let mut settings = Settings::default();
+    for (name, value) in [("location", location), ("retention", most), ("size", most)] {
+        settings.set_base(&format!("redoubt.archive_{name}"), value, Source::CommandLine)?;
+    }
+    let settings = Arc::new(settings);
+    spawn(volume, directory, move || Arc::clone(&settings))
+}
+
+/// Archives the last records. For when sessions have ended and the volume has not. Only the first call counts.
+pub(crate) fn stop(is_final: bool) {
+    running().inspect(|archiver| archiver.stop(is_final));
+}
+
+/// Nothing when nothing is archived here.
+pub(crate) fn describe() -> Option<ArchiverStatus> {
+    let status = running()?.status();
+    Some(ArchiverStatus {
+        archived_lsn: Position(status.archived.lsn).to_string(),
+        lag_ms: Time::now().since(status.archived.time).as_millis() as u64,
+        failures: status.failed_count,
+        error: status.error,
+    })
+}
+
+/// Brings the archive's metrics up to date.
+pub(crate) fn measure() {
+    let Some(status) = running().map(|archiver| archiver.status()) else { return };
+    let lag = Time::now().since(status.archived.time);
+    let window = status.restorable_from.map_or(Duration::ZERO, |from| status.archived.time.since(from.time));
+    for (name, value, help) in [
+        ("redoubt_archive_lsn", status.archived.lsn.get() as f64, "How far the log is archived."),
+        ("redoubt_archive_lag_seconds", lag.as_secs_f64(), "Time since the archive last held every commit."),
+        (
+            "redoubt_archive_window_seconds",
+            window.as_secs_f64(),
+            "How far back from there any moment can be restored.",
+        ),
+        ("redoubt_archive_bytes", status.bytes as f64, "Size of the archive."),
+    ] {
+        describe_gauge!(name, help);
+        gauge!(name).set(value);
+    }
+    for (name, value, help) in [
+        ("redoubt_archive_failures_total", status.failed_count, "Attempts to archive that failed."),
+        (
+            "redoubt_archive_gaps_total",
+            status.gap_count,
+            "Times that records were gone before they were archived.",
+        ),
+        (
+            "redoubt_archive_damaged_total",
+            status.damaged_count,
+            "Archived objects that were read back damaged.",
+        ),
+    ] {
+        describe_counter!(name, help);
+        counter!(name).absolute(value);
+    }
+}
+
+fn spawn(
+    volume: &Volume,
+    directory: &Path,
+    settings: impl Fn() -> Arc<Settings> + Send + 'static,
+) -> Result<Archiver> {
+    let location = Location::parse(settings().text(Parameter::ArchiveLocation), directory)?;
+    let buffer_bytes = settings().int(Parameter::ArchiveBuffers) as usize * 1024;
+    let server = Server { settings: Box::new(settings), directory: directory.into() };
+    Archiver::start(volume, location, buffer_bytes, server).map_err(Error::Threads)
+}
+
+fn running() -> Option<Archiver> {
+    RUNNING.lock().expect("nothing panics under it").clone()
+}
+
+struct Server {
+    settings: Box<dyn Fn() -> Arc<Settings> + Send>,
+    directory: PathBuf,
+}
+
+impl Host for Server {
+    fn limits(&self) -> Limits {
+        let settings = (self.settings)();
+        let number = |parameter| settings.int(parameter) as u64;
+        Limits {
+            interval: match number(Parameter::ArchiveTimeout) {
+                0 => Duration::from_millis(number(Parameter::ArchiveInterval)),
+                timeout_s => Duration::from_secs(timeout_s),
+            },
+            retention: Duration::from_secs(number(Parameter::ArchiveRetention)),
+            size_bytes: number(Parameter::ArchiveSize) << 20,
+            head_lag_bytes: number(Parameter::ArchiveHeadLag) << 10,
+        }
+    }
+
+    fn commit_time(&self) -> CommitTime {
+        restore::commit_time
+    }
+
+    fn files(&self) -> Files {
+        let read = |name: &str| Some((name.to_owned(), fs::read_to_string(self.directory.join(name)).ok()?));
+        FILES.into_iter().filter_map(read).collect()
+    }
+
+    fn format_version(&self) -> u32 {
+        directory::FORMAT_VERSION
+    }
+
+    fn pages_in_use(&self, first: &Page) -> u64 {
+        redoubt_buffer::pages_in_use(first)
+    }
+
+    fn note_folder(&self, folder: &str) {
+        let path = self.directory.join(LOCATION_FILE);
+        let location = Location::parse((self.settings)().text(Parameter::ArchiveLocation), Path::new(""));
+        let text = format!("{}\n", location.expect("the archiver was started with it").join(folder));
+        if fs::read_to_string(&path).ok().as_ref() != Some(&text)
+            && let Err(error) = directory::write_durably(&path, &text)
+        {
+            tracing::warn!(path = %path.display(), %error, "the archive's location was not noted");
+        }
+    }
+}
+
+/// With the data directory.
+struct ForSessions(Archiver, PathBuf);
+
+impl Archiving for ForSessions {
+    fn archive_now(&self, point: Option<&str>, check: &dyn Fn() -> PgResult<()>) -> PgResult<Lsn> {
+        let answer = self.0.ask(point.map_or(Request::Flush, |name| Request::Point(name.into())));
+        loop {
+            match answer.recv_timeout(LOOK) {
+                Ok(answer) => return answer.map_err(|error| PgError::new(code::IO_ERROR, error.to_string())),
+                Err(RecvTimeoutError::Timeout) => check()?,
+                Err(RecvTimeoutError::Disconnected) => {
+                    return Err(PgError::new(
+                        code::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                        "the archiver has stopped",
+                    ));
+                }
+            }
+        }
+    }
+
+    fn create_snapshot(&self, name: &str, lsn: Lsn) -> PgResult<()> {
+        let failed = |error: &dyn std::error::Error| PgError::new(code::IO_ERROR, error.to_string());
+        let archive = open(&self.1.to_string_lossy()).map_err(|error| failed(&error))?;
+        archive.create_snapshot(name, lsn).map_err(|error| match error {
+            redoubt_archive::ArchiveError::Refused(reason) => {
+                PgError::new(code::INVALID_PARAMETER_VALUE, reason)
+            }
+            other => failed(&other),
+        })
+    }
+
+    fn statistics(&self) -> ArchiverStatistics {
+        let (status, engine_us) = (self.0.status(), |time: Time| time.0 - ENGINE_EPOCH.0);
+        ArchiverStatistics {
+            archived_count: status.archived_count,
+            last_archived: status.last_archived.map(|(name, time)| (name.to_string(), engine_us(time))),
+            failed_count: status.failed_count,
+            last_failed_us: status.last_failed.map(engine_us),
+        }
+    }
+}

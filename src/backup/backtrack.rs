@@ -1,0 +1,59 @@
+//! `redoubt backtrack`: a cluster is made what it was, in place. One that runs is stopped meanwhile.
+//!
+//! The pages that have changed since get their old images as new records. The log only grows, so that the archive keeps what
+//! was undone, and another backtrack brings it back.
+
+use crate::backup::restore::{self, AsOf, RecoveryTarget};
+use crate::backup::{archiving, cloning, offline};
+use crate::datadir::directory::Mode;
+use crate::error::Result;
+use crate::progress;
+use redoubt_archive::{Archiver, Request, Target};
+use redoubt_buffer::{backtrack_origin, note_backtrack, pages_in_use};
+use redoubt_client::Volume;
+use redoubt_page::{Lsn, PageId};
+use redoubt_session::settings::Settings;
+use std::path::Path;
+
+/// What a backtrack has done.
+pub(crate) struct Backtracked {
+    pub(crate) pages: usize,
+    pub(crate) to: AsOf,
+    /// A backtrack to this position undoes it.
+    pub(crate) from: Lsn,
+}
+
+/// Backtracks a cluster that does not run.
+pub(crate) fn run(
+    place: &str,
+    target: &RecoveryTarget,
+    mode: Mode,
+    settings: &Settings,
+) -> Result<Backtracked> {
+    let dir = Path::new(place);
+    offline::with_volume(dir, mode, None, settings, |volume| {
+        volume.inherit(&cloning::opener(dir))?;
+        let archiver = archiving::resume(volume, dir)?;
+        let report = go(place, target, volume, &archiver);
+        archiver.stop(true);
+        report
+    })
+}
+
+fn go(place: &str, target: &RecoveryTarget, volume: &Volume, archiver: &Archiver) -> Result<Backtracked> {
+    let control = PageId::new(0);
+    let present = archiver.wait_for(Request::Flush)?;
+    let archive = archiving::open(place)?;
+    let target = match target {
+        RecoveryTarget::Snapshot(name) => Target::Lsn(archive.snapshot(name)?.catalog.end()),
+        RecoveryTarget::Log(target) => target.clone(),
+    };
+    let mut past = restore::read(&archive, &archive.plan(&target)?.sparse(), Path::new(place))?;
+    let mut meanwhile = volume.read_page(control, present)?;
+    let (origin, touched_pages) =
+        (backtrack_origin(&meanwhile)?.unwrap_or(present), pages_in_use(&meanwhile));
+    note_backtrack(&mut meanwhile, Some(origin), touched_pages);
+    note_backtrack(past.page(control)?, None, touched_pages);
+    let pages = progress::show("writing", |progress| past.put_back(volume, archiver, &meanwhile, progress))?;
+    Ok(Backtracked { pages, to: AsOf::new(past.lsn, past.last_commit), from: origin })
+}

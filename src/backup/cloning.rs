@@ -1,0 +1,114 @@
+//! `redoubt ctl clone` and `detach`. A clone is a data directory whose volume begins empty. It reads the pages that it has not
+//! changed from the folder `origin`, which shares its objects with the parent's archive.
+
+use crate::backup::offline::{self, NewVolume};
+use crate::backup::restore::{self, AsOf, RecoveryTarget};
+use crate::datadir::config;
+use crate::datadir::directory::{self, Mode};
+use crate::error::Result;
+use crate::progress;
+use redoubt_archive::{Archive, Origin, Plan};
+use redoubt_buffer::{BufferPool, pages_in_use};
+use redoubt_client::{Inherited, Volume};
+use redoubt_page::{Lsn, PageId};
+use redoubt_session::SystemChange;
+use redoubt_session::settings::Settings;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io, thread};
+
+pub(crate) const ORIGIN: &str = "origin";
+/// While it is there, writers copy the inherited pages into the volume. It holds why the last attempt failed.
+pub(crate) const DETACH_FILE: &str = "detach.signal";
+const PAGES_TOGETHER: usize = 64;
+pub(crate) const LOOK: Duration = Duration::from_millis(250);
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// Makes a clone in `directory` of the archive or the cluster at `from`.
+pub(crate) fn run(from: &str, target: &RecoveryTarget, directory: &Path, mode: Mode) -> Result<AsOf> {
+    restore::make_directory(from, target, directory, mode, |archive, plan, dir, mode| {
+        let origin = begin(archive, plan, dir)?;
+        // Its first base backup would take the space that it has saved.
+        config::alter_system(dir, &SystemChange::Set("archive_mode", "off"))?;
+        make_volume(&origin, dir, mode, &Settings::default())?;
+        Ok(describe(&origin))
+    })
+}
+
+pub(crate) fn describe(origin: &Origin) -> AsOf {
+    AsOf::new(origin.lsn(), origin.last_commit())
+}
+
+/// Gives an empty directory its configuration files and an origin.
+pub(crate) fn begin(archive: &Archive, plan: &Plan, dir: &Path) -> Result<Origin> {
+    directory::begin(dir)?;
+    restore::write_files(dir, &archive.files(plan)?)?;
+    let origin = progress::show("reading", |progress| {
+        Origin::create(archive, plan, restore::commit_time, &dir.join(ORIGIN), progress)
+    })?;
+    restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
+    Ok(origin)
+}
+
+/// Makes the volume over an origin that is saved.
+pub(crate) fn make_volume(origin: &Origin, dir: &Path, mode: Mode, settings: &Settings) -> Result<()> {
+    let new = NewVolume { segment_pages: origin.manifest().segment_pages, base_lsn: origin.lsn() };
+    let page_count = pages_in_use(&origin.page(PageId::new(0))?);
+    offline::with_volume(dir, mode, Some(new), settings, |volume| Ok(origin.bequeath(volume, page_count)?))
+}
+
+/// For [`Volume::inherit`].
+pub(crate) fn opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn Inherited>, String> {
+    move || match Origin::open(&dir.join(ORIGIN)) {
+        Ok(origin) => Ok(Arc::new(origin) as _),
+        Err(error) => Err(format!("it is a clone, and cannot do without its origin: {error}")),
+    }
+}
+
+/// Has this directory's writers detach it, until one has finished.
+pub(crate) fn wish_detached(dir: &Path) -> io::Result<()> {
+    directory::write_durably(&dir.join(DETACH_FILE), "")
+}
+
+/// For a writer: detaches its volume when that is wished.
+pub(crate) fn attend(volume: &Volume, pool: &BufferPool, dir: &Path) -> io::Result<()> {
+    let (volume, pool, origin, wish) =
+        (volume.clone(), pool.clone(), dir.join(ORIGIN), dir.join(DETACH_FILE));
+    if volume.origin_lsn().is_none() && !wish.exists() {
+        return Ok(());
+    }
+    let attend = move || {
+        while volume.ended().is_none() {
+            match wish.exists().then(|| take_over(&volume, &pool, &origin)) {
+                None => thread::park_timeout(LOOK),
+                Some(Ok(())) => return drop(fs::remove_file(&wish)),
+                Some(Err(error)) => {
+                    tracing::error!(%error, "the volume is not detached from its origin yet");
+                    let _logged = fs::write(&wish, error.to_string());
+                    thread::park_timeout(RETRY_AFTER);
+                }
+            }
+        }
+    };
+    thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop)
+}
+
+fn take_over(volume: &Volume, pool: &BufferPool, origin: &Path) -> Result<()> {
+    if volume.origin_lsn().is_some() {
+        let (end, mut last) = (pages_in_use(&pool.pin(PageId::new(0))?.read()), Lsn::ZERO);
+        for first in (0..end).step_by(PAGES_TOGETHER) {
+            let ids: Vec<_> = (first..end).take(PAGES_TOGETHER).map(PageId::new).collect();
+            last = last.max(pool.take_over(&ids)?);
+        }
+        volume.wait_durable_blocking(last)?;
+        // A read at an earlier position, a reader's for one, still needs the origin.
+        while volume.lowest_read_point() < last {
+            volume.ended().map_or(Ok(()), Err)?;
+            thread::park_timeout(LOOK);
+        }
+        volume.set_origin_lsn(None)?;
+        tracing::info!(pages = end, "the volume is detached from its origin");
+    }
+    Ok(if origin.exists() { fs::remove_dir_all(origin) } else { Ok(()) }?)
+}

@@ -1,0 +1,70 @@
+//! The volume of a cluster that does not run, with all its storage nodes in this process and no engine.
+
+use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::members::Cluster;
+use crate::datadir::{encryption, settings};
+use crate::error::Result;
+use crate::instance::node;
+use crate::instance::storage::Nodes;
+use redoubt_client::Volume;
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions, OnFailure};
+use redoubt_io::DirectoryLock;
+use redoubt_page::Lsn;
+use redoubt_session::settings::Settings;
+use std::fs;
+use std::path::Path;
+
+/// What a volume that is still to be made is like.
+#[derive(Clone, Copy)]
+pub(crate) struct NewVolume {
+    pub(crate) segment_pages: u64,
+    pub(crate) base_lsn: Lsn,
+}
+
+/// Opens or makes the volume, lets `work` have it, and stops the nodes.
+pub(crate) fn with_volume<T>(
+    dir: &Path,
+    mode: Mode,
+    new: Option<NewVolume>,
+    settings: &Settings,
+    work: impl FnOnce(&Volume) -> Result<T>,
+) -> Result<T> {
+    let (segment_pages, base_lsn) =
+        (new.map(|new| new.segment_pages), new.map_or(Lsn::ZERO, |new| new.base_lsn));
+    if mode == Mode::Embedded {
+        let options = settings::embedded_options(segment_pages, settings, &settings::device(settings)?)?;
+        let mut options = EmbeddedOptions { base_lsn, on_failure: OnFailure::FailVolume, ..options };
+        options.shard.cipher = encryption::cipher_of(dir)?;
+        let open = if new.is_some() { EmbeddedCluster::create } else { EmbeddedCluster::open };
+        let (volume, cluster) = open(&directory::volume_dir(dir), options)?;
+        let done = work(&volume)?;
+        cluster.shutdown()?;
+        return Ok(done);
+    }
+    let _locks = lock_members(dir)?;
+    let (cluster, found) = match new {
+        Some(_) => (Cluster::make(dir)?, Found::Unfinished),
+        None => (Cluster::read(dir)?, Found::Cluster),
+    };
+    let nodes = cluster.nodes.iter().map(|entry| node::start(&cluster, entry, None, settings));
+    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    let storage = Nodes::dial(&cluster)?.open(&found, segment_pages, base_lsn, settings)?;
+    let done = work(&storage.volume)?;
+    (storage.stop)()?;
+    nodes.into_iter().try_for_each(|node| node.shards.stop())?;
+    Ok(done)
+}
+
+/// Keeps out the cluster's owner, and every member that has ever run.
+fn lock_members(dir: &Path) -> Result<Vec<DirectoryLock>> {
+    let mut locks = vec![DirectoryLock::acquire(dir)?];
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        if ["node-", "writer", "instance"].iter().any(|kind| name.to_string_lossy().starts_with(kind))
+            && dir.join(&name).is_dir()
+        {
+            locks.push(DirectoryLock::acquire(&dir.join(name))?);
+        }
+    }
+    Ok(locks)
+}

@@ -1,0 +1,126 @@
+//! `redoubt restore`: a new data directory from an archive.
+//!
+//! It is made in a folder of the target and moved up when it is whole, so that no server takes half of one for a cluster.
+
+use crate::backup::archiving::{self, ENGINE_EPOCH};
+use crate::backup::offline::{self, NewVolume};
+use crate::datadir::directory::{self, Mode};
+use crate::error::{Context, Result};
+use crate::progress;
+use redoubt_archive::{Archive, Files, Manifest, Plan, Position, Request, Restored, Target, Time};
+use redoubt_buffer::{backtrack_origin, kinds};
+use redoubt_page::{Lsn, Page, PageId, PageKind, RecordRef};
+use redoubt_session::settings::Settings;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+const UNFINISHED: &str = "unfinished-restore";
+const FLUSH_LIMIT: Duration = Duration::from_secs(5);
+
+/// The moment that a restore, a clone or a backtrack goes to.
+pub(crate) enum RecoveryTarget {
+    Log(Target),
+    Snapshot(String),
+}
+
+/// Of when a volume is, in the forms that users give as targets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AsOf {
+    pub(crate) lsn: String,
+    pub(crate) last_commit: Option<String>,
+}
+
+impl AsOf {
+    pub(crate) fn new(lsn: Lsn, last_commit: Option<Time>) -> Self {
+        Self { lsn: Position(lsn).to_string(), last_commit: last_commit.map(|time| time.to_string()) }
+    }
+}
+
+impl std::fmt::Display for AsOf {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "LSN {}", self.lsn)?;
+        self.last_commit.iter().try_for_each(|time| write!(f, "; the last transaction committed at {time}"))
+    }
+}
+
+impl RecoveryTarget {
+    pub(crate) fn plan(&self, place: &str) -> Result<(Archive, Plan)> {
+        // A writer that runs may have a second's commits to add. One that cannot is the reason for many a restore.
+        let _in_vain = archiving::ask(Path::new(place), &Request::Flush, Some(FLUSH_LIMIT));
+        let (archive, target) = match self {
+            Self::Log(target) => (archiving::open(place)?, target),
+            Self::Snapshot(name) => (archiving::open(place)?.snapshot(name)?, &Target::Latest),
+        };
+        let plan = archive.plan(target)?;
+        Ok((archive, plan))
+    }
+}
+
+/// Has `make` begin and fill a data directory, which is there whole or not at all.
+pub(crate) fn make_directory<T>(
+    from: &str,
+    target: &RecoveryTarget,
+    dir: &Path,
+    mode: Mode,
+    make: impl FnOnce(&Archive, &Plan, &Path, Mode) -> Result<T>,
+) -> Result<T> {
+    if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(format!("directory \"{}\" is not empty", dir.display()).into());
+    }
+    let (archive, plan) = target.plan(from)?;
+    let unfinished = dir.join(UNFINISHED);
+    let failed = format!("could not make directory \"{}\"", dir.display());
+    fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).context(&failed)?;
+    let report = make(&archive, &plan, &unfinished, mode).inspect_err(|_| {
+        let _in_vain = fs::remove_dir_all(&unfinished);
+    })?;
+    directory::finish(&unfinished, mode)
+        .and_then(|()| directory::move_up(&unfinished, dir))
+        .context(&failed)?;
+    Ok(report)
+}
+
+/// Fills a data directory, and says of which moment it is.
+pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, mode: Mode) -> Result<AsOf> {
+    let files = archive.files(plan)?;
+    let mut past = read(archive, plan, dir)?;
+    directory::begin(dir)?;
+    let new = NewVolume { segment_pages: past.manifest.segment_pages, base_lsn: past.lsn };
+    offline::with_volume(dir, mode, Some(new), &Settings::default(), |volume| {
+        Ok(progress::show("writing", |progress| past.fill(volume, progress))?)
+    })?;
+    write_files(dir, &files)?;
+    Ok(AsOf::new(past.lsn, past.last_commit))
+}
+
+/// The volume at a plan's target, if an engine can open that.
+pub(crate) fn read<'a>(archive: &'a Archive, plan: &Plan, scratch: &Path) -> Result<Restored<'a>> {
+    let mut past =
+        progress::show("reading", |progress| archive.restore(plan, commit_time, scratch, progress))?;
+    check(&past.manifest.clone(), past.page(PageId::new(0))?)?;
+    Ok(past)
+}
+
+/// Fails unless an engine can open the volume with this first page.
+pub(crate) fn check(manifest: &Manifest, control: &Page) -> Result<()> {
+    let version = manifest.format_version;
+    if version > directory::FORMAT_VERSION {
+        return Err(format!("the archive has format version {version}, which is too new").into());
+    }
+    if let Some(origin) = backtrack_origin(control)?.map(Position) {
+        return Err(format!("the target is in the middle of a backtrack, which began at LSN {origin}").into());
+    }
+    Ok(())
+}
+
+pub(crate) fn commit_time(record: &RecordRef<'_>) -> Option<(PageKind, Time)> {
+    let time_us = redoubt_txn::commit_time_us(record)?;
+    Some((kinds::TRANSACTION_STATUS, Time(time_us.saturating_add(ENGINE_EPOCH.0))))
+}
+
+pub(crate) fn write_files(dir: &Path, files: &Files) -> std::io::Result<()> {
+    let mut known = files.iter().filter(|(name, _)| archiving::FILES.contains(&name.as_str()));
+    known.try_for_each(|(name, text)| directory::write_durably(&dir.join(name), text))
+}

@@ -1,0 +1,95 @@
+//! The command line: arguments and printing. It turns arguments into the typed options of the layers below.
+
+mod backups;
+mod cluster;
+mod credentials;
+mod ctl;
+mod inspect;
+mod keys;
+mod nodes;
+mod output;
+mod restore;
+mod start;
+mod status;
+
+use crate::admin::upgrade;
+use crate::datadir::directory::Mode;
+use crate::{program, progress};
+use clap::{Args, Parser, Subcommand};
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// A PostgreSQL-compatible database whose log is the database.
+#[derive(Parser)]
+#[command(name = "redoubt", version = program::VERSION)]
+#[command(
+    after_help = "Encryption at rest: REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND in the environment gives the master keys."
+)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Starts a cluster: an engine and six storage nodes over one directory, in this process or in one each.
+    Start(start::StartArguments),
+    /// Runs one storage node of a cluster of processes.
+    Node(start::NodeArguments),
+    /// Runs the engine of a cluster of processes. A second one fences the first.
+    Writer(start::WriterArguments),
+    /// Adds a reader to a cluster that was started with --readers.
+    Reader(start::ReaderArguments),
+    /// A cluster on several machines.
+    #[command(subcommand)]
+    Cluster(cluster::Arguments),
+    /// Shows and changes a cluster: status, failover, nodes, backups, clones, keys, upgrades.
+    #[command(subcommand)]
+    Ctl(ctl::Command),
+    /// Makes a new data directory from an archive, as of any moment in it.
+    Restore(restore::Arguments),
+    /// Takes a cluster back to a moment of its archive, in place, or forward again.
+    Backtrack(restore::BacktrackArguments),
+    /// Prints the versions of formats and protocols, for `ctl upgrade`.
+    #[command(hide = true)]
+    Formats,
+}
+
+#[derive(Args)]
+pub(crate) struct Place {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+}
+
+/// Does what the command line says. A failure is one line on standard error.
+pub(crate) fn run() -> ExitCode {
+    let arguments = Arguments::parse();
+    let is_terminal = std::io::stderr().is_terminal();
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(is_terminal).with_target(false).init();
+    progress::set_display(output::progress_bar);
+    let done = match arguments.command {
+        Command::Start(arguments) => start::run(arguments),
+        Command::Node(arguments) => start::node(arguments),
+        Command::Writer(arguments) => start::writer(arguments),
+        Command::Reader(arguments) => start::reader(arguments),
+        Command::Cluster(arguments) => cluster::run(arguments),
+        Command::Ctl(command) => ctl::run(command),
+        Command::Restore(arguments) => restore::run(arguments),
+        Command::Backtrack(arguments) => restore::backtrack(arguments),
+        Command::Formats => output::line(upgrade::formats()),
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("redoubt: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// What `--processes` asks for.
+fn mode(processes: bool) -> Mode {
+    if processes { Mode::Processes } else { Mode::Embedded }
+}

@@ -1,0 +1,125 @@
+//! `redoubt ctl backup` and `snapshot`.
+
+use crate::admin::backups::{self, ArchivedMoment, Listing, Verified};
+use crate::cli::output;
+use crate::error::Result;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+/// Arguments of `redoubt ctl backup`.
+#[derive(Subcommand)]
+pub(crate) enum Arguments {
+    /// Which moments can be restored, base backups, restore points, snapshots, and how the archiver is doing.
+    List(Which),
+    /// Has a running cluster make a base backup now, and waits for it.
+    Create(Which),
+    /// Reads every object, and restores every base backup with its log into a temporary file.
+    Verify(Which),
+}
+
+#[derive(Args)]
+pub(crate) struct Which {
+    /// A cluster's directory, or an archive.
+    #[arg(short = 'D', long = "pgdata", visible_alias = "from", value_name = "DIR")]
+    place: String,
+    /// One JSON document instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Arguments of `redoubt ctl snapshot`.
+#[derive(Subcommand)]
+pub(crate) enum SnapshotArguments {
+    /// Keeps the present moment of a running cluster in its archive, whatever else expires.
+    Create(Named),
+    /// Deletes a snapshot, and frees what nothing else needs.
+    Drop(Named),
+}
+
+#[derive(Args)]
+pub(crate) struct Named {
+    /// The snapshot's name.
+    name: String,
+    #[command(flatten)]
+    which: Which,
+}
+
+pub(super) fn run(arguments: Arguments) -> Result<()> {
+    match arguments {
+        Arguments::List(Which { place, json }) => {
+            let list = backups::list(&place)?;
+            output::either(json, &list, &table(&list))
+        }
+        Arguments::Create(Which { place, json }) => {
+            let lsn = backups::create(&place)?.to_string();
+            output::either(
+                json,
+                &json!({ "lsn": lsn }),
+                &format!("base backup done; archived up to LSN {lsn}\n"),
+            )
+        }
+        Arguments::Verify(Which { place, json }) => {
+            let report = backups::verify(&place)?;
+            let Verified { location, objects, snapshots, problems } = &report;
+            if problems.is_empty() {
+                return output::either(
+                    json,
+                    &report,
+                    &format!("{objects} objects and {snapshots} snapshots are sound\n"),
+                );
+            }
+            output::either(json, &report, &(problems.join("\n") + "\n"))?;
+            Err(format!("archive \"{location}\" is damaged").into())
+        }
+    }
+}
+
+pub(super) fn snapshot(arguments: SnapshotArguments) -> Result<()> {
+    match arguments {
+        SnapshotArguments::Create(Named { name, which }) => {
+            let lsn = backups::create_snapshot(&which.place, &name)?.to_string();
+            let text = format!("snapshot \"{name}\" is at LSN {lsn}\n");
+            output::either(which.json, &json!({ "name": name, "lsn": lsn }), &text)
+        }
+        SnapshotArguments::Drop(Named { name, which }) => {
+            backups::drop_snapshot(&which.place, &name)?;
+            output::either(which.json, &json!({ "name": name }), &format!("snapshot \"{name}\" is dropped\n"))
+        }
+    }
+}
+
+fn table(list: &Listing) -> String {
+    const DAMAGED: &str = "(damaged)";
+    let moment = |at: &ArchivedMoment| format!("{}  {:<10}", at.time, at.lsn);
+    let state = list.archiver.as_ref().map_or("not running here".into(), |archiver| match &archiver.error {
+        Some(error) => format!("{} ms behind, failing: {error}", archiver.lag_ms),
+        None => format!("{} ms behind, {} failed attempts", archiver.lag_ms, archiver.failures),
+    });
+    let mut lines = vec![
+        ("archive", list.location.clone()),
+        ("size", format!("{} in {} objects", size(list.bytes), list.objects)),
+        ("archiver", state),
+    ];
+    if list.windows.is_empty() {
+        lines.push(("restorable", "nothing: there is no complete base backup".into()));
+    }
+    for window in &list.windows {
+        lines.extend([("restorable from", moment(&window.from)), ("             to", moment(&window.to))]);
+    }
+    for base in &list.base_backups {
+        lines.push(("base backup", format!("{}  {}", moment(&base.at), size(base.bytes))));
+    }
+    for point in &list.restore_points {
+        let name = point.name.as_deref().unwrap_or(DAMAGED);
+        lines.push(("restore point", format!("{}  {name}", moment(&point.at))));
+    }
+    for kept in &list.snapshots {
+        let at = kept.at.as_ref().map_or(DAMAGED.into(), moment);
+        lines.push(("snapshot", format!("{at}  {}, {}", kept.name, size(kept.bytes))));
+    }
+    lines.iter().map(|(label, value)| format!("{label:<17}{}\n", value.trim_end())).collect()
+}
+
+fn size(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / f64::from(1 << 20))
+}

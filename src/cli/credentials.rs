@@ -1,0 +1,67 @@
+//! `redoubt ctl token` and `access-key`.
+
+use crate::cli::{Place, output};
+use crate::datadir::credentials::Credentials;
+use crate::error::Result;
+use clap::{Args, Subcommand};
+
+#[derive(Args)]
+pub(crate) struct TokenArguments {
+    /// The role to log in as.
+    #[arg(required_unless_present = "revoke_all")]
+    role: Option<String>,
+    /// For how many seconds it can be used to log in.
+    #[arg(long, default_value_t = 900, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    lifetime_s: u64,
+    /// Makes all tokens issued so far invalid.
+    #[arg(long, conflicts_with = "role")]
+    revoke_all: bool,
+    #[command(flatten)]
+    place: Place,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum KeyArguments {
+    /// Prints a new key for a role, as the environment variables that AWS's SDKs read.
+    Create {
+        role: String,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// The keys and their roles.
+    List(Place),
+    /// Revokes a key.
+    Drop {
+        id: String,
+        #[command(flatten)]
+        place: Place,
+    },
+}
+
+pub(super) fn token(arguments: TokenArguments) -> Result<()> {
+    let credentials = Credentials::of(&arguments.place.directory);
+    match arguments.role {
+        Some(role) => output::line(credentials.issue_token(&role, arguments.lifetime_s)?),
+        None => {
+            credentials.revoke_tokens()?;
+            output::line("all tokens are revoked")
+        }
+    }
+}
+
+pub(super) fn access_key(arguments: KeyArguments) -> Result<()> {
+    match arguments {
+        KeyArguments::Create { role, place } => {
+            let (id, secret) = Credentials::of(&place.directory).create_key(&role)?;
+            output::line(format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}"))
+        }
+        KeyArguments::List(place) => {
+            let keys = Credentials::of(&place.directory).keys()?;
+            keys.iter().try_for_each(|(id, key)| output::line(format!("{id}  {}", key.role)))
+        }
+        KeyArguments::Drop { id, place } => {
+            Credentials::of(&place.directory).drop_key(&id)?;
+            output::line(format!("key {id} is dropped"))
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The commands of `redoubt ctl`.
+
+use super::{backups, credentials, inspect, keys, nodes, restore, status};
+use crate::admin::{clones, upgrade};
+use crate::cli::output;
+use crate::cluster;
+use crate::datadir::options::parse_instance;
+use crate::error::Result;
+use clap::Subcommand;
+use std::path::PathBuf;
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Nodes, zones, epochs, and how far everything is durable.
+    Status {
+        /// The cluster's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+        /// One JSON document instead of a table.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Makes a reader the writer. Sessions that are between transactions move with the role.
+    Failover {
+        /// The cluster's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+        /// The reader; by default the one that is furthest.
+        #[arg(long, value_name = "INSTANCE", value_parser = parse_instance)]
+        to: Option<u16>,
+    },
+    /// Adds, drains and removes the storage nodes of a cluster on several machines.
+    Node(nodes::Arguments),
+    /// Prints a short-lived token, which is the password where pg_hba.conf says `token`.
+    Token(credentials::TokenArguments),
+    /// Access keys of the Data API.
+    #[command(subcommand)]
+    AccessKey(credentials::KeyArguments),
+    /// A page, or a stretch of a storage node's log, in words. The cluster must not be running.
+    Inspect(inspect::Arguments),
+    /// Master keys of encryption at rest, which REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND gives.
+    #[command(subcommand)]
+    Key(keys::Arguments),
+    /// Lists the archive, makes base backups, and verifies them.
+    #[command(subcommand)]
+    Backup(backups::Arguments),
+    /// Moments that are kept until they are dropped. `backup list` shows them.
+    #[command(subcommand)]
+    Snapshot(backups::SnapshotArguments),
+    /// Makes a new data directory that shares its pages with an archive, as of now or of any moment in it.
+    Clone(restore::CloneArguments),
+    /// Has a running clone copy the pages that it shares into its own volume, and waits for that.
+    Detach {
+        /// The clone's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+    },
+    /// Makes a running standby a cluster of its own. Stop its primary first.
+    Promote(restore::PromoteArguments),
+    /// Starts the members of a cluster with readers again, one at a time, from the binary that is installed now.
+    Upgrade {
+        /// The cluster's directory.
+        #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+        directory: PathBuf,
+    },
+}
+
+pub(super) fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Status { directory, json } => status::run(&directory, json),
+        Command::Failover { directory, to } => {
+            output::line(format!("{} is the writer", cluster::failover(&directory, to)?.name()))
+        }
+        Command::Node(arguments) => nodes::run(arguments),
+        Command::Token(arguments) => credentials::token(arguments),
+        Command::AccessKey(arguments) => credentials::access_key(arguments),
+        Command::Inspect(arguments) => inspect::run(arguments),
+        Command::Key(arguments) => keys::run(arguments),
+        Command::Backup(arguments) => backups::run(arguments),
+        Command::Snapshot(arguments) => backups::snapshot(arguments),
+        Command::Clone(arguments) => restore::clone(arguments),
+        Command::Detach { directory } => {
+            clones::detach(&directory)?;
+            output::line("the volume has all of its pages")
+        }
+        Command::Promote(arguments) => restore::promote(arguments),
+        Command::Upgrade { directory } => {
+            let version = upgrade::run(&directory, |member| output::line(format!("{member} is upgraded")))?;
+            output::line(format!("all members run {version}"))
+        }
+    }
+}

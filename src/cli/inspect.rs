@@ -1,0 +1,64 @@
+//! `redoubt ctl inspect`.
+
+use crate::admin::inspect::{self, Subject};
+use crate::cli::output;
+use crate::error::Result;
+use clap::{ArgGroup, Args};
+use redoubt_page::{Lsn, PageId};
+use std::path::PathBuf;
+
+/// Arguments of `redoubt ctl inspect`.
+#[derive(Args)]
+#[command(group(ArgGroup::new("what").required(true).args(["page", "log"])))]
+pub(crate) struct Arguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// The storage node: 0 to 5 in an embedded cluster, 1 to 6 in one of processes, as `ctl status` shows them.
+    #[arg(long, value_name = "N")]
+    node: u16,
+    /// The number of a page of the volume: its newest image, the records above that, and what they make of it.
+    #[arg(long, value_name = "PAGE")]
+    page: Option<u64>,
+    /// With --page: as of this record number; without, as far as the node knows that everything is durable.
+    #[arg(long, value_name = "LSN", requires = "page")]
+    lsn: Option<u64>,
+    /// Record numbers: the blocks of the node's log that hold them, and these records.
+    #[arg(long, value_name = "FROM..TO", value_parser = stretch)]
+    log: Option<(Lsn, Lsn)>,
+}
+
+pub(super) fn run(Arguments { directory, node, page, lsn, log }: Arguments) -> Result<()> {
+    let page = page.map(|page| Subject::Page { page: PageId::new(page), at: lsn.map(Lsn::new) });
+    let subject =
+        page.or(log.map(|(from, to)| Subject::Log { from, to })).expect("one of the two is required");
+    output::print(&inspect::run(&directory, node, subject)?)
+}
+
+/// Reads `FROM..TO`, both included.
+fn stretch(text: &str) -> Result<(Lsn, Lsn)> {
+    let (from, to) = text.split_once("..").ok_or("a stretch is FROM..TO")?;
+    let number =
+        |text: &str| text.trim().parse().map(Lsn::new).map_err(|_| format!("not a number: {text:?}"));
+    let (from, to) = (number(from)?, number(to)?);
+    if from > to { Err("a stretch begins before it ends".into()) } else { Ok((from, to)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stretches() {
+        let check = |text: &str, expect: Option<(u64, u64)>| {
+            let got = stretch(text).ok().map(|(from, to)| (from.get(), to.get()));
+            assert_eq!(got, expect, "{text}");
+        };
+        check("5..9", Some((5, 9)));
+        check("7..7", Some((7, 7)));
+        check("9..5", None);
+        check("5", None);
+        check("a..5", None);
+        check("..", None);
+    }
+}

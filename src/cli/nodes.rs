@@ -1,0 +1,50 @@
+//! `redoubt ctl node`.
+
+use crate::admin::nodes::{NodeRow, Nodes};
+use crate::cli::output;
+use crate::error::Result;
+use std::path::PathBuf;
+
+/// Arguments of `redoubt ctl node`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[arg(value_enum)]
+    action: Action,
+    /// The node's number.
+    #[arg(required_if_eq_any = [("action", "add"), ("action", "drain"), ("action", "remove")])]
+    node: Option<u16>,
+    /// The directory of any member of the cluster.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Action {
+    /// Shows all nodes.
+    List,
+    /// Lets a node that has joined get segments.
+    Add,
+    /// Moves a node's segments to others of its zone, and waits for that. The node need not run.
+    Drain,
+    /// Forgets a node that holds no segment.
+    Remove,
+}
+
+/// Prints the table of nodes as it is afterwards.
+pub(super) fn run(Arguments { action, node, directory }: Arguments) -> Result<()> {
+    let nodes = Nodes::of(&directory)?;
+    if let Some(id) = node {
+        match action {
+            Action::List => drop(nodes.find(id)?),
+            Action::Add => nodes.add(id)?,
+            Action::Drain => nodes.drain(id, |left| eprintln!("node {id}: segments left: {left}"))?,
+            Action::Remove => nodes.remove(id)?,
+        }
+    }
+    let mut table = "node  zone  segments  state\n".to_owned();
+    for NodeRow { entry, segments, state } in nodes.list()? {
+        let state = format!("{state:?}").to_lowercase();
+        table += &format!("{:>4}  {:>4}  {segments:>8}  {state}\n", entry.id, entry.zone);
+    }
+    output::print(&table)
+}

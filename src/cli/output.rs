@@ -1,0 +1,37 @@
+//! Standard output, and progress bars on standard error.
+
+use crate::error::{Context, Result};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use serde::Serialize;
+use std::fmt::Display;
+use std::io::Write;
+
+/// A reader that has seen enough closes its end; that is an error here, and a panic in `print!`.
+pub(super) fn print(text: &str) -> Result<()> {
+    std::io::stdout().write_all(text.as_bytes()).context("standard output")
+}
+
+pub(super) fn line(text: impl Display) -> Result<()> {
+    print(&format!("{text}\n"))
+}
+
+/// The document with `--json`, and the text without.
+pub(super) fn either(json: bool, document: &impl Serialize, text: &str) -> Result<()> {
+    if json { line(format!("{:#}", serde_json::to_value(document)?)) } else { print(text) }
+}
+
+/// It is drawn only on a terminal.
+pub(super) fn progress_bar(label: &str) -> Box<dyn FnMut(u64, u64)> {
+    let style =
+        ProgressStyle::with_template("{msg} [{bar:40}] {percent}%, {eta} left").expect("a valid template");
+    let bar = ProgressBar::no_length()
+        .with_style(style.progress_chars("# "))
+        .with_message(label.to_owned())
+        .with_finish(ProgressFinish::AndClear);
+    Box::new(move |done, total| {
+        if bar.length() != Some(total) {
+            bar.set_length(total);
+        }
+        bar.set_position(done);
+    })
+}

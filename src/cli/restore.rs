@@ -1,0 +1,139 @@
+//! `redoubt restore`, `backtrack`, `ctl clone` and `ctl promote`.
+
+use crate::admin::maintenance;
+use crate::backup::cloning;
+use crate::backup::restore::{self, RecoveryTarget};
+use crate::cli::output;
+use crate::cluster::standby;
+use crate::error::Result;
+use clap::Args;
+use redoubt_archive::{Position, Target, Time};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// Arguments of `redoubt restore`.
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The directory of a cluster that is archived, or an archive.
+    #[arg(long, value_name = "DIR")]
+    from: String,
+    /// The data directory to make; missing or empty.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    #[command(flatten)]
+    target: TargetArguments,
+    /// Makes a directory for `redoubt start --processes`.
+    #[arg(long)]
+    processes: bool,
+    /// Makes a standby, which goes on following the archive and answers queries until it is promoted.
+    #[arg(long, conflicts_with = "TargetArguments")]
+    standby: bool,
+}
+
+#[derive(Args)]
+#[group(multiple = false)]
+pub(crate) struct TargetArguments {
+    /// With every commit up to this time, such as "2026-05-17 14:30:00+02", and none after it.
+    #[arg(long, visible_alias = "recovery-target-time")]
+    time: Option<Time>,
+    /// Up to this position, as pg_current_wal_lsn() gives it.
+    #[arg(long, visible_alias = "recovery-target-lsn")]
+    lsn: Option<Position>,
+    /// Up to the newest point that pg_create_restore_point() gave this name.
+    #[arg(long, visible_alias = "recovery-target-name")]
+    name: Option<String>,
+    /// As of this snapshot.
+    #[arg(long, value_name = "NAME")]
+    snapshot: Option<String>,
+}
+
+/// Arguments of `redoubt backtrack`.
+#[derive(Args)]
+#[command(mut_group("TargetArguments", |group| group.required(true)))]
+pub(crate) struct BacktrackArguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: String,
+    #[command(flatten)]
+    target: TargetArguments,
+    /// A setting for the storage nodes, as in postgresql.conf; may be given several times.
+    #[arg(short = 'c', value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+}
+
+/// Arguments of `redoubt ctl clone`.
+#[derive(Args)]
+pub(crate) struct CloneArguments {
+    /// The data directory to make; missing or empty.
+    #[arg(value_name = "NEW_DIR")]
+    directory: PathBuf,
+    /// The directory of a cluster that is archived, or an archive.
+    #[arg(short = 'D', long = "pgdata", visible_alias = "from", value_name = "DIR")]
+    from: String,
+    #[command(flatten)]
+    target: TargetArguments,
+    /// Makes a directory for `redoubt start --processes`.
+    #[arg(long)]
+    processes: bool,
+    /// One JSON document instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Arguments of `redoubt ctl promote`.
+#[derive(clap::Args)]
+pub(crate) struct PromoteArguments {
+    /// The standby's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// Promotes with what has arrived, although the primary was not stopped cleanly or its archive is away.
+    #[arg(long)]
+    allow_data_loss: bool,
+    /// One JSON document instead of text.
+    #[arg(long)]
+    json: bool,
+}
+
+impl From<TargetArguments> for RecoveryTarget {
+    fn from(TargetArguments { time, lsn, name, snapshot }: TargetArguments) -> Self {
+        let target = time.map(Target::Time).or(lsn.map(|lsn| Target::Lsn(lsn.0))).or(name.map(Target::Name));
+        snapshot.map_or(Self::Log(target.unwrap_or(Target::Latest)), Self::Snapshot)
+    }
+}
+
+pub(super) fn run(arguments: Arguments) -> Result<()> {
+    let Arguments { from, directory, target, processes, standby } = arguments;
+    let make = if standby { standby::make } else { restore::make };
+    let at = restore::make_directory(&from, &target.into(), &directory, super::mode(processes), make)?;
+    let done = if standby { "the standby begins at" } else { "restored to" };
+    output::print(&format!("{done} {at}\n{}", how_to_start(&directory, processes)))
+}
+
+pub(super) fn backtrack(
+    BacktrackArguments { directory, target, settings }: BacktrackArguments,
+) -> Result<()> {
+    let done = maintenance::backtrack(&directory, &target.into(), &settings)?;
+    output::line(format!("{} pages backtracked to {}", done.pages, done.to))?;
+    output::line(format!("undo it with: redoubt backtrack -D {directory} --lsn {}", Position(done.from)))
+}
+
+pub(super) fn clone(arguments: CloneArguments) -> Result<()> {
+    let CloneArguments { directory, from, target, processes, json } = arguments;
+    let at = cloning::run(&from, &target.into(), &directory, super::mode(processes))?;
+    let document =
+        json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory.display().to_string() });
+    output::either(json, &document, &format!("cloned at {at}\n{}", how_to_start(&directory, processes)))
+}
+
+pub(super) fn promote(arguments: PromoteArguments) -> Result<()> {
+    let report = maintenance::promote(&arguments.directory, arguments.allow_data_loss)?;
+    output::either(arguments.json, &report, &format!("{}\n", report.message))
+}
+
+fn how_to_start(dir: &Path, processes: bool) -> String {
+    format!(
+        "start it with: redoubt start -D {}{}\n",
+        dir.display(),
+        if processes { " --processes" } else { "" }
+    )
+}

@@ -1,0 +1,149 @@
+//! The commands that run members: `redoubt start`, `node`, `writer` and `reader`.
+
+use super::cluster::JoinArguments;
+use crate::cli::output;
+use crate::datadir::options::{CustomEndpoint, Start, parse_instance};
+use crate::datadir::settings;
+use crate::error::Result;
+use crate::{cluster, launch};
+use clap::Args;
+use redoubt_protocol::NodeId;
+use redoubt_quic::MemberName;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+/// Arguments of `redoubt start`.
+#[derive(Args)]
+pub(crate) struct StartArguments {
+    /// The data directory; made and initialised if it is missing or empty.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// TCP port; overrides the setting `port`.
+    #[arg(short, long)]
+    port: Option<u16>,
+    /// Address to listen on; may be given several times; overrides the setting `listen_addresses`.
+    #[arg(long, value_name = "ADDR")]
+    listen: Vec<IpAddr>,
+    /// A setting, as in postgresql.conf; may be given several times.
+    #[arg(short = 'c', value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+    /// Prints the value that a setting would have, as PostgreSQL's -C does, and starts nothing.
+    #[arg(short = 'C', value_name = "NAME")]
+    print: Option<String>,
+    /// Pages of 8 KiB in a segment of the volume, which grows by six segments, a protection group, at a time; only for
+    /// a directory that is new. 1310720 (10 GiB) by default.
+    #[arg(long, value_name = "PAGES", value_parser = clap::value_parser!(u64).range(1024..))]
+    segment_pages: Option<u64>,
+    /// Runs engine and storage nodes as processes of their own, which this one owns.
+    #[arg(long)]
+    processes: bool,
+    /// With --processes: runs so many readers, of which one takes over when the writer fails. They answer at the next port.
+    #[arg(long, value_name = "N", default_value_t = 0, requires = "processes", conflicts_with_all = ["node", "writer"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(..i64::from(cluster::MAX_INSTANCES)))]
+    readers: u16,
+    /// With --readers or --join: a further port, which leads to these instances; may be given several times.
+    #[arg(long, value_name = "NAME:PORT=INSTANCE,...")]
+    endpoint: Vec<CustomEndpoint>,
+    /// With --processes: starts this storage node again, in the foreground.
+    #[arg(long, value_name = "N", requires = "processes", conflicts_with = "writer")]
+    node: Option<u16>,
+    /// With --processes: starts the writer again, in the foreground.
+    #[arg(long, requires = "processes")]
+    writer: bool,
+    #[command(flatten)]
+    joining: JoinArguments,
+}
+
+/// Arguments of `redoubt node`.
+#[derive(Args)]
+pub(crate) struct NodeArguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// The node's number. One that joins is given the next.
+    #[arg(long)]
+    id: Option<u16>,
+    #[command(flatten)]
+    joining: JoinArguments,
+    /// Its availability zone; must be the one the cluster knows.
+    #[arg(long)]
+    zone: Option<char>,
+    /// Address and port to listen on; a free port of the loopback interface by default. Further shards take free ports. At
+    /// any address but a loopback one the node takes the machine for its own: a shard is bound to each core.
+    #[arg(long, value_name = "ADDR:PORT")]
+    listen: Option<SocketAddr>,
+    /// A setting, as in postgresql.conf; may be given several times.
+    #[arg(short = 'c', value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+    /// Stops when standard input ends.
+    #[arg(long, hide = true)]
+    owned: bool,
+}
+
+/// Arguments of `redoubt writer`.
+#[derive(Args)]
+pub(crate) struct WriterArguments {
+    #[command(flatten)]
+    start: StartArguments,
+    /// Refuses to start while another writer is alive on this machine.
+    #[arg(long)]
+    exclusive: bool,
+    /// Stops when standard input ends.
+    #[arg(long, hide = true)]
+    owned: bool,
+}
+
+/// Arguments of `redoubt reader`.
+#[derive(clap::Args)]
+pub(crate) struct ReaderArguments {
+    /// The cluster's directory.
+    #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
+    directory: PathBuf,
+    /// The instance's number; the first unused one by default.
+    #[arg(long, value_parser = parse_instance)]
+    id: Option<u16>,
+    /// A setting for this instance, over those given to `redoubt start`; may be given several times.
+    #[arg(short = 'c', value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+    /// Stops when standard input ends.
+    #[arg(long, hide = true)]
+    owned: bool,
+}
+
+impl StartArguments {
+    fn options(&self) -> Start {
+        Start {
+            directory: self.directory.clone(),
+            port: self.port,
+            listen: self.listen.clone(),
+            settings: self.settings.clone(),
+            segment_pages: self.segment_pages,
+            mode: super::mode(self.processes),
+            readers: self.readers,
+            endpoint: self.endpoint.clone(),
+        }
+    }
+}
+
+pub(super) fn run(arguments: StartArguments) -> Result<()> {
+    let start = arguments.options();
+    if let Some(name) = &arguments.print {
+        return output::line(settings::value_of(&start, name)?);
+    }
+    let node = arguments.node.map(|id| MemberName::Node(NodeId::new(id)));
+    launch::start(&start, &arguments.joining.into(), node.or(arguments.writer.then_some(MemberName::Writer)))
+}
+
+pub(super) fn node(arguments: NodeArguments) -> Result<()> {
+    let NodeArguments { directory, id, joining, zone, listen, settings, owned } = arguments;
+    let joining = joining.into();
+    launch::node::run(&launch::node::Options { directory, id, joining, zone, listen, settings, owned })
+}
+
+pub(super) fn writer(WriterArguments { start, exclusive, owned }: WriterArguments) -> Result<()> {
+    launch::writer::run(&start.options(), exclusive, owned)
+}
+
+pub(super) fn reader(ReaderArguments { directory, id, settings, owned }: ReaderArguments) -> Result<()> {
+    launch::instance(&cluster::InstanceOptions { directory, id, settings, owned })
+}

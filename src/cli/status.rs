@@ -1,0 +1,103 @@
+//! `redoubt ctl status`.
+
+use crate::admin::status::{Kind, Status};
+use crate::cli::output;
+use crate::cluster::standby::StandbyStatus;
+use crate::error::Result;
+use crate::instance::reports::{GroupStatus, NodeStatus, SegmentStatus, WriterStatus};
+use redoubt_session::cluster::Member;
+use std::path::Path;
+
+pub(super) fn run(directory: &Path, json: bool) -> Result<()> {
+    let status = Status::of(directory)?;
+    output::either(json, &status, &status.standby.as_ref().map_or_else(|| table(&status), standby_table))
+}
+
+fn table(status: &Status) -> String {
+    let mut out = match &status.writer {
+        Some(writer) => writer_table(writer),
+        None if status.mode == Kind::Machine => "writer      not here\n".into(),
+        None => "writer      not running\n".into(),
+    };
+    if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
+        out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";
+        out.extend(instances.iter().map(instance_row));
+    }
+    for group in status.writer.iter().flat_map(|writer| &writer.groups) {
+        let GroupStatus { pg, pgcl, tail, membership_epoch, .. } = group;
+        out += &format!("\ngroup {pg}: PGCL {pgcl}, tail {tail}, membership epoch {membership_epoch}\n");
+        out += "  node  zone  segment          SCL  state\n";
+        out.extend(group.segments.iter().map(|segment| segment_row(group, segment, &status.nodes)));
+    }
+    if !status.nodes.is_empty() {
+        out += "\nnode  zone      pid  listen                 from writer   from peers  log writes  chunks\n";
+        out.extend(status.nodes.iter().map(node_row));
+    }
+    out
+}
+
+fn writer_table(writer: &WriterStatus) -> String {
+    let lines = [
+        ("writer", u64::from(writer.pid)),
+        ("port", writer.port.into()),
+        ("epoch", writer.volume_epoch),
+        ("VDL", writer.vdl),
+        ("VCL", writer.vcl),
+        ("next LSN", writer.next_lsn),
+        ("read floor", writer.read_floor),
+    ];
+    lines.map(|(label, value)| format!("{label:<11} {value}\n")).concat()
+}
+
+fn instance_row(Member { id, role, pid, port, lsn, lag_us, connections, .. }: &Member) -> String {
+    let (role, lag_ms) = (format!("{role:?}").to_lowercase(), *lag_us as f64 / 1e3);
+    format!("instance-{id:<3} {role:<8} {pid:>8} {port:>6} {lsn:>12} {lag_ms:>8.1} {connections:>12}\n")
+}
+
+/// With the segment's part in a change of its group's membership, and how far it is with the images that a peer gives it.
+fn segment_row(group: &GroupStatus, status: &SegmentStatus, nodes: &[NodeStatus]) -> String {
+    let SegmentStatus { node, zone, segment, scl, .. } = *status;
+    let state = if status.ready { "ready" } else { status.failed.as_deref().unwrap_or("not connected") };
+    let mut out = format!("  {node:>4}  {:>4}  {segment:>7}  {scl:>11}  {state}", zone.unwrap_or('-'));
+    match &group.change {
+        Some(change) if change.joining == segment => {
+            out +=
+                &format!(", joining ({}): counts from SCL {}, is at {scl}", change.step, change.join_point);
+        }
+        Some(change) if change.leaving == segment => out += ", leaving",
+        _ => {}
+    }
+    let held = nodes.iter().flat_map(|node| &node.process).flat_map(|process| &process.segments);
+    for images in held.filter(|held| held.segment == segment).flat_map(|held| &held.images) {
+        let page = images.next_page.map_or("the last".into(), |page| page.to_string());
+        out += &format!(", images from segment {} up to page {page}", images.source);
+    }
+    out + "\n"
+}
+
+fn node_row(NodeStatus { node, zone, process, .. }: &NodeStatus) -> String {
+    let Some(said) = process else { return format!("{node:>4}  {zone:>4}  not running\n") };
+    format!(
+        "{node:>4}  {zone:>4}  {:>7}  {:<21}  {:>11}  {:>11}  {:>10}  {:>6}\n",
+        said.pid,
+        said.listen,
+        said.writer_record_bytes,
+        said.peer_record_bytes,
+        said.log_writes,
+        said.chunks_in_use
+    )
+}
+
+fn standby_table(said: &StandbyStatus) -> String {
+    let lines = [
+        ("standby", Some(said.pid.to_string())),
+        ("port", Some(said.port.to_string())),
+        ("follows", Some(said.archive.clone())),
+        ("failing", said.error.clone()),
+        ("received", Some(said.received_lsn.clone())),
+        ("replayed", Some(said.replayed.lsn.clone())),
+        ("last commit", said.replayed.last_commit.clone()),
+        ("lag ms", Some(said.lag_ms.to_string())),
+    ];
+    lines.into_iter().filter_map(|(label, value)| Some(format!("{label:<12} {}\n", value?))).collect()
+}

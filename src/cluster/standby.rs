@@ -1,0 +1,148 @@
+//! A standby: a restore that never ends, for another region. It is a clone without a volume, whose origin follows the primary's
+//! archive. One process serves reads from that. A promotion makes the volume, and starts the directory as any other.
+
+mod following;
+mod serving;
+
+use crate::backup::cloning;
+use crate::backup::restore::{self, AsOf};
+use crate::datadir::directory::{self, Mode};
+use crate::datadir::options::Start;
+use crate::datadir::requests::{self, Call};
+use crate::datadir::topology::PRIMARY_FILE;
+use crate::error::{Context, Error, Result};
+use crate::instance::server::{Front, Services};
+use crate::{program, signals};
+use following::{End, Following};
+use redoubt_archive::{Archive, Location, Mirror, Origin, Plan};
+use redoubt_io::DirectoryLock;
+use redoubt_page::PageId;
+use redoubt_session::settings::{Parameter, Settings};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::Arc;
+
+const SOCKET: &str = "standby";
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Status,
+    Promote { allow_data_loss: bool },
+}
+
+/// What a running standby says of itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StandbyStatus {
+    #[serde(flatten)]
+    pub(crate) replayed: AsOf,
+    pub(crate) pid: u32,
+    pub(crate) port: u16,
+    pub(crate) lag_ms: u64,
+    pub(crate) archive: String,
+    pub(crate) received_lsn: String,
+    pub(crate) error: Option<String>,
+}
+
+/// The outcome of a promotion.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Promoted {
+    #[serde(flatten)]
+    pub(crate) at: AsOf,
+    /// It has every commit of the old primary.
+    pub(crate) complete: bool,
+    pub(crate) message: String,
+    pub(crate) pid: u32,
+}
+
+/// Fills an empty directory, and says of which moment it is.
+pub(crate) fn make(archive: &Archive, plan: &Plan, dir: &Path, _: Mode) -> Result<AsOf> {
+    let origin = cloning::begin(archive, plan, dir)?;
+    directory::write_durably(&dir.join(PRIMARY_FILE), &format!("{}\n", archive.location().absolute()))?;
+    Ok(cloning::describe(&origin))
+}
+
+/// What a running standby says of itself.
+pub(crate) fn status(dir: &Path) -> Result<StandbyStatus> {
+    ask(dir, &Request::Status)
+}
+
+/// Returns when the standby has its volume, and starts again as a writer.
+pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<Promoted> {
+    ask(dir, &Request::Promote { allow_data_loss })
+}
+
+fn ask<A: serde::de::DeserializeOwned>(dir: &Path, request: &Request) -> Result<A> {
+    let call = Call::to(dir, SOCKET)
+        .map_err(|_| Error::Unavailable(format!("no standby is running in \"{}\"", dir.display())))?;
+    call.ask(request, None)
+}
+
+/// Follows and serves until it is told to stop, or is promoted.
+pub(crate) fn run(start: &Start, services: Services) -> Result<()> {
+    let (dir, mode) = (&start.directory, start.mode);
+    // One without a name would refuse the settings that are for the router that it will have.
+    let name = if mode == Mode::Processes { "instance-1" } else { "" };
+    let front = Front::bind(start, &directory::examine(dir, mode)?, name, 0, services)?;
+    let (settings, folder) = (front.settings.clone(), dir.join(cloning::ORIGIN));
+    let source = fs::read_to_string(dir.join(PRIMARY_FILE))?;
+    let source = Location::parse(source.trim_end(), dir).context(PRIMARY_FILE)?;
+    let _lock = DirectoryLock::acquire(&folder)?;
+    directory::upgrade(dir)?;
+    let origin = Arc::new(Origin::open(&folder)?);
+    let mirror = Mirror::open(origin.clone(), source.clone())?;
+    let following = Following::start(origin, mirror, source, settings.int(Parameter::Port) as u16)?;
+    let asked = following.clone();
+    requests::serve(dir, SOCKET, move |request, call| match request {
+        Request::Status => call.answer(Ok(asked.describe())),
+        Request::Promote { allow_data_loss } => asked.begin_promotion(allow_data_loss, Some(call)),
+    })?;
+    following.catch_up_until_whole()?;
+    let (server, replay) = serving::assemble(front, start, &following)?;
+    server.run(Arc::default(), None, async {
+        signals::told_to_stop(false).await;
+        following.finish(End::Stop);
+    });
+    replay.join().map_err(|_| "replay has panicked")??;
+    let _absent = fs::remove_file(dir.join(SOCKET));
+    match following.take_end() {
+        End::Stop => return Ok(following.origin.save()?),
+        End::Restart => following.origin.save()?,
+        End::Promote { is_complete, call } => {
+            let report = become_primary(&following, is_complete, dir, mode, &settings);
+            if let Err(error) = &report {
+                tracing::error!(%error, "the promotion has failed");
+            }
+            if let Some(call) = call {
+                call.answer(report);
+            }
+        }
+    }
+    program::start_again()
+}
+
+/// The directory is a standby's until the last step.
+fn become_primary(
+    following: &Following,
+    is_complete: bool,
+    dir: &Path,
+    mode: Mode,
+    settings: &Settings,
+) -> Result<Promoted> {
+    let origin = &following.origin;
+    following.catch_up()?;
+    restore::check(&origin.manifest(), &origin.page(PageId::new(0))?)?;
+    origin.save()?;
+    // Left by an attempt that did not finish.
+    if directory::volume_dir(dir).exists() {
+        fs::remove_dir_all(directory::volume_dir(dir))?;
+    }
+    cloning::make_volume(origin, dir, mode, settings)?;
+    cloning::wish_detached(dir)?;
+    fs::remove_file(dir.join(PRIMARY_FILE))?;
+    File::open(dir)?.sync_all()?;
+    let verdict = if is_complete { "nothing is lost" } else { "later commits of the old primary are lost" };
+    let message = format!("promoted at {}; {verdict}", cloning::describe(origin));
+    tracing::info!("{message}");
+    Ok(Promoted { at: cloning::describe(origin), complete: is_complete, message, pid: std::process::id() })
+}

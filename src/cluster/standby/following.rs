@@ -1,0 +1,277 @@
+//! What a standby's threads share, and the one that receives the log.
+
+use super::StandbyStatus;
+use crate::backup::archiving::ENGINE_EPOCH;
+use crate::backup::{cloning, restore};
+use crate::datadir::requests::Call;
+use crate::error::{Error, Result};
+use crate::signals;
+use parking_lot::{Condvar, Mutex};
+use redoubt_archive::{ArchiveError, Location, Mirror, Origin, Position, Time};
+use redoubt_buffer::backtrack_origin;
+use redoubt_page::{Lsn, PageId};
+use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Receiver, Role, now_us};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak, mpsc};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+/// How often the archive is asked for news.
+const POLL: Duration = Duration::from_millis(100);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How often a failure that lasts is logged.
+const REMINDER: Duration = Duration::from_secs(60);
+/// A promotion that may lose data gives up an archive from which nothing has come for so long.
+const LAST_CALL: Duration = Duration::from_secs(2);
+/// The origin is saved after so many objects however small they are, which bounds what a start has to replay.
+const OBJECTS_PER_SAVE: u64 = 4096;
+
+/// Why a standby stops serving.
+pub(super) enum End {
+    Stop,
+    /// The primary was backtracked: nothing in memory holds.
+    Restart,
+    Promote {
+        is_complete: bool,
+        call: Option<Call>,
+    },
+}
+
+/// See the module.
+pub(super) struct Following {
+    pub(super) origin: Arc<Origin>,
+    pub(super) mirror: Mirror,
+    /// What snapshots see.
+    visible: AtomicU64,
+    replayed_objects: AtomicU64,
+    source: Location,
+    state: Mutex<State>,
+    changed: Condvar,
+    this: Weak<Self>,
+}
+
+#[derive(Default)]
+struct State {
+    status: ClusterStatus,
+    /// Since when objects have been waiting for replay.
+    behind_since_us: Option<i64>,
+    /// When the archive was last read to its end.
+    heard_us: i64,
+    error: Option<String>,
+    end: Option<End>,
+}
+
+fn engine_us(time: Time) -> i64 {
+    time.0 - ENGINE_EPOCH.0
+}
+
+impl Following {
+    pub(super) fn start(
+        origin: Arc<Origin>,
+        mirror: Mirror,
+        source: Location,
+        port: u16,
+    ) -> io::Result<Arc<Self>> {
+        let mut state = State { heard_us: now_us(), ..State::default() };
+        state.status.own =
+            Member { id: 1, pid: std::process::id(), port, role: Role::Reader, ..Member::default() };
+        state.status.last_commit_us = origin.last_commit().map(engine_us);
+        let following = Arc::new_cyclic(|this| Self {
+            visible: origin.lsn().get().into(),
+            replayed_objects: AtomicU64::new(0),
+            origin,
+            mirror,
+            source,
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            this: this.clone(),
+        });
+        let receiving = following.clone();
+        thread::Builder::new().name("redoubt-receive".into()).spawn(move || receiving.keep_receiving())?;
+        Ok(following)
+    }
+
+    pub(super) fn visible(&self) -> Lsn {
+        Lsn::new(self.visible.load(Ordering::Acquire))
+    }
+
+    /// Snapshots see the origin as it is now, with an object of this time.
+    pub(super) fn show(&self, time: Time) {
+        let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit());
+        self.update(|state| {
+            self.visible.store(lsn.get(), Ordering::Release);
+            state.behind_since_us = (self.mirror.last().upto > lsn).then_some(engine_us(time));
+            state.status.last_commit_us = last_commit.map(engine_us);
+        });
+    }
+
+    /// To be called after each object.
+    pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
+        let count = self.replayed_objects.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_multiple_of(OBJECTS_PER_SAVE) || self.origin.is_save_due() {
+            self.origin.save()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Moves the origin to the end of what has arrived. No engine may run.
+    pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
+        let end = self.mirror.last().upto;
+        while self.origin.lsn() < end {
+            let (name, content) = self.mirror.next()?;
+            self.origin.advance(&name, &content, restore::commit_time)?;
+            self.show(name.time);
+            self.save_if_due()?;
+        }
+        Ok(())
+    }
+
+    /// The same, and further while that is the middle of a backtrack.
+    pub(super) fn catch_up_until_whole(&self) -> Result<()> {
+        self.catch_up()?;
+        while backtrack_origin(&self.origin.page(PageId::new(0))?)?.is_some() {
+            tracing::info!("waiting for the rest of the primary's backtrack");
+            if !self.wait_for_log() {
+                return Err("a standby cannot be promoted in the middle of a backtrack".into());
+            }
+            self.catch_up()?;
+        }
+        Ok(())
+    }
+
+    /// Waits until there is something to replay and replay is not paused. Returns whether the standby goes on.
+    pub(super) fn wait_for_log(&self) -> bool {
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |state| {
+            state.end.is_none()
+                && (state.status.pause.take_effect() || self.mirror.last().upto <= self.visible())
+        });
+        state.end.is_none()
+    }
+
+    /// The first reason counts.
+    pub(super) fn finish(&self, end: End) {
+        self.update(|state| state.end = state.end.take().or(Some(end)));
+        signals::stop();
+    }
+
+    pub(super) fn take_end(&self) -> End {
+        self.state.lock().end.replace(End::Stop).unwrap_or(End::Stop)
+    }
+
+    pub(super) fn begin_promotion(&self, allow_data_loss: bool, call: Option<Call>) {
+        let doubt = match self.receive_rest(allow_data_loss) {
+            Ok(()) if self.mirror.last().is_final() => None,
+            Ok(()) => Some("the primary has not been stopped cleanly".into()),
+            Err(error) => Some(error),
+        };
+        match (doubt, call) {
+            (Some(doubt), Some(call)) if !allow_data_loss => {
+                call.refuse(format!("{doubt}; --allow-data-loss promotes with what has arrived"));
+            }
+            (doubt, call) => self.finish(End::Promote { is_complete: doubt.is_none(), call }),
+        }
+    }
+
+    pub(super) fn describe(&self) -> StandbyStatus {
+        let (own, received) = (self.status().own, self.mirror.last().upto);
+        StandbyStatus {
+            replayed: cloning::describe(&self.origin),
+            pid: own.pid,
+            port: own.port,
+            lag_ms: own.lag_us / 1000,
+            archive: self.source.to_string(),
+            received_lsn: Position(received).to_string(),
+            error: self.state.lock().error.clone(),
+        }
+    }
+
+    fn receive_rest(&self, may_give_up: bool) -> Result<()> {
+        let ((done, wait), this) = (mpsc::channel(), self.this.upgrade().expect("it lives"));
+        thread::Builder::new().spawn(move || drop(done.send(this.receive())))?;
+        loop {
+            let before = self.mirror.last();
+            match wait.recv_timeout(LAST_CALL) {
+                Ok(received) => return received,
+                Err(mpsc::RecvTimeoutError::Timeout) if !may_give_up || self.mirror.last() != before => {}
+                Err(_) => return Err("the archive does not answer".into()),
+            }
+        }
+    }
+
+    fn keep_receiving(&self) {
+        let mut logged: Option<Instant> = None;
+        while self.state.lock().end.is_none() {
+            let (begun, before) = (Instant::now(), self.mirror.last());
+            match self.receive() {
+                Err(error) if logged.is_none_or(|at| at.elapsed() >= REMINDER) => {
+                    tracing::error!(%error, "the primary's archive cannot be followed; reads go on");
+                    logged = Some(Instant::now());
+                }
+                Ok(()) if logged.take().is_some() => {
+                    tracing::info!("the primary's archive is followed again")
+                }
+                _ => {}
+            }
+            // A directory is listed whole each time, and may be long.
+            let rest = if self.mirror.last() == before { begun.elapsed() * 2 } else { Duration::ZERO };
+            thread::park_timeout(if logged.is_some() { RETRY_AFTER } else { rest.clamp(POLL, RETRY_AFTER) });
+        }
+    }
+
+    fn receive(&self) -> Result<()> {
+        let note = |state: &mut State| {
+            let last = self.mirror.last();
+            let (received_lsn, sent_us) = (last.upto.get(), engine_us(last.time));
+            let start_lsn = state.status.receiver.map_or(last.after.get(), |receiver| receiver.start_lsn);
+            state.status.receiver =
+                Some(Receiver { start_lsn, received_lsn, sent_us, received_us: now_us() });
+            state.behind_since_us = state.behind_since_us.or((last.upto > self.visible()).then_some(sent_us));
+        };
+        let begun_us = now_us();
+        let received = self.mirror.receive(|| self.update(note)).map_err(Error::from);
+        let mut state = self.state.lock();
+        state.error = received.as_ref().err().map(Error::to_string);
+        state.heard_us = if received.is_ok() { begun_us } else { state.heard_us };
+        received
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state.lock());
+        self.changed.notify_all();
+    }
+}
+
+/// To its sessions a standby is a reader whose writer cannot be asked.
+impl Cluster for Following {
+    fn status(&self) -> ClusterStatus {
+        let (state, at_us) = (self.state.lock(), now_us());
+        let lag_us = at_us.abs_diff(state.behind_since_us.unwrap_or(at_us).min(state.heard_us));
+        let own = Member { lsn: self.visible().get(), lag_us, at_us, ..state.status.own };
+        ClusterStatus { members: vec![own.clone()], own, ..state.status.clone() }
+    }
+
+    fn ask_for_promotion(&self) {
+        let this = self.this.upgrade().expect("it lives");
+        if let Err(error) = thread::Builder::new().spawn(move || this.begin_promotion(true, None)) {
+            tracing::error!(%error, "the promotion has failed");
+        }
+    }
+
+    fn forward_cancel(&self, _: i32, _: i32) {}
+
+    fn ask_writer(&self) -> Option<Goal> {
+        None
+    }
+
+    fn pause_replay(&self, is_wanted: bool) {
+        self.update(|state| state.status.pause.wish(is_wanted));
+    }
+
+    fn wait(&self, goal: Goal, patience: Duration) -> bool {
+        let is_reached = || matches!(goal, Goal::Visible(lsn) if self.visible() >= lsn);
+        self.changed.wait_while_for(&mut self.state.lock(), |_| !is_reached(), patience);
+        is_reached()
+    }
+}

@@ -1,0 +1,174 @@
+//! A standby's engine: a reader's, over the origin, to which the log is applied between transactions.
+
+use super::following::{End, Following};
+use crate::backup::restore;
+use crate::datadir::options::Start;
+use crate::error::Result;
+use crate::instance::server::{Front, Server};
+use redoubt_access::Engine;
+use redoubt_archive::Name;
+use redoubt_buffer::{Appended, Budget, PageChange, PageVolume, blocking, report_volume_error};
+use redoubt_catalog::Catalog;
+use redoubt_client::Inherited;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_page::{Lsn, Op, Page, PageId, RecordRef, records};
+use redoubt_session::settings::Parameter;
+use redoubt_session::{Durability, Instance};
+use redoubt_txn::Outcomes;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// New transactions first wait so long for older ones to end, then twice as long at each attempt, up to the second.
+const FIRST_PATIENCE: Duration = Duration::from_millis(10);
+const MAX_PATIENCE: Duration = Duration::from_millis(320);
+
+/// The thread that replays. It ends with the standby.
+pub(super) type Replaying = JoinHandle<Result<()>>;
+
+struct Replay {
+    following: Arc<Following>,
+    engine: Arc<Engine>,
+    catalog: Arc<Catalog>,
+    instance: Arc<Instance>,
+}
+
+pub(super) fn assemble(
+    front: Front,
+    start: &Start,
+    following: &Arc<Following>,
+) -> Result<(Server, Replaying)> {
+    let (pages, catalog) = (front.settings.int(Parameter::SharedBuffers) as usize, Catalog::new());
+    let by_status_pages = Outcomes { settled: u64::MAX, ..Outcomes::default() };
+    let engine = Engine::open_reader(following.clone(), pages, &by_status_pages)?;
+    let server = front.assemble(
+        start,
+        &start.directory,
+        &engine,
+        catalog.clone(),
+        Box::new(Shown(following.clone())),
+    )?;
+    server.instance.join_cluster(following.clone());
+    let replay = Replay { following: following.clone(), engine, catalog, instance: server.instance.clone() };
+    let run = move || replay.run();
+    Ok((server, thread::Builder::new().name("redoubt-replay".into()).spawn(run)?))
+}
+
+impl Replay {
+    fn run(&self) -> Result<()> {
+        // Since when there has been something to replay.
+        let (following, mut behind) = (&self.following, None);
+        while following.wait_for_log() {
+            let (name, content) = following.mirror.next()?;
+            if records(&content).flatten().any(|record| begins_backtrack(&record)) {
+                tracing::warn!("the primary was backtracked; starting again");
+                following.finish(End::Restart);
+                break;
+            }
+            self.apply_when_possible(&name, &content, *behind.get_or_insert_with(Instant::now));
+            behind = behind.filter(|_| following.mirror.last().upto > following.visible());
+            following.save_if_due()?;
+        }
+        Ok(())
+    }
+
+    /// Sessions in the way are ended `max_standby_archive_delay` after `behind`.
+    fn apply_when_possible(&self, name: &Name, content: &[u8], behind: Instant) {
+        let apply = || {
+            if let Err(error) = self.apply(name, content) {
+                // No session may see half of it. Nothing that is durable has changed.
+                tracing::error!(%error, "the primary's log cannot be applied; stopping");
+                std::process::exit(1);
+            }
+        };
+        let mut patience = FIRST_PATIENCE;
+        while self.following.wait_for_log()
+            && let Err(in_the_way) = self.engine.txns().between_transactions(patience, apply)
+        {
+            let delay_ms = self.instance.settings().int(Parameter::MaxStandbyArchiveDelay);
+            if (0..=behind.elapsed().as_millis() as i64).contains(&delay_ms) {
+                self.instance.end_conflicting(&in_the_way);
+            } else {
+                thread::park_timeout(patience * 2);
+            }
+            patience = MAX_PATIENCE.min(patience * 2);
+        }
+    }
+
+    fn apply(&self, name: &Name, content: &[u8]) -> Result<()> {
+        // The origin first: a page that is being fetched may be ahead of the pool, but never behind it.
+        self.following.origin.advance(name, content, restore::commit_time)?;
+        let mut changed = Vec::new();
+        self.engine
+            .pool()
+            .replay(content, name.upto, |records| changed.extend(records.iter().map(RecordRef::page_id)))?;
+        changed.sort_unstable();
+        changed.dedup();
+        self.engine.after_replay(&changed)?;
+        self.catalog.invalidate(name.upto);
+        self.following.show(name.time);
+        Ok(())
+    }
+}
+
+/// A standby that does not replay must not go on as if it did.
+impl Drop for Replay {
+    fn drop(&mut self) {
+        self.following.finish(End::Stop);
+    }
+}
+
+fn begins_backtrack(record: &RecordRef<'_>) -> bool {
+    record.page_id() == PageId::new(0) && matches!(record.ops().next(), Some(Op::FullImage { .. }))
+}
+
+fn read_only<T>() -> PgResult<T> {
+    Err(PgError::new(code::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery"))
+}
+
+impl PageVolume for Following {
+    fn read_page(&self, id: PageId, _: Lsn) -> PgResult<Page> {
+        blocking(|| Inherited::page(&*self.origin, id)).map_err(report_volume_error)
+    }
+
+    fn read_pages(&self, ids: &[PageId], _: Lsn) -> Vec<PgResult<Page>> {
+        ids.iter().map(|id| Inherited::page(&*self.origin, *id).map_err(report_volume_error)).collect()
+    }
+
+    fn reserve(&self, _: u32, _: u32) -> PgResult<Budget> {
+        read_only()
+    }
+
+    fn append(&self, _: Budget, _: &mut [PageChange], _: &mut dyn FnMut(usize, Lsn)) -> Appended {
+        unreachable!("a standby gives no budgets")
+    }
+
+    fn vdl(&self) -> Lsn {
+        self.visible()
+    }
+
+    fn wait_durable_blocking(&self, _: Lsn) -> PgResult<()> {
+        read_only()
+    }
+
+    /// There is one version of each page.
+    fn set_read_floor(&self, _: Lsn) {}
+
+    fn reserve_pages(&self, _: PageId) -> PgResult<()> {
+        read_only()
+    }
+}
+
+/// What a standby shows is durable already.
+struct Shown(Arc<Following>);
+
+impl Durability for Shown {
+    fn vdl(&self) -> Lsn {
+        self.0.visible()
+    }
+
+    fn wait(&self, _: Lsn) -> Pin<Box<dyn Future<Output = PgResult<()>> + Send + '_>> {
+        Box::pin(std::future::ready(read_only()))
+    }
+}

@@ -1,0 +1,75 @@
+//! What runs on the writer alone, in every topology.
+
+use crate::backup::{archiving, cloning};
+use crate::datadir::control::Control;
+use crate::datadir::options::Start;
+use crate::error::{Context, Error, Result};
+use crate::instance::reports::WriterStatus;
+use crate::instance::storage::Storage;
+use redoubt_access::Engine;
+use redoubt_session::Instance;
+use redoubt_session::settings::Parameter;
+use std::path::Path;
+use std::sync::Arc;
+
+/// See the module.
+pub(crate) struct Writing {
+    storage: Storage,
+    control: Control,
+}
+
+impl Writing {
+    /// Clears up after the writer before. No session writes yet.
+    pub(crate) fn begin(
+        storage: Storage,
+        engine: &Engine,
+        instance: &Arc<Instance>,
+        start: &Start,
+        home: &Path,
+    ) -> Result<Self> {
+        let (volume, zones) = (storage.volume.clone(), storage.zones.clone());
+        let patience_s = instance.settings().int(Parameter::DiskFullNotice) as u64;
+        volume.set_disk_full_patience(std::time::Duration::from_secs(patience_s));
+        engine.sweep_storage().map_err(|error| format!("storage could not be freed: {}", error.message()))?;
+        if let Err(error) = instance.sweep_temporary() {
+            tracing::warn!(
+                error = error.message(),
+                "temporary tables that a crash has left were not dropped"
+            );
+        }
+        // Snapshots see a commit once it is durable, and each step must see the one before.
+        volume.wait_durable_blocking(engine.txns().last_commit())?;
+        bind_definitions(instance)?;
+        volume.wait_durable_blocking(engine.txns().last_commit())?;
+        instance.start_autovacuum().map_err(Error::Threads)?;
+        instance.start_subscriptions().map_err(Error::Threads)?;
+        archiving::start(&volume, instance, &start.directory)?;
+        cloning::attend(&volume, engine.pool(), &start.directory).map_err(Error::Threads)?;
+        let port = instance.settings().int(Parameter::Port);
+        Ok(Self {
+            storage,
+            control: Control::serve(home, move || {
+                WriterStatus::of(&volume, &zones, port as u16, archiving::describe())
+            }),
+        })
+    }
+
+    /// For when the sessions have ended.
+    pub(crate) fn stop(self) -> Result<()> {
+        drop(self.control);
+        // Commits that were answered without waiting are in the log when a clean stop ends.
+        self.storage.volume.send();
+        archiving::stop(true);
+        (self.storage.stop)()
+    }
+}
+
+/// Migrates definitions on a stack like a session's, which held them when they were made.
+fn bind_definitions(instance: &Arc<Instance>) -> Result<()> {
+    let (instance, thread) =
+        (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));
+    let bound = thread.spawn(move || instance.bind_definitions()).map_err(Error::Threads)?.join();
+    bound
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        .context("the catalogs could not be migrated")
+}

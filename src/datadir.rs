@@ -1,0 +1,14 @@
+//! A member's directory: its format, configuration and keys, which cluster it belongs to, and the sockets in it.
+
+pub(crate) mod config;
+pub(crate) mod control;
+pub(crate) mod credentials;
+pub(crate) mod directory;
+pub(crate) mod encryption;
+pub(crate) mod joining;
+pub(crate) mod members;
+pub(crate) mod options;
+pub(crate) mod owner;
+pub(crate) mod requests;
+pub(crate) mod settings;
+pub(crate) mod topology;

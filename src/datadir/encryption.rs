@@ -1,0 +1,81 @@
+//! A data directory's key.
+//!
+//! `DIR/keys/` holds the key with which the nodes encrypt, itself encrypted with a master key. A directory is encrypted if
+//! there were master keys when it was made.
+
+use crate::error::{Context, Result};
+use redoubt_client::{MetadataStore, Revised};
+use redoubt_crypto::{Cipher, KEY_BYTES, KeyId, MasterKeys};
+use redoubt_embedded::{SharedFileMetadata, random};
+use std::path::Path;
+use std::{fs, io};
+
+const FOLDER: &str = "keys";
+const NAME: &str = "data-key";
+
+/// A random master key, as a key file holds it.
+pub(crate) fn new_master_key() -> Result<String> {
+    Ok(random::<KEY_BYTES>()?.map(|byte| format!("{byte:02x}")).concat())
+}
+
+/// The master key that a directory needs.
+pub(crate) fn master_key_of(dir: &Path) -> Result<KeyId> {
+    within(dir, || Ok(KeyId::named_in(&stored(dir)?.1.value).ok_or("its key is damaged")?))
+}
+
+/// Puts a directory under the first of the master keys, and returns that.
+pub(crate) fn rotate(dir: &Path) -> Result<KeyId> {
+    within(dir, || {
+        let ((store, old), masters) = (stored(dir)?, MasterKeys::get()?);
+        let key = masters.decrypt(NAME.as_bytes(), &old.value)?;
+        store.compare_and_set(NAME, Some(old.revision), &masters.encrypt(NAME.as_bytes(), &key))?;
+        Ok(masters.current())
+    })
+}
+
+/// Gives a directory that is being made its key, if encryption is on.
+pub(crate) fn make_key(dir: &Path) -> io::Result<()> {
+    let folder = dir.join(FOLDER);
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+    if redoubt_crypto::is_on() {
+        let key =
+            MasterKeys::get().map_err(io::Error::other)?.encrypt(NAME.as_bytes(), &random::<KEY_BYTES>()?);
+        SharedFileMetadata::open(&folder)?.compare_and_set(NAME, None, &key).map_err(io::Error::other)?;
+    }
+    Ok(())
+}
+
+/// A directory's key. Refuses an encrypted directory without its master key, and one that is not encrypted with any.
+pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
+    if !redoubt_crypto::is_on() && !dir.join(FOLDER).join("metadata").join(NAME).exists() {
+        return Ok(None);
+    }
+    within(dir, || {
+        let key = MasterKeys::get()?.decrypt(NAME.as_bytes(), &stored(dir)?.1.value)?;
+        Ok(Some(Cipher::new(key.as_slice().try_into().map_err(|_| "its key is damaged")?)))
+    })
+}
+
+/// Asks the source of the master keys again.
+pub(crate) fn reload() {
+    match redoubt_crypto::is_on().then(MasterKeys::reload) {
+        Some(Ok(keys)) => tracing::info!(current = %keys.current(), "the master keys have been read again"),
+        Some(Err(error)) => tracing::error!(%error, "the master keys stay as they were"),
+        None => {}
+    }
+}
+
+fn stored(dir: &Path) -> Result<(SharedFileMetadata, Revised)> {
+    if !dir.canonicalize()?.join(FOLDER).exists() {
+        return Err("it is not encrypted; master keys apply to new and restored directories".into());
+    }
+    let store = SharedFileMetadata::open(&dir.join(FOLDER))?;
+    let key = store.read(NAME)?.ok_or("its key is missing")?;
+    Ok((store, key))
+}
+
+fn within<T>(dir: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    work().context(format!("directory \"{}\"", dir.display()))
+}

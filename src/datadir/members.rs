@@ -1,0 +1,224 @@
+//! A cluster of processes in one directory: who its members are, where each keeps its things, how they find one
+//! another.
+//!
+//! ```text
+//! DIR/cluster.json      the storage nodes and their zones
+//! DIR/tls/              the cluster's authority, a certificate and a key per member
+//! DIR/meta/             the metadata store: the volume, its groups' members, where nodes listen
+//! DIR/node-N/           a node: pid, control (a socket), data/ (its log and page images)
+//! DIR/writer/           the writer: pid, control
+//! DIR/instance-N/       with readers, an instance: pid, its temporary files, prewarm
+//! DIR/router            with readers: the socket at which instances join
+//! ```
+
+use crate::datadir::directory;
+use crate::datadir::joining::Machine;
+use crate::error::{Context, Error, Result};
+use redoubt_client::MetadataStore;
+use redoubt_embedded::SharedFileMetadata;
+use redoubt_io::{DirectoryLock, LockError};
+use redoubt_protocol::{NodeId, Zone};
+use redoubt_quic::{Addresses, Identity, MemberName, NodeAddress, tls};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const CLUSTER_FILE: &str = "cluster.json";
+
+/// A storage node, as the cluster's description names it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeEntry {
+    /// Its number, from one.
+    pub id: u16,
+    /// Its availability zone: a letter.
+    pub zone: char,
+}
+
+impl NodeEntry {
+    /// Its number in the protocol.
+    pub fn node(&self) -> NodeId {
+        NodeId::new(self.id)
+    }
+
+    /// Its zone in the protocol.
+    pub fn protocol_zone(&self) -> Zone {
+        Zone::new((self.zone as u8).saturating_sub(b'a'))
+    }
+}
+
+/// Six nodes, two in each of three zones.
+pub fn default_nodes() -> Vec<NodeEntry> {
+    (1..=6).map(|id| NodeEntry { id, zone: char::from(b'a' + ((id - 1) / 2) as u8) }).collect()
+}
+
+/// A cluster of processes.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    pub(crate) directory: PathBuf,
+    /// Its storage nodes.
+    pub nodes: Vec<NodeEntry>,
+    /// Which member the directory is, if the others are on other machines.
+    pub(crate) machine: Option<Machine>,
+}
+
+impl Cluster {
+    /// Makes the description, the certificates and the metadata store in a directory that is being initialised.
+    /// What an earlier attempt left is removed.
+    pub fn make(directory: &Path) -> Result<Self> {
+        let cluster = Self { directory: directory.to_path_buf(), nodes: default_nodes(), machine: None };
+        let left = ["tls".into(), "meta".into(), "writer".into()];
+        for name in left.into_iter().chain(cluster.nodes.iter().map(|node| format!("node-{}", node.id))) {
+            let path = directory.join(name);
+            if path.exists() {
+                fs::remove_dir_all(&path).context(format!("\"{}\"", path.display()))?;
+            }
+        }
+        let mut members = vec![MemberName::Writer];
+        members.extend(cluster.nodes.iter().map(|node| MemberName::Node(node.node())));
+        tls::issue(&cluster.tls_dir(), &members)?;
+        let text = serde_json::to_string_pretty(&cluster.nodes).expect("a list of nodes is JSON");
+        directory::write_durably(&directory.join(CLUSTER_FILE), &(text + "\n"))
+            .context(format!("could not write \"{}\"", directory.join(CLUSTER_FILE).display()))?;
+        Ok(cluster)
+    }
+
+    /// Reads the description.
+    pub fn read(directory: &Path) -> Result<Self> {
+        if let Some(machine) = Machine::read(directory)? {
+            let nodes = machine.registry(&machine.etcd()?)?.nodes;
+            return Ok(Self { directory: directory.to_path_buf(), nodes, machine: Some(machine) });
+        }
+        let path = directory.join(CLUSTER_FILE);
+        let text = fs::read_to_string(&path).context(format!("could not read \"{}\"", path.display()))?;
+        let nodes = serde_json::from_str(&text).context(format!("\"{}\"", path.display()))?;
+        Ok(Self { directory: directory.to_path_buf(), nodes, machine: None })
+    }
+
+    /// A node of the cluster.
+    pub fn node(&self, id: u16) -> Result<&NodeEntry> {
+        let found = self.nodes.iter().find(|node| node.id == id);
+        found.ok_or_else(|| format!("the cluster has no node {id}").into())
+    }
+
+    /// The numbers of all nodes.
+    pub fn node_ids(&self) -> Vec<NodeId> {
+        self.nodes.iter().map(NodeEntry::node).collect()
+    }
+
+    /// Where a member keeps its things.
+    pub fn member_dir(&self, member: MemberName) -> PathBuf {
+        self.directory.join(member.to_string())
+    }
+
+    fn tls_dir(&self) -> PathBuf {
+        self.directory.join("tls")
+    }
+
+    /// What a member proves itself with.
+    pub fn identity(&self, member: MemberName) -> Result<Identity> {
+        Identity::load(&self.tls_dir(), member).map_err(Error::from)
+    }
+
+    /// Where the nodes listen.
+    pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
+        let source = self.machine.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |machine| machine.address);
+        Ok(Arc::new(Endpoints(self.metadata()?, source)))
+    }
+
+    /// The metadata store.
+    pub fn metadata(&self) -> Result<Arc<dyn MetadataStore>> {
+        if let Some(machine) = &self.machine {
+            return Ok(Arc::new(machine.etcd()?));
+        }
+        let path = self.directory.join("meta");
+        let store = SharedFileMetadata::open(&path);
+        store.map(|store| Arc::new(store) as _).context(format!("metadata in \"{}\"", path.display()))
+    }
+}
+
+/// Where nodes listen, as they said when they started.
+pub struct Endpoints(pub Arc<dyn MetadataStore>, IpAddr);
+
+fn endpoint_key(node: NodeId) -> String {
+    format!("endpoint-{}", node.get())
+}
+
+impl Endpoints {
+    /// A node says where it listens.
+    pub fn publish(&self, node: NodeId, address: &NodeAddress) -> Result<()> {
+        let key = endpoint_key(node);
+        let before = self.0.read(&key)?;
+        let revision = before.map(|revised| revised.revision);
+        let set = self.0.compare_and_set(&key, revision, address.to_string().as_bytes());
+        set.map(|_| ()).map_err(Error::from)
+    }
+}
+
+impl Addresses for Endpoints {
+    fn source(&self) -> IpAddr {
+        self.1
+    }
+
+    fn address(&self, node: NodeId) -> Option<NodeAddress> {
+        let stored = self.0.read(&endpoint_key(node)).ok()??;
+        NodeAddress::parse(std::str::from_utf8(&stored.value).ok()?)
+    }
+}
+
+/// Keeps a member's directory its own; the process id is beside it while it runs.
+pub struct MemberLock {
+    _lock: Option<DirectoryLock>,
+    pid_file: PathBuf,
+}
+
+impl MemberLock {
+    /// Takes a member's directory, which is made when it is missing.
+    fn acquire(directory: &Path) -> Result<Self> {
+        fs::create_dir_all(directory).context(format!("\"{}\"", directory.display()))?;
+        Self::note(directory, Some(DirectoryLock::acquire(directory)?))
+    }
+
+    fn note(directory: &Path, lock: Option<DirectoryLock>) -> Result<Self> {
+        let pid_file = directory.join("pid");
+        fs::write(&pid_file, format!("{}\n", std::process::id()))
+            .context(format!("could not write \"{}\"", pid_file.display()))?;
+        Ok(Self { _lock: lock, pid_file })
+    }
+
+    /// Takes a member's directory. Refuses while the member is alive.
+    pub fn exclusive(directory: &Path, member: impl std::fmt::Display) -> Result<Self> {
+        Self::acquire(directory).map_err(|held| match held {
+            Error::Lock(LockError::Held { holder, .. }) => {
+                Error::Refused(format!("{member} is running already{}", with_pid(holder)))
+            }
+            error => error,
+        })
+    }
+
+    /// Takes a writer's directory, also when another writer is alive: it is about to be fenced.
+    pub fn shared(directory: &Path) -> Result<Self> {
+        match Self::acquire(directory) {
+            Err(Error::Lock(LockError::Held { holder, .. })) => {
+                tracing::warn!("another writer is alive{}; it will be fenced", with_pid(holder));
+                Self::note(directory, None)
+            }
+            other => other,
+        }
+    }
+}
+
+impl Drop for MemberLock {
+    fn drop(&mut self) {
+        // Another member may have taken its place; what it wrote stays.
+        let own = format!("{}\n", std::process::id());
+        if fs::read_to_string(&self.pid_file).is_ok_and(|text| text == own) {
+            let _ = fs::remove_file(&self.pid_file);
+        }
+    }
+}
+
+fn with_pid(holder: Option<u32>) -> String {
+    holder.map(|pid| format!(" (PID {pid})")).unwrap_or_default()
+}

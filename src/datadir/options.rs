@@ -1,0 +1,52 @@
+//! What a server is started with.
+
+use crate::datadir::directory::Mode;
+use crate::error::{Error, Result};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+/// The options of a server. They override the settings of its directory.
+#[derive(Clone, Default)]
+pub(crate) struct Start {
+    pub(crate) directory: PathBuf,
+    pub(crate) port: Option<u16>,
+    pub(crate) listen: Vec<IpAddr>,
+    /// Each is `NAME=VALUE`.
+    pub(crate) settings: Vec<String>,
+    /// Only for a volume that is still to be made.
+    pub(crate) segment_pages: Option<u64>,
+    /// The mode that was asked for.
+    pub(crate) mode: Mode,
+    pub(crate) readers: u16,
+    pub(crate) endpoint: Vec<CustomEndpoint>,
+}
+
+/// `NAME:PORT=INSTANCE,...`: a port that leads to chosen instances, whatever their roles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CustomEndpoint {
+    pub(crate) name: String,
+    pub(crate) port: u16,
+    pub(crate) instances: Vec<u16>,
+}
+
+impl FromStr for CustomEndpoint {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let parts = text.split_once('=').and_then(|(address, list)| Some((address.split_once(':')?, list)));
+        let ((name, port), instances) = parts.ok_or("expected NAME:PORT=INSTANCE,...")?;
+        Ok(Self {
+            name: name.to_owned(),
+            port: port.parse().ok().filter(|port| *port > 0).ok_or(format!("\"{port}\" is not a port"))?,
+            instances: instances.split(',').map(parse_instance).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+/// The number in `instance-N`, or in `N`.
+pub(crate) fn parse_instance(name: &str) -> Result<u16> {
+    let number = name.strip_prefix("instance-").unwrap_or(name).parse().ok();
+    let number = number.filter(|number| *number > 0);
+    number.ok_or_else(|| format!("\"{name}\" is not the name of an instance").into())
+}

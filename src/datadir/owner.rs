@@ -1,0 +1,44 @@
+//! The socket at which `redoubt start` takes requests of other commands.
+
+use crate::datadir::requests::Call;
+use crate::error::{Error, Result};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+pub(crate) const SOCKET: &str = "owner";
+/// Locked by a command that has the volume for itself. A server starts only when it is free.
+pub(crate) const MAINTENANCE_FILE: &str = "maintenance";
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Answered with a [`Description`].
+    Describe,
+    /// Stop the cluster, answer, and start it again.
+    Suspend,
+    RestartNode(u16),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) pid: u32,
+    /// What members are started from.
+    pub(crate) binary: PathBuf,
+    /// What `redoubt formats` prints.
+    pub(crate) formats: String,
+    /// Those of the command line.
+    pub(crate) settings: Vec<String>,
+}
+
+/// Whether a `redoubt start` runs in a directory, and is not stopping.
+pub(crate) fn is_there(directory: &Path) -> bool {
+    Call::to(directory, SOCKET).is_ok()
+}
+
+/// Asks the `redoubt start` that runs in a directory.
+pub(crate) fn ask<A: serde::de::DeserializeOwned>(directory: &Path, request: &Request) -> Result<A> {
+    let call = Call::to(directory, SOCKET);
+    call.map_err(|error| {
+        Error::Unavailable(format!("no server answers in \"{}\": {error}", directory.display()))
+    })?
+    .ask(request, None)
+}

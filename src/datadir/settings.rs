@@ -1,0 +1,287 @@
+//! The settings of a server, and what of them is for its storage.
+
+use crate::datadir::config::{self, Assignment};
+use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::options::Start;
+use crate::datadir::topology::Topology;
+use crate::datadir::{credentials, encryption};
+use crate::error::{Context, Result};
+use redoubt_archive::Location;
+use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
+use redoubt_io::{Choice, IoMethod};
+use redoubt_node::{MAX_SHARDS, ShardOptions};
+use redoubt_protocol::VolumeGeometry;
+use redoubt_session::settings::{DEFINITIONS, Parameter, Settings, Source};
+use redoubt_session::{ConfigurationFiles, FileSetting, Unreadable};
+use redoubt_wire::{DEFAULT_HBA_FILE, HbaRules, IdentMaps, Rules, Tls};
+use std::fs;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
+
+/// Half of a unit of capacity; the rest is for sessions.
+const POOL_BYTES_PER_UNIT: f64 = (1 << 30) as f64;
+
+/// Settings in order of weight (defaults, the configuration file, the command line), and who may connect.
+pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
+    if *found == Found::Cluster && start.segment_pages.is_some() {
+        let directory = start.directory.display();
+        return Err(format!(
+            "directory \"{directory}\" holds a volume already; --segment-pages is for a new one"
+        )
+        .into());
+    }
+    if *found == Found::Cluster {
+        encryption::cipher_of(&start.directory)?;
+    }
+    load_all(start, *found == Found::Cluster)
+}
+
+/// The same for a server that runs.
+pub(crate) fn load_again(start: &Start) -> Result<(Settings, Rules)> {
+    load_all(start, true)
+}
+
+/// What a setting would be: in its own unit, and without the unit's name. It needs no master key.
+pub(crate) fn value_of(start: &Start, name: &str) -> Result<String> {
+    let mode = Topology::to_start(&start.directory, start.mode)?.mode();
+    let (settings, _) = load_all(start, directory::examine(&start.directory, mode)? == Found::Cluster)?;
+    match Parameter::by_name(name) {
+        Some(parameter) => Ok(settings.row(parameter).0),
+        None => Ok(settings.show(name)?),
+    }
+}
+
+/// The files are there unless the directory is still to be made.
+fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules)> {
+    let mut settings = Settings::default();
+    let share_kib = available_memory_bytes() / 1024 / u64::from(start.readers + 1);
+    set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
+    // The rest is for what is allocated between two measurements, and for nodes that are processes of their own.
+    let limit_kib =
+        (share_kib * if start.mode == Mode::Processes { 65 } else { 80 } / 100).min(i32::MAX as u64);
+    set(&mut settings, "redoubt.memory_limit", &limit_kib.to_string(), Source::Default, "")?;
+    if made {
+        load_file(&mut settings, &start.directory)?;
+    }
+    load_arguments(&mut settings, &start.settings)?;
+    if let Some((_, max)) = capacity_bounds(&settings)? {
+        set(&mut settings, "shared_buffers", &pool_pages(max).to_string(), Source::CommandLine, "")?;
+    }
+    if let Some(port) = start.port {
+        set(&mut settings, "port", &port.to_string(), Source::CommandLine, "")?;
+    }
+    if !start.listen.is_empty() {
+        let addresses: Vec<String> = start.listen.iter().map(IpAddr::to_string).collect();
+        set(&mut settings, "listen_addresses", &addresses.join(","), Source::CommandLine, "")?;
+    }
+    settings.set_fact(Parameter::DataDirectory, &start.directory.display().to_string());
+    for (fact, name) in [(Parameter::ConfigFile, "postgresql.conf"), (Parameter::HbaFile, "pg_hba.conf")] {
+        settings.set_fact(fact, &start.directory.join(name).display().to_string());
+    }
+    settings.set_fact(Parameter::DebugAssertions, if cfg!(debug_assertions) { "on" } else { "off" });
+    archive_location(&settings, &start.directory)?;
+    let rules = load_rules(&start.directory, &settings, made)?;
+    Ok((settings, rules))
+}
+
+/// A quarter of the memory that this process may have, and no less than PostgreSQL's default. PostgreSQL can do with less:
+/// what is not in its buffers is in the kernel's cache, one system call away. Here it is on storage nodes.
+/// The instances of one machine divide it among them.
+fn default_shared_buffers(share_kib: u64) -> String {
+    const LEAST_MIB: u64 = 128;
+    format!("{}MB", (share_kib / 4 / 1024).max(LEAST_MIB))
+}
+
+/// The machine's memory, or less if a container's or this process's own cgroup says so; 0 where the system does not tell.
+fn available_memory_bytes() -> u64 {
+    let (Ok(mut system), Ok(pid)) = (System::new(), sysinfo::get_current_pid()) else { return 0 };
+    system.refresh_memory();
+    system.refresh_processes_specifics(
+        ProcessesToUpdate::Some(&[pid]),
+        false,
+        ProcessRefreshKind::nothing().without_tasks(),
+    );
+    let cgroups = [system.cgroup_limits(), system.process(pid).and_then(sysinfo::Process::cgroup_limits)];
+    cgroups.iter().flatten().map(|limits| limits.total_memory).fold(system.total_memory(), u64::min)
+}
+
+/// Who may connect, and the certificate they may see.
+fn load_rules(directory: &Path, settings: &Settings, made: bool) -> Result<Rules> {
+    let place = |parameter| directory.join(settings.text(parameter));
+    let hba = match made {
+        false => HbaRules::parse(DEFAULT_HBA_FILE).expect("the default rules are valid"),
+        true => {
+            let path = directory.join("pg_hba.conf");
+            HbaRules::parse(&read(&path)?).context(path.display())?
+        }
+    };
+    let optional = |parameter| (!settings.text(parameter).is_empty()).then(|| place(parameter));
+    let [authorities, revoked] = [Parameter::SslCaFile, Parameter::SslCrlFile].map(optional);
+    let tls = match settings.bool(Parameter::Ssl) {
+        true => Some(Tls::load(
+            &place(Parameter::SslCertFile),
+            &place(Parameter::SslKeyFile),
+            authorities.as_deref(),
+            revoked.as_deref(),
+        )?),
+        false => None,
+    };
+    let path = place(Parameter::IdentFile);
+    let ident = if path.is_file() { read(&path)? } else { String::new() };
+    let ident = IdentMaps::parse(&ident).context(path.display())?;
+    let credentials = credentials::Credentials::of(directory);
+    Ok(Rules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
+}
+
+/// The settings of a storage node: the cluster's configuration file, which is there once a cluster is being made, and
+/// its own command line.
+pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Settings> {
+    let mut settings = Settings::default();
+    load_file(&mut settings, directory)?;
+    load_arguments(&mut settings, arguments)?;
+    Ok(settings)
+}
+
+/// The files with settings, the weakest first.
+fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    let altered = Some(directory.join(config::AUTO_FILE)).filter(|path| path.exists());
+    std::iter::once(directory.join("postgresql.conf")).chain(altered)
+}
+
+fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
+    for path in files(directory) {
+        let place = format!("{}: ", path.display());
+        for assignment in config::parse(&read(&path)?).map_err(|error| format!("{place}{error}"))? {
+            set(settings, &assignment.name, &assignment.value, Source::ConfigurationFile, &place)?;
+        }
+    }
+    Ok(())
+}
+
+/// Any name with a dot may be set, so that a slip in one of ours would go unnoticed.
+pub(crate) fn warn_of_unknown(settings: &Settings) {
+    for name in settings.custom_names().filter(|name| name.starts_with("redoubt.")) {
+        let known = DEFINITIONS.iter().map(|definition| definition.name);
+        let nearest = known.min_by_key(|known| strsim::osa_distance(known, name)).unwrap_or_default();
+        tracing::warn!(
+            "unrecognized configuration parameter \"{name}\" is ignored; the nearest is \"{nearest}\""
+        );
+    }
+}
+
+/// The files as they are now, line by line. One that cannot be read has nothing in it.
+pub(crate) fn describe_files(directory: &Path, ident_file: &str) -> ConfigurationFiles {
+    let text = |path: &Path| fs::read_to_string(path).unwrap_or_default();
+    let (mut scratch, mut settings) = (Settings::default(), Vec::new());
+    for path in files(directory) {
+        for (line, assignment) in config::lines(&text(&path)) {
+            let setting = assignment.map(|Assignment { name, value }| {
+                let taken = scratch.set_base(&name, &value, Source::ConfigurationFile);
+                FileSetting { line, name, value, error: taken.err().map(|error| error.message().to_string()) }
+            });
+            settings.push((path.display().to_string(), setting.map_err(|error| Unreadable { line, error })));
+        }
+    }
+    let mappings = IdentMaps::describe(&text(&directory.join(ident_file)));
+    ConfigurationFiles {
+        settings,
+        mappings,
+        rules: HbaRules::describe(&text(&directory.join("pg_hba.conf"))),
+    }
+}
+
+fn load_arguments(settings: &mut Settings, arguments: &[String]) -> Result<()> {
+    for argument in arguments {
+        let assignment = config::parse_argument(argument)?;
+        set(settings, &assignment.name, &assignment.value, Source::CommandLine, "")?;
+    }
+    Ok(())
+}
+
+fn set(settings: &mut Settings, name: &str, value: &str, source: Source, place: &str) -> Result<()> {
+    settings.set_base(name, value, source).map_err(|error| format!("{place}{}", error.message()).into())
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).context(format!("could not read \"{}\"", path.display()))
+}
+
+/// The device that storage nodes in this process use. Asks the kernel and touches nothing.
+pub(crate) fn device(settings: &Settings) -> Result<Choice> {
+    let name = settings.text(Parameter::IoMethod);
+    let method = IoMethod::from_name(name).expect("the setting takes no other names");
+    method.choose().map_err(|reason| format!("redoubt.io_method is {name}, but {reason}").into())
+}
+
+/// How many shards a storage node runs when so many nodes share this machine.
+pub(crate) fn shards(settings: &Settings, nodes_here: usize) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    match settings.int(Parameter::Shards) {
+        0 => (cores / nodes_here).clamp(1, MAX_SHARDS),
+        shards => shards as usize,
+    }
+}
+
+/// How storage nodes use their log.
+pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
+    let bytes = |parameter| settings.int(parameter) as u64 * 1024;
+    let defaults = ShardOptions::default();
+    let (log_bytes, lazy_bytes) = (bytes(Parameter::LogSize), bytes(Parameter::LogLazySize));
+    // Beyond half of the ring, images would be made only when there is hardly any space left to wait in.
+    if lazy_bytes > log_bytes / 2 {
+        return Err("redoubt.log_lazy_size is more than half of redoubt.log_size".into());
+    }
+    let lazy_chunks = (lazy_bytes / defaults.chunk_bytes as u64) as usize;
+    // Shards are nudged once a second.
+    let scrub_nudges = settings.int(Parameter::ScrubDays) as u64 * 86_400;
+    Ok(ShardOptions { log_bytes, lazy_chunks, scrub_nudges, ..defaults })
+}
+
+/// How an embedded cluster is made and run.
+pub(crate) fn embedded_options(
+    segment_pages: Option<u64>,
+    settings: &Settings,
+    device: &Choice,
+) -> Result<EmbeddedOptions> {
+    Ok(EmbeddedOptions {
+        segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
+        shard: shard_options(settings)?,
+        shards: shards(settings, EmbeddedCluster::nodes().count()),
+        device: device.device,
+        ..EmbeddedOptions::default()
+    })
+}
+
+/// The least and the most units, unless the size is fixed.
+pub(crate) fn capacity_bounds(settings: &Settings) -> Result<Option<(f64, f64)>> {
+    match (settings.real(Parameter::MinCapacity), settings.real(Parameter::MaxCapacity)) {
+        (_, 0.0) => Ok(None),
+        (min, max) if min > max => Err("redoubt.min_capacity is more than redoubt.max_capacity".into()),
+        bounds => Ok(Some(bounds)),
+    }
+}
+
+pub(crate) fn pool_pages(units: f64) -> usize {
+    (units * POOL_BYTES_PER_UNIT) as usize / redoubt_page::PAGE_BYTES
+}
+
+/// Where these settings have the archive kept, if anywhere.
+pub(crate) fn archive_location(settings: &Settings, directory: &Path) -> Result<Option<Location>> {
+    let parse = || Location::parse(settings.text(Parameter::ArchiveLocation), directory);
+    let location = (settings.text(Parameter::ArchiveMode) != "off").then(parse).transpose();
+    location.context("redoubt.archive_location")
+}
+
+/// Whether the number of instances may change.
+pub(crate) fn is_scaling(settings: &Settings) -> bool {
+    settings.int(Parameter::PauseAfter) > 0 || settings.int(Parameter::MaxReaders) > 0
+}
+
+/// For servers that have no router to decide.
+pub(crate) fn refuse_scaling(settings: &Settings) -> Result<()> {
+    match is_scaling(settings) {
+        true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),
+        false => Ok(()),
+    }
+}

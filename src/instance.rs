@@ -1,0 +1,11 @@
+//! The parts of one running member: server, storage, caches, capacity, metrics. They know nothing of roles or archives.
+
+pub(crate) mod caches;
+pub(crate) mod capacity;
+pub(crate) mod group_commit;
+pub(crate) mod metrics;
+pub(crate) mod node;
+pub(crate) mod reports;
+pub(crate) mod server;
+pub(crate) mod storage;
+pub(crate) mod web;

@@ -1,0 +1,170 @@
+//! The file cache under the buffer pool, and warming both after a start.
+//!
+//! `DIR/prewarm` lists the pages that were cached, as lines `FIRST COUNT`. It is a hint: it is never flushed, and
+//! whatever it says, pages come from the volume.
+
+use crate::datadir::settings;
+use redoubt_buffer::{Access, BufferPool};
+use redoubt_page::{PAGE_BYTES, PageId};
+use redoubt_session::settings::{Parameter, Settings};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use std::{fs, io};
+
+/// Unless it is set, the file cache is no larger than this: its index takes a 160th of it in memory.
+const MAX_DEFAULT_BYTES: u64 = 16 << 30;
+/// The first connections have storage to themselves for so long.
+const WARM_AFTER: Duration = Duration::from_millis(500);
+const SAVE_EVERY: Duration = Duration::from_secs(30);
+pub(crate) const PAGES_TOGETHER: usize = 64;
+
+/// Warms the caches, then keeps the list of their pages up to date, for the last time when it is dropped.
+pub(crate) struct Prewarm(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
+
+/// Gives the pool its file cache, and begins to warm it.
+pub(crate) fn start(pool: &BufferPool, directory: &Path, settings: &Settings) -> io::Result<Prewarm> {
+    keep_read_floor_moving(pool.clone())?;
+    let file_pages = add_file_cache(pool, directory, settings).unwrap_or_else(|error| {
+        tracing::warn!(%error, "there is no file cache");
+        0
+    });
+    if !settings.bool(Parameter::Prewarm) {
+        return Ok(Prewarm(None));
+    }
+    let (keep, stop) = mpsc::channel();
+    let warmer = Warmer { pool: pool.clone(), path: directory.join("prewarm"), stop };
+    // Pages that displace each other would make an idle instance grow.
+    let room_pages = match settings::capacity_bounds(settings) {
+        Ok(Some((min, _))) => settings::pool_pages(min) / 2,
+        _ => pool.capacity_pages().max(file_pages),
+    };
+    let thread =
+        thread::Builder::new().name("redoubt-prewarm".into()).spawn(move || warmer.run(room_pages))?;
+    Ok(Prewarm(Some((keep, thread))))
+}
+
+/// Returns its size in pages. The file has no name, so that nothing of it outlives the process.
+fn add_file_cache(pool: &BufferPool, directory: &Path, settings: &Settings) -> io::Result<usize> {
+    let bytes = match u64::try_from(settings.int(Parameter::FileCacheSize)) {
+        Ok(size_kb) => size_kb * 1024,
+        Err(_) => {
+            let disk = rustix::fs::statvfs(directory)?;
+            (disk.f_bavail / 10).saturating_mul(disk.f_frsize).min(MAX_DEFAULT_BYTES)
+        }
+    };
+    let pages = bytes as usize / PAGE_BYTES;
+    if pages > 0 {
+        pool.set_file_cache(tempfile::tempfile_in(directory)?, pages);
+    }
+    Ok(pages)
+}
+
+impl Drop for Prewarm {
+    fn drop(&mut self) {
+        if let Some((keep, thread)) = self.0.take() {
+            drop(keep);
+            // A panic was reported when it happened.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Sessions raise the floor as they work. When they all wait for room in the log, which the nodes can make only below the
+/// floor, somebody else has to.
+fn keep_read_floor_moving(pool: BufferPool) -> io::Result<()> {
+    let raise = move || loop {
+        std::thread::park_timeout(Duration::from_millis(250));
+        pool.advance_read_floor();
+    };
+    std::thread::Builder::new().name("redoubt-floor".into()).spawn::<_, ()>(raise).map(drop)
+}
+
+struct Warmer {
+    pool: BufferPool,
+    path: PathBuf,
+    stop: mpsc::Receiver<()>,
+}
+
+impl Warmer {
+    fn run(&self, room_pages: usize) {
+        let listed = decode(&fs::read_to_string(&self.path).unwrap_or_default(), room_pages);
+        // A list that was not gone through stays for the next start.
+        if !listed.is_empty() && !self.warm(&listed) {
+            return;
+        }
+        let (mut saved, mut goes_on) = (None, true);
+        while goes_on {
+            goes_on = self.wait(SAVE_EVERY);
+            let stats = self.pool.stats();
+            let state = Some((stats.pages, stats.pages_dropped));
+            if std::mem::replace(&mut saved, state) != state
+                && let Err(error) = self.save()
+            {
+                tracing::warn!(%error, "the list of cached pages was not saved");
+            }
+        }
+    }
+
+    /// Returns whether the server goes on.
+    fn wait(&self, time: Duration) -> bool {
+        self.stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
+    }
+
+    /// Returns whether the server goes on. Pages are fetched as for a scan, so that none displaces one in use.
+    fn warm(&self, pages: &[PageId]) -> bool {
+        let fetch = |some: &[PageId]| {
+            self.pool.fetch_ahead(some, Access::Once);
+            self.stop.try_recv() == Err(TryRecvError::Empty)
+        };
+        let is_done = self.wait(WARM_AFTER) && pages.chunks(PAGES_TOGETHER).all(fetch);
+        if is_done {
+            tracing::info!(pages = pages.len(), "caches are warm");
+        }
+        is_done
+    }
+
+    /// Those in memory come first, and are the first to come back.
+    fn save(&self) -> io::Result<()> {
+        let (mut in_memory, mut in_file) = (self.pool.cached_pages(), self.pool.file_cached_pages());
+        in_memory.sort_unstable();
+        in_file.retain(|page| in_memory.binary_search(page).is_err());
+        in_file.sort_unstable();
+        let unfinished = self.path.with_extension("tmp");
+        fs::write(&unfinished, encode(&in_memory) + &encode(&in_file))?;
+        fs::rename(unfinished, &self.path)
+    }
+}
+
+pub(crate) fn encode(pages: &[PageId]) -> String {
+    let runs = pages.chunk_by(|a, b| a.get() + 1 == b.get());
+    runs.map(|run| format!("{} {}\n", run[0].get(), run.len())).collect()
+}
+
+/// Up to `most` pages, as far as the text makes sense.
+pub(crate) fn decode(text: &str, most: usize) -> Vec<PageId> {
+    let run = |line: &str| {
+        let (first, count) = line.split_once(' ')?;
+        let first: u64 = first.parse().ok()?;
+        Some(first..first.checked_add(count.parse().ok()?)?)
+    };
+    text.lines().map_while(run).flatten().map_while(PageId::try_new).take(most).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_of_pages() {
+        let check = |text: &str, expect: &[u64]| {
+            assert_eq!(decode(text, 5).iter().map(|page| page.get()).collect::<Vec<_>>(), expect, "{text}");
+        };
+        check(&encode(&[3, 4, 5, 9].map(PageId::new)), &[3, 4, 5, 9]);
+        check("7 999999999999\n", &[7, 8, 9, 10, 11]);
+        check("1 2\n\0\0\0\n8 1\n", &[1, 2]);
+        check("18446744073709551615 2\n", &[]);
+        check("18446744073709551000 2\n", &[]);
+    }
+}

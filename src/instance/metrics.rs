@@ -1,0 +1,239 @@
+//! `/metrics` in Prometheus' text format, and the probes of load balancers.
+//!
+//! Sessions count as they go; what the volume and the buffer pool know is asked for when somebody asks. Without
+//! the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
+
+use crate::error::{Context, Error, Result};
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::CONTENT_TYPE;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use redoubt_access::Engine;
+use redoubt_client::Volume;
+use redoubt_node::{Counters, ShardHandle};
+use redoubt_session::Instance;
+use redoubt_session::cluster::Role;
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::net::TcpListener;
+
+/// Upper bounds of the commit wait's histogram, in seconds.
+const WAIT_BOUNDS_S: [f64; 13] =
+    [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
+/// How often what histograms have gathered is added up, so that it stays small when nobody asks.
+const UPKEEP: Duration = Duration::from_secs(5);
+
+/// The recorder, and where its numbers are asked for.
+pub(crate) struct MetricsServer {
+    handle: PrometheusHandle,
+    listener: TcpListener,
+    measure: fn(),
+}
+
+/// What is asked when somebody asks.
+struct Sources {
+    handle: PrometheusHandle,
+    volume: Arc<OnceLock<Volume>>,
+    nodes: Option<Vec<ShardHandle>>,
+    engine: Arc<Engine>,
+    instance: Arc<Instance>,
+    stopping: AtomicBool,
+    measure: fn(),
+}
+
+impl MetricsServer {
+    /// Takes the address and installs the recorder. Called before anything is counted.
+    pub(crate) async fn bind(address: &str, port_offset: u16, measure: fn()) -> Result<MetricsServer> {
+        let mut address: SocketAddr = address
+            .parse()
+            .map_err(|_| format!("redoubt.metrics_address: \"{address}\" is not an address with a port"))?;
+        address.set_port(address.port().saturating_add(port_offset));
+        let listener =
+            TcpListener::bind(address).await.context(format!("could not listen for metrics on {address}"))?;
+        let handle = PrometheusBuilder::new()
+            .set_buckets_for_metric(Matcher::Full("redoubt_commit_wait_seconds".into()), &WAIT_BOUNDS_S)
+            .and_then(PrometheusBuilder::install_recorder)
+            .map_err(|error| Error::Refused(format!("metrics: {error}")))?;
+        describe();
+        Ok(MetricsServer { handle, listener, measure })
+    }
+
+    /// Answers until the runtime ends.
+    pub(crate) fn serve(
+        self,
+        volume: Arc<OnceLock<Volume>>,
+        nodes: Option<Vec<ShardHandle>>,
+        engine: Arc<Engine>,
+        instance: Arc<Instance>,
+    ) -> Stop {
+        let MetricsServer { handle, listener, measure } = self;
+        let upkeep = handle.clone();
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(UPKEEP).await;
+                upkeep.run_upkeep();
+            }
+        });
+        let stopping = AtomicBool::new(false);
+        let sources = Arc::new(Sources { handle, volume, nodes, engine, instance, stopping, measure });
+        let served = sources.clone();
+        tokio::spawn(async move {
+            loop {
+                match listener.accept().await {
+                    Ok((stream, _)) => {
+                        tokio::spawn(answer_on(TokioIo::new(stream), served.clone()));
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "a connection for metrics was not accepted");
+                        tokio::time::sleep(Duration::from_millis(100)).await;
+                    }
+                }
+            }
+        });
+        Stop(sources)
+    }
+}
+
+/// Tells `/readyz` that the server stops, when dropped.
+pub(crate) struct Stop(Arc<Sources>);
+
+impl Drop for Stop {
+    fn drop(&mut self) {
+        self.0.stopping.store(true, Ordering::Relaxed);
+    }
+}
+
+async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>) {
+    let service = service_fn(move |request| {
+        let sources = sources.clone();
+        async move { Ok::<_, Infallible>(answer(&request, &sources)) }
+    });
+    let mut server = hyper::server::conn::http1::Builder::new();
+    server.timer(hyper_util::rt::TokioTimer::new()).header_read_timeout(Duration::from_secs(10));
+    if let Err(error) = server.serve_connection(stream, service).await {
+        tracing::debug!(%error, "a connection for metrics ended");
+    }
+}
+
+fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes>> {
+    let (status, body) = match (request.method(), request.uri().path()) {
+        (&Method::GET, "/metrics") => (StatusCode::OK, sources.render()),
+        (&Method::GET, "/healthz" | "/health") => (StatusCode::OK, "ok\n".to_string()),
+        (&Method::GET, "/readyz" | "/primary" | "/replica") if sources.stopping.load(Ordering::Relaxed) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
+        }
+        (&Method::GET, "/readyz") => (StatusCode::OK, "ready\n".to_string()),
+        (&Method::GET, "/primary") => sources.probe(Role::Writer, None),
+        (&Method::GET, "/replica") => sources.probe(Role::Reader, request.uri().query()),
+        (&Method::GET, _) => {
+            (StatusCode::NOT_FOUND, "/metrics, /healthz, /readyz, /primary, /replica\n".to_string())
+        }
+        _ => (StatusCode::METHOD_NOT_ALLOWED, "GET only\n".to_string()),
+    };
+    let mut response = Response::new(Full::new(Bytes::from(body)));
+    *response.status_mut() = status;
+    let text = hyper::header::HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, text);
+    response
+}
+
+fn describe() {
+    describe_gauge!("redoubt_is_writer", "Whether this instance is the writer: 1 or 0.");
+    describe_gauge!(
+        "redoubt_reader_lag_seconds",
+        "How long the writer's records take to show on this reader."
+    );
+    describe_gauge!("redoubt_sessions", "Sessions now.");
+    describe_counter!("redoubt_redo_bytes_total", "Bytes of changes written to each copy.");
+    describe_counter!("redoubt_mtrs_total", "Mini-transactions appended to the log.");
+    describe_counter!("redoubt_buffer_hits_total", "Pages asked for that were in shared_buffers.");
+    describe_counter!("redoubt_page_reads_total", "Pages read from storage nodes.");
+    describe_gauge!("redoubt_buffer_pages", "Pages in shared_buffers now.");
+    describe_counter!("redoubt_file_cache_hits_total", "Pages read from the file cache.");
+    describe_gauge!("redoubt_file_cache_pages", "Pages in the file cache now.");
+    describe_counter!("redoubt_log_writes_total", "Flushed writes of the log (nodes in this process).");
+    describe_counter!("redoubt_datafusion_tasks_total", "Parts of divided queries that this reader has run.");
+    describe_counter!("redoubt_datafusion_retries_total", "Divided queries that ran again without readers.");
+    describe_counter!("redoubt_hedged_reads_total", "Page reads for which a second segment was asked.");
+    describe_gauge!(
+        "redoubt_log_chunks",
+        "Chunks of the nodes' log that are in use (nodes in this process)."
+    );
+    describe_counter!(
+        "redoubt_records_applied_total",
+        "Records applied to make pages (nodes in this process)."
+    );
+    describe_counter!("redoubt_images_written_total", "Page images written (nodes in this process).");
+    describe_counter!("redoubt_images_scrubbed_total", "Page images checked (nodes in this process).");
+    describe_counter!("redoubt_damage_found_total", "Damaged copies found (nodes in this process).");
+    describe_counter!("redoubt_damage_repaired_total", "Damaged copies replaced (nodes in this process).");
+    describe_gauge!("redoubt_vdl", "The durable end of the log (VDL), an LSN.");
+    describe_gauge!("redoubt_unacked_bytes", "Bytes of redo that no write quorum has acknowledged.");
+    describe_gauge!("redoubt_quorum_lag_records", "Records a node's segment is behind its group's quorum.");
+    describe_gauge!("redoubt_segment_ready", "Whether a node's segment takes records: 1 or 0.");
+}
+
+impl Sources {
+    /// Whether this instance has a role now, and a lag of at most `lag=` milliseconds.
+    fn probe(&self, wanted: Role, query: Option<&str>) -> (StatusCode, String) {
+        let Some(most_ms) = query
+            .map_or(Some(u64::MAX), |query| query.strip_prefix("lag=")?.trim_end_matches("ms").parse().ok())
+        else {
+            return (StatusCode::BAD_REQUEST, "expected lag=MILLISECONDS\n".to_string());
+        };
+        let own = self.instance.cluster().map(|cluster| cluster.status().own);
+        let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
+        let fits = role == wanted && lag_us.div_ceil(1000) <= most_ms && self.instance.may_answer();
+        (
+            if fits { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE },
+            format!("{role:?}\n").to_lowercase(),
+        )
+    }
+
+    fn render(&self) -> String {
+        gauge!("redoubt_sessions").set(self.instance.session_count() as f64);
+        let pool = self.engine.pool().stats();
+        counter!("redoubt_mtrs_total").absolute(pool.mtrs);
+        counter!("redoubt_buffer_hits_total").absolute(pool.hits);
+        counter!("redoubt_page_reads_total").absolute(pool.pages_fetched);
+        gauge!("redoubt_buffer_pages").set(pool.pages as f64);
+        counter!("redoubt_file_cache_hits_total").absolute(pool.file_hits);
+        gauge!("redoubt_file_cache_pages").set(pool.file_pages as f64);
+        if let Some(shards) = &self.nodes {
+            let nodes: Counters = shards.iter().map(ShardHandle::counters).sum();
+            counter!("redoubt_log_writes_total").absolute(nodes.log_writes);
+            gauge!("redoubt_log_chunks").set(nodes.chunks_in_use as f64);
+            counter!("redoubt_records_applied_total").absolute(nodes.records_applied);
+            counter!("redoubt_images_written_total").absolute(nodes.images_written);
+            counter!("redoubt_images_scrubbed_total").absolute(nodes.images_scrubbed);
+            counter!("redoubt_damage_found_total").absolute(nodes.damage_found);
+            counter!("redoubt_damage_repaired_total").absolute(nodes.damage_repaired);
+        }
+        if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().own) {
+            gauge!("redoubt_is_writer").set(u8::from(own.role == Role::Writer));
+            gauge!("redoubt_reader_lag_seconds").set(own.lag_us as f64 / 1e6);
+        }
+        let Some(status) = self.volume.get().map(Volume::status) else { return self.handle.render() };
+        counter!("redoubt_redo_bytes_total").absolute(status.redo_bytes);
+        counter!("redoubt_hedged_reads_total").absolute(status.hedged_reads);
+        gauge!("redoubt_vdl").set(status.vdl.get() as f64);
+        gauge!("redoubt_unacked_bytes").set(status.unacked_bytes as f64);
+        for group in &status.groups {
+            for segment in &group.segments {
+                let labels = [("pg", group.pg.get().to_string()), ("node", segment.node.get().to_string())];
+                let lag = group.pgcl.get().saturating_sub(segment.view.scl.get());
+                gauge!("redoubt_quorum_lag_records", &labels).set(lag as f64);
+                gauge!("redoubt_segment_ready", &labels).set(if segment.view.ready { 1.0 } else { 0.0 });
+            }
+        }
+        (self.measure)();
+        self.handle.render()
+    }
+}

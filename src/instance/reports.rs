@@ -1,0 +1,258 @@
+//! What members say of themselves. The names of fields are those of `redoubt ctl status --json`.
+//!
+//! During an upgrade a report may come from an older program, so a field that is added needs a default.
+
+use redoubt_client::{ChangeStep, Volume};
+use redoubt_node::{Counters, ShardHandle};
+use redoubt_protocol::NodeId;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// What a writer says of its volume.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct WriterStatus {
+    pub(crate) pid: u32,
+    pub(crate) port: u16,
+    pub(crate) volume_epoch: u64,
+    pub(crate) vdl: u64,
+    pub(crate) vcl: u64,
+    pub(crate) next_lsn: u64,
+    pub(crate) read_floor: u64,
+    pub(crate) unacked_bytes: u64,
+    pub(crate) hedged_reads: u64,
+    pub(crate) damaged_reads: u64,
+    pub(crate) origin_lsn: Option<u64>,
+    pub(crate) archiver: Option<ArchiverStatus>,
+    pub(crate) groups: Vec<GroupStatus>,
+}
+
+/// How the writer's archiver is doing.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ArchiverStatus {
+    pub(crate) archived_lsn: String,
+    pub(crate) lag_ms: u64,
+    pub(crate) failures: u64,
+    pub(crate) error: Option<String>,
+}
+
+/// A protection group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct GroupStatus {
+    pub(crate) pg: u32,
+    pub(crate) pgcl: u64,
+    pub(crate) tail: u64,
+    pub(crate) membership_epoch: u64,
+    pub(crate) change: Option<ChangeStatus>,
+    pub(crate) segments: Vec<SegmentStatus>,
+}
+
+/// A change of a group's membership that is under way.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ChangeStatus {
+    pub(crate) leaving: u64,
+    pub(crate) joining: u64,
+    pub(crate) join_point: u64,
+    pub(crate) step: String,
+}
+
+/// A segment, as the writer sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SegmentStatus {
+    pub(crate) node: u16,
+    pub(crate) zone: Option<char>,
+    pub(crate) segment: u64,
+    pub(crate) scl: u64,
+    pub(crate) ready: bool,
+    pub(crate) full: bool,
+    pub(crate) failed: Option<String>,
+}
+
+/// A storage node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NodeStatus {
+    pub(crate) node: u16,
+    pub(crate) zone: char,
+    /// False for one that does not answer, and left out otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) running: Option<bool>,
+    #[serde(flatten)]
+    pub(crate) process: Option<NodeProcess>,
+}
+
+/// What only a running node can tell.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct NodeProcess {
+    pub(crate) pid: u32,
+    pub(crate) listen: String,
+    pub(crate) shards: usize,
+    pub(crate) segments: Vec<HeldSegment>,
+    pub(crate) log_writes: u64,
+    pub(crate) pages_served: u64,
+    pub(crate) reads_served: u64,
+    pub(crate) bytes_served: u64,
+    pub(crate) images_written: u64,
+    pub(crate) chunks_in_use: u64,
+    pub(crate) chunks_recycled: u64,
+    pub(crate) images_scrubbed: u64,
+    pub(crate) damage_found: u64,
+    pub(crate) damage_repaired: u64,
+    pub(crate) writer_record_bytes: u64,
+    pub(crate) writer_saved_bytes: u64,
+    pub(crate) peer_record_bytes: u64,
+    pub(crate) peer_images: u64,
+}
+
+/// A segment, as its node sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct HeldSegment {
+    pub(crate) pg: u32,
+    pub(crate) segment: u64,
+    pub(crate) shard: usize,
+    pub(crate) scl: u64,
+    pub(crate) highest_received: u64,
+    pub(crate) persisted_vdl: u64,
+    pub(crate) coalesced: u64,
+    pub(crate) read_floor: u64,
+    pub(crate) volume_epoch: u64,
+    pub(crate) history_epoch: u64,
+    pub(crate) membership_epoch: u64,
+    pub(crate) joined: bool,
+    pub(crate) clean: bool,
+    pub(crate) images: Option<ImageProgress>,
+}
+
+/// How far a segment is with the images that a peer gives it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ImageProgress {
+    pub(crate) source: u64,
+    pub(crate) at: u64,
+    pub(crate) next_page: Option<u64>,
+}
+
+impl WriterStatus {
+    pub(crate) fn of(
+        volume: &Volume,
+        zones: &[(NodeId, char)],
+        port: u16,
+        archiver: Option<ArchiverStatus>,
+    ) -> Self {
+        let status = volume.status();
+        let groups = status.groups.iter().map(|group| {
+            let segments = group.segments.iter().map(|segment| SegmentStatus {
+                node: segment.node.get(),
+                zone: zones.iter().find(|(node, _)| *node == segment.node).map(|(_, zone)| *zone),
+                segment: segment.view.segment.get(),
+                scl: segment.view.scl.get(),
+                ready: segment.view.ready,
+                full: segment.is_full,
+                failed: segment.failed.clone(),
+            });
+            let change = group.change.map(|change| ChangeStatus {
+                leaving: change.leaving.get(),
+                joining: change.joining.get(),
+                join_point: change.join_point.get(),
+                step: word(change.step).into(),
+            });
+            GroupStatus {
+                pg: group.pg.get(),
+                pgcl: group.pgcl.get(),
+                tail: group.tail.get(),
+                membership_epoch: group.membership_epoch,
+                change,
+                segments: segments.collect(),
+            }
+        });
+        WriterStatus {
+            pid: std::process::id(),
+            port,
+            volume_epoch: status.volume_epoch.get(),
+            vdl: status.vdl.get(),
+            vcl: status.vcl.get(),
+            next_lsn: status.next_lsn.get(),
+            read_floor: status.read_floor.get(),
+            unacked_bytes: status.unacked_bytes,
+            hedged_reads: status.hedged_reads,
+            damaged_reads: status.damaged_reads,
+            origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
+            archiver,
+            groups: groups.collect(),
+        }
+    }
+}
+
+impl NodeStatus {
+    pub(crate) fn silent(node: u16, zone: char) -> Self {
+        Self { node, zone, running: Some(false), process: None }
+    }
+
+    pub(crate) fn of(node: u16, zone: char, listen: SocketAddr, shards: &[ShardHandle]) -> Self {
+        let counters: Counters = shards.iter().map(ShardHandle::counters).sum();
+        let taking: Vec<_> = shards.iter().flat_map(ShardHandle::taking).collect();
+        let held = |(number, shard): (usize, &ShardHandle)| {
+            shard.statuses().into_iter().map(move |status| (number, status))
+        };
+        let mut statuses: Vec<_> = shards.iter().enumerate().flat_map(held).collect();
+        statuses.sort_by_key(|(_, status)| status.from.segment);
+        let segments = statuses.iter().map(|(shard, status)| {
+            let taken = taking.iter().find(|(segment, _)| *segment == status.from.segment);
+            let images = taken.map(|(_, progress)| ImageProgress {
+                source: progress.source.get(),
+                at: progress.at.get(),
+                next_page: progress.next_page.map(|page| page.get()),
+            });
+            HeldSegment {
+                pg: status.from.pg.get(),
+                segment: status.from.segment.get(),
+                shard: *shard,
+                scl: status.scl.get(),
+                highest_received: status.highest_received.get(),
+                persisted_vdl: status.persisted_vdl.get(),
+                coalesced: status.coalesced.get(),
+                read_floor: status.read_floor.get(),
+                volume_epoch: status.volume_epoch.get(),
+                history_epoch: status.history_epoch.get(),
+                membership_epoch: status.membership_epoch.get(),
+                joined: status.joined,
+                clean: status.clean,
+                images,
+            }
+        });
+        let process = NodeProcess {
+            pid: std::process::id(),
+            listen: listen.to_string(),
+            shards: shards.len(),
+            segments: segments.collect(),
+            log_writes: counters.log_writes,
+            pages_served: counters.pages_served,
+            reads_served: counters.reads_served,
+            bytes_served: counters.bytes_served,
+            images_written: counters.images_written,
+            chunks_in_use: counters.chunks_in_use,
+            chunks_recycled: counters.chunks_recycled,
+            images_scrubbed: counters.images_scrubbed,
+            damage_found: counters.damage_found,
+            damage_repaired: counters.damage_repaired,
+            writer_record_bytes: counters.writer_record_bytes,
+            writer_saved_bytes: counters.writer_saved_bytes,
+            peer_record_bytes: counters.peer_record_bytes,
+            peer_images: counters.peer_images,
+        };
+        Self { node, zone, running: None, process: Some(process) }
+    }
+}
+
+fn word(step: ChangeStep) -> &'static str {
+    match step {
+        ChangeStep::Creating => "creating",
+        ChangeStep::Naming => "naming",
+        ChangeStep::Settling => "settling",
+        ChangeStep::Filling => "filling",
+    }
+}

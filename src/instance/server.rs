@@ -1,0 +1,233 @@
+//! From a directory to a server, and back.
+//!
+//! Nothing is touched before the directory, the settings and the port have been found usable; every
+//! refusal is one line.
+
+use crate::datadir::directory::{self, Found, Mode};
+use crate::datadir::options::Start;
+use crate::datadir::{config, encryption, settings};
+use crate::error::{Context, Error, Result};
+use crate::instance::metrics::MetricsServer;
+use crate::instance::{caches, capacity, web};
+use crate::signals;
+use redoubt_access::Engine;
+use redoubt_buffer::PageVolume;
+use redoubt_catalog::Catalog;
+use redoubt_client::Volume;
+use redoubt_node::ShardHandle;
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_session::{Durability, Instance};
+use redoubt_wire::{Door, Host, Listeners};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+use tokio::runtime::Runtime;
+
+/// Looks whether a server could be started so, without touching anything.
+pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
+    let (settings, _) = settings::load(start, found)?;
+    settings::shard_options(&settings)?;
+    settings::device(&settings)?;
+    let port = settings.int(Parameter::Port) as u16;
+    for address in listen_addresses(&settings)? {
+        std::net::TcpListener::bind((address, port)).context(format!("could not bind {address}:{port}"))?;
+    }
+    Ok(settings)
+}
+
+/// What a server offers on behalf of the layers above it.
+#[derive(Clone, Copy)]
+pub(crate) struct Services {
+    /// Carries out a request of the console for the cluster in a directory.
+    pub(crate) operate: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
+    /// Brings their metrics up to date.
+    pub(crate) measure: fn(),
+}
+
+/// A server's settings and sockets, before it has storage.
+pub(crate) struct Front {
+    pub(crate) settings: Settings,
+    started: Instant,
+    door: Arc<Door>,
+    listeners: Listeners,
+    metrics: Option<MetricsServer>,
+    web: web::Ports,
+    services: Services,
+    /// For accepting, signals and metrics. Connections have threads of their own, which come with the listeners.
+    runtime: Runtime,
+}
+
+/// A server that has everything it needs.
+pub(crate) struct Server {
+    pub(crate) instance: Arc<Instance>,
+    pub(crate) host: Host,
+    engine: Arc<Engine>,
+    front: Front,
+    _prewarm: caches::Prewarm,
+    _capacity: Option<std::sync::mpsc::Sender<()>>,
+}
+
+impl Front {
+    /// Only in a cluster with readers has the instance a name, and may its metrics be at a later port.
+    pub(crate) fn bind(
+        start: &Start,
+        found: &Found,
+        name: &str,
+        metrics_offset: u16,
+        services: Services,
+    ) -> Result<Self> {
+        let started = Instant::now();
+        let (mut settings, rules) = settings::load(start, found)?;
+        settings.set_fact(Parameter::InstanceName, name);
+        settings::warn_of_unknown(&settings);
+        if name.is_empty() {
+            settings::refuse_scaling(&settings)?;
+        }
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            // Sessions of HTTP clients run on its blocking threads.
+            .max_blocking_threads(settings.int(Parameter::MaxConnections) as usize + 64)
+            .thread_stack_size(redoubt_wire::STACK_BYTES)
+            .enable_all()
+            .build()
+            .map_err(Error::Threads)?;
+        let mut listeners = runtime.block_on(bind(&settings))?;
+        let web = runtime.block_on(async { web::Ports::bind(&mut listeners, &settings, metrics_offset) })?;
+        let metrics = match settings.text(Parameter::MetricsAddress) {
+            "" => None,
+            address => {
+                Some(runtime.block_on(MetricsServer::bind(address, metrics_offset, services.measure))?)
+            }
+        };
+        let door = Door::new(rules, settings.int(Parameter::MaxConnections) as usize);
+        Ok(Self { settings, started, door, listeners, metrics, web, services, runtime })
+    }
+
+    /// Puts sessions over an engine, whose local files are in `caches`.
+    pub(crate) fn assemble(
+        self,
+        start: &Start,
+        caches: &Path,
+        engine: &Arc<Engine>,
+        catalog: Arc<Catalog>,
+        durability: Box<dyn Durability>,
+    ) -> Result<Server> {
+        engine.pool().check_redo(checks_redo(&self.settings));
+        let _prewarm = caches::start(engine.pool(), caches, &self.settings).map_err(Error::Threads)?;
+        let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
+        instance.start_sampling().map_err(Error::Threads)?;
+        instance.start_renewing_columns().map_err(Error::Threads)?;
+        let (again, door) = (start.clone(), self.door.clone());
+        instance.on_reload(move |instance| reload(&again, instance, &door));
+        let directory = start.directory.clone();
+        let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
+        instance.on_files_asked(move || settings::describe_files(&directory, &ident_file));
+        let directory = start.directory.clone();
+        instance.on_alter_system(move |change| config::alter_system(&directory, change));
+        let mut host = self.listeners.host(instance.clone(), self.door.clone());
+        self.runtime.block_on(async { self.web.serve(&mut host, &start.directory, self.services) });
+        let _capacity = capacity::start(engine.pool(), &host, &self.settings)?;
+        Ok(Server { _capacity, instance, host, engine: engine.clone(), front: self, _prewarm })
+    }
+}
+
+impl Server {
+    /// Serves clients until `ended`, then ends their sessions. `volume` is there once this is the writer.
+    pub(crate) fn run(
+        self,
+        volume: Arc<OnceLock<Volume>>,
+        nodes: Option<Vec<ShardHandle>>,
+        ended: impl Future<Output = ()>,
+    ) {
+        let Front { settings, started, runtime, listeners, metrics, .. } = self.front;
+        let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
+        tracing::info!(port, ready_after_ms, "ready to accept connections");
+        let serving = runtime.enter();
+        let metrics = metrics.map(|metrics| metrics.serve(volume, nodes, self.engine, self.instance.clone()));
+        drop(serving);
+        let reloads = runtime.spawn(reload_when_told(self.instance.clone()));
+        let workers = runtime.block_on(listeners.serve(self.host, ended));
+        reloads.abort();
+        drop(metrics);
+        self.instance.shut_down();
+        // Sessions end at their next check; what they had not committed is undone.
+        drop(workers);
+        runtime.shutdown_timeout(std::time::Duration::from_secs(10));
+    }
+}
+
+/// Makes the catalogs of a new volume, or brings an old one's up to date.
+pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine: &Engine) -> Result<()> {
+    redoubt_catalog::bootstrap(engine).context("initialisation failed")?;
+    if *found == Found::Cluster {
+        return Ok(());
+    }
+    directory::finish(&start.directory, mode)
+        .context(format!("could not finish directory \"{}\"", start.directory.display()))
+}
+
+/// Reads settings and rules again. What cannot be read leaves everything as it was.
+fn reload(start: &Start, instance: &Instance, door: &Door) {
+    encryption::reload();
+    match settings::load_again(start) {
+        Ok((settings, rules)) => {
+            settings::warn_of_unknown(&settings);
+            for parameter in instance.adopt_settings(&settings) {
+                tracing::warn!(parameter, "cannot be changed without restarting the server");
+            }
+            door.replace(rules);
+            tracing::info!("the configuration has been read again");
+        }
+        Err(error) => tracing::error!(%error, "the configuration has not been read again"),
+    }
+}
+
+/// SIGHUP means what `pg_reload_conf` means.
+async fn reload_when_told(instance: Arc<Instance>) {
+    let Some(mut told) = signals::told_to_reload() else { return };
+    while told.recv().await.is_some() {
+        instance.reload();
+    }
+}
+
+pub(crate) fn listen_addresses(settings: &Settings) -> Result<Vec<IpAddr>> {
+    let mut addresses = Vec::new();
+    for word in
+        settings.text(Parameter::ListenAddresses).split(',').map(str::trim).filter(|word| !word.is_empty())
+    {
+        match word {
+            "*" => addresses.extend([IpAddr::from([0; 4]), IpAddr::from([0; 16])]),
+            "localhost" => addresses.push(IpAddr::from([127, 0, 0, 1])),
+            other => addresses.push(
+                other.parse().map_err(|_| format!("listen_addresses: \"{other}\" is not an IP address"))?,
+            ),
+        }
+    }
+    Ok(addresses)
+}
+
+pub(crate) fn socket_directories(settings: &Settings) -> Vec<PathBuf> {
+    let listed = settings.text(Parameter::UnixSocketDirectories).split(',').map(str::trim);
+    listed.filter(|directory| !directory.is_empty()).map(PathBuf::from).collect()
+}
+
+fn checks_redo(settings: &Settings) -> bool {
+    settings.text(Parameter::WalConsistencyChecking) == "all"
+}
+
+async fn bind(settings: &Settings) -> Result<Listeners> {
+    let (addresses, directories) = (listen_addresses(settings)?, socket_directories(settings));
+    let port = settings.int(Parameter::Port) as u16;
+    Listeners::bind(&addresses, &directories, port).await.map_err(Error::from)
+}
+
+pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<Engine>> {
+    let mut bytes = [0; 8];
+    getrandom::fill(&mut bytes).context("no random numbers")?;
+    let pages = settings.int(Parameter::SharedBuffers) as usize;
+    let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
+    let engine = Engine::open(volume, pages, u64::from_le_bytes(bytes))?;
+    engine.pool().check_redo(checks_redo(settings));
+    Ok(engine)
+}

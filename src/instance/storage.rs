@@ -1,0 +1,128 @@
+//! An instance's volume: over storage nodes in this process, or over nodes that are reached by QUIC.
+
+use crate::datadir::directory::{self, Found};
+use crate::datadir::members::Cluster;
+use crate::datadir::options::Start;
+use crate::datadir::{encryption, settings};
+use crate::error::{Context, Error, Result};
+use redoubt_client::{
+    MetadataStore, Placement, ReadOnlyVolume, Receiver, Volume, VolumeShape, WriterOptions,
+};
+use redoubt_embedded::{EmbeddedCluster, random};
+use redoubt_node::ShardHandle;
+use redoubt_page::Lsn;
+use redoubt_protocol::{LSN_ALLOCATION_LIMIT, NodeId, VolumeGeometry, VolumeId};
+use redoubt_quic::{MemberName, QuicTransport};
+use redoubt_session::settings::{Parameter, Settings};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a writer that stops waits for a quorum to take its last records.
+const DRAIN_LIMIT: Duration = Duration::from_secs(2);
+
+/// A volume, and what keeps it running.
+pub(crate) struct Storage {
+    pub(crate) volume: Volume,
+    /// The nodes and their zones, to be shown.
+    pub(crate) zones: Vec<(NodeId, char)>,
+    /// What the nodes have done, where they run in this process.
+    pub(crate) nodes: Option<Vec<ShardHandle>>,
+    /// Stops what runs in this process, once the engine has stopped.
+    pub(crate) stop: Box<dyn FnOnce() -> Result<()> + Send>,
+}
+
+pub(crate) fn open_embedded(start: &Start, found: &Found, settings: &Settings) -> Result<Storage> {
+    let dir = &start.directory;
+    let device = settings::device(settings)?;
+    let mut options = settings::embedded_options(start.segment_pages, settings, &device)?;
+    directory::upgrade(dir)?;
+    let volume = directory::volume_dir(dir);
+    if *found != Found::Cluster {
+        directory::begin(dir).context(format!("could not make directory \"{}\"", dir.display()))?;
+    }
+    options.shard.cipher = encryption::cipher_of(dir)?;
+    let open = if *found == Found::Cluster { EmbeddedCluster::open } else { EmbeddedCluster::create };
+    let (volume, cluster) = match open(&volume, options) {
+        Err(redoubt_embedded::ClusterError::Lock(_)) => return Err(Error::InUse(dir.into())),
+        other => other.context(format!("directory \"{}\"", dir.display()))?,
+    };
+    tracing::info!(shards = options.shards, %device, "storage nodes are open");
+    let zones = EmbeddedCluster::nodes().map(|(node, zone)| (node, char::from(b'a' + zone.get()))).collect();
+    let nodes = Some(cluster.shards());
+    let stop = Box::new(|| cluster.shutdown().context("storage nodes"));
+    Ok(Storage { volume, zones, nodes, stop })
+}
+
+/// An instance's connections to the storage nodes.
+pub(crate) struct Nodes {
+    cluster: Cluster,
+    metadata: Arc<dyn MetadataStore>,
+    transport: Arc<QuicTransport>,
+    receiver: Receiver,
+}
+
+impl Nodes {
+    /// Every instance has the writer's certificate, for any may become the writer.
+    pub(crate) fn dial(cluster: &Cluster) -> Result<Self> {
+        let (addresses, receiver) = (cluster.endpoints()?, Receiver::new());
+        let metadata = addresses.0.clone();
+        let identity = cluster.identity(MemberName::Writer)?;
+        let transport = QuicTransport::start(&identity, &cluster.node_ids(), addresses, &receiver)?;
+        Ok(Self { cluster: cluster.clone(), metadata, transport, receiver })
+    }
+
+    pub(crate) fn read_only(&self) -> Result<Arc<ReadOnlyVolume>> {
+        ReadOnlyVolume::open(self.metadata.clone(), self.transport.clone(), &self.receiver)
+            .map_err(Error::from)
+    }
+
+    /// Opens the volume, or makes it in a directory that is being initialised.
+    pub(crate) fn open(
+        &self,
+        found: &Found,
+        segment_pages: Option<u64>,
+        base_lsn: Lsn,
+        settings: &Settings,
+    ) -> Result<Storage> {
+        let Self { cluster, receiver, .. } = self;
+        let (metadata, transport) = (self.metadata.clone(), self.transport.clone());
+        let (mut found, mut nodes) = (found, cluster.nodes.clone());
+        // A directory that has joined does not know whether any other has made the volume.
+        if let Some(machine) = &cluster.machine
+            && !Placement::exists(&*metadata)?
+        {
+            (found, nodes) = (&Found::Unfinished, machine.registry(&*metadata)?.nodes);
+        }
+        let options = WriterOptions::default();
+        let volume = match found {
+            Found::Cluster => Volume::open(options, metadata, Arc::clone(&transport) as _, receiver),
+            Found::Empty | Found::Unfinished => {
+                let shape = VolumeShape {
+                    volume: VolumeId::new(random()?),
+                    segment_pages: segment_pages.unwrap_or(VolumeGeometry::DEFAULT_SEGMENT_PAGES),
+                    allocation_limit: LSN_ALLOCATION_LIMIT,
+                    base_lsn,
+                    has_tails: settings.bool(Parameter::TailSegments),
+                    nodes: nodes.iter().map(|node| (node.node(), node.protocol_zone())).collect(),
+                };
+                Volume::create(&shape, options, metadata, Arc::clone(&transport) as _, receiver)
+            }
+        };
+        let volume = volume?;
+        let zones = nodes.iter().map(|node| (node.node(), node.zone)).collect();
+        let written = volume.clone();
+        let stop = Box::new(move || {
+            // Commits that were answered without waiting may still be behind a batch that is under way.
+            let begun = Instant::now();
+            while written.status().unacked_bytes > 0
+                && written.ended().is_none()
+                && begun.elapsed() < DRAIN_LIMIT
+            {
+                std::thread::park_timeout(DRAIN_LIMIT / 200);
+            }
+            transport.stop();
+            Ok(())
+        });
+        Ok(Storage { volume, zones, nodes: None, stop })
+    }
+}

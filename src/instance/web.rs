@@ -1,0 +1,67 @@
+//! The console and the Data API: their ports, and what they need of the cluster.
+
+use crate::datadir::credentials::Credentials;
+use crate::error::{Context, Result};
+use crate::instance::server::{self, Services};
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_wire::{Host, Listeners};
+use std::net::SocketAddr;
+use std::path::Path;
+
+/// The ports that are set.
+pub(crate) struct Ports {
+    console: Option<SocketAddr>,
+    data_api: Option<u16>,
+}
+
+pub(crate) fn data_api_port(settings: &Settings) -> Option<u16> {
+    Some(settings.int(Parameter::DataApiPort) as u16).filter(|port| *port > 0)
+}
+
+impl Ports {
+    /// Each instance has a console, `offset` ports on. The Data API's port is the router's, if there is one.
+    pub(crate) fn bind(listeners: &mut Listeners, settings: &Settings, offset: u16) -> Result<Self> {
+        let (mut console, data_api) = (None, data_api_port(settings));
+        let text = settings.text(Parameter::ConsoleAddress);
+        if !text.is_empty() {
+            let address = text.parse().ok().filter(|address: &SocketAddr| address.port() > 0);
+            let address = console.insert(
+                address
+                    .ok_or(format!("redoubt.console_address: \"{text}\" is not an address with a port"))?,
+            );
+            address.set_port(address.port().saturating_add(offset));
+            if [data_api, Some(settings.int(Parameter::Port) as u16)].contains(&Some(address.port())) {
+                return Err("redoubt.console_address needs a port of its own".into());
+            }
+            listeners.bind_also(&[address.ip()], address.port()).context("console")?;
+        }
+        if let Some(port) = data_api.filter(|_| settings.text(Parameter::InstanceName).is_empty()) {
+            listeners.bind_also(&server::listen_addresses(settings)?, port).context("Data API")?;
+        }
+        Ok(Ports { console, data_api })
+    }
+
+    pub(crate) fn serve(&self, host: &mut Host, directory: &Path, services: Services) {
+        let plain = host.clone();
+        if let Some(address) = self.console {
+            let directory = directory.to_owned();
+            let routes = redoubt_console::routes(plain.clone(), move |operation| {
+                (services.operate)(&directory, operation).map_err(|reason| reason.to_string())
+            });
+            host.serve_http(address.port(), routes, true);
+            tracing::info!("the console is at http://{address}/");
+        }
+        if let Some(port) = self.data_api {
+            let credentials = Credentials::of(directory);
+            // The router knows that the cluster is in use by the connections that it accepts.
+            let keep_alive = host.instance.settings().int(Parameter::PauseAfter) == 0;
+            host.serve_http(
+                port,
+                redoubt_data_api::routes(plain, move |id| {
+                    credentials.key(id).map_err(|reason| reason.to_string())
+                }),
+                keep_alive,
+            );
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Starting and supervising members. [`start`] alone decides what `redoubt start` runs.
+
+pub(crate) mod node;
+mod owner;
+mod processes;
+pub(crate) mod writer;
+
+use crate::admin;
+use crate::cluster::{self, standby};
+use crate::datadir::directory::Mode;
+use crate::datadir::joining::{Joining, Part};
+use crate::datadir::options::Start;
+use crate::datadir::topology::Topology;
+use crate::error::Result;
+use redoubt_quic::MemberName;
+
+/// Runs all that a directory holds, or `only` one member of a cluster of processes, until it is told to stop.
+pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
+    owner::run(start, |start| {
+        joining.enter(&start.directory, Part::Instance)?;
+        match (Topology::to_start(&start.directory, start.mode)?, only) {
+            (Topology::Machine(_), _) if start.mode == Mode::Processes => {
+                Err("a directory that has joined a cluster is started without --processes".into())
+            }
+            (Topology::Machine(machine), _) => processes::run_machine(start, &machine),
+            _ if start.readers == 0 && !start.endpoint.is_empty() => {
+                Err("--endpoint needs --readers or --join".into())
+            }
+            (Topology::Standby(_), _) => standby::run(start, admin::SERVICES),
+            (Topology::Embedded, _) => writer::run_embedded(start),
+            (Topology::Processes, None) => processes::run(start),
+            (Topology::Processes, Some(MemberName::Writer)) => writer::run(start, true, false),
+            (Topology::Processes, Some(MemberName::Node(id))) => {
+                let Start { directory, settings, .. } = start.clone();
+                node::run(&node::Options { directory, id: Some(id.get()), settings, ..Default::default() })
+            }
+        }
+    })
+}
+
+/// Runs an instance in the role that its router gives it.
+pub(crate) fn instance(options: &cluster::InstanceOptions) -> Result<()> {
+    cluster::run_instance(options, admin::SERVICES)
+}

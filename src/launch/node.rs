@@ -1,0 +1,55 @@
+//! `redoubt node`: one storage node in a process of its own.
+
+use crate::datadir::control::Control;
+use crate::datadir::joining::{Joining, Part};
+use crate::datadir::members::{Cluster, MemberLock};
+use crate::datadir::{directory, settings};
+use crate::error::{Context, Result};
+use crate::instance::node::{Running, start};
+use crate::instance::reports::NodeStatus;
+use crate::signals;
+use redoubt_quic::MemberName;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// What a storage node is started with.
+#[derive(Default)]
+pub(crate) struct Options {
+    pub(crate) directory: PathBuf,
+    pub(crate) id: Option<u16>,
+    pub(crate) joining: Joining,
+    pub(crate) zone: Option<char>,
+    pub(crate) listen: Option<SocketAddr>,
+    pub(crate) settings: Vec<String>,
+    /// It stops when standard input ends.
+    pub(crate) owned: bool,
+}
+
+/// Runs a node until it is told to stop.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let machine = options.joining.enter(&options.directory, Part::Node { zone: options.zone })?;
+    directory::examine(&options.directory, directory::Mode::Processes)?;
+    let cluster = Cluster::read(&options.directory)?;
+    let id = match (machine, options.id) {
+        (Some(machine), Some(id)) if id != machine.id => {
+            return Err(format!("this is node {}, not {id}", machine.id).into());
+        }
+        (machine, id) => id.or(machine.map(|machine| machine.id)).ok_or("--id or --join is needed")?,
+    };
+    let entry = cluster.node(id)?.clone();
+    if let Some(zone) = options.zone.filter(|zone| *zone != entry.zone) {
+        return Err(format!("node {} is in zone {}, not in {zone}", entry.id, entry.zone).into());
+    }
+    let settings = settings::load_for_node(&options.directory, &options.settings)?;
+    let (device, member) = (settings::device(&settings)?, MemberName::Node(entry.node()));
+    let home = cluster.member_dir(member);
+    let _lock = MemberLock::exclusive(&home, member)?;
+    directory::upgrade(&options.directory)?;
+    let Running { shards, listen, is_new, executors, reader } =
+        start(&cluster, &entry, options.listen, &settings)?;
+    let (shown, id, zone) = (shards.handles().to_vec(), entry.id, entry.zone);
+    let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &shown));
+    tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
+    signals::wait(options.owned);
+    shards.stop().context(format!("node {id}"))
+}

@@ -1,0 +1,67 @@
+//! What `redoubt start` does for other commands. It keeps its process id throughout, so that a service manager notices nothing.
+
+use crate::admin::upgrade;
+use crate::datadir::options::Start;
+use crate::datadir::owner::{Description, MAINTENANCE_FILE, Request, SOCKET};
+use crate::datadir::requests::{self, Call};
+use crate::error::Result;
+use crate::{program, signals};
+use parking_lot::Mutex;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::sync::mpsc;
+
+/// Who waits for this process to have stopped its cluster.
+static SUSPENDER: Mutex<Option<Call>> = Mutex::new(None);
+
+/// Answers while it lives.
+pub(crate) struct Owner {
+    socket: PathBuf,
+    /// Storage nodes that are to be started again.
+    pub(crate) restarts: mpsc::Receiver<(u16, Call)>,
+}
+
+impl Owner {
+    /// For who has locked the directory.
+    pub(crate) fn serve(start: &Start) -> Result<Self> {
+        let (restart, restarts) = mpsc::channel();
+        let (pid, formats) = (std::process::id(), upgrade::formats());
+        let description =
+            Description { pid, binary: program::binary()?, formats, settings: start.settings.clone() };
+        let handle = move |request, call: Call| match request {
+            Request::Describe => call.answer(Ok(&description)),
+            Request::RestartNode(id) => drop(restart.send((id, call))),
+            Request::Suspend => {
+                *SUSPENDER.lock() = Some(call);
+                signals::stop();
+            }
+        };
+        if let Err(error) = requests::serve(&start.directory, SOCKET, handle) {
+            tracing::warn!(%error, "no socket for commands: backtrack and ctl upgrade will not find this server");
+        }
+        Ok(Self { socket: start.directory.join(SOCKET), restarts })
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        let _absent = fs::remove_file(&self.socket);
+    }
+}
+
+/// Runs a server, and again if it was suspended.
+pub(crate) fn run(start: &Start, serve: impl FnOnce(&Start) -> Result<()>) -> Result<()> {
+    program::binary()?;
+    if let Ok(file) = File::open(start.directory.join(MAINTENANCE_FILE))
+        && file.try_lock_shared().is_err()
+    {
+        tracing::info!("waiting for a backtrack to end");
+        file.lock_shared()?;
+    }
+    // The volume is not new the second time.
+    let segment_pages = start.segment_pages.filter(|_| !program::is_restarted());
+    serve(&Start { segment_pages, ..start.clone() })?;
+    let Some(suspender) = SUSPENDER.lock().take() else { return Ok(()) };
+    suspender.answer(Ok(()));
+    program::start_again()
+}

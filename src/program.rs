@@ -1,0 +1,30 @@
+//! This program: its version, its file, and starting it again in the same process.
+
+use crate::error::Result;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::OnceLock;
+
+pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")");
+/// Set in the environment of a process that has started itself again.
+const RESTARTED: &str = "REDOUBT_RESTARTED";
+
+/// Replaces this process by a new run of its command line. Returns only if that fails.
+pub(crate) fn start_again() -> Result<()> {
+    let error = Command::new(binary()?).args(std::env::args_os().skip(1)).env(RESTARTED, "1").exec();
+    Err(format!("could not start again: {error}").into())
+}
+
+/// Whether this run has come from [`start_again`].
+pub(crate) fn is_restarted() -> bool {
+    std::env::var_os(RESTARTED).is_some()
+}
+
+/// Where this program was at the first call. Later the file may have been replaced.
+pub(crate) fn binary() -> Result<PathBuf> {
+    static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
+    // A chroot may have no /proc.
+    let find = || std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(PathBuf::from));
+    Ok(BINARY.get_or_init(find).clone().ok_or("this program cannot be found")?)
+}
