@@ -119,3 +119,12 @@ table line;
 delete from cart;
 commit;
 table cart;
+-- The whole row of a view or subquery is locked only if it is returned.
+create table task (id int primary key, due int);
+insert into task values (1, 30), (2, 10), (3, 20);
+create view open_task as select id, due + 1 as due from task;
+begin;
+select t, to_json(t), pg_typeof(t), (select (t).due), t is null from open_task t order by due limit 1 for update;
+select to_json(t) from (select id, 'x' from task) t (a, b) join (values (3), (4)) v (a) using (a) for update of t;
+\! psql -Xqc 'select id from task for update skip locked'
+commit;

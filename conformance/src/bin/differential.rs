@@ -95,6 +95,10 @@ fn run(options: &Options) -> Result<bool, String> {
         print!("{}", tally.table(REASONS));
         clean &= tally.disagreements.is_empty();
     }
+    drop((theirs, ours));
+    if clean {
+        std::fs::remove_dir_all(&home).map_err(|error| format!("{}: {error}", home.display()))?;
+    }
     Ok(clean)
 }
 

@@ -352,7 +352,8 @@ impl LevelPlanner<'_, '_> {
             return false;
         }
         let used = self.builder.used_columns(range);
-        if used.contains(&0) {
+        // A subquery that stays would lock rows that the query around it does not return.
+        if used.contains(&0) && !is_locked_here {
             return false;
         }
         let mut from = RelSet::new();
@@ -405,8 +406,15 @@ impl LevelPlanner<'_, '_> {
         let inner = self.pull_up_sublinks(inner, &beside);
         let mut inner = Some(inner);
         replace_rel(tree, range, &mut inner);
-        let mut replace =
-            |var: &Var| (var.rt == range && var.attno > 0).then(|| values[var.attno as usize - 1].clone());
+        let names = &self.builder.ranges[range].column_names;
+        let mut replace = |var: &Var| match var.attno {
+            _ if var.rt != range => None,
+            0 => {
+                let ty = ColumnType { type_oid: var.type_oid, typmod: -1, collation: 0 };
+                Some(Expr::Row { fields: values.clone(), ty, names: names.clone() })
+            }
+            attno => (attno > 0).then(|| values[attno as usize - 1].clone()),
+        };
         each_qual(tree, &mut |qual| inspect::replace_vars(qual, &mut replace));
         let mut replace_node = |node: &mut Expr, _: usize| {
             if let Expr::Var(var) = node {
