@@ -3,6 +3,7 @@
 //! Each question is answered in a new session of the role that has logged in, so SQL decides what it may see and do.
 //! The login travels in a header, not a cookie: browsers send cookies to every port of a host.
 
+mod format;
 mod guard;
 mod logins;
 mod questions;

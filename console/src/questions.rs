@@ -66,6 +66,9 @@ pub(crate) enum Question {
         usesysid: String,
         query_id: String,
     },
+    Format {
+        query: String,
+    },
     Sessions,
     Cancel {
         pid: i32,
@@ -122,6 +125,7 @@ impl Console {
                     &[usesysid, query_id],
                 )
             }
+            Question::Format { query } => session(None).map(|_| crate::format::formatted(&query).into()),
             Question::Sessions => select(&mut session(None)?, SESSIONS, &[]),
             Question::Cancel { pid, query_start } => {
                 select(&mut session(None)?, CANCEL, &[pid.to_string(), query_start])

@@ -51,10 +51,12 @@ function waitBar(waits, most) {
   }));
 }
 
+const formatted = async query => element('pre.statement', {}, await ask('format', { query }).catch(() => query));
+
 async function showPlan({ query, database, usesysid, query_id }) {
   const text = await ask('plan', { database, usesysid, query_id })
     .then(rows => rows.map(row => row.line).join('\n'), error => error.message);
-  dialog('Plan at the last sample', [code(query), element('pre', {}, text || 'No plan was sampled for this statement.')]);
+  dialog('Plan at the last sample', [await formatted(query), element('pre', {}, text || 'No plan was sampled for this statement.')]);
 }
 
 export async function loadPage({ refresh }) {
@@ -82,7 +84,7 @@ export function sessionsTile({ sessions }) {
 
 function stopButton({ pid, state, query, query_start }) {
   if (state === 'active') {
-    return button('Cancel', () => dialog(`Cancel the statement of session ${pid}?`, code(query), async () =>
+    return button('Cancel', async () => dialog(`Cancel the statement of session ${pid}?`, await formatted(query), async () =>
       (await ask('cancel', { pid, query_start })).length ? 'The statement is cancelled.' : 'The statement had ended.'));
   }
   return state && button('Terminate', () => dialog(`Terminate session ${pid}?`, 'Its transaction is rolled back.', () =>

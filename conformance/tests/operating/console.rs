@@ -83,6 +83,8 @@ fn a_role_sees_and_does_what_it_may() {
     console.server.psql("GRANT pg_monitor TO ann");
     assert_eq!(console.ask(&ann, json!({ "ask": "status" })).unwrap()["mode"], "embedded");
     let session = &console.ask(&root, json!({ "ask": "sessions" })).unwrap()[0];
+    let formatted = console.ask(&root, json!({ "ask": "format", "query": session["query"] }));
+    assert_eq!(formatted.unwrap(), "SELECT\n  pg_sleep(600) AS private");
     let cancel = json!({ "ask": "cancel", "pid": session["pid"], "query_start": session["query_start"] });
     for question in
         [cancel.clone(), json!({ "ask": "failover", "to": 2 }), json!({ "ask": "snapshot", "name": "s" })]

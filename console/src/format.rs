@@ -1,0 +1,62 @@
+//! Statements laid out for reading.
+
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, Tokenizer, Whitespace};
+
+/// Longer statements stay as typed.
+const MAX_BYTES: usize = 4096;
+/// sqlparser tries some nested constructs in two ways, so its time can double with each level.
+const MAX_DEPTH: usize = 12;
+
+/// The statements with a line for each clause. They stay as typed if sqlparser cannot read them, or would change more
+/// than white space and the case of words: it drops comments, for one.
+pub(crate) fn formatted(sql: &str) -> String {
+    let attempt = || {
+        let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(MAX_DEPTH);
+        let statements = parser.try_with_sql(sql).ok()?.parse_statements().ok()?;
+        let text = Vec::from_iter(statements.iter().map(|statement| format!("{statement:#}"))).join(";\n");
+        (tokens(&text)? == tokens(sql)?).then_some(text)
+    };
+    (sql.len() <= MAX_BYTES).then(attempt).flatten().unwrap_or_else(|| sql.to_owned())
+}
+
+fn tokens(sql: &str) -> Option<Vec<Token>> {
+    let significant = |token| match token {
+        Token::Whitespace(Whitespace::Space | Whitespace::Newline | Whitespace::Tab) | Token::SemiColon => {
+            None
+        }
+        Token::Word(word) if word.quote_style.is_none() => {
+            Some(Token::make_word(&word.value.to_ascii_lowercase(), None))
+        }
+        other => Some(other),
+    };
+    Some(
+        Tokenizer::new(&PostgreSqlDialect {}, sql)
+            .tokenize()
+            .ok()?
+            .into_iter()
+            .filter_map(significant)
+            .collect(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::formatted;
+
+    #[test]
+    fn only_the_layout_changes() {
+        assert_eq!(
+            formatted("select a, 'B' from t where a = $1;"),
+            "SELECT\n  a,\n  'B'\nFROM\n  t\nWHERE\n  a = $1"
+        );
+        let deep = format!("select {}1{}", "(".repeat(500), ")".repeat(500));
+        for typed in
+            ["", "<insufficient privilege>", "select 'cut o", "select 1 /* job 7 */", "select 'a\nb'", &deep]
+        {
+            assert_eq!(formatted(typed), typed);
+        }
+        assert_eq!(formatted(&format!("select 1{}", "+1".repeat(2000))).matches('+').count(), 2000);
+    }
+}
