@@ -1,13 +1,16 @@
 //! The names in a client's certificate, which the handshake has verified.
 
-use crate::tls::element;
 use rustls::pki_types::CertificateDer;
+use x509_cert::attr::AttributeTypeAndValue;
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::{Decode, Tag, Tagged};
 
-const SET: u8 = 0x31;
-const SEQUENCE: u8 = 0x30;
-const OBJECT_IDENTIFIER: u8 = 0x06;
-/// UTF8String, PrintableString, TeletexString, IA5String.
-const STRINGS: [u8; 4] = [0x0c, 0x13, 0x14, 0x16];
+const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
+
+/// Without RFC 5280's limits, such as that on serial numbers: the handshake decides what is valid.
+pub(crate) fn parse(certificate: &[u8]) -> Option<CertificateInner<Raw>> {
+    CertificateInner::from_der(certificate).ok()
+}
 
 /// A distinguished name: its parts, the widest first, each with its attributes.
 #[derive(Clone)]
@@ -15,18 +18,18 @@ pub(crate) struct Name(Vec<Vec<(String, String)>>);
 
 /// Subject and issuer. A certificate whose names are not text counts as none.
 pub(crate) fn names(certificate: &CertificateDer<'_>) -> Option<[Name; 2]> {
-    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
-    Some([Name::parse(parsed.subject())?, Name::parse(parsed.issuer())?])
+    let parsed = parse(certificate)?;
+    Some([Name::of(parsed.tbs_certificate().subject())?, Name::of(parsed.tbs_certificate().issuer())?])
 }
 
 impl Name {
-    fn parse(bytes: &[u8]) -> Option<Name> {
-        let attribute = |bytes| {
-            let (kind, value) = element(bytes, OBJECT_IDENTIFIER)?;
-            let (value, _) = STRINGS.iter().find_map(|tag| element(value, *tag))?;
-            Some((label(kind), str::from_utf8(value).ok().filter(|value| !value.contains('\0'))?.to_owned()))
+    fn of(name: &x509_cert::name::Name) -> Option<Name> {
+        let attribute = |AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue| {
+            let text = str::from_utf8(value.value()).ok()?;
+            (STRINGS.contains(&value.tag()) && !text.contains('\0'))
+                .then(|| (label(oid.as_bytes()), text.to_owned()))
         };
-        each(bytes, SET, |part| each(part, SEQUENCE, attribute)).map(Name)
+        name.iter_rdn().map(|part| part.iter().map(attribute).collect()).collect::<Option<_>>().map(Name)
     }
 
     pub(crate) fn common_name(&self) -> Option<String> {
@@ -45,16 +48,6 @@ impl Name {
             self.0.iter().rev().map(|part| Vec::from_iter(part.iter().rev().map(attribute)).join("+"));
         Vec::from_iter(parts).join(",")
     }
-}
-
-fn each<'a, T>(mut bytes: &'a [u8], tag: u8, read: impl Fn(&'a [u8]) -> Option<T>) -> Option<Vec<T>> {
-    let mut all = Vec::new();
-    while !bytes.is_empty() {
-        let (content, rest) = element(bytes, tag)?;
-        all.push(read(content)?);
-        bytes = rest;
-    }
-    Some(all)
 }
 
 fn escaped(value: &str) -> String {

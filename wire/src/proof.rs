@@ -6,7 +6,7 @@ use crate::hba::{CertificateRule, Method, Origin};
 use crate::tls::version_and_cipher;
 use crate::token;
 use redoubt_error::{PgError, PgResult, Severity, code};
-use redoubt_session::scram::{self, Verifier};
+use redoubt_session::scram;
 use redoubt_session::{EncryptionFacts, Instance, SessionStart};
 use tokio_rustls::server::TlsStream;
 
@@ -131,14 +131,13 @@ impl Rules {
             (Method::Token, Proof::Password(token)) => self.check_token(user, token),
             (_, Proof::Password(password)) => {
                 let found = instance.login_secret(user)?;
-                let Verifier { salt, iterations, stored_key, .. } = found.verifier;
-                let given = Verifier::of_password(password, salt, iterations);
+                let is_accepted = found.verifier.accepts(password, token::is_same);
                 let fits = match found.md5.filter(|_| method == Method::Md5) {
                     Some(hash) => token::is_same(
                         format!("md5{hash}").as_bytes(),
                         scram::md5(password, user.as_bytes()).as_bytes(),
                     ),
-                    None => token::is_same(&stored_key, &given.stored_key) && found.doomed.is_none(),
+                    None => is_accepted && found.doomed.is_none(),
                 };
                 if fits { Ok(()) } else { Err(crate::entry::wrong_password(user, found.doomed)) }
             }

@@ -124,7 +124,7 @@ fn check_key_file(path: &Path) -> Result<(), String> {
 /// The hash that `tls-server-end-point` means: by the hash function of the certificate's own signature, SHA-256
 /// where that one is weaker.
 fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
-    Some(match signature_algorithm(certificate)? {
+    Some(match crate::certificate::parse(certificate)?.signature_algorithm().oid.as_bytes() {
         // MD5 and SHA-1 with RSA, SHA-1 with ECDSA, SHA-256 with either.
         [42, 134, 72, 134, 247, 13, 1, 1, 4 | 5 | 11]
         | [42, 134, 72, 206, 61, 4, 1]
@@ -137,52 +137,4 @@ fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
         }
         _ => return None,
     })
-}
-
-/// The encoded object identifier of a certificate's signature (RFC 5280, section 4.1): the first element of the
-/// second element of the outer sequence.
-fn signature_algorithm(certificate: &[u8]) -> Option<&[u8]> {
-    const SEQUENCE: u8 = 0x30;
-    const OBJECT_IDENTIFIER: u8 = 0x06;
-    let (fields, _) = element(certificate, SEQUENCE)?;
-    let (_, rest) = element(fields, SEQUENCE)?;
-    let (algorithm, _) = element(rest, SEQUENCE)?;
-    Some(element(algorithm, OBJECT_IDENTIFIER)?.0)
-}
-
-/// The content of a DER element of this tag, and what follows it.
-pub(crate) fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (&[found, length], rest) = bytes.split_first_chunk::<2>()?;
-    if found != tag {
-        return None;
-    }
-    let (length, rest) = match length {
-        0..=0x7f => (usize::from(length), rest),
-        0x81..=0x84 => {
-            let (length, rest) = rest.split_at_checked(usize::from(length & 0x7f))?;
-            (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), rest)
-        }
-        _ => return None,
-    };
-    rest.split_at_checked(length)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn elements_are_read_within_their_bounds() {
-        let check = |bytes: &[u8], expect: Option<(&[u8], &[u8])>| assert_eq!(element(bytes, 0x30), expect);
-        check(b"", None);
-        check(b"\x30", None);
-        check(b"\x30\x00", Some((b"", b"")));
-        check(b"\x30\x02ab", Some((b"ab", b"")));
-        check(b"\x30\x81\x01ab", Some((b"a", b"b")));
-        check(b"\x30\x02a", None);
-        check(b"\x30\x84\xff\xff\xff\xffa", None);
-        check(b"\x30\x85a", None);
-        check(b"\x31\x00", None);
-        assert_eq!(end_point_hash(b"no certificate"), None);
-    }
 }

@@ -94,6 +94,29 @@ fn passwords_are_proved() {
     assert!(log.contains("password authentication failed") && !log.contains("secret"), "{log}");
 }
 
+/// libpq proves the normal form of a password (SASLprep), and so must a foreign server's client.
+#[test]
+fn passwords_beyond_ascii_are_normalized() {
+    let server = start("saslprep", RULES, &[]);
+    server.psql(&format!(
+        "CREATE ROLE bob LOGIN; CREATE VIEW who AS SELECT current_user AS name; GRANT SELECT ON who TO bob;
+         CREATE EXTENSION postgres_fdw;
+         CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '127.0.0.1', port '{}', dbname 'postgres');
+         CREATE USER MAPPING FOR postgres SERVER s OPTIONS (user 'bob', password 'none');
+         CREATE FOREIGN TABLE there (name text) SERVER s OPTIONS (table_name 'who')",
+        server.port
+    ));
+    for (set, given) in
+        [("\u{2168}", "IX"), ("IX", "I\u{ad}X"), ("a\u{308}", "a\u{308}"), ("ä\u{7}", "ä\u{7}")]
+    {
+        server.psql(&format!(
+            "ALTER ROLE bob PASSWORD '{set}'; ALTER USER MAPPING FOR postgres SERVER s OPTIONS (SET password '{given}')"
+        ));
+        assert_eq!(log_in(&server, "bob", given, "", "TABLE who"), Ok("bob".into()), "{set:?}");
+        assert_eq!(server.psql("TABLE there"), "bob", "{set:?}");
+    }
+}
+
 #[test]
 fn failures_have_their_sqlstates() {
     use redoubt_conformance::raw_client::{RawClient, message, startup};

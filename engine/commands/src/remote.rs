@@ -1,4 +1,6 @@
 //! A client of another server, for `postgres_fdw` and subscriptions. It blocks, and heeds its session's interrupts.
+//!
+//! pgwire writes its messages. [`Fields`] reads the server's, because pgwire's decoders panic on a short one.
 
 mod conninfo;
 mod login;
@@ -6,6 +8,8 @@ mod transport;
 
 pub use conninfo::ConnectionInfo;
 pub(crate) use conninfo::KEYWORDS;
+use pgwire::messages::copy::{CopyData, CopyDone};
+use pgwire::messages::{Message, simplequery::Query, terminate::Terminate};
 use redoubt_error::{PgError, PgResult, SqlState, code};
 use redoubt_functions::interrupts;
 use redoubt_statement::transaction::Transaction;
@@ -85,7 +89,7 @@ impl Remote {
     /// Runs statements to their end, or until data of COPY follow.
     pub fn query(&mut self, sql: &str) -> PgResult<Answer> {
         self.is_busy = true;
-        self.send(b'Q', &[sql.as_bytes(), &[0]].concat())?;
+        self.send(Query::new(sql.into()))?;
         self.answer()
     }
 
@@ -109,15 +113,13 @@ impl Remote {
         Ok(self.whole_message()?.is_some())
     }
 
-    /// Sends one message.
-    pub fn send(&mut self, kind: u8, body: &[u8]) -> PgResult<()> {
-        if body.len() >= MAX_MESSAGE_BYTES {
-            return Err(PgError::new(
-                code::PROGRAM_LIMIT_EXCEEDED,
-                "statement is too long for the remote server",
-            ));
-        }
-        self.write(&[&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body].concat())
+    /// Sends a piece of COPY's data.
+    pub fn send_copy_data(&mut self, data: Vec<u8>) -> PgResult<()> {
+        self.send(CopyData::new(data.into()))
+    }
+
+    fn send(&mut self, message: impl Message) -> PgResult<()> {
+        self.write(&encoded(message)?)
     }
 
     /// After an error here: cancels what still runs there, and runs `sql`. The connection is useless if this fails.
@@ -136,7 +138,7 @@ impl Remote {
     /// Ends the stream of START_REPLICATION, and waits a little for the server to do so too.
     pub fn end_stream(mut self) {
         self.deadline = Some(Instant::now() + CLEARING_UP);
-        if self.send(b'c', &[]).is_ok() {
+        if self.send(CopyDone::new()).is_ok() {
             while let Ok(Some(_)) = self.copy_data() {}
         }
     }
@@ -216,7 +218,7 @@ impl Remote {
 
 impl Drop for Remote {
     fn drop(&mut self) {
-        let _may_be_gone = self.stream.write_all(b"X\0\0\0\x04");
+        let _may_be_gone = encoded(Terminate::new()).map(|bytes| self.stream.write_all(&bytes));
     }
 }
 
@@ -289,6 +291,14 @@ pub fn quoted(name: &str) -> String {
 /// `08P01`.
 pub fn violation() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "invalid message from the remote server")
+}
+
+fn encoded(message: impl Message) -> PgResult<bytes::BytesMut> {
+    let mut bytes = bytes::BytesMut::new();
+    let too_long =
+        |_| PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "message is too long for the remote server");
+    message.encode(&mut bytes).map_err(too_long)?;
+    Ok(bytes)
 }
 
 fn failure(message: impl ToString) -> PgError {

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use redoubt_error::{PgError, PgResult};
 use ring::pbkdf2;
 use sha2::{Digest, Sha256};
+use std::borrow::Cow;
 use std::num::NonZeroU32;
 
 /// Bytes of a SHA-256 value, and of each key.
@@ -35,7 +36,19 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// The verifier of a password.
+    /// Whether it is this password's. Releases before 0.3.0 stored verifiers without SASLprep.
+    pub fn accepts(&self, password: &str, is_same: fn(&[u8], &[u8]) -> bool) -> bool {
+        let fits = |form: &str| {
+            is_same(
+                &Verifier::of_password(form, self.salt.clone(), self.iterations).stored_key,
+                &self.stored_key,
+            )
+        };
+        let prepared = saslprep(password);
+        fits(&prepared) || prepared != password && fits(password)
+    }
+
+    /// The verifier of a password, which is taken as it is.
     pub fn of_password(password: &str, salt: Vec<u8>, iterations: u32) -> Verifier {
         let salted = derive(password.as_bytes(), &salt, iterations);
         let client_key = hmac(&salted, &[b"Client Key"]);
@@ -84,7 +97,12 @@ pub fn stored_password(password: &str, md5_for: Option<&str>) -> PgResult<String
     }
     let mut salt = vec![0; SALT_BYTES];
     getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
-    Ok(Verifier::of_password(password, salt, ITERATIONS).to_string())
+    Ok(Verifier::of_password(&saslprep(password), salt, ITERATIONS).to_string())
+}
+
+/// RFC 4013's normal form, which clients prove. As in PostgreSQL, a password that has none is used as it is.
+fn saslprep(password: &str) -> Cow<'_, str> {
+    stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty()).unwrap_or(password.into())
 }
 
 /// Whether this is the empty password, in the clear or as stored. A verifier that takes long to check is not looked at.
@@ -146,6 +164,12 @@ mod tests {
         assert_eq!(to_base64(&verifier.stored_key), "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=");
         assert_eq!(to_base64(&verifier.server_key), "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=");
         assert_eq!(Verifier::parse(&verifier.to_string()), Some(verifier));
+    }
+
+    #[test]
+    fn verifiers_with_and_without_saslprep_accept_their_password() {
+        let accepts = |stored, given| Verifier::of_password(stored, vec![1], 2).accepts(given, |a, b| a == b);
+        assert!(accepts("IX", "\u{2168}") && accepts("\u{2168}", "\u{2168}") && !accepts("X", "\u{2168}"));
     }
 
     #[test]

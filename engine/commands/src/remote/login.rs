@@ -1,11 +1,11 @@
 //! The client's side of logging in: trust, password, MD5 and SCRAM-SHA-256.
 
 use super::{ConnectionInfo, Fields, Remote, failure, reported, text, violation};
-use crate::scram::{derive, from_base64, hmac, md5, to_base64};
+use crate::scram::md5;
+use pgwire::api::auth::sasl::scram::ScramClientAuth;
+use pgwire::messages::startup::{Password, SASLInitialResponse, SASLResponse, Startup};
 use redoubt_error::PgResult;
-use sha2::{Digest, Sha256};
 
-const PROTOCOL: [u8; 4] = [0, 3, 0, 0];
 /// Deriving a key cannot be interrupted.
 const MAX_ITERATIONS: u32 = 1_000_000;
 
@@ -20,23 +20,18 @@ impl Remote {
         let fixed =
             [("user", user), ("database", info.get("dbname").unwrap_or(user)), ("client_encoding", "UTF8")];
         let given = ["options", "application_name"].into_iter().filter_map(|key| Some((key, info.get(key)?)));
-        let body: String = parameters
-            .iter()
-            .copied()
-            .chain(fixed)
-            .chain(given)
-            .flat_map(|(key, value)| [key, "\0", value, "\0"])
-            .collect();
-        self.write(&[&(body.len() as u32 + 9).to_be_bytes()[..], &PROTOCOL, body.as_bytes(), &[0]].concat())?;
+        let mut startup = Startup::new();
+        let all = parameters.iter().copied().chain(fixed).chain(given);
+        startup.parameters.extend(all.map(|(key, value)| (key.into(), value.into())));
+        self.send(startup)?;
         let password = || info.get("password").ok_or_else(|| failure("fe_sendauth: no password supplied"));
         loop {
             match self.request()? {
                 (0, _) => return self.answer().map(drop),
-                (3, _) => self.send(b'p', format!("{}\0", password()?).as_bytes())?,
-                (5, salt) => self.send(
-                    b'p',
-                    format!("{}\0", md5(&md5(password()?, user.as_bytes())["md5".len()..], &salt)).as_bytes(),
-                )?,
+                (3, _) => self.send(Password::new(password()?.into()))?,
+                (5, salt) => {
+                    self.send(Password::new(md5(&md5(password()?, user.as_bytes())["md5".len()..], &salt)))?
+                }
                 (10, _) => self.prove(password()?)?,
                 (method, _) => return Err(failure(format!("authentication method {method} not supported"))),
             }
@@ -54,35 +49,42 @@ impl Remote {
 
     /// RFC 5802, without channel binding.
     fn prove(&mut self, password: &str) -> PgResult<()> {
-        let mut random = [0; 18];
-        getrandom::fill(&mut random).map_err(failure)?;
-        let own_nonce = to_base64(&random);
-        let first = format!("n=,r={own_nonce}");
-        self.send(
-            b'p',
-            &[&b"SCRAM-SHA-256\0"[..], &(first.len() as u32 + 3).to_be_bytes(), b"n,,", first.as_bytes()]
-                .concat(),
-        )?;
+        let client = ScramClientAuth::new(String::new(), password.into());
+        let (first, exchange) = client.build_client_first().map_err(failure)?;
+        self.send(SASLInitialResponse::new("SCRAM-SHA-256".into(), Some(first.clone().into())))?;
         let (11, challenge) = self.request()? else { return Err(violation()) };
-        let challenge = text(&challenge)?;
-        let part = |name: &str| challenge.split(',').find_map(|part| part.strip_prefix(name));
-        let (Some(nonce), Some(salt), Some(Ok(iterations @ 1..=MAX_ITERATIONS))) = (
-            part("r=").filter(|nonce| nonce.starts_with(&own_nonce)),
-            part("s=").and_then(from_base64),
-            part("i=").map(str::parse),
-        ) else {
+        if !is_valid_challenge(&first, text(&challenge)?) {
             return Err(violation());
-        };
-        let (salted, last) = (derive(password.as_bytes(), &salt, iterations), format!("c=biws,r={nonce}"));
-        let (said, key) = (format!("{first},{challenge},{last}"), hmac(&salted, &[b"Client Key"]));
-        let proof: Vec<u8> =
-            hmac(&Sha256::digest(key), &[said.as_bytes()]).iter().zip(key).map(|(a, b)| a ^ b).collect();
-        self.send(b'p', format!("{last},p={}", to_base64(&proof)).as_bytes())?;
-        let signature = to_base64(&hmac(&hmac(&salted, &[b"Server Key"]), &[said.as_bytes()]));
-        if self.request()? == (12, format!("v={signature}").into_bytes()) {
-            Ok(())
-        } else {
-            Err(failure("incorrect server signature"))
         }
+        let (last, exchange) = exchange.build_client_final(&challenge).map_err(|_| violation())?;
+        self.send(SASLResponse::new(last.into()))?;
+        match self.request()? {
+            (12, signature) if exchange.verify_server_final(&signature).is_ok() => Ok(()),
+            _ => Err(failure("incorrect server signature")),
+        }
+    }
+}
+
+/// What pgwire does not check: the server's nonce continues ours, and the number of iterations is within bounds.
+fn is_valid_challenge(client_first: &str, challenge: &str) -> bool {
+    fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
+        message.split(',').find_map(|part| part.strip_prefix(name))
+    }
+    let nonces = attribute(challenge, "r=").zip(attribute(client_first, "r="));
+    nonces.is_some_and(|(theirs, ours)| theirs.starts_with(ours))
+        && matches!(attribute(challenge, "i=").map(str::parse), Some(Ok(1..=MAX_ITERATIONS)))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn challenges_are_checked() {
+        let check =
+            |challenge, expect| assert_eq!(super::is_valid_challenge("n,,n=,r=ab", challenge), expect);
+        check("r=abc,s=AAAA,i=4096", true);
+        check("r=xbc,s=AAAA,i=4096", false);
+        check("r=abc,s=AAAA,i=0", false);
+        check("r=abc,s=AAAA,i=1000001", false);
+        check("", false);
     }
 }

@@ -74,7 +74,7 @@ fn invalid_salt() -> PgError {
     invalid_parameter("invalid salt")
 }
 
-/// The rounds are driven from here, since a high cost takes days and must be open to cancelling.
+/// The `bcrypt` crate runs the same rounds of `blowfish`, but cannot be cancelled, and a high cost takes days.
 fn bcrypt(password: &[u8], setting: &str) -> PgResult<String> {
     let (cost, salt) =
         setting.split_once('$').filter(|(cost, _)| cost.len() == 2).ok_or_else(invalid_salt)?;

@@ -289,10 +289,8 @@ impl Stream<'_> {
     fn report(&mut self, wants_reply: bool) -> PgResult<()> {
         let lsn = self.applied_lsn.to_be_bytes();
         self.reported = (self.applied_lsn, Instant::now());
-        self.remote.send(
-            b'd',
-            &[&b"r"[..], &lsn, &lsn, &lsn, &timestamp::now_us().to_be_bytes(), &[wants_reply.into()]]
-                .concat(),
+        self.remote.send_copy_data(
+            [&b"r"[..], &lsn, &lsn, &lsn, &timestamp::now_us().to_be_bytes(), &[wants_reply.into()]].concat(),
         )
     }
 }

@@ -4,7 +4,8 @@ use super::options::Algorithm;
 use super::{corrupt, feedback, take, take_key, take_number, take_packet};
 use crate::calls::random_bytes;
 use crate::pgcrypto::failure;
-use num_bigint::BigUint;
+use crypto_bigint::modular::{BoxedMontyForm, BoxedMontyParams};
+use crypto_bigint::{BoxedUint, Odd};
 use redoubt_error::{PgError, PgResult};
 use sha1::{Digest, Sha1};
 
@@ -15,7 +16,7 @@ const PUBLIC_SUBKEY: u8 = 14;
 /// Signature, marker, trust, user id, user attribute, comment.
 const IGNORED: [u8; 6] = [2, 10, 12, 13, 17, 61];
 const ELGAMAL: u8 = 16;
-const MIN_ELGAMAL_BITS: u64 = 1024;
+const MIN_ELGAMAL_BITS: u32 = 1024;
 /// An exponentiation cannot be cancelled, and its time grows with the cube of this.
 const MAX_NUMBER_BITS: usize = 8192;
 
@@ -23,8 +24,10 @@ const MAX_NUMBER_BITS: usize = 8192;
 pub(super) struct Key {
     pub id: [u8; 8],
     algorithm: u8,
-    /// n and e of RSA; p, g and y of Elgamal.
-    public: Vec<BigUint>,
+    /// n of RSA, p of Elgamal.
+    modulus: BoxedMontyParams,
+    /// e of RSA; g and y of Elgamal.
+    public: Vec<BoxedUint>,
     /// The rest of a secret key's packet.
     secret: Option<Vec<u8>>,
 }
@@ -65,14 +68,13 @@ impl Key {
             3 | 17 => return Ok(None),
             _ => return Err(failure("Unknown public-key encryption algorithm")),
         };
-        let public: Vec<BigUint> = (0..count).map(|_| take_big(&mut rest)).collect::<PgResult<_>>()?;
-        if !public[0].bit(0) || public[0].bits() < 2 {
-            return Err(math_failed());
-        }
+        let mut public: Vec<BoxedUint> = (0..count).map(|_| take_big(&mut rest)).collect::<PgResult<_>>()?;
+        let modulus = Odd::new(public.remove(0)).into_option().filter(|modulus| modulus.bit_width() > 1);
+        let modulus = BoxedMontyParams::new_vartime(modulus.ok_or_else(math_failed)?);
         let hashed = &body[..body.len() - rest.len()];
         let fingerprint = Sha1::digest([&[0x99][..], &(hashed.len() as u16).to_be_bytes(), hashed].concat());
         let id = *fingerprint.last_chunk().expect("a fingerprint is longer than an id");
-        Ok(Some(Key { id, algorithm, public, secret: is_secret.then(|| rest.to_vec()) }))
+        Ok(Some(Key { id, algorithm, modulus, public, secret: is_secret.then(|| rest.to_vec()) }))
     }
 
     /// The body of the packet that tells a session key to this key's owner.
@@ -80,24 +82,29 @@ impl Key {
         if self.secret.is_some() {
             return Err(failure("Refusing to encrypt with secret key"));
         }
-        let (modulus, secret) = (&self.public[0], [&[0, cipher.number], key, &checksum(key)].concat());
-        if self.algorithm == ELGAMAL && modulus.bits() < MIN_ELGAMAL_BITS {
+        let (modulus, secret) = (self.modulus.modulus(), [&[0, cipher.number], key, &checksum(key)].concat());
+        if self.algorithm == ELGAMAL && modulus.bit_width() < MIN_ELGAMAL_BITS {
             return Err(failure("Elgamal keys must be at least 1024 bits long"));
         }
-        let modulus_bytes = modulus.bits().div_ceil(8) as usize;
+        let modulus_bytes = modulus.bit_width().div_ceil(8) as usize;
         let padding_bytes = modulus_bytes.checked_sub(secret.len() + 2).filter(|bytes| *bytes >= 8);
         let padding = nonzero_bytes(padding_bytes.ok_or_else(math_failed)?)?;
-        let message = BigUint::from_bytes_be(&[&[2], &padding[..], &secret].concat());
+        let message = self.residue(&from_bytes(&[&[2], &padding[..], &secret].concat()));
         let numbers = match &self.public[..] {
-            [p, g, y] => {
-                let k = BigUint::from_bytes_be(&nonzero_bytes(modulus_bytes - 1)?);
-                vec![g.modpow(&k, p), message * y.modpow(&k, p) % p]
+            [g, y] => {
+                let k = from_bytes(&nonzero_bytes(modulus_bytes - 1)?);
+                vec![self.residue(g).pow(&k), message * self.residue(y).pow(&k)]
             }
-            rsa => vec![message.modpow(&rsa[1], modulus)],
+            rsa => vec![message.pow(&rsa[0])],
         };
         let mut body = [&[3][..], &self.id, &[self.algorithm]].concat();
-        for number in numbers {
-            body.extend((number.bits() as u16).to_be_bytes().into_iter().chain(number.to_bytes_be()));
+        for number in numbers.iter().map(BoxedMontyForm::retrieve) {
+            body.extend(
+                (number.bit_width() as u16)
+                    .to_be_bytes()
+                    .into_iter()
+                    .chain(number.to_be_bytes_trimmed_vartime()),
+            );
         }
         Ok(body)
     }
@@ -108,16 +115,17 @@ impl Key {
         mut body: &[u8],
         password: Option<&str>,
     ) -> PgResult<(&'static Algorithm, Vec<u8>)> {
-        let (exponent, modulus) = (self.secret_exponent(password)?, &self.public[0]);
+        let exponent = self.secret_exponent(password)?;
         let [3, id @ .., algorithm] = take(&mut body, 10)? else { return Err(corrupt()) };
         if id != self.id && id != [0; 8] || (*algorithm == ELGAMAL) != (self.algorithm == ELGAMAL) {
             return Err(wrong_key());
         }
-        let mut message = take_big(&mut body)?.modpow(&exponent, modulus);
+        let mut message = self.residue(&take_big(&mut body)?).pow(&exponent);
         if self.algorithm == ELGAMAL {
-            message = take_big(&mut body)? * message.modinv(modulus).ok_or_else(math_failed)? % modulus;
+            message = self.residue(&take_big(&mut body)?)
+                * message.invert().into_option().ok_or_else(math_failed)?;
         }
-        let bytes = message.to_bytes_be();
+        let bytes = message.retrieve().to_be_bytes_trimmed_vartime();
         let padded = bytes.iter().position(|byte| *byte == 0).filter(|end| bytes[0] == 2 && *end > 8);
         let [_, number, key @ .., high, low] = &bytes[padded.ok_or_else(wrong_key)?..] else {
             return Err(wrong_key());
@@ -131,8 +139,13 @@ impl Key {
         Ok((Algorithm::numbered(*number)?, key.to_vec()))
     }
 
+    /// A number modulo this key's modulus. Arithmetic on it takes constant time.
+    fn residue(&self, number: &BoxedUint) -> BoxedMontyForm {
+        BoxedMontyForm::new(number.rem(self.modulus.modulus().as_nz_ref()), &self.modulus)
+    }
+
     /// d of RSA, x of Elgamal.
-    fn secret_exponent(&self, password: Option<&str>) -> PgResult<BigUint> {
+    fn secret_exponent(&self, password: Option<&str>) -> PgResult<BoxedUint> {
         let mut rest = self.secret.as_deref().ok_or_else(|| failure("Cannot decrypt with public key"))?;
         let usage = take(&mut rest, 1)?[0];
         let plain = match usage {
@@ -154,11 +167,15 @@ impl Key {
     }
 }
 
-fn take_big(input: &mut &[u8]) -> PgResult<BigUint> {
+fn take_big(input: &mut &[u8]) -> PgResult<BoxedUint> {
     match take_number(input, 2)? {
-        bits @ ..=MAX_NUMBER_BITS => take(input, bits.div_ceil(8)).map(BigUint::from_bytes_be),
+        bits @ ..=MAX_NUMBER_BITS => take(input, bits.div_ceil(8)).map(from_bytes),
         _ => Err(PgError::unsupported(format!("an OpenPGP key of more than {MAX_NUMBER_BITS} bits"))),
     }
+}
+
+fn from_bytes(bytes: &[u8]) -> BoxedUint {
+    BoxedUint::from_be_slice_vartime(if bytes.is_empty() { &[0] } else { bytes })
 }
 
 fn checksum(bytes: &[u8]) -> [u8; 2] {
