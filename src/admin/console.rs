@@ -1,39 +1,68 @@
-//! The requests of the console.
+//! The console's requests. They go to the same functions as the commands of `redoubt ctl`.
 
+use crate::admin::backups;
 use crate::admin::status::Status;
-use crate::error::{Context, Result};
+use crate::backup::cloning;
+use crate::backup::restore::RecoveryTarget;
+use crate::cluster;
+use crate::datadir::directory::Mode;
+use crate::error::{Context, Error, Result};
+use redoubt_archive::Target;
 use redoubt_console::Operation;
-use serde_json::Value;
-use std::path::Path;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json, to_value};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Runs `redoubt ctl` in a process of its own: a failover outlives this instance, and a clone opens a second volume.
-pub(super) fn operate(directory: &Path, operation: &Operation) -> Result<Value> {
+/// What runs in a process of its own: a failover outlives the instance, a clone opens a second volume, and the archive's
+/// store may hang.
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Backups,
+    Failover { to: u16 },
+    Snapshot { name: String },
+    Clone { directory: PathBuf },
+}
+
+/// The document, or the error's text.
+type Answer = Result<Value, String>;
+
+pub(super) fn operate(dir: &Path, operation: &Operation) -> Result<Value> {
+    let request = match operation {
+        Operation::Status => return Ok(to_value(Status::of(dir)?)?),
+        Operation::Backups => Request::Backups,
+        Operation::Failover { to } => Request::Failover { to: *to },
+        Operation::Snapshot { name } => Request::Snapshot { name: name.clone() },
+        Operation::Clone { directory } => Request::Clone { directory: directory.into() },
+    };
     let mut command = Command::new("/proc/self/exe");
-    command.arg("ctl").stdin(Stdio::null());
-    let place = ["-D".as_ref(), directory.as_os_str()];
-    match operation {
-        Operation::Status => return Ok(serde_json::to_value(Status::of(directory)?)?),
-        Operation::Backups => command.args(["backup", "list", "--json"]).args(place),
-        Operation::Failover { to } => command.args(["failover", &format!("--to={to}")]).args(place),
-        Operation::Snapshot { name } => {
-            command.args(["snapshot", "create", "--json"]).args(place).args(["--", name])
+    command.args(["ctl", "request"]).arg(serde_json::to_string(&(dir, request))?).stdin(Stdio::null());
+    let output = command.output().context("could not start a process")?;
+    let answer: Answer =
+        serde_json::from_slice(&output.stdout).context(format!("no answer ({})", output.status))?;
+    answer.map_err(Error::Refused)
+}
+
+/// The other process's part: from the encoded request to the encoded answer.
+pub(crate) fn answer(encoded: &str) -> Result<String> {
+    let (place, request): (String, Request) = serde_json::from_str(encoded)?;
+    let answer: Answer = carry_out(&place, request).map_err(|error| error.to_string());
+    Ok(serde_json::to_string(&answer)?)
+}
+
+fn carry_out(place: &str, request: Request) -> Result<Value> {
+    Ok(match request {
+        Request::Backups => to_value(backups::list(place)?)?,
+        Request::Failover { to } => cluster::failover(Path::new(place), Some(to)).map(|_| Value::Null)?,
+        Request::Snapshot { name } => {
+            json!({ "name": name, "lsn": backups::create_snapshot(place, &name)?.to_string() })
         }
-        Operation::Clone { directory } if Path::new(directory).is_relative() => {
+        Request::Clone { directory } if directory.is_relative() => {
             return Err("the clone's directory must be an absolute path".into());
         }
-        Operation::Clone { directory } => {
-            command.args(["clone", "--json"]).args(place).args(["--", directory])
+        Request::Clone { directory } => {
+            let at = cloning::run(place, &RecoveryTarget::Log(Target::Latest), &directory, Mode::Embedded)?;
+            json!({ "lsn": at.lsn, "last_commit": at.last_commit, "directory": directory })
         }
-    };
-    let output = command.output().context("could not run redoubt ctl")?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr)
-            .lines()
-            .last()
-            .unwrap_or("redoubt ctl has failed")
-            .trim_start_matches("redoubt: ")
-            .into());
-    }
-    Ok(serde_json::from_slice(&output.stdout).unwrap_or_default())
+    })
 }

@@ -1,7 +1,7 @@
 //! The commands of `redoubt ctl`.
 
 use super::{backups, credentials, inspect, keys, nodes, restore, status};
-use crate::admin::{clones, upgrade};
+use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
 use crate::datadir::options::parse_instance;
@@ -63,6 +63,9 @@ pub(crate) enum Command {
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
+    /// Answers a request of the console.
+    #[command(hide = true)]
+    Request { encoded: String },
 }
 
 pub(super) fn run(command: Command) -> Result<()> {
@@ -83,6 +86,7 @@ pub(super) fn run(command: Command) -> Result<()> {
             clones::detach(&directory)?;
             output::line("the volume has all of its pages")
         }
+        Command::Request { encoded } => output::line(console::answer(&encoded)?),
         Command::Promote(arguments) => restore::promote(arguments),
         Command::Upgrade { directory } => {
             let version = upgrade::run(&directory, |member| output::line(format!("{member} is upgraded")))?;
