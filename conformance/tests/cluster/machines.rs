@@ -2,41 +2,14 @@
 //! own thread is in a fourth namespace, with the bridge.
 
 use crate::histories::{History, SCHEMA, rounds};
+use crate::network::{self, CLIENTS, MACHINES, address, host, ip, namespace, output};
 use crate::{Client, wait};
 use redoubt_conformance::{etcd, members, redoubt_binary, say_skipped, scratch_dir};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::SocketAddr;
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Instant;
-
-const MACHINES: [usize; 3] = [1, 2, 3];
-const CLIENTS: usize = 9;
-
-fn host(machine: usize) -> String {
-    format!("fd77::{machine}")
-}
-
-fn address(machine: usize, port: u16) -> SocketAddr {
-    SocketAddr::new(host(machine).parse().expect("an address"), port)
-}
-
-fn namespace(machine: usize) -> String {
-    format!("redoubt-{}-{machine}", std::process::id())
-}
-
-/// What a command prints, or why it failed.
-fn output(command: &mut Command) -> Result<String, String> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    let text = |bytes| String::from_utf8_lossy(bytes).trim_end().to_owned();
-    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
-}
-
-fn ip(words: &str) -> Result<String, String> {
-    output(Command::new("ip").args(words.split(' ')))
-}
 
 fn ask(machine: usize, sql: &str) -> Result<String, String> {
     Client::connect_at(address(machine, 5432), "postgres")?.attempt(sql)
@@ -52,40 +25,8 @@ struct Network {
 impl Network {
     fn make() -> Result<Self, String> {
         let network = Self { home: scratch_dir("machines"), token: String::new(), running: BTreeMap::new() };
-        let hub = namespace(CLIENTS);
-        ip(&format!("netns add {hub}"))?;
-        ip(&format!(
-            "-n {hub} link add eth0 address 02:00:00:00:00:0{CLIENTS} type bridge mcast_snooping 0"
-        ))?;
-        for machine in MACHINES {
-            let name = namespace(machine);
-            ip(&format!("netns add {name}"))?;
-            ip(&format!(
-                "-n {hub} link add to{machine} master eth0 up type veth peer eth0 address 02:00:00:00:00:0{machine} netns {name}"
-            ))?;
-        }
-        for machine in MACHINES.into_iter().chain([CLIENTS]) {
-            for step in [
-                "link set lo up",
-                "link set eth0 up",
-                &format!("addr add {}/64 dev eth0 nodad", host(machine)),
-            ] {
-                ip(&format!("-n {} {step}", namespace(machine)))?;
-            }
-        }
-        let hub = File::open(format!("/run/netns/{hub}")).map_err(|error| error.to_string())?;
-        rustix::thread::move_into_link_name_space(hub.as_fd(), None).map_err(|error| error.to_string())?;
+        network::make()?;
         Ok(network)
-    }
-
-    /// While it is cut off, packets between a machine and the others go to nobody. Clients still reach it.
-    fn set_cut_off(&self, machine: usize, is_cut_off: bool) {
-        let others = MACHINES.into_iter().filter(|other| *other != machine);
-        for (from, to) in others.flat_map(|other| [(machine, other), (other, machine)]) {
-            let (name, wrong) = (namespace(from), u8::from(is_cut_off));
-            ip(&format!("-n {name} neigh replace {} lladdr 02:00:00:00:0{wrong}:0{to} dev eth0", host(to)))
-                .expect("set");
-        }
     }
 
     fn spawn(&mut self, machine: usize, name: &str, program: &Path, words: &str) {
@@ -211,11 +152,11 @@ const ACCIDENTS: [Accident; 4] = [
         members::kill_9(&network.home.join(format!("instance{own}")), &format!("instance-{own}"));
         writer(other, 0, 0);
     }),
-    ("writer's machine cut off", |network, history, own, other| {
-        network.set_cut_off(own, true);
+    ("writer's machine cut off", |_, history, own, other| {
+        network::set_cut_off(own, true);
         writer(other, own, 1);
         history.wait_for_some_progress();
-        network.set_cut_off(own, false);
+        network::set_cut_off(own, false);
     }),
     ("etcd down", |network, history, _, _| {
         MACHINES.into_iter().for_each(|machine| network.kill(&format!("etcd{machine}")));

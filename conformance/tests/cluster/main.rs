@@ -7,6 +7,7 @@ mod failover;
 mod histories;
 mod machines;
 mod maintenance;
+mod network;
 mod pgbench;
 mod readers;
 mod regression;
