@@ -12,7 +12,7 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/redoubt/target
 
 BIN := $(CARGO_TARGET_DIR)/release/redoubt
 
-.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments bench-archive bench-costs bench-serverless package test-install test-console advisories
+.PHONY: help run try campaigns durability test check build conformance sqlsmith differential fuzz clients applications growth sim bench opening soak faults failover moments docs package test-install test-console advisories
 
 help:
 	@echo "make run            build, start on 127.0.0.1:$(PORT) with data in $(DATA)  (PORT=, DATA=, CONSOLE=)"
@@ -29,17 +29,15 @@ help:
 	@echo "make applications   Airflow, Gitea, MLflow, Synapse and Wagtail set up, used, killed and used again  (ONLY=gitea)"
 	@echo "make test-console   the console in headless Chromium  (SCREENSHOTS=directory)"
 	@echo "make growth         jobs at n and 10 n, and catalog queries, beside PostgreSQL  (GROWTH=\"--only rows\")"
-	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single)"
-	@echo "make bench-serverless  the first answer after a pause; throughput and memory around a step of load"
-	@echo "make bench-costs    what insights, encryption and the column cache cost TPC-B and select-only"
+	@echo "make bench          side by side with PostgreSQL, in one run  (QUICK=1, ONLY=tpcb/simple/8,pg-single; ONLY=archive, costs, readers or serverless measures that feature)"
 	@echo "make opening        how long a server takes to answer after kill -9 with 2 GiB of log that is not in images, five times"
 	@echo "make sim            the storage tier under simulated faults: SEED=n with its trace, SEEDS=a..b counted"
 	@echo "make soak           thirty minutes of TPC-B: memory and the directory level off  (MINUTES=)"
 	@echo "make faults         twenty minutes of kills, pauses, partitions, full disks and damage under load; needs root  (FAULT_MINUTES=, SEED=)"
 	@echo "make failover       failovers under load with checked histories, then the readers' benchmark  (FAILOVERS=)"
 	@echo "make moments        50 random moments of ten minutes of TPC-B with three kills, each restored and cloned  (MOMENTS=, LOAD_SECONDS=)"
-	@echo "make bench-archive  what the archive costs; times of snapshot, clone, restore, backtrack, a standby  (ARCHIVE=\"SECONDS SCALE\")"
 	@echo "make build          the binary alone: $(BIN)"
+	@echo "make docs           renew the generated pages: docs/cli.md, docs/redoubt-settings.md  (REDOUBT_BIN= asks that binary)"
 	@echo "make package        a Debian package, a tarball and a container's files in $(DIST)  (DIST=, REDOUBT_BIN= packs that binary)"
 	@echo "make test-install   cargo install --git of the last commit, then the package's tests with that binary"
 	@echo "make advisories     fetch the advisory database and check the dependencies against it"
@@ -64,6 +62,9 @@ try:
 
 campaigns:
 	$(MAKE) --keep-going --jobs=1 conformance differential durability sqlsmith fuzz sim soak faults failover moments MINUTES=$(MINUTES)
+
+docs: $(if $(REDOUBT_BIN),,build)
+	$(or $(REDOUBT_BIN),$(BIN)) generate docs docs
 
 package: $(if $(REDOUBT_BIN),,build)
 	@packaging/build $(or $(REDOUBT_BIN),$(BIN)) $(DIST)
@@ -152,25 +153,13 @@ failover: build
 	@tools/install-test-tools
 	REDOUBT_FAILOVERS=$(FAILOVERS) REDOUBT_CHART=$(CARGO_TARGET_DIR)/failover.svg \
 	    cargo test --release --package redoubt-conformance --test cluster -- --nocapture --test-threads=1 histories machines pgbench
-	REDOUBT_BIN=$(BIN) tools/bench-readers
+	$(MAKE) --no-print-directory bench ONLY=readers
 
 MOMENTS ?= 50
 LOAD_SECONDS ?= 600
 moments: build
 	@tools/install-client
 	BACKUP_MOMENTS=$(MOMENTS) BACKUP_SECONDS=$(LOAD_SECONDS) cargo test --release --package redoubt-conformance --test backup moments::embedded
-
-bench-archive: build
-	@tools/install-client
-	@REDOUBT_BIN=$(BIN) tools/bench-archive $(ARCHIVE)
-
-bench-costs: build
-	@tools/install-client
-	@REDOUBT_BIN=$(BIN) tools/bench-costs
-
-bench-serverless: build
-	@tools/install-client
-	@REDOUBT_BIN=$(BIN) tools/bench-serverless
 
 opening: build
 	@tools/install-client

@@ -23,6 +23,7 @@ mod redoubt;
 mod repair;
 mod report;
 mod results;
+mod scenarios;
 mod sustained;
 mod sysbench;
 mod tpch;
@@ -35,6 +36,7 @@ use peer::{Peer, PeerName};
 use redoubt_conformance::Suite;
 use redoubt_conformance::members::is_running;
 use results::Results;
+use scenarios::{SCENARIOS, Scenario, Size};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -47,17 +49,18 @@ struct Arguments {
     #[arg(long)]
     quick: bool,
     /// Only cells and peers with one of these words in their names, separated by commas: `tpcb/simple/8`,
-    /// `select`, `redoubt-embedded`. Peers that are not named take part if no peer is.
+    /// `select`, `redoubt-embedded`. Peers that are not named take part if no peer is. The scenarios `archive`,
+    /// `costs`, `readers` and `serverless` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Seconds of one round of one cell on one peer.
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: Option<u32>,
     /// Rounds.
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
     /// pgbench's scale.
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     scale: Option<u32>,
     /// Begin anew, whatever an interrupted run of the same commit and settings has left.
     #[arg(long)]
@@ -118,7 +121,8 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         .chain(arguments.clickbench.as_deref().map(clickbench::workload))
         .collect::<Result<_, _>>()?;
     let has_rounds = !(cells.is_empty() && plan.kill_after_seconds.is_empty() && workloads.is_empty());
-    if !has_rounds && arguments.sustained.or(arguments.io_methods).or(arguments.repair).is_none() {
+    let others = arguments.sustained.or(arguments.io_methods).or(arguments.repair);
+    if !has_rounds && others.is_none() && scenarios(arguments).next().is_none() {
         return Err(format!("no cell is called {}", arguments.only.join(" or ")));
     }
     let suite = Suite::fetch()?;
@@ -141,6 +145,9 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
     if let Some(mib) = arguments.repair {
         measure_repair(&suite, &home.0.join("repair"), mib, &mut results)?;
     }
+    for (scenario, size) in scenarios(arguments) {
+        results.note_scenario(scenario.run(&suite, &home.0, size)?)?;
+    }
     if !has_rounds {
         return Ok(0);
     }
@@ -157,6 +164,38 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
         results.note_load(peer, seconds)?;
     }
     measure_cells(&suite, sysbench.as_ref(), &plan, &cells, &mut peers, &mut results)?;
+    measure_recoveries(&suite, &plan, &mut peers, &mut results)?;
+    workloads.iter().try_for_each(|workload| {
+        analytics::run(&suite, &mut peers, workload, arguments.readers, &mut results)
+    })?;
+    println!("{}", report::table(&results));
+    results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
+    results.write_charts()?;
+    println!("results: {}", results.path().display());
+    Ok(results.failed())
+}
+
+/// The scenarios that `--only` names, each with its size.
+fn scenarios(arguments: &Arguments) -> impl Iterator<Item = (Scenario, Size)> {
+    let named =
+        SCENARIOS.into_iter().filter(|scenario| arguments.only.iter().any(|word| word == scenario.name));
+    named.map(|scenario| {
+        let default = if arguments.quick { Size { seconds: 1, rounds: 1, scale: 1 } } else { scenario.size };
+        let size = Size {
+            seconds: arguments.seconds.unwrap_or(default.seconds),
+            rounds: arguments.rounds.unwrap_or(default.rounds),
+            scale: arguments.scale.unwrap_or(default.scale),
+        };
+        (scenario, size)
+    })
+}
+
+fn measure_recoveries(
+    suite: &Suite,
+    plan: &Plan,
+    peers: &mut [Peer],
+    results: &mut Results,
+) -> Result<(), String> {
     for seconds in &plan.kill_after_seconds {
         // What a primary does after a crash does not depend on its standbys.
         for peer in peers.iter_mut().filter(|peer| peer.name != PeerName::PgQuorum) {
@@ -168,18 +207,11 @@ fn run(arguments: &Arguments) -> Result<u64, String> {
                 continue;
             }
             eprintln!("kill -9 of {} after {seconds} s of load", peer.name);
-            let ready = recovery::measure(&suite, peer, *seconds, plan.clients_of_kill)?;
+            let ready = recovery::measure(suite, peer, *seconds, plan.clients_of_kill)?;
             results.note_recovery(peer.name, *seconds, ready)?;
         }
     }
-    workloads.iter().try_for_each(|workload| {
-        analytics::run(&suite, &mut peers, workload, arguments.readers, &mut results)
-    })?;
-    println!("{}", report::table(&results));
-    results.analytics().iter().for_each(|(name, all)| println!("{}", report::query_table(name, all)));
-    results.write_charts()?;
-    println!("results: {}", results.path().display());
-    Ok(results.failed())
+    Ok(())
 }
 
 fn measure_alone(

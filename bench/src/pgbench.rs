@@ -57,7 +57,7 @@ fn read_logs(directory: &Path) -> Result<Vec<u64>, String> {
 }
 
 /// Reads pgbench's report.
-fn parse(text: &str) -> Result<Run, String> {
+pub fn parse(text: &str) -> Result<Run, String> {
     let number = |name: &str| -> Option<f64> {
         let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
         rest.trim_start().split(|c: char| !(c.is_ascii_digit() || c == '.')).next()?.parse().ok()

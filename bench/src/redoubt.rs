@@ -2,9 +2,12 @@
 
 use crate::peer::output_of;
 use crate::processes::{Owned, ending_with_us};
-use redoubt_conformance::{metrics, redoubt_binary, unused_port};
+use redoubt_conformance::{metrics, redoubt_binary, unused_port, unused_ports};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The cluster address, the reader address and one port for each instance.
+const CLUSTER_PORTS: u16 = 18;
 
 /// What Redoubt takes for `shared_buffers` on this machine, in pages of 8 KiB.
 pub fn shared_buffers(home: &Path) -> Result<String, String> {
@@ -23,10 +26,10 @@ pub struct Redoubt {
 }
 
 impl Redoubt {
-    /// Initialises and starts a cluster below `home`.
+    /// Initialises and starts a cluster below `home`. `more` has settings, `--flags` and `REDOUBT_*` variables of the environment.
     pub fn start(home: &Path, processes: bool, more: &[String]) -> Result<Redoubt, String> {
         std::fs::create_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))?;
-        let (port, metrics_port) = (unused_port(), unused_port());
+        let (port, metrics_port) = (unused_ports(if processes { CLUSTER_PORTS } else { 1 }), unused_port());
         let mut server = Redoubt {
             home: home.to_path_buf(),
             port,
@@ -83,9 +86,10 @@ impl Redoubt {
             .arg(self.home.join("data"))
             .args(["-p", &self.port.to_string()]);
         for setting in self.settings() {
-            match setting.strip_prefix("--") {
-                Some(_) => command.arg(&setting),
-                None => command.args(["-c", &setting]),
+            match setting.split_once('=') {
+                Some((name, value)) if name.starts_with("REDOUBT_") => command.env(name, value),
+                _ if setting.starts_with("--") => command.arg(&setting),
+                _ => command.args(["-c", &setting]),
             };
         }
         self.server = Some(Owned::start(command, &self.home.join("server.log"))?);

@@ -8,6 +8,7 @@ use crate::io_methods::IoMethods;
 use crate::measurement::Measurement;
 use crate::peer::{Peer, PeerName};
 use crate::repair::Repair;
+use crate::scenarios::Figures;
 use crate::sustained::Sustained;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -38,6 +39,8 @@ struct Content {
     repairs: Vec<Repair>,
     #[serde(default)]
     io_methods: Vec<IoMethods>,
+    #[serde(default)]
+    scenarios: Vec<Figures>,
     /// What could not be run here, and why.
     #[serde(default)]
     skipped: Vec<String>,
@@ -148,6 +151,12 @@ impl Results {
     /// Keeps a comparison of the devices.
     pub fn note_io_methods(&mut self, methods: IoMethods) -> Result<(), String> {
         self.content.io_methods.push(methods);
+        self.save()
+    }
+
+    /// Keeps a scenario's figures.
+    pub fn note_scenario(&mut self, figures: Figures) -> Result<(), String> {
+        self.content.scenarios.push(figures);
         self.save()
     }
 

@@ -38,6 +38,7 @@ pub use dice::Dice;
 pub use difference::Difference;
 pub use executors::{BothExecutors, Disagreement, ExecutorTally};
 pub use metrics::metrics;
+pub use ports::unused_ports;
 pub use random_queries::{RandomQueries, TABLES};
 pub use recording::{Ended, Exchange};
 pub use reference::{Reference, readable_copy};

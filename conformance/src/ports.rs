@@ -10,16 +10,22 @@ const COUNT: u32 = 3_000;
 
 /// A port that nobody listens on. No other test gets it while this process lives, not even while its server restarts.
 pub fn unused_port() -> u16 {
-    let start = std::process::id() % COUNT;
-    let mut ports = (0..COUNT).map(|step| (FIRST + (start + step) % COUNT) as u16);
-    ports.find(|port| reserve(*port).is_ok()).expect("a free port")
+    unused_ports(1)
+}
+
+/// The first of `count` consecutive such ports.
+pub fn unused_ports(count: u16) -> u16 {
+    let choices = COUNT + 1 - u32::from(count);
+    let start = std::process::id() % choices;
+    let mut ports = (0..choices).map(|step| (FIRST + (start + step) % choices) as u16);
+    let reserve_all = |first: u16| (first..first + count).map(reserve).collect::<Result<Vec<_>, _>>();
+    ports.find(|first| reserve_all(*first).map(std::mem::forget).is_ok()).expect("free ports")
 }
 
 /// The reservation is an abstract socket, which the kernel removes when the process ends.
-fn reserve(port: u16) -> std::io::Result<()> {
+fn reserve(port: u16) -> std::io::Result<UnixDatagram> {
     let reservation =
         UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("redoubt-port-{port}"))?)?;
     TcpListener::bind(("127.0.0.1", port))?;
-    std::mem::forget(reservation);
-    Ok(())
+    Ok(reservation)
 }

@@ -1,0 +1,50 @@
+//! What statement statistics with the session history, encryption and a filled column cache cost short transactions.
+//!
+//! Four servers take turns. Three are suspended meanwhile, so that each pays for its own background work.
+
+use super::{Run, SELECT_ONLY, Scenario, Size, TPCB, cost_percent, signal};
+use crate::peer::PeerName;
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "costs", size: Size { seconds: 4, rounds: 8, scale: 10 }, measure };
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let key = format!("REDOUBT_KEY_COMMAND=echo {}", run.redoubt("ctl key new")?);
+    let variants: [(&str, &[&str]); 4] = [
+        ("baseline", &[]),
+        ("unmonitored", &["pg_stat_statements.track=none", "redoubt.session_history_samples=0"]),
+        ("encrypted", &[&key]),
+        ("cached", &[]),
+    ];
+    let mut peers = Vec::new();
+    for (name, settings) in variants {
+        let settings = [settings, &["shared_preload_libraries=pg_stat_statements"]].concat();
+        let peer = run.start_loaded(PeerName::Embedded, name, &settings)?;
+        peer.sql(run.suite, "CREATE EXTENSION pg_stat_statements")?;
+        if name == "cached" {
+            peer.sql(run.suite, "SELECT redoubt_prewarm('pgbench_accounts')")?;
+        }
+        signal(&peer, "-STOP")?;
+        peers.push(peer);
+    }
+    for (load, option) in [("select-only", SELECT_ONLY), ("TPC-B", TPCB)] {
+        let mut rates: [Vec<f64>; 4] = Default::default();
+        for _ in 0..=run.size.rounds {
+            for (peer, rates) in peers.iter().zip(&mut rates) {
+                signal(peer, "-CONT")?;
+                rates.push(run.tps(peer.port(), &[option])?);
+                signal(peer, "-STOP")?;
+            }
+        }
+        // The first turn warms up.
+        let rates = rates.each_ref().map(|rates| &rates[1..]);
+        for ((name, _), rates) in variants.iter().zip(rates) {
+            run.note(&format!("{load}, {name}, tps"), rates);
+        }
+        let [baseline, unmonitored, encrypted, cached] = rates;
+        run.note(&format!("{load}, cost of monitoring, %"), &[cost_percent(baseline, unmonitored)]);
+        run.note(&format!("{load}, cost of encryption, %"), &[cost_percent(encrypted, baseline)]);
+        run.note(&format!("{load}, cost of the column cache, %"), &[cost_percent(cached, baseline)]);
+    }
+    Ok(())
+}

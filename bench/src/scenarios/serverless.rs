@@ -1,0 +1,51 @@
+//! How fast a paused cluster answers, how throughput follows a step of load, and how much memory is given back afterwards.
+
+use super::{POINT_QUERY, Run, SELECT_ONLY, Scenario, Size, member_pid, pause, stop, wait_until};
+use crate::accounting;
+use crate::peer::{Peer, PeerName};
+use redoubt_conformance::members::status;
+use std::time::{Duration, Instant};
+
+pub const SCENARIO: Scenario =
+    Scenario { name: "serverless", size: Size { seconds: 3, rounds: 100, scale: 100 }, measure };
+
+/// The step of load and the calm after it, in units of the run's seconds.
+const LOAD_INTERVALS: u32 = 5;
+const CALM_INTERVALS: u32 = 20;
+
+fn measure(run: &mut Run<'_>) -> Result<(), String> {
+    let mut peer = run.start_loaded(PeerName::Processes, "cluster", &["redoubt.pause_after_s=1"])?;
+    let mut answers_us = Vec::new();
+    for _ in 0..run.size.rounds {
+        wait_until("the cluster has paused", 300, || {
+            status(&peer.home.join("data"))["instances"].as_array().is_some_and(Vec::is_empty)
+        })?;
+        let started = Instant::now();
+        peer.sql(run.suite, POINT_QUERY)?;
+        answers_us.push(started.elapsed().as_micros() as u64);
+    }
+    run.note_percentiles("psql's first answer after a pause", answers_us);
+
+    for min in ["4", "0.5"] {
+        stop(peer)?;
+        let settings =
+            ["redoubt.max_capacity=4", "redoubt.prewarm=off", &format!("redoubt.min_capacity={min}")];
+        peer = run.start(PeerName::Processes, "cluster", &settings)?;
+        let before = memory_mib(&peer)?;
+        let rates = (0..LOAD_INTERVALS).map(|_| run.tps(peer.port(), &[SELECT_ONLY]));
+        let rates = rates.collect::<Result<Vec<_>, _>>()?;
+        run.note(&format!("from {min} to 4 units, select-only in consecutive loads, tps"), &rates);
+        run.note(
+            &format!("from {min} to 4 units, memory before and after, MiB"),
+            &[before, memory_mib(&peer)?],
+        );
+    }
+    let seconds = CALM_INTERVALS * run.size.seconds;
+    pause(Duration::from_secs(seconds.into()));
+    run.note(&format!("memory {seconds} s later, MiB"), &[memory_mib(&peer)?]);
+    Ok(())
+}
+
+fn memory_mib(peer: &Peer) -> Result<f64, String> {
+    Ok(accounting::memory_kb(&[member_pid(peer, "writer")?]) as f64 / 1024.0)
+}
