@@ -8,6 +8,7 @@ mod inspect;
 mod keys;
 mod nodes;
 mod output;
+mod reference;
 mod restore;
 mod start;
 mod status;
@@ -15,7 +16,7 @@ mod status;
 use crate::admin::upgrade;
 use crate::datadir::directory::Mode;
 use crate::{program, progress};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,6 +52,11 @@ enum Command {
     Restore(restore::Arguments),
     /// Takes a cluster back to a moment of its archive, in place, or forward again.
     Backtrack(restore::BacktrackArguments),
+    /// Prints the script that completes these commands in a shell.
+    Completions { shell: clap_complete::Shell },
+    /// Writes reference pages, for `make docs` and `make package`.
+    #[command(subcommand, hide = true)]
+    Generate(reference::Generated),
     /// Prints the versions of formats and protocols, for `ctl upgrade`.
     #[command(hide = true)]
     Formats,
@@ -78,6 +84,10 @@ pub(crate) fn run() -> ExitCode {
         Command::Ctl(command) => ctl::run(command),
         Command::Restore(arguments) => restore::run(arguments),
         Command::Backtrack(arguments) => restore::backtrack(arguments),
+        Command::Completions { shell } => {
+            output::print(&reference::completions(shell, &Arguments::command()))
+        }
+        Command::Generate(what) => reference::generate(&what, Arguments::command()),
         Command::Formats => output::line(upgrade::formats()),
     };
     match done {
