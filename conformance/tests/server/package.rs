@@ -20,10 +20,27 @@ static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
 });
 
 #[test]
-fn the_version_names_the_commit() {
+fn the_tarball_has_the_version_licences_man_pages_and_completions() {
     let commit = run(Command::new("git").current_dir(checkout("")).args(["rev-parse", "--short=12", "HEAD"]));
     let version = run(Command::new(PREFIX.join("bin/redoubt")).arg("--version"));
     assert_eq!(version, format!("redoubt {} ({commit})", env!("CARGO_PKG_VERSION")));
+
+    let shell = |line: &str| run(Command::new("bash").current_dir(PREFIX.join("share")).args(["-ec", line]));
+    assert!(shell("cat doc/redoubt/NOTICE").contains("PostgreSQL Global Development Group"));
+    let licences = shell("cat doc/redoubt/THIRD-PARTY-LICENSES");
+    let crates: Vec<&str> = licences.split("\n\n").nth(1).expect("a list of crates").lines().collect();
+    assert!(crates.len() > 100, "{crates:?}");
+    for line in crates {
+        let folder = line.split(':').next().expect("a name and a version").replace(' ', "-");
+        assert!(licences.contains(&format!("\n{folder}/")), "no text for {line}");
+    }
+    for part in ["jemalloc/COPYING", "uPlot/LICENSE", "Apache DataFusion"] {
+        assert!(licences.contains(part), "{part}");
+    }
+    assert!(shell("zcat man/man1/redoubt.1.gz man/man1/redoubt-ctl-status.1.gz").contains("pgdata"));
+    let complete = ". bash-completion/completions/redoubt; COMP_WORDS=(redoubt ctl failo) COMP_CWORD=2; \
+        _redoubt redoubt failo ctl; echo $COMPREPLY";
+    assert_eq!(shell(complete), "failover");
 }
 
 #[test]
