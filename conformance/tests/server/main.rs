@@ -3,6 +3,7 @@
 mod authentication;
 mod caches;
 mod devices;
+mod documents;
 mod encryption;
 mod flushes;
 mod groups;

@@ -1,0 +1,123 @@
+//! The documents say what the binary does: the tutorial runs, and what is generated or counted is current.
+
+use redoubt_conformance::{redoubt_binary, scratch_dir, unused_ports};
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+const TUTORIAL_PORT: u16 = 6700;
+const TUTORIAL_PORTS: u16 = 21;
+const END_OF_STEP: &str = "-- end of step\n";
+
+/// Its `sh` blocks run in one shell. One that is followed by a `text` block must print that.
+#[test]
+fn the_tutorial_prints_what_it_says() {
+    let page = read("docs/tutorial.md");
+    let mut steps: Vec<(&str, Option<&str>)> = Vec::new();
+    for block in page.split("```").skip(1).step_by(2) {
+        match block.split_once('\n') {
+            Some(("sh", commands)) => steps.push((commands, None)),
+            Some(("text", printed)) => steps.last_mut().expect("commands come first").1 = Some(printed),
+            _ => panic!("neither commands nor their output: {block}"),
+        }
+    }
+    let script: String = steps.iter().flat_map(|(commands, _)| [commands, "echo ", END_OF_STEP]).collect();
+    // On a busy machine nobody is to be given up for being slow.
+    let patient = "--processes -c redoubt.writer_lease_ms=60s -c redoubt.reader_timeout_s=120";
+    let output = run_in_empty_directory(&with_unused_ports(&script).replace("--processes", patient));
+    let printed: Vec<&str> = output.split_terminator(END_OF_STEP).collect();
+    assert!(!steps.is_empty() && printed.len() == steps.len(), "{output}");
+    for ((commands, expected), printed) in steps.iter().zip(printed) {
+        assert_eq!(printed, expected.unwrap_or(printed), "{commands}");
+    }
+}
+
+#[test]
+fn the_generated_pages_are_current() {
+    let dir = scratch_dir("generated");
+    assert!(
+        Command::new(redoubt_binary())
+            .args(["generate", "docs"])
+            .arg(&dir)
+            .status()
+            .expect("it runs")
+            .success()
+    );
+    for name in ["cli.md", "redoubt-settings.md"] {
+        let current = fs::read_to_string(dir.join(name)).expect("it was written");
+        assert!(read(&format!("docs/{name}")) == current, "docs/{name} is out of date: run `make docs`");
+    }
+}
+
+#[test]
+fn every_page_and_decision_is_in_its_index() {
+    for (index, folder, prefix) in
+        [("README.md", "docs", "docs/"), ("docs/decisions/README.md", "docs/decisions", "")]
+    {
+        let text = read(index);
+        for entry in fs::read_dir(checkout(folder)).expect("listed") {
+            let name = entry.expect("listed").file_name().to_string_lossy().into_owned();
+            if name.ends_with(".md") && name != "README.md" {
+                assert!(text.contains(&format!("]({prefix}{name})")), "{index} does not link to {name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_readme_has_the_score_and_the_changelog_the_version() {
+    let score: serde_json::Value = serde_json::from_str(&read("conformance/score.json")).expect("JSON");
+    let count = |name: &str| score[name].as_f64().expect("a count");
+    for figure in [
+        format!("{} of {} regression files", count("files_passed"), count("files_total")),
+        format!("{} of {} isolation specs", count("specs_passed"), count("specs_total")),
+        format!("{} % of", (100.0 * count("statements_matched") / count("statements_total")).floor()),
+    ] {
+        assert!(read("README.md").contains(&figure), "README.md should say \"{figure}\"");
+    }
+    assert!(read("CHANGELOG.md").contains(concat!("\n## ", env!("CARGO_PKG_VERSION"), " ")));
+}
+
+fn with_unused_ports(script: &str) -> String {
+    let first = unused_ports(TUTORIAL_PORTS);
+    let moved = |piece: &str| {
+        let digits = piece.trim_end_matches(|c: char| !c.is_ascii_digit());
+        match digits.parse().ok().and_then(|port: u16| port.checked_sub(TUTORIAL_PORT)) {
+            Some(offset @ ..TUTORIAL_PORTS) => format!("{}{}", first + offset, &piece[digits.len()..]),
+            _ => piece.to_string(),
+        }
+    };
+    script.split_inclusive(|c: char| !c.is_ascii_digit()).map(moved).collect()
+}
+
+/// What the script prints, errors included. It must succeed and leave nothing behind.
+fn run_in_empty_directory(script: &str) -> String {
+    let (home, dir) = (scratch_dir("tutorial-home"), scratch_dir("tutorial"));
+    let binary = fs::canonicalize(redoubt_binary()).expect("the binary exists");
+    std::os::unix::fs::symlink(binary, home.join("redoubt")).expect("linked");
+    let path = format!("{}:{}", home.display(), std::env::var("PATH").expect("there is a PATH"));
+    let log = fs::File::create(home.join("output")).expect("created");
+    let mut bash = Command::new("timeout");
+    bash.args(["300", "bash", "-euo", "pipefail", "-c", script]).current_dir(&dir).process_group(0);
+    bash.env_clear().env("PATH", path).env("HOME", &home).env("TMPDIR", &home);
+    bash.stdin(Stdio::null()).stderr(log.try_clone().expect("cloned")).stdout(log);
+    let mut shell = bash.spawn().expect("bash runs");
+    let status = shell.wait().expect("it ends");
+    let output = fs::read_to_string(home.join("output")).expect("read");
+    if !status.success() {
+        // Its servers may still run.
+        Command::new("kill").args(["-KILL", "--", &format!("-{}", shell.id())]).output().expect("kill runs");
+        panic!("{status} in {}:\n{output}", dir.display());
+    }
+    fs::remove_dir(&dir).expect("the tutorial cleans up");
+    output
+}
+
+fn checkout(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(checkout(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
