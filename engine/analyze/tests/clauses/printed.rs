@@ -19,7 +19,7 @@ const SYSTEM_PATH: [Oid; 1] = [schema::PG_CATALOG];
 
 /// Checks a file's cases, after asking the reference server for its answers anew if there is one.
 fn compare(file: &str, ask: impl Fn(&mut Client, &str) -> [String; 2], ours: impl Fn(&str) -> [String; 2]) {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/clauses/printed").join(file);
+    let path = PathBuf::from("tests/clauses/printed").join(file);
     let mut text = std::fs::read_to_string(&path).unwrap();
     if let Ok(address) = std::env::var("REDOUBT_REFERENCE") {
         let mut client = reference(&address, file.trim_end_matches(".txt"));
@@ -98,7 +98,7 @@ fn views_are_printed_as_postgresql_prints_them() {
 #[test]
 fn what_is_printed_for_keeping_can_be_read_back() {
     let catalog = schema::catalog();
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/clauses/printed/views.txt");
+    let path = PathBuf::from("tests/clauses/printed/views.txt");
     let text = std::fs::read_to_string(path).unwrap();
     for sql in text.lines().filter(|line| !line.is_empty() && !line.starts_with(['|', '~', '#'])) {
         let query = analyze(&catalog, sql, &USER_PATH);

@@ -15,7 +15,7 @@ const INDENT: &str = "    ";
 
 #[test]
 fn answers_are_those_of_postgresql() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clauses/cases");
+    let directory = Path::new("tests/clauses/cases");
     let mut files: Vec<PathBuf> =
         std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
