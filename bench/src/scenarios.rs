@@ -114,7 +114,7 @@ impl Run<'_> {
     fn client(&self, program: &str, port: u16) -> Command {
         let mut command = ending_with_us();
         self.suite.clean_environment(command.arg(self.suite.program(program).get_program()));
-        command.args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}")]);
+        command.env("PGDATABASE", "postgres").args(["-h127.0.0.1", "-Upostgres", &format!("-p{port}")]);
         command
     }
 
