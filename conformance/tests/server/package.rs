@@ -19,7 +19,15 @@ static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
     prefix
 });
 
+/// One test, because each test is a process and would build the packages again.
 #[test]
+fn the_packages_install_and_serve() {
+    the_tarball_has_the_version_licences_man_pages_and_completions();
+    the_debian_package_serves_in_a_clean_root_and_leaves_its_data();
+    the_container_script_sets_the_password_once_and_the_sample_settings_load();
+    the_dockerfile_copies_files_that_lie_beside_it();
+}
+
 fn the_tarball_has_the_version_licences_man_pages_and_completions() {
     let commit = run(Command::new("git").current_dir(checkout("")).args(["rev-parse", "--short=12", "HEAD"]));
     let version = run(Command::new(PREFIX.join("bin/redoubt")).arg("--version"));
@@ -43,7 +51,6 @@ fn the_tarball_has_the_version_licences_man_pages_and_completions() {
     assert_eq!(shell(complete), "failover");
 }
 
-#[test]
 fn the_debian_package_serves_in_a_clean_root_and_leaves_its_data() {
     if !Command::new("chroot").args(["/", "true"]).output().is_ok_and(|output| output.status.success()) {
         return say_skipped("the Debian package in a clean root", "chroot needs root");
@@ -66,7 +73,6 @@ fn the_debian_package_serves_in_a_clean_root_and_leaves_its_data() {
     assert!(root.join("var/lib/redoubt/data/REDOUBT_VERSION").exists());
 }
 
-#[test]
 fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
     let (scratch, port) = (scratch_dir("container"), unused_port());
     let data = scratch.join("data");
@@ -107,7 +113,6 @@ fn the_container_script_sets_the_password_once_and_the_sample_settings_load() {
     assert!(enters("it's $ecret") && !enters("another"));
 }
 
-#[test]
 fn the_dockerfile_copies_files_that_lie_beside_it() {
     let text = fs::read_to_string(PACKAGES.join("Dockerfile")).expect("a Dockerfile");
     let sources: Vec<_> =
