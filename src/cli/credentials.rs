@@ -24,6 +24,7 @@ pub(crate) struct TokenArguments {
 pub(crate) enum KeyArguments {
     /// Prints a new key for a role, as the environment variables that AWS's SDKs read.
     Create {
+        /// The role that the key logs in as.
         role: String,
         #[command(flatten)]
         place: Place,
@@ -32,6 +33,7 @@ pub(crate) enum KeyArguments {
     List(Place),
     /// Revokes a key.
     Drop {
+        /// The key's id, as `list` shows it.
         id: String,
         #[command(flatten)]
         place: Place,
