@@ -27,6 +27,7 @@ mod names;
 pub mod portable;
 mod ring;
 mod shipping;
+mod short_writes;
 mod uring;
 mod watch;
 mod within;

@@ -10,6 +10,7 @@ use glommio::sync::Semaphore;
 
 use crate::buffer::{IO_ALIGNMENT, IoBuf};
 use crate::portable::{FileCore, Threads};
+use crate::short_writes::write_all;
 
 /// An open file of a ring; clones share it. It belongs to the thread it was opened on.
 #[derive(Clone, Debug)]
@@ -68,10 +69,14 @@ impl RingFile {
 
     pub(crate) async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         self.0.core.check_writable(offset, bytes.len())?;
-        let len = bytes.len();
-        if len == 0 {
+        if bytes.is_empty() {
             return Ok(());
         }
+        write_all(self.0.core.name(), offset, bytes, |offset, bytes| self.write_some(offset, bytes)).await
+    }
+
+    async fn write_some(&self, offset: u64, bytes: IoBuf) -> io::Result<(usize, IoBuf)> {
+        let len = bytes.len();
         let written = match self.direct(offset, len) {
             Some(file) => {
                 // The ring's own memory, registered with the kernel: one copy, and no pinning per write.
@@ -81,11 +86,7 @@ impl RingFile {
             }
             None => self.0.cached.write_at(bytes.to_vec(), offset).await?,
         };
-        if written == len {
-            return Ok(());
-        }
-        let text = format!("{}: {written} of {len} bytes written at {offset}", self.0.core.name());
-        Err(io::Error::new(io::ErrorKind::WriteZero, text))
+        Ok((written, bytes))
     }
 
     pub(crate) async fn flush(&self) -> io::Result<()> {

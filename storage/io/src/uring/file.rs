@@ -11,6 +11,7 @@ use rustix::io::ReadWriteFlags;
 use super::{Operation, Ring};
 use crate::buffer::IoBuf;
 use crate::portable::{FileCore, Threads};
+use crate::short_writes::write_all;
 
 /// An open file; clones share it.
 #[derive(Clone)]
@@ -78,13 +79,9 @@ impl UringFile {
     }
 
     async fn write(&self, offset: u64, bytes: IoBuf, flags: ReadWriteFlags) -> io::Result<()> {
-        let (written, bytes) =
-            self.0.ring.run(&self.0.core, Operation::Write { offset, flags }, bytes).await?;
-        if written == bytes.len() {
-            return Ok(());
-        }
-        let text = format!("{}: {written} of {} bytes written at {offset}", self.0.core.name(), bytes.len());
-        Err(io::Error::new(io::ErrorKind::WriteZero, text))
+        let Open { ring, core, .. } = &*self.0;
+        let write = |offset, bytes| ring.run(core, Operation::Write { offset, flags }, bytes);
+        write_all(core.name(), offset, bytes, write).await
     }
 
     pub(crate) async fn read_at(&self, offset: u64, len: usize) -> io::Result<IoBuf> {
