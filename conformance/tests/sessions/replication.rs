@@ -129,3 +129,17 @@ fn replication_connections_refuse_what_they_must() {
     sender.send(b'd', b"r short");
     assert_eq!(gist(&sender.until_closed()), "08P01");
 }
+
+/// After a restart, Debezium skips every row at the last position that it has handled.
+#[test]
+fn no_two_rows_have_the_same_position() {
+    let server = start("positions", LOGICAL);
+    let file = server.dir.with_extension("rows").display().to_string();
+    server.psql(&format!("CREATE TABLE t (a int); COPY (SELECT generate_series(1, 1500)) TO '{file}'"));
+    server.psql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+    server.psql(&format!("COPY t FROM '{file}'; INSERT INTO t TABLE t; DELETE FROM t WHERE a <= 50"));
+    let rising = "SELECT count(*), count(*) FILTER (WHERE lsn <= before)
+        FROM (SELECT lsn, lag(lsn) OVER () AS before FROM pg_logical_slot_get_changes('s', NULL, NULL)
+              WHERE data NOT LIKE 'BEGIN%') changes";
+    assert_eq!(server.psql(rising), "3101|0");
+}

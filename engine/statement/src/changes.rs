@@ -173,7 +173,7 @@ impl Transaction<'_> {
     }
 
     fn log(self, change: &[u8]) -> PgResult<Lsn> {
-        self.txn().log_change(self.facts.database, self.txn().xid()?, change)
+        self.txn().log_event(self.facts.database, self.txn().xid()?, change)
     }
 
     /// Makes sure that the transaction has logged a table's description, if its changes are logged at all.

@@ -62,6 +62,9 @@ pub(crate) struct Pending {
     last_piece: Option<Place>,
     /// The position of the last change.
     last_lsn: u64,
+    /// That of the last one that clients see as an event: a row, a truncation or a message.
+    #[serde(skip)]
+    last_event_lsn: u64,
     buffer: Vec<u8>,
 }
 
@@ -91,6 +94,23 @@ impl Txn {
         let lsn = pending.push(by, redoubt_buffer::last_appended(), change)?;
         if pending.buffer.len() >= BUFFER_BYTES {
             log.spill(top, pending)?;
+        }
+        Ok(lsn)
+    }
+
+    /// As [`Txn::log_change`], at a higher position than the transaction's event before. Clients that resume within a
+    /// transaction skip all events at the last position they saw, and COPY writes many rows with one record.
+    ///
+    /// # Errors
+    /// As [`Txn::log_change`].
+    pub fn log_event(&self, database: u32, by: Xid, change: &[u8]) -> PgResult<Lsn> {
+        let before = self.backend().changes.lock().as_ref().map_or(0, |pending| pending.last_event_lsn);
+        if redoubt_buffer::last_appended().get() <= before {
+            self.manager().advance_change_position()?;
+        }
+        let lsn = self.log_change(database, by, change)?;
+        if let Some(pending) = &mut *self.backend().changes.lock() {
+            pending.last_event_lsn = lsn.get();
         }
         Ok(lsn)
     }
