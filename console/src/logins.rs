@@ -1,7 +1,7 @@
 //! Who has logged in. No password is kept.
 
 use parking_lot::Mutex;
-use redoubt_wire::Method;
+use redoubt_wire::Credential;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ const MAX_PER_ROLE: usize = 32;
 pub(crate) struct Login {
     pub user: String,
     pub database: String,
-    pub method: Method,
+    pub credential: Credential,
     pub since: Instant,
 }
 

@@ -96,9 +96,14 @@ impl Console {
                     visitor,
                     &login.user,
                     database.unwrap_or(&login.database),
-                    Proof::Passed(login.method),
+                    Proof::Passed(login.credential),
                     SETTINGS,
                 )
+                .inspect_err(|error| {
+                    if error.code() == code::INVALID_PASSWORD {
+                        self.logins.remove(ticket);
+                    }
+                })
                 .map_err(refusal)
         };
         match question {
@@ -110,7 +115,7 @@ impl Console {
                 direct.session.log_connection();
                 Ok(self
                     .logins
-                    .add(Login { user, database, method: direct.method, since: Instant::now() })
+                    .add(Login { user, database, credential: direct.credential, since: Instant::now() })
                     .into())
             }
             Question::LogOut => Ok(self.logins.remove(ticket).into()),

@@ -46,11 +46,12 @@ impl From<PgError> for Fault {
         if report.source.routine() == UNSUPPORTED_RESULT {
             return Kind::UnsupportedResult.with(error.message());
         }
-        let kind = if report.code == code::INVALID_AUTHORIZATION_SPECIFICATION {
-            Kind::AccessDenied
-        } else {
-            Kind::DatabaseError
-        };
+        let kind =
+            if [code::INVALID_AUTHORIZATION_SPECIFICATION, code::INVALID_PASSWORD].contains(&report.code) {
+                Kind::AccessDenied
+            } else {
+                Kind::DatabaseError
+            };
         let more = [("Detail", &report.detail), ("Hint", &report.hint)];
         let more: String =
             more.iter().filter_map(|(label, text)| Some(format!("; {label}: {}", text.as_ref()?))).collect();

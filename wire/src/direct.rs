@@ -1,7 +1,7 @@
 //! Sessions for clients that speak HTTP: the extended protocol as calls. All of them block.
 
 use crate::workers::wait_for;
-use crate::{Host, Method, Proof, Visitor};
+use crate::{Credential, Host, Proof, Visitor};
 use redoubt_error::{PgError, PgResult, Severity};
 use redoubt_functions::{Datum, Env, Oid};
 use redoubt_page::Lsn;
@@ -17,8 +17,8 @@ pub type EachRow<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) ->
 pub struct DirectSession {
     /// The session itself.
     pub session: Session,
-    /// What `pg_hba.conf` has asked of its client.
-    pub method: Method,
+    /// What its client has shown.
+    pub credential: Credential,
     instance: Arc<Instance>,
 }
 
@@ -53,13 +53,13 @@ impl Host {
             }
             let rules = self.door.rules();
             let method = rules.admit(visitor, user, database)?;
-            rules.check_proof(&self.instance, method, user, proof)?;
+            let credential = rules.check_proof(&self.instance, method, user, proof)?;
             let fixed =
                 [("user", user), ("database", database), ("client_encoding", "UTF8"), ("DateStyle", "ISO")];
             let parameters =
                 settings.iter().chain(&fixed).map(|(name, value)| (name.to_string(), value.to_string()));
             let session = Session::start(&self.instance, visitor.session_start(parameters.collect()))?;
-            Ok(DirectSession { session, method, instance: self.instance.clone() })
+            Ok(DirectSession { session, credential, instance: self.instance.clone() })
         };
         start().inspect_err(|error| self.instance.log(visitor.origin.peer(), error))
     }

@@ -6,7 +6,7 @@ use crate::encode::{message, put_report};
 use crate::frame::violation;
 use crate::handover::Ticket;
 use crate::hba::{Method, Origin};
-use crate::proof::{Visitor, invalid};
+use crate::proof::{Proof, Visitor, invalid};
 use crate::sasl::{Answer, Exchange, SCRAM, SCRAM_PLUS, Secret};
 use crate::socket::Socket;
 use crate::startup::{Encryption, Opening, StartupPacket, connection_lost, open};
@@ -165,7 +165,13 @@ impl Threshold<'_> {
         if method == Method::Token {
             send(stream, CLEARTEXT_PASSWORD, b"").await?;
             let said = read_response(stream, input).await?;
-            self.rules.check_token(user, String::from_utf8_lossy(&said).trim_end_matches('\0'))?;
+            let token = String::from_utf8_lossy(&said);
+            self.rules.check_proof(
+                self.instance,
+                method,
+                user,
+                Proof::Password(token.trim_end_matches('\0')),
+            )?;
         } else if !matches!(method, Method::Trust | Method::Cert) {
             let found = self.instance.login_secret(user)?;
             match &found.md5 {

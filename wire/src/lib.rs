@@ -32,6 +32,6 @@ pub use entry::unavailable;
 pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
 pub use ident::IdentMaps;
 pub use listener::{Ends, Host, Listeners, ends_of};
-pub use proof::{Proof, Visitor};
+pub use proof::{Credential, Proof, Visitor};
 pub use tls::Tls;
 pub use workers::{STACK_BYTES, Workers};

@@ -6,8 +6,9 @@ use crate::hba::{CertificateRule, Method, Origin};
 use crate::tls::version_and_cipher;
 use crate::token;
 use redoubt_error::{PgError, PgResult, Severity, code};
+use redoubt_functions::Oid;
 use redoubt_session::scram;
-use redoubt_session::{EncryptionFacts, Instance, SessionStart};
+use redoubt_session::{EncryptionFacts, Instance, LoginSecret, SessionStart};
 use tokio_rustls::server::TlsStream;
 
 /// What a connection tells of its client.
@@ -24,10 +25,18 @@ pub struct Visitor {
 pub enum Proof<'a> {
     /// A password or a token.
     Password(&'a str),
-    /// It has passed this method before.
-    Passed(Method),
+    /// It has shown this before.
+    Passed(Credential),
     /// It has signed its request with a key of the role, which stands in for any password.
     Signature,
+}
+
+/// What a login rested on. It opens further sessions only while the role, and its password or the secret of tokens, are the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Credential {
+    method: Method,
+    role: Option<Oid>,
+    secret_digest: [u8; scram::KEY_BYTES],
 }
 
 impl Visitor {
@@ -104,45 +113,73 @@ impl Rules {
         Err(invalid(format!("certificate authentication failed for user \"{user}\"")))
     }
 
-    pub(crate) fn check_token(&self, user: &str, given: &str) -> PgResult<()> {
-        let secret = self.token_secret.as_ref().and_then(redoubt_session::blocking);
-        token::check(secret.as_deref(), user, given).map_err(|cause| {
-            PgError::report(
-                Severity::Fatal,
-                code::INVALID_PASSWORD,
-                format!("token authentication failed for user \"{user}\": {cause}"),
-            )
-        })
-    }
-
+    /// VALID UNTIL ends tokens and keys as it ends the password that they stand in for.
     pub(crate) fn check_proof(
         &self,
         instance: &Instance,
         method: Method,
         user: &str,
         proof: Proof<'_>,
-    ) -> PgResult<()> {
-        match (method, proof) {
-            (Method::Trust | Method::Cert, _) | (_, Proof::Signature) => Ok(()),
-            (_, Proof::Passed(passed)) if passed == method => Ok(()),
-            (_, Proof::Passed(_)) => Err(invalid(
-                "pg_hba.conf asks for another authentication method than that of the login".into(),
-            )),
-            (Method::Token, Proof::Password(token)) => self.check_token(user, token),
-            (_, Proof::Password(password)) => {
-                let found = instance.login_secret(user)?;
-                let is_accepted = found.verifier.accepts(password, token::is_same);
-                let fits = match found.md5.filter(|_| method == Method::Md5) {
-                    Some(hash) => token::is_same(
-                        format!("md5{hash}").as_bytes(),
-                        scram::md5(password, user.as_bytes()).as_bytes(),
-                    ),
-                    None => is_accepted && found.doomed.is_none(),
-                };
-                if fits { Ok(()) } else { Err(crate::entry::wrong_password(user, found.doomed)) }
+    ) -> PgResult<Credential> {
+        let needs_secret = |method| !matches!(method, Method::Trust | Method::Cert);
+        let method = match proof {
+            Proof::Passed(passed) if passed.method == method || !needs_secret(method) => passed.method,
+            Proof::Passed(_) => {
+                return Err(invalid(
+                    "pg_hba.conf asks for another authentication method than that of the login".into(),
+                ));
             }
+            _ => method,
+        };
+        let found = instance.login_secret(user)?;
+        let token_secret = if method == Method::Token { self.look_up_token_secret() } else { None };
+        let secret = match method {
+            Method::Trust | Method::Cert => &[][..],
+            Method::Token => token_secret.as_deref().unwrap_or_default().as_bytes(),
+            _ => found.md5.as_ref().map_or(&found.verifier.stored_key[..], String::as_bytes),
+        };
+        let credential =
+            Credential { method, role: found.role, secret_digest: scram::hmac(b"login", &[secret]) };
+        let refusal = |what: &str, cause: &str| {
+            let message = format!("{what} failed for user \"{user}\": {cause}");
+            PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message)
+        };
+        match proof {
+            Proof::Passed(passed) if passed != credential => {
+                return Err(refusal(
+                    "authentication",
+                    "the role or its credentials have changed since the login",
+                ));
+            }
+            Proof::Passed(_) | Proof::Password(_) if !needs_secret(method) => return Ok(credential),
+            Proof::Passed(_) | Proof::Signature => {}
+            Proof::Password(given) if method == Method::Token => {
+                token::check(token_secret.as_deref(), user, given)
+                    .map_err(|cause| refusal("token authentication", cause))?;
+            }
+            Proof::Password(given) => check_password(&found, method, user, given)?,
+        }
+        if found.has_expired {
+            Err(refusal("authentication", "the role's VALID UNTIL has passed"))
+        } else {
+            Ok(credential)
         }
     }
+
+    fn look_up_token_secret(&self) -> Option<String> {
+        self.token_secret.as_ref().and_then(redoubt_session::blocking)
+    }
+}
+
+fn check_password(found: &LoginSecret, method: Method, user: &str, password: &str) -> PgResult<()> {
+    let is_accepted = found.verifier.accepts(password, token::is_same);
+    let fits = match found.md5.as_ref().filter(|_| method == Method::Md5) {
+        Some(hash) => {
+            token::is_same(format!("md5{hash}").as_bytes(), scram::md5(password, user.as_bytes()).as_bytes())
+        }
+        None => is_accepted && found.doomed.is_none(),
+    };
+    if fits { Ok(()) } else { Err(crate::entry::wrong_password(user, found.doomed)) }
 }
 
 pub(crate) fn invalid(message: String) -> PgError {

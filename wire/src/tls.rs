@@ -17,6 +17,7 @@ use tokio_rustls::server::TlsStream;
 const MAX_RECORD_BYTES: usize = 8192;
 
 /// A certificate, its key, and the ways to use them: TLS 1.2 and 1.3.
+#[derive(Clone)]
 pub struct Tls {
     acceptor: TlsAcceptor,
     binding: Option<Vec<u8>>,

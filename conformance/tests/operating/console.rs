@@ -94,3 +94,30 @@ fn a_role_sees_and_does_what_it_may() {
     console.ask(&root, cancel).unwrap();
     assert!(!sleeper.wait().expect("it ends").success());
 }
+
+#[test]
+fn a_login_ends_with_its_credentials() {
+    let console = Console::start();
+    let about = |ticket: &Value| console.ask(ticket, json!({ "ask": "about" }));
+    let by_token = || console.log_in("ann", &ctl(&console.server, "token ann"), "template1");
+    for (change, ends_token_login) in [
+        ("ALTER ROLE ann PASSWORD 'other'", false),
+        ("ALTER ROLE ann PASSWORD NULL", false),
+        ("ALTER ROLE ann VALID UNTIL '2001-01-01'", true),
+        ("DROP ROLE ann; CREATE ROLE ann LOGIN PASSWORD 'right'", true),
+    ] {
+        let tickets = [console.log_in("ann", "right", "postgres").unwrap(), by_token().unwrap()];
+        console.server.psql("ALTER ROLE ann CREATEDB");
+        assert!(tickets.iter().all(|ticket| about(ticket).is_ok()));
+        console.server.psql(change);
+        assert_has(&about(&tickets[0]).expect_err(change), "401");
+        assert_eq!(about(&tickets[1]).is_err(), ends_token_login, "{change}");
+        console.server.psql("ALTER ROLE ann PASSWORD 'right' VALID UNTIL 'infinity'");
+    }
+    let revoked = by_token().unwrap();
+    ctl(&console.server, "token --revoke-all");
+    about(&by_token().unwrap()).unwrap();
+    assert_has(&about(&revoked).unwrap_err(), "401");
+    console.server.psql("ALTER ROLE ann VALID UNTIL '2001-01-01'");
+    assert_has(&by_token().unwrap_err(), "VALID UNTIL has passed");
+}

@@ -87,6 +87,9 @@ fn refusals_name_their_cause() {
         assert_has(&app.execute(sql).unwrap_err(), cause);
     }
     assert_eq!(server.psql("TABLE t"), "");
+    server.psql("ALTER ROLE app VALID UNTIL '2001-01-01'");
+    assert_has(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
+    server.psql("ALTER ROLE app VALID UNTIL 'infinity'");
     set_rules(&server, "hostssl all all all trust");
     assert_has(&app.execute("SELECT 1").unwrap_err(), "403 AccessDeniedException");
     let id = &app.key[..20];

@@ -179,6 +179,10 @@ pub struct LoginSecret {
     pub doomed: Option<&'static str>,
     /// The digits of the password's hash, if it is stored as MD5 and has not expired.
     pub md5: Option<String>,
+    /// The role, if it exists.
+    pub role: Option<Oid>,
+    /// Whether its VALID UNTIL has passed.
+    pub has_expired: bool,
 }
 
 impl Instance {
@@ -189,17 +193,26 @@ impl Instance {
     /// Those of reading the catalogs.
     pub fn login_secret(&self, user: &str) -> PgResult<LoginSecret> {
         let role = read_shared(self, |catalog| catalog.role_by_name(user))?;
-        let doomed =
-            |reason| Ok(LoginSecret { verifier: self.mock_verifier(user), doomed: Some(reason), md5: None });
-        let Some(role) = role else { return doomed("the role does not exist") };
-        let Some(stored) = &role.rolpassword else { return doomed("the role has no password") };
-        let expired = role.rolvaliduntil.is_some_and(|until_us| until_us < timestamp::now_us());
-        let Some(verifier) = Verifier::parse(stored) else {
-            let md5 = stored.strip_prefix("md5").filter(|_| !expired).map(str::to_owned);
-            return doomed("the role's password is not a SCRAM-SHA-256 verifier")
-                .map(|secret| LoginSecret { md5, ..secret });
+        let until_us = role.as_ref().and_then(|role| role.rolvaliduntil);
+        let has_expired = until_us.is_some_and(|until_us| until_us < timestamp::now_us());
+        let stored = role.as_ref().and_then(|role| role.rolpassword.as_deref());
+        let verifier = stored.and_then(Verifier::parse);
+        let doomed = match (&role, stored, &verifier) {
+            (None, ..) => Some("the role does not exist"),
+            (_, None, _) => Some("the role has no password"),
+            (.., None) => Some("the role's password is not a SCRAM-SHA-256 verifier"),
+            _ => has_expired.then_some("the role's password has expired"),
         };
-        Ok(LoginSecret { verifier, doomed: expired.then_some("the role's password has expired"), md5: None })
+        Ok(LoginSecret {
+            verifier: verifier.unwrap_or_else(|| self.mock_verifier(user)),
+            doomed,
+            md5: stored
+                .and_then(|stored| stored.strip_prefix("md5"))
+                .filter(|_| !has_expired)
+                .map(str::to_owned),
+            role: role.as_ref().map(|role| role.oid),
+            has_expired,
+        })
     }
 
     fn mock_verifier(&self, user: &str) -> Verifier {
