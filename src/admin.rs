@@ -4,8 +4,10 @@ pub(crate) mod backups;
 pub(crate) mod clones;
 pub(crate) mod console;
 pub(crate) mod inspect;
+pub(crate) mod keys;
 pub(crate) mod maintenance;
 pub(crate) mod nodes;
+pub(crate) mod reachability;
 pub(crate) mod status;
 pub(crate) mod upgrade;
 

@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod config;
 mod credentials;
 mod ctl;
 mod inspect;

@@ -1,5 +1,6 @@
 //! A member's directory: its format, configuration and keys, which cluster it belongs to, and the sockets in it.
 
+mod cgroup;
 pub(crate) mod config;
 pub(crate) mod control;
 pub(crate) mod credentials;
@@ -9,6 +10,8 @@ pub(crate) mod joining;
 pub(crate) mod members;
 pub(crate) mod options;
 pub(crate) mod owner;
+pub(crate) mod permissions;
 pub(crate) mod requests;
 pub(crate) mod settings;
+pub(crate) mod shared_config;
 pub(crate) mod topology;

@@ -3,8 +3,10 @@
 pub(crate) mod caches;
 pub(crate) mod capacity;
 pub(crate) mod group_commit;
+pub(crate) mod health;
 pub(crate) mod metrics;
 pub(crate) mod node;
+pub(crate) mod reload;
 pub(crate) mod reports;
 pub(crate) mod server;
 pub(crate) mod storage;

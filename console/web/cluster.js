@@ -1,8 +1,6 @@
 // The pages Cluster and Backups, from the JSON of `redoubt ctl`.
 import { ask, button, chip, code, counted, dialog, element, empty, section, table, tile } from './elements.js';
 
-const WRITE_QUORUM = 4;
-const READ_QUORUM = 3;
 const forbidden = title => [section(title, empty('This page is for members of pg_monitor.'))];
 const megabytes = bytes => `${(bytes / 2 ** 20).toFixed(1)} MB`;
 const field = (label, name) => element('label', {}, label, element('input', { name, required: true }));
@@ -14,14 +12,9 @@ const instancesOf = ({ instances, writer }) => instances?.length ? instances : w
 // The writer notices a dead node only when it misses an answer.
 const isUp = (status, segment) => segment.ready && !status.nodes.some(node => node.node === segment.node && node.running === false);
 
-// During a replacement, neither of its two segments is counted on.
-function copies(status, { segments, change }) {
-  return segments.filter(segment => isUp(status, segment) && ![change?.joining, change?.leaving].includes(segment.segment)).length;
-}
-
 function storageTile(status) {
   if (!status.writer) return tile('#cluster', 'Storage', 'warn', 'Unknown', 'The writer is not on this machine');
-  const spare = Math.min(...status.writer.groups.map(group => copies(status, group))) - WRITE_QUORUM;
+  const spare = status.writer.tolerates.writes;
   const note = spare < 0 ? 'Writes wait for nodes' : `Writes survive ${counted(spare, 'more failure')}`;
   return tile('#cluster', 'Storage', toneOf(spare), spare >= 2 ? 'Healthy' : spare < 0 ? 'No quorum' : 'Degraded',
     status.mode === 'embedded' ? 'Embedded: six copies on one disk' : note);
@@ -63,8 +56,9 @@ export function clusterPage({ about, status }) {
   const groups = status.writer?.groups ?? [];
   const zones = [...new Set(groups.flatMap(group => group.segments.map(segment => segment.zone)))].sort();
   const inZone = zone => group => group.segments.filter(one => one.zone === zone).map(one => segmentChip(status, group, one));
-  const survives = quorum => group => {
-    const spare = copies(status, group) - quorum;
+  const survives = what => group => {
+    if (status.mode === 'embedded') return chip('warn', 'not the loss of the disk');
+    const spare = group.tolerates[what];
     return chip(toneOf(spare), spare < 0 ? 'no quorum' : counted(spare, 'more failure'));
   };
   const part = (group, which) => group.segments.find(one => one.segment === group.change[which]);
@@ -72,8 +66,8 @@ export function clusterPage({ about, status }) {
     section('Protection groups', table(groups, "The console on the writer's machine shows them.", {
       'Group': group => group.pg,
       ...Object.fromEntries(zones.map(zone => [`Zone ${zone ?? 'unknown'}`, inZone(zone)])),
-      'Writes survive': survives(WRITE_QUORUM),
-      'Data survives': survives(READ_QUORUM),
+      'Writes survive': survives('writes'),
+      'Data survives': survives('data'),
     })),
     section('Repairs', table(groups.filter(group => group.change), 'No segment is being replaced.', {
       'Group': group => group.pg,

@@ -40,6 +40,15 @@ pub(crate) enum Kind {
 impl Status {
     /// Asks the members of the cluster that a directory is a part of.
     pub(crate) fn of(dir: &Path) -> Result<Self> {
+        let mut status = Self::as_reported(dir)?;
+        let down: Vec<_> =
+            status.nodes.iter().filter(|node| node.running == Some(false)).map(|node| node.node).collect();
+        status.writer = status.writer.map(|writer| writer.assessed(&down));
+        status.instances.iter_mut().flatten().for_each(|member| member.lag_us = member.checked_lag_us());
+        Ok(status)
+    }
+
+    fn as_reported(dir: &Path) -> Result<Self> {
         let home = |member: MemberName| dir.join(member.to_string());
         let (mode, nodes) = match Topology::of(dir)? {
             Topology::Standby(_) => {

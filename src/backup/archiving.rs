@@ -25,7 +25,7 @@ pub(crate) const FILES: [&str; 4] = ["postgresql.conf", config::AUTO_FILE, "pg_h
 /// The engine counts time from 2000-01-01.
 pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
 /// Says where a data directory was last archived, whichever way the server was told.
-const LOCATION_FILE: &str = "archive_location";
+pub(crate) const LOCATION_FILE: &str = "archive_location";
 /// Where commands reach the archiver, whichever process is the writer.
 const SOCKET: &str = "archiver";
 /// How often a session that waits for the archive looks whether it was cancelled.

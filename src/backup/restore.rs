@@ -72,7 +72,7 @@ pub(crate) fn make_directory<T>(
     let (archive, plan) = target.plan(from)?;
     let unfinished = dir.join(UNFINISHED);
     let failed = format!("could not make directory \"{}\"", dir.display());
-    fs::create_dir_all(dir).and_then(|()| fs::create_dir(&unfinished)).context(&failed)?;
+    crate::datadir::permissions::create(dir).and_then(|()| fs::create_dir(&unfinished)).context(&failed)?;
     let report = make(&archive, &plan, &unfinished, mode).inspect_err(|_| {
         let _in_vain = fs::remove_dir_all(&unfinished);
     })?;

@@ -1,6 +1,6 @@
 //! The commands of `redoubt ctl`.
 
-use super::{backups, credentials, inspect, keys, nodes, restore, status};
+use super::{backups, config, credentials, inspect, keys, nodes, restore, status};
 use crate::admin::{clones, console, upgrade};
 use crate::cli::output;
 use crate::cluster;
@@ -31,6 +31,9 @@ pub(crate) enum Command {
     },
     /// Adds, drains and removes the storage nodes of a cluster on several machines.
     Node(nodes::Arguments),
+    /// The configuration that the members of a cluster on several machines share.
+    #[command(subcommand)]
+    Config(config::Arguments),
     /// Prints a short-lived token, which is the password where pg_hba.conf says `token`.
     Token(credentials::TokenArguments),
     /// Access keys of the Data API.
@@ -75,6 +78,7 @@ pub(super) fn run(command: Command) -> Result<()> {
             output::line(format!("{} is the writer", cluster::failover(&directory, to)?.name()))
         }
         Command::Node(arguments) => nodes::run(arguments),
+        Command::Config(arguments) => config::run(arguments),
         Command::Token(arguments) => credentials::token(arguments),
         Command::AccessKey(arguments) => credentials::access_key(arguments),
         Command::Inspect(arguments) => inspect::run(arguments),

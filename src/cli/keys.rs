@@ -1,5 +1,6 @@
 //! `redoubt ctl key`.
 
+use crate::admin::keys::{self, KeyStatus};
 use crate::cli::output;
 use crate::datadir::encryption;
 use crate::error::Result;
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 pub(crate) enum Arguments {
     /// Prints a new master key.
     New,
-    /// Says which master key a directory needs.
+    /// Says which master keys a directory needs.
     Status {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
@@ -28,12 +29,27 @@ pub(crate) enum Arguments {
 pub(super) fn run(arguments: Arguments) -> Result<()> {
     output::line(match arguments {
         Arguments::New => encryption::new_master_key()?,
-        Arguments::Status { directory } => {
-            format!("encrypted with master key {}", encryption::master_key_of(&directory)?)
+        Arguments::Status { directory } => describe(&KeyStatus::of(&directory)?),
+        Arguments::Rotate { directory } => {
+            describe(&keys::rotate(&directory)?)
+                + "\na running server archives with the new key after SELECT pg_reload_conf()"
         }
-        Arguments::Rotate { directory } => format!(
-            "encrypted with master key {}\na running server archives with it after SELECT pg_reload_conf()",
-            encryption::rotate(&directory)?
-        ),
     })
+}
+
+fn describe(KeyStatus { own, origin, archive, is_standby }: &KeyStatus) -> String {
+    let mut text = format!("encrypted with master key {own}");
+    for id in origin.iter().filter(|id| *id != own) {
+        text += &format!("\nit also needs master key {id}, for the pages that it has from an archive");
+    }
+    for id in archive.iter().flatten().filter(|id| *id != own) {
+        text += &format!("\nits archive also needs master key {id}");
+    }
+    if archive.is_none() {
+        text += "\nits archive was not checked: that needs every key that has written to it";
+    }
+    if *is_standby {
+        text += "\nits primary was not checked: a standby needs every key that it archives with";
+    }
+    text
 }

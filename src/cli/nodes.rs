@@ -1,6 +1,7 @@
 //! `redoubt ctl node`.
 
 use crate::admin::nodes::{NodeRow, Nodes};
+use crate::admin::reachability::unreachable_nodes;
 use crate::cli::output;
 use crate::error::Result;
 use std::path::PathBuf;
@@ -41,9 +42,11 @@ pub(super) fn run(Arguments { action, node, directory }: Arguments) -> Result<()
             Action::Remove => nodes.remove(id)?,
         }
     }
+    let unreachable = unreachable_nodes(&directory)?;
     let mut table = "node  zone  segments  state\n".to_owned();
     for NodeRow { entry, segments, state } in nodes.list()? {
-        let state = format!("{state:?}").to_lowercase();
+        let state = format!("{state:?}").to_lowercase()
+            + if unreachable.contains(&entry.node()) { ", unreachable" } else { "" };
         table += &format!("{:>4}  {:>4}  {segments:>8}  {state}\n", entry.id, entry.zone);
     }
     output::print(&table)

@@ -4,6 +4,7 @@ use crate::admin::status::{Kind, Status};
 use crate::cli::output;
 use crate::cluster::standby::StandbyStatus;
 use crate::error::Result;
+use crate::instance::health::Tolerance;
 use crate::instance::reports::{GroupStatus, NodeStatus, SegmentStatus, WriterStatus};
 use redoubt_session::cluster::Member;
 use std::path::Path;
@@ -19,6 +20,7 @@ fn table(status: &Status) -> String {
         None if status.mode == Kind::Machine => "writer      not here\n".into(),
         None => "writer      not running\n".into(),
     };
+    out.extend(status.writer.iter().filter_map(|writer| Some(survival_row(status.mode, writer.tolerates?))));
     if let Some(instances) = status.instances.as_ref().filter(|instances| !instances.is_empty()) {
         out += "\ninstance     role          pid   port          LSN   lag ms  connections\n";
         out.extend(instances.iter().map(instance_row));
@@ -34,6 +36,16 @@ fn table(status: &Status) -> String {
         out.extend(status.nodes.iter().map(node_row));
     }
     out
+}
+
+fn survival_row(mode: Kind, Tolerance { writes, data }: Tolerance) -> String {
+    let text = match mode {
+        _ if data < 0 => "nothing: too few nodes answer to vouch for the data".into(),
+        _ if writes < 0 => "no further failure, and commits wait for nodes".into(),
+        Kind::Embedded => "damage to copies, but not the loss of their one disk".into(),
+        _ => format!("further node failures: {writes} with commits going on, {data} without loss"),
+    };
+    format!("survives    {text}\n")
 }
 
 fn writer_table(writer: &WriterStatus) -> String {

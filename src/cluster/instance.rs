@@ -130,8 +130,9 @@ impl Run {
                 let pages = front.settings.int(Parameter::SharedBuffers) as usize;
                 let volume = self.nodes.read_only()?;
                 volume.inherit(&cloning::opener(&self.start.directory))?;
-                let replay = Replay::attach(&self.state, first, volume, pages)?;
-                let server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
+                let replay = Replay::attach(&self.state, first, volume.clone(), pages)?;
+                let mut server = self.assemble(front, &replay.engine, replay.catalog.clone())?;
+                server.read_only = Some(volume);
                 self.state.take_role(Role::Reader);
                 let (run, instance) = (self.clone(), server.instance.clone());
                 self.state

@@ -4,6 +4,7 @@ use crate::backup::{archiving, cloning};
 use crate::datadir::control::Control;
 use crate::datadir::options::Start;
 use crate::error::{Context, Error, Result};
+use crate::instance::reload;
 use crate::instance::reports::WriterStatus;
 use crate::instance::storage::Storage;
 use redoubt_access::Engine;
@@ -43,6 +44,9 @@ impl Writing {
         volume.wait_durable_blocking(engine.txns().last_commit())?;
         instance.start_autovacuum().map_err(Error::Threads)?;
         instance.start_subscriptions().map_err(Error::Threads)?;
+        if instance.cluster().is_some() {
+            reload::adopt_archive_settings(start, instance);
+        }
         archiving::start(&volume, instance, &start.directory)?;
         cloning::attend(&volume, engine.pool(), &start.directory).map_err(Error::Threads)?;
         let port = instance.settings().int(Parameter::Port);

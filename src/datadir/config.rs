@@ -1,13 +1,15 @@
 //! `postgresql.conf`: one `name = value` per line, values quoted or plain, `#` starts a comment
 //! (documentation, "Parameter Interaction via the Configuration File").
 
+use crate::datadir::directory::write_durably;
 use redoubt_session::SystemChange;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
 use std::path::Path;
 
 /// What ALTER SYSTEM has set. It is read after `postgresql.conf`, and need not be there.
 pub const AUTO_FILE: &str = "postgresql.auto.conf";
+/// What one instance has otherwise than its cluster. It is read last, and is neither shared nor archived.
+pub const LOCAL_FILE: &str = "postgresql.local.conf";
 
 /// One assignment of the file.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,37 +45,32 @@ pub fn parse_argument(argument: &str) -> Result<Assignment, String> {
 pub fn alter_system(directory: &Path, change: &SystemChange<'_>) -> Result<(), String> {
     let path = directory.join(AUTO_FILE);
     let failed = |error: String| format!("could not change \"{}\": {error}", path.display());
-    let mut kept = Vec::new();
-    if let SystemChange::Set(name, _) | SystemChange::Reset(name) = change
-        && path.exists()
-    {
-        kept = fs::read_to_string(&path)
-            .map_err(|error| error.to_string())
-            .and_then(|text| parse(&text))
-            .map_err(failed)?;
-        kept.retain(|assignment| !assignment.name.eq_ignore_ascii_case(name));
+    let mut text = "# ALTER SYSTEM writes this file.\n".to_string();
+    if path.exists() && !matches!(change, SystemChange::ResetAll) {
+        text = fs::read_to_string(&path).map_err(|error| failed(error.to_string()))?;
+        parse(&text).map_err(failed)?;
     }
-    if let SystemChange::Set(name, value) = change {
-        kept.push(Assignment { name: name.to_string(), value: value.to_string() });
-    }
-    let mut text = "# ALTER SYSTEM writes this file anew each time.\n".to_string();
-    for Assignment { name, value } in &kept {
-        text +=
-            &format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n"));
-    }
-    // The name of a custom parameter may be one that a file cannot hold; the server would not start again.
-    if parse(&text) != Ok(kept) {
-        return Err(failed("invalid parameter name".into()));
-    }
-    let replace = || -> io::Result<()> {
-        let beside = path.with_extension("tmp");
-        let mut file = File::create(&beside)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(beside, &path)?;
-        File::open(directory)?.sync_all()
+    let changed = match *change {
+        SystemChange::Set(name, value) => with_setting(&text, name, Some(value)),
+        SystemChange::Reset(name) => with_setting(&text, name, None),
+        SystemChange::ResetAll => Ok(text),
     };
-    replace().map_err(|error| failed(error.to_string()))
+    write_durably(&path, &changed.map_err(failed)?).map_err(|error| failed(error.to_string()))
+}
+
+/// A file's text without its lines for a parameter, and with a new one at the end if there is a value.
+pub fn with_setting(text: &str, name: &str, value: Option<&str>) -> Result<String, String> {
+    let sets_it =
+        |line: &str| matches!(parse_line(line), Ok(Some(found)) if found.name.eq_ignore_ascii_case(name));
+    let kept: String = text.lines().filter(|line| !sets_it(line)).flat_map(|line| [line, "\n"]).collect();
+    let Some(value) = value else { return Ok(kept) };
+    let line =
+        format!("{name} = '{}'\n", value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n"));
+    // The name of a custom parameter may be one that a file cannot hold; the server would not start again.
+    if parse(&line) != Ok(vec![Assignment { name: name.into(), value: value.into() }]) {
+        return Err("invalid parameter name".into());
+    }
+    Ok(kept + &line)
 }
 
 fn parse_line(line: &str) -> Result<Option<Assignment>, String> {

@@ -4,6 +4,7 @@
 //! DIR/REDOUBT_VERSION   format version and mode, written last when the directory is made
 //! DIR/postgresql.conf   settings
 //! DIR/pg_hba.conf       who may connect
+//! DIR/configuration.json  its copy of the cluster's configuration (`shared_config`)
 //! DIR/keys/             with encryption at rest: the nodes' key, encrypted
 //! DIR/pgsql_tmp/        what statements hold back: files without names, nothing of it durable
 //! DIR/prewarm           which pages were cached: a hint for the next start
@@ -132,7 +133,7 @@ const UNFINISHED_FILE: &str = "REDOUBT_UNFINISHED";
 /// Makes the directory and marks it as being initialised. What an unfinished initialisation left
 /// is removed first.
 pub fn begin(dir: &Path) -> io::Result<()> {
-    fs::create_dir_all(dir)?;
+    super::permissions::create(dir)?;
     // Its own entry, and those of the directories that were made for it. One that may not be read was not made here.
     for parent in dir.canonicalize()?.ancestors().skip(1).flat_map(File::open) {
         if parent.metadata()?.dev() == dir.metadata()?.dev() {

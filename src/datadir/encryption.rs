@@ -47,9 +47,13 @@ pub(crate) fn make_key(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+pub(crate) fn is_encrypted(dir: &Path) -> bool {
+    dir.join(FOLDER).join("metadata").join(NAME).exists()
+}
+
 /// A directory's key. Refuses an encrypted directory without its master key, and one that is not encrypted with any.
 pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
-    if !redoubt_crypto::is_on() && !dir.join(FOLDER).join("metadata").join(NAME).exists() {
+    if !redoubt_crypto::is_on() && !is_encrypted(dir) {
         return Ok(None);
     }
     within(dir, || {

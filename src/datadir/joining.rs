@@ -7,6 +7,7 @@
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::NodeEntry;
+use crate::datadir::shared_config;
 use crate::error::{Context, Result};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use redoubt_client::{MetadataError, MetadataStore, SEGMENTS_PER_ZONE};
@@ -117,8 +118,12 @@ pub(crate) fn init(metadata: &str, segment_pages: Option<u64>) -> Result<String>
     if etcd.read(REGISTRY_KEY)?.is_some() {
         return Err(format!("{metadata} holds a cluster already").into());
     }
+    redoubt_crypto::is_on().then(redoubt_crypto::MasterKeys::get).transpose()?;
     let registry = Registry { cluster, segment_pages, ..Registry::default() };
     etcd.compare_and_set(REGISTRY_KEY, None, &serde_json::to_vec(&registry)?)?;
+    if redoubt_crypto::is_on() {
+        shared_config::admit(&etcd)?;
+    }
     Ok(BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token)?))
 }
 
@@ -181,7 +186,9 @@ impl Joining {
             address,
         };
         machine.registry(&etcd)?;
+        shared_config::admit(&etcd)?;
         directory::begin(dir)?;
+        shared_config::deny_access(dir)?;
         let registry = machine.change_registry(&etcd, |registry| match zone {
             None => registry.last_instance += 1,
             Some(zone) => {

@@ -4,7 +4,7 @@ use crate::datadir::config::{self, Assignment};
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::options::Start;
 use crate::datadir::topology::Topology;
-use crate::datadir::{credentials, encryption};
+use crate::datadir::{cgroup, credentials, encryption, permissions, shared_config};
 use crate::error::{Context, Result};
 use redoubt_archive::Location;
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
@@ -33,6 +33,7 @@ pub(crate) fn load(start: &Start, found: &Found) -> Result<(Settings, Rules)> {
     }
     if *found == Found::Cluster {
         encryption::cipher_of(&start.directory)?;
+        permissions::protect(&start.directory);
     }
     load_all(start, *found == Found::Cluster)
 }
@@ -54,6 +55,12 @@ pub(crate) fn value_of(start: &Start, name: &str) -> Result<String> {
 
 /// The files are there unless the directory is still to be made.
 fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules)> {
+    let settings = load_settings(start, made)?;
+    let rules = load_rules(&start.directory, &settings, load_tls(&start.directory, &settings)?, made)?;
+    Ok((settings, rules))
+}
+
+pub(crate) fn load_settings(start: &Start, made: bool) -> Result<Settings> {
     let mut settings = Settings::default();
     let share_kib = available_memory_bytes() / 1024 / u64::from(start.readers + 1);
     set(&mut settings, "shared_buffers", &default_shared_buffers(share_kib), Source::Default, "")?;
@@ -81,8 +88,7 @@ fn load_all(start: &Start, made: bool) -> Result<(Settings, Rules)> {
     }
     settings.set_fact(Parameter::DebugAssertions, if cfg!(debug_assertions) { "on" } else { "off" });
     archive_location(&settings, &start.directory)?;
-    let rules = load_rules(&start.directory, &settings, made)?;
-    Ok((settings, rules))
+    Ok(settings)
 }
 
 /// A quarter of the memory that this process may have, and no less than PostgreSQL's default. PostgreSQL can do with less:
@@ -103,19 +109,17 @@ fn available_memory_bytes() -> u64 {
         ProcessRefreshKind::nothing().without_tasks(),
     );
     let cgroups = [system.cgroup_limits(), system.process(pid).and_then(sysinfo::Process::cgroup_limits)];
-    cgroups.iter().flatten().map(|limits| limits.total_memory).fold(system.total_memory(), u64::min)
+    cgroups
+        .iter()
+        .flatten()
+        .map(|limits| limits.total_memory)
+        .chain(cgroup::memory_high_bytes())
+        .fold(system.total_memory(), u64::min)
 }
 
-/// Who may connect, and the certificate they may see.
-fn load_rules(directory: &Path, settings: &Settings, made: bool) -> Result<Rules> {
+/// The certificate that clients see.
+pub(crate) fn load_tls(directory: &Path, settings: &Settings) -> Result<Option<Tls>> {
     let place = |parameter| directory.join(settings.text(parameter));
-    let hba = match made {
-        false => HbaRules::parse(DEFAULT_HBA_FILE).expect("the default rules are valid"),
-        true => {
-            let path = directory.join("pg_hba.conf");
-            HbaRules::parse(&read(&path)?).context(path.display())?
-        }
-    };
     let optional = |parameter| (!settings.text(parameter).is_empty()).then(|| place(parameter));
     let [authorities, revoked] = [Parameter::SslCaFile, Parameter::SslCrlFile].map(optional);
     let tls = match settings.bool(Parameter::Ssl) {
@@ -126,6 +130,24 @@ fn load_rules(directory: &Path, settings: &Settings, made: bool) -> Result<Rules
             revoked.as_deref(),
         )?),
         false => None,
+    };
+    Ok(tls)
+}
+
+/// Who may connect.
+pub(crate) fn load_rules(
+    directory: &Path,
+    settings: &Settings,
+    tls: Option<Tls>,
+    made: bool,
+) -> Result<Rules> {
+    let place = |parameter| directory.join(settings.text(parameter));
+    let hba = match made {
+        false => HbaRules::parse(DEFAULT_HBA_FILE).expect("the default rules are valid"),
+        true => {
+            let path = directory.join("pg_hba.conf");
+            HbaRules::parse(&read(&path)?).context(path.display())?
+        }
     };
     let path = place(Parameter::IdentFile);
     let ident = if path.is_file() { read(&path)? } else { String::new() };
@@ -145,14 +167,25 @@ pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Se
 
 /// The files with settings, the weakest first.
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
-    let altered = Some(directory.join(config::AUTO_FILE)).filter(|path| path.exists());
-    std::iter::once(directory.join("postgresql.conf")).chain(altered)
+    let optional = [config::AUTO_FILE, config::LOCAL_FILE].map(|name| directory.join(name));
+    std::iter::once(directory.join("postgresql.conf"))
+        .chain(optional.into_iter().filter(|path| path.exists()))
 }
 
 fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
+    for (name, value) in shared_config::archive_arguments(directory)? {
+        set(settings, &name, &value, Source::ConfigurationFile, "another instance's command line: ")?;
+    }
     for path in files(directory) {
         let place = format!("{}: ", path.display());
         for assignment in config::parse(&read(&path)?).map_err(|error| format!("{place}{error}"))? {
+            let parameter =
+                Parameter::by_name(&assignment.name).filter(|_| path.ends_with(config::LOCAL_FILE));
+            if parameter.is_some_and(|parameter| shared_config::ARCHIVE_SETTINGS.contains(&parameter)) {
+                return Err(
+                    format!("{place}parameter \"{}\" belongs to the whole cluster", assignment.name).into()
+                );
+            }
             set(settings, &assignment.name, &assignment.value, Source::ConfigurationFile, &place)?;
         }
     }

@@ -4,6 +4,7 @@
 //! the setting `redoubt.metrics_address` there is no recorder, and counting costs nothing.
 
 use crate::error::{Context, Error, Result};
+use crate::instance::health::{self, Tolerance};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::CONTENT_TYPE;
@@ -13,11 +14,10 @@ use hyper_util::rt::TokioIo;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use redoubt_access::Engine;
-use redoubt_client::Volume;
+use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_node::{Counters, ShardHandle};
 use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -41,6 +41,7 @@ pub(crate) struct MetricsServer {
 struct Sources {
     handle: PrometheusHandle,
     volume: Arc<OnceLock<Volume>>,
+    read_only: Option<Arc<ReadOnlyVolume>>,
     nodes: Option<Vec<ShardHandle>>,
     engine: Arc<Engine>,
     instance: Arc<Instance>,
@@ -69,6 +70,7 @@ impl MetricsServer {
     pub(crate) fn serve(
         self,
         volume: Arc<OnceLock<Volume>>,
+        read_only: Option<Arc<ReadOnlyVolume>>,
         nodes: Option<Vec<ShardHandle>>,
         engine: Arc<Engine>,
         instance: Arc<Instance>,
@@ -82,7 +84,8 @@ impl MetricsServer {
             }
         });
         let stopping = AtomicBool::new(false);
-        let sources = Arc::new(Sources { handle, volume, nodes, engine, instance, stopping, measure });
+        let sources =
+            Arc::new(Sources { handle, volume, read_only, nodes, engine, instance, stopping, measure });
         let served = sources.clone();
         tokio::spawn(async move {
             loop {
@@ -113,7 +116,7 @@ impl Drop for Stop {
 async fn answer_on(stream: TokioIo<tokio::net::TcpStream>, sources: Arc<Sources>) {
     let service = service_fn(move |request| {
         let sources = sources.clone();
-        async move { Ok::<_, Infallible>(answer(&request, &sources)) }
+        tokio::task::spawn_blocking(move || answer(&request, &sources))
     });
     let mut server = hyper::server::conn::http1::Builder::new();
     server.timer(hyper_util::rt::TokioTimer::new()).header_read_timeout(Duration::from_secs(10));
@@ -129,7 +132,10 @@ fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Full<Bytes
         (&Method::GET, "/readyz" | "/primary" | "/replica") if sources.stopping.load(Ordering::Relaxed) => {
             (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_string())
         }
-        (&Method::GET, "/readyz") => (StatusCode::OK, "ready\n".to_string()),
+        (&Method::GET, "/readyz") => match sources.obstacle() {
+            None => (StatusCode::OK, "ready\n".to_string()),
+            Some(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, format!("{obstacle}\n")),
+        },
         (&Method::GET, "/primary") => sources.probe(Role::Writer, None),
         (&Method::GET, "/replica") => sources.probe(Role::Reader, request.uri().query()),
         (&Method::GET, _) => {
@@ -174,6 +180,10 @@ fn describe() {
     describe_counter!("redoubt_images_scrubbed_total", "Page images checked (nodes in this process).");
     describe_counter!("redoubt_damage_found_total", "Damaged copies found (nodes in this process).");
     describe_counter!("redoubt_damage_repaired_total", "Damaged copies replaced (nodes in this process).");
+    describe_counter!("redoubt_damaged_reads_total", "Page reads that met a damaged copy.");
+    describe_gauge!("redoubt_write_failures_tolerated", "Further nodes that may fail while commits go on.");
+    describe_gauge!("redoubt_data_failures_tolerated", "Further nodes that may be lost without losing data.");
+    describe_gauge!("redoubt_configuration_differences", "Differences from the cluster at the last reload.");
     describe_gauge!("redoubt_vdl", "The durable end of the log (VDL), an LSN.");
     describe_gauge!("redoubt_unacked_bytes", "Bytes of redo that no write quorum has acknowledged.");
     describe_gauge!("redoubt_quorum_lag_records", "Records a node's segment is behind its group's quorum.");
@@ -181,6 +191,10 @@ fn describe() {
 }
 
 impl Sources {
+    fn obstacle(&self) -> Option<&'static str> {
+        health::obstacle(&self.instance, self.volume.get(), self.read_only.as_deref())
+    }
+
     /// Whether this instance has a role now, and a lag of at most `lag=` milliseconds.
     fn probe(&self, wanted: Role, query: Option<&str>) -> (StatusCode, String) {
         let Some(most_ms) = query
@@ -190,7 +204,7 @@ impl Sources {
         };
         let own = self.instance.cluster().map(|cluster| cluster.status().own);
         let (role, lag_us) = own.map_or((Role::Writer, 0), |own| (own.role, own.lag_us));
-        let fits = role == wanted && lag_us.div_ceil(1000) <= most_ms && self.instance.may_answer();
+        let fits = role == wanted && lag_us.div_ceil(1000) <= most_ms && self.obstacle().is_none();
         (
             if fits { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE },
             format!("{role:?}\n").to_lowercase(),
@@ -219,10 +233,17 @@ impl Sources {
         if let Some(own) = self.instance.cluster().map(|cluster| cluster.status().own) {
             gauge!("redoubt_is_writer").set(u8::from(own.role == Role::Writer));
             gauge!("redoubt_reader_lag_seconds").set(own.lag_us as f64 / 1e6);
+        } else {
+            gauge!("redoubt_is_writer").set(1);
+        }
+        if let Some(Tolerance { writes, data }) = self.volume.get().and_then(Tolerance::of_volume) {
+            gauge!("redoubt_write_failures_tolerated").set(writes);
+            gauge!("redoubt_data_failures_tolerated").set(data);
         }
         let Some(status) = self.volume.get().map(Volume::status) else { return self.handle.render() };
         counter!("redoubt_redo_bytes_total").absolute(status.redo_bytes);
         counter!("redoubt_hedged_reads_total").absolute(status.hedged_reads);
+        counter!("redoubt_damaged_reads_total").absolute(status.damaged_reads);
         gauge!("redoubt_vdl").set(status.vdl.get() as f64);
         gauge!("redoubt_unacked_bytes").set(status.unacked_bytes as f64);
         for group in &status.groups {

@@ -2,6 +2,7 @@
 //!
 //! During an upgrade a report may come from an older program, so a field that is added needs a default.
 
+use crate::instance::health::Tolerance;
 use redoubt_client::{ChangeStep, Volume};
 use redoubt_node::{Counters, ShardHandle};
 use redoubt_protocol::NodeId;
@@ -24,6 +25,8 @@ pub(crate) struct WriterStatus {
     pub(crate) damaged_reads: u64,
     pub(crate) origin_lsn: Option<u64>,
     pub(crate) archiver: Option<ArchiverStatus>,
+    /// The least among the groups.
+    pub(crate) tolerates: Option<Tolerance>,
     pub(crate) groups: Vec<GroupStatus>,
 }
 
@@ -46,6 +49,7 @@ pub(crate) struct GroupStatus {
     pub(crate) tail: u64,
     pub(crate) membership_epoch: u64,
     pub(crate) change: Option<ChangeStatus>,
+    pub(crate) tolerates: Option<Tolerance>,
     pub(crate) segments: Vec<SegmentStatus>,
 }
 
@@ -166,6 +170,7 @@ impl WriterStatus {
                 tail: group.tail.get(),
                 membership_epoch: group.membership_epoch,
                 change,
+                tolerates: None,
                 segments: segments.collect(),
             }
         });
@@ -182,8 +187,10 @@ impl WriterStatus {
             damaged_reads: status.damaged_reads,
             origin_lsn: volume.origin_lsn().map(|lsn| lsn.get()),
             archiver,
+            tolerates: None,
             groups: groups.collect(),
         }
+        .assessed(&[])
     }
 }
 

@@ -5,15 +5,16 @@
 
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::options::Start;
-use crate::datadir::{config, encryption, settings};
+use crate::datadir::settings;
+use crate::datadir::shared_config::{Scope, SharedConfig};
 use crate::error::{Context, Error, Result};
 use crate::instance::metrics::MetricsServer;
-use crate::instance::{caches, capacity, web};
+use crate::instance::{caches, capacity, reload, web};
 use crate::signals;
 use redoubt_access::Engine;
 use redoubt_buffer::PageVolume;
 use redoubt_catalog::Catalog;
-use redoubt_client::Volume;
+use redoubt_client::{ReadOnlyVolume, Volume};
 use redoubt_node::ShardHandle;
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_session::{Durability, Instance};
@@ -24,8 +25,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::runtime::Runtime;
 
-/// Looks whether a server could be started so, without touching anything.
+/// Looks whether a server could be started so, with the cluster's configuration. Nothing else is touched.
 pub(crate) fn check_start(start: &Start, found: &Found) -> Result<Settings> {
+    SharedConfig::open(start)?.synchronise(Scope::Receive)?;
     let (settings, _) = settings::load(start, found)?;
     settings::shard_options(&settings)?;
     settings::device(&settings)?;
@@ -62,6 +64,9 @@ pub(crate) struct Front {
 pub(crate) struct Server {
     pub(crate) instance: Arc<Instance>,
     pub(crate) host: Host,
+    /// What it reads from while it is a reader, for the probes.
+    pub(crate) read_only: Option<Arc<ReadOnlyVolume>>,
+    _reloads: std::sync::mpsc::Sender<()>,
     engine: Arc<Engine>,
     front: Front,
     _prewarm: caches::Prewarm,
@@ -78,6 +83,7 @@ impl Front {
         services: Services,
     ) -> Result<Self> {
         let started = Instant::now();
+        SharedConfig::open(start)?.synchronise(Scope::Edits)?;
         let (mut settings, rules) = settings::load(start, found)?;
         settings.set_fact(Parameter::InstanceName, name);
         settings::warn_of_unknown(&settings);
@@ -118,17 +124,23 @@ impl Front {
         let instance = Instance::new(engine.clone(), catalog, self.settings.clone(), durability);
         instance.start_sampling().map_err(Error::Threads)?;
         instance.start_renewing_columns().map_err(Error::Threads)?;
-        let (again, door) = (start.clone(), self.door.clone());
-        instance.on_reload(move |instance| reload(&again, instance, &door));
+        let _reloads = reload::start(start, &instance, &self.door)?;
         let directory = start.directory.clone();
         let ident_file = self.settings.text(Parameter::IdentFile).to_owned();
         instance.on_files_asked(move || settings::describe_files(&directory, &ident_file));
-        let directory = start.directory.clone();
-        instance.on_alter_system(move |change| config::alter_system(&directory, change));
         let mut host = self.listeners.host(instance.clone(), self.door.clone());
         self.runtime.block_on(async { self.web.serve(&mut host, &start.directory, self.services) });
         let _capacity = capacity::start(engine.pool(), &host, &self.settings)?;
-        Ok(Server { _capacity, instance, host, engine: engine.clone(), front: self, _prewarm })
+        Ok(Server {
+            read_only: None,
+            _reloads,
+            _capacity,
+            instance,
+            host,
+            engine: engine.clone(),
+            front: self,
+            _prewarm,
+        })
     }
 }
 
@@ -144,7 +156,8 @@ impl Server {
         let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
         tracing::info!(port, ready_after_ms, "ready to accept connections");
         let serving = runtime.enter();
-        let metrics = metrics.map(|metrics| metrics.serve(volume, nodes, self.engine, self.instance.clone()));
+        let metrics = metrics
+            .map(|metrics| metrics.serve(volume, self.read_only, nodes, self.engine, self.instance.clone()));
         drop(serving);
         let reloads = runtime.spawn(reload_when_told(self.instance.clone()));
         let workers = runtime.block_on(listeners.serve(self.host, ended));
@@ -167,27 +180,12 @@ pub(crate) fn prepare_catalogs(start: &Start, found: &Found, mode: Mode, engine:
         .context(format!("could not finish directory \"{}\"", start.directory.display()))
 }
 
-/// Reads settings and rules again. What cannot be read leaves everything as it was.
-fn reload(start: &Start, instance: &Instance, door: &Door) {
-    encryption::reload();
-    match settings::load_again(start) {
-        Ok((settings, rules)) => {
-            settings::warn_of_unknown(&settings);
-            for parameter in instance.adopt_settings(&settings) {
-                tracing::warn!(parameter, "cannot be changed without restarting the server");
-            }
-            door.replace(rules);
-            tracing::info!("the configuration has been read again");
-        }
-        Err(error) => tracing::error!(%error, "the configuration has not been read again"),
-    }
-}
-
 /// SIGHUP means what `pg_reload_conf` means.
 async fn reload_when_told(instance: Arc<Instance>) {
     let Some(mut told) = signals::told_to_reload() else { return };
     while told.recv().await.is_some() {
-        instance.reload();
+        let instance = instance.clone();
+        tokio::task::spawn_blocking(move || instance.reload());
     }
 }
 

@@ -3,7 +3,8 @@
 use crate::datadir::control::Control;
 use crate::datadir::joining::{Joining, Part};
 use crate::datadir::members::{Cluster, MemberLock};
-use crate::datadir::{directory, settings};
+use crate::datadir::shared_config::{Scope, SharedConfig};
+use crate::datadir::{directory, permissions, settings};
 use crate::error::{Context, Result};
 use crate::instance::node::{Running, start};
 use crate::instance::reports::NodeStatus;
@@ -40,6 +41,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(zone) = options.zone.filter(|zone| *zone != entry.zone) {
         return Err(format!("node {} is in zone {}, not in {zone}", entry.id, entry.zone).into());
     }
+    permissions::protect(&options.directory);
+    let shared = SharedConfig::of(&options.directory)?;
+    shared.synchronise(Scope::Receive)?;
+    shared.differences()?.iter().for_each(|difference| tracing::warn!("{difference}"));
     let settings = settings::load_for_node(&options.directory, &options.settings)?;
     let (device, member) = (settings::device(&settings)?, MemberName::Node(entry.node()));
     let home = cluster.member_dir(member);

@@ -2,8 +2,10 @@
 
 mod addresses;
 mod archive;
+mod configuration;
 mod divided;
 mod failover;
+mod health;
 mod histories;
 mod machines;
 mod maintenance;

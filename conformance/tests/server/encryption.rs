@@ -150,3 +150,19 @@ fn a_restore_encrypts_a_cluster_and_its_archive_needs_every_key_that_wrote_to_it
     again.check(&restore(&home), Ok("restored"));
     assert_eq!(again.with(&[&new]).start("").psql("SELECT count(*) FROM t"), "2");
 }
+
+#[test]
+fn key_status_names_the_keys_that_rotation_leaves_in_use() {
+    let (old, new) = (new_key(), new_key());
+    let (primary, standby) = (Home::new(&[&old]), Home::new(&[&old]));
+    let server = primary.start("-c archive_mode=on");
+    primary.check("ctl backup create", Ok(""));
+    standby.check(&format!("restore --standby --from {}", primary.dir.display()), Ok(""));
+    server.stop();
+    for (home, says) in
+        [(primary, "its archive also needs master key"), (standby, "it also needs master key")]
+    {
+        home.with(&[&new, &old]).check("ctl key rotate", Ok(says));
+        home.with(&[]).check("ctl key status", Ok(says));
+    }
+}

@@ -14,7 +14,7 @@ mod options;
 mod to;
 
 pub use file_fdw::{read_foreign_table, validate_file_options};
-pub use files::file_error;
+pub use files::{create_export, file_error};
 
 use from::copy_from;
 use options::CopyOptions;

@@ -16,6 +16,8 @@ pub use redoubt_statement::executor::Readers;
 
 /// How long an interrupt may go unnoticed by a session that waits for another instance.
 const LOOK: Duration = Duration::from_millis(20);
+/// News of a sound instance on another machine may be so old.
+const NEWS_US: u64 = 2_000_000;
 
 /// What an instance does at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +59,13 @@ impl Member {
     /// `instance-N`.
     pub fn name(&self) -> String {
         format!("instance-{}", self.id)
+    }
+
+    /// The lag that can be vouched for now. A reader that has fallen silent is not known to have applied anything since.
+    pub fn checked_lag_us(&self) -> u64 {
+        let silence_us = u64::try_from(now_us().saturating_sub(self.at_us)).unwrap_or(0);
+        let is_silent = self.role == Role::Reader && self.at_us > 0 && silence_us > NEWS_US;
+        self.lag_us.saturating_add(if is_silent { silence_us } else { 0 })
     }
 }
 

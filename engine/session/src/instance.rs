@@ -206,6 +206,16 @@ impl Instance {
         refused
     }
 
+    /// Takes over parameters that otherwise wait for a restart, for a part of the server that starts only now. Sessions that
+    /// run already go on showing the old values.
+    pub fn adopt_start_settings(&self, new: &Settings, parameters: &[Parameter]) {
+        let mut settings = self.settings.write();
+        for parameter in parameters {
+            Arc::make_mut(&mut settings).take_from(new, *parameter);
+            self.pending_restart.lock().retain(|name| *name != parameter.definition().name);
+        }
+    }
+
     pub(crate) fn waits_for_restart(&self, parameter: &'static str) -> bool {
         self.pending_restart.lock().contains(&parameter)
     }

@@ -30,7 +30,7 @@ use crate::parallel::ahead;
 use crate::s3;
 
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
-const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
+pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
 /// Left free on the file system, which may be the volume's as well; of a small one, a sixteenth.
 const RESERVE_BYTES: u64 = 256 << 20;

@@ -100,6 +100,21 @@ impl ReadOnlyVolume {
         }
     }
 
+    /// Whether a full segment of each group is connected. If not, it asks the metadata store whether they have moved.
+    pub fn is_readable(&self) -> bool {
+        let reaches = |layout: &Layout| {
+            let unreachable = self.unreachable.lock();
+            layout.groups.iter().all(|group| {
+                group
+                    .members()
+                    .iter()
+                    .any(|member| group.is_full(member.segment) && !unreachable.contains(&member.node))
+            })
+        };
+        let as_known = reaches(&self.layout.read());
+        as_known || Layout::read(&*self.metadata).is_ok_and(|layout| reaches(&layout))
+    }
+
     /// Several pages, asked for together and only once. Blocks.
     pub fn read_pages(&self, pages: &[PageId], at: Lsn) -> Vec<Result<Page, VolumeError>> {
         ranges::read(self, pages, at, None)

@@ -3,8 +3,9 @@
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree::Copy;
 use redoubt_statement::transaction::Transaction;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 /// Opens the file that a COPY FROM names; nothing if it reads from the client.
@@ -29,13 +30,22 @@ pub(super) fn open_to_write(tx: Transaction<'_>, copy: &Copy) -> PgResult<Option
         let message = "relative path not allowed for COPY to file";
         return Err(PgError::new(code::INVALID_NAME, message));
     }
-    let opened = OpenOptions::new().write(true).create(true).truncate(true).open(name);
-    opened.map(Some).map_err(|error| {
+    create_export(name).map(Some).map_err(|error| {
         could_not_open(name, "writing", &error).hint(
             "COPY TO instructs the PostgreSQL server process to write a file. You may want a client-side \
              facility such as psql's \\copy.",
         )
     })
+}
+
+/// Opens and empties a file for an export. A new one can be read by all, as PostgreSQL's, whatever the server's umask.
+///
+/// # Errors
+/// The operating system's.
+pub fn create_export(name: &str) -> io::Result<File> {
+    let Ok(file) = File::create_new(name) else { return File::create(name) };
+    let _file_system_has_no_modes = file.set_permissions(Permissions::from_mode(0o644));
+    Ok(file)
 }
 
 fn check_permission(tx: Transaction<'_>, copy: &Copy) -> PgResult<()> {

@@ -239,7 +239,7 @@ fn import(env: &Env<'_>, name: &str, oid: Oid) -> PgResult<Datum> {
 fn export(env: &Env<'_>, oid: Oid, name: &str) -> PgResult<Datum> {
     let mut object = Open::new(env, oid, INV_READ)?;
     let failed = |verb, error| file_error(&format!("{verb} server file \"{name}\""), &error);
-    let mut file = std::fs::File::create(name).map_err(|error| failed("create", error))?;
+    let mut file = redoubt_commands::copy::create_export(name).map_err(|error| failed("create", error))?;
     redoubt_buffer::blocking(|| {
         loop {
             match object.read(env, STEP_BYTES as i32)?.as_slice() {

@@ -120,7 +120,8 @@ fn senders(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows> {
         let sender = status.senders.get(&member.run)?;
         let reported = |value| if sender.applied_lsn > 0 { value } else { Datum::Null };
         let lsn = reported(Datum::Lsn(sender.applied_lsn));
-        let lag = reported(Datum::Interval(Interval { months: 0, days: 0, usecs: member.lag_us as i64 }));
+        let lag =
+            reported(Datum::Interval(Interval { months: 0, days: 0, usecs: member.checked_lag_us() as i64 }));
         Some(record([
             ("pid", INT4, Datum::Int4(member.pid as i32)),
             ("state", TEXT, Datum::text(if lsn.is_null() { "startup" } else { "streaming" })),
@@ -169,7 +170,7 @@ fn replica_status(env: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Rows>
         let sender = status.senders.get(&member.run).filter(|sender| sender.applied_lsn > 0);
         let (session_id, lag) = match member.role {
             Role::Writer => ("MASTER_SESSION_ID".to_owned(), Datum::Null),
-            _ => (member.run.to_string(), Datum::Float4(member.lag_us as f32 / 1000.0)),
+            _ => (member.run.to_string(), Datum::Float4(member.checked_lag_us() as f32 / 1000.0)),
         };
         record([
             ("server_id", TEXT, Datum::text(member.name())),

@@ -1,6 +1,6 @@
 //! A configuration file that has been read again, while sessions run.
 
-use super::{Context, Settings, Source, Target, UNSET, table};
+use super::{Context, Parameter, Settings, Source, Target, UNSET, table};
 
 /// Whether a value came from no weightier place than the file.
 fn in_file(source: Source) -> bool {
@@ -47,6 +47,13 @@ impl Settings {
         refused
     }
 
+    /// Takes over one parameter with its source, whatever its context.
+    pub fn take_from(&mut self, new: &Settings, parameter: Parameter) {
+        let index = parameter as usize;
+        (self.reset[index], self.values[index]) = (new.reset[index].clone(), new.reset[index].clone());
+        self.refresh();
+    }
+
     fn adopt_custom(&mut self, new: &Settings) {
         for values in [&mut self.custom, &mut self.custom_reset] {
             for name in new.custom_reset.keys() {
@@ -62,7 +69,6 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Parameter;
 
     fn with(values: &[(&str, &str, Source)]) -> Settings {
         let mut settings = Settings::default();

@@ -1,0 +1,282 @@
+//! Configuration and encryption belong to the cluster. The machines are processes on the loopback interface, with one etcd.
+
+use crate::{Client, Cluster, local, reserve_ports, wait};
+use redoubt_conformance::{etcd, redoubt_binary, scratch_dir};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+
+const CLOSED: &str = "host template1 all all reject\nhost all all all trust\n";
+
+struct Machines {
+    home: PathBuf,
+    first_port: u16,
+    _reserved: TcpListener,
+    token: String,
+    key_file: &'static str,
+    running: BTreeMap<String, Child>,
+}
+
+impl Machines {
+    /// With six nodes. The files `key` and `other` have a master key each.
+    fn new(key_file: &'static str) -> Self {
+        let ((first_port, _reserved), home) = (reserve_ports(), scratch_dir("configuration"));
+        let mut all = Self {
+            home,
+            first_port,
+            _reserved,
+            token: String::new(),
+            key_file: "",
+            running: BTreeMap::new(),
+        };
+        ["key", "other"].iter().for_each(|name| all.write(name, &all.run("ctl key new").expect("a key")));
+        all.start_etcd("etcd");
+        let init = format!("cluster init --metadata etcd://{}", local(first_port));
+        wait("etcd serves", || all.run(&init).map(|token| all.token = token).is_ok());
+        all.key_file = key_file;
+        for (id, zone) in (1..).zip("aabbcc".chars()) {
+            all.spawn(
+                &format!("n{id}"),
+                all.command(&format!("node -D n{id} --zone {zone} -credoubt.shards=1")),
+            );
+            wait("a node runs", || all.home.join(format!("n{id}/node-{id}/control")).exists());
+        }
+        all
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(redoubt_binary());
+        command.args(words.split_whitespace()).current_dir(&self.home);
+        command.env("REDOUBT_JOIN", &self.token).env("REDOUBT_KEY_FILE", self.key_file);
+        command
+    }
+
+    fn run(&self, words: &str) -> Result<String, String> {
+        let output = self.command(words).output().expect("the binary starts");
+        let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    fn spawn(&mut self, name: &str, mut command: Command) {
+        let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
+        let child = command.current_dir(&self.home).stderr(log.expect("a log")).spawn();
+        self.running.insert(name.into(), child.expect("it starts"));
+    }
+
+    fn start_etcd(&mut self, data: &str) {
+        let [clients, peers] = [0, 1].map(|offset| format!("http://{}", local(self.first_port + offset)));
+        let mut command = Command::new(etcd());
+        command.args([
+            "--data-dir",
+            data,
+            "--listen-client-urls",
+            &clients,
+            "--advertise-client-urls",
+            &clients,
+        ]);
+        command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
+        command.args([
+            "--initial-cluster",
+            &format!("default={peers}"),
+            "--heartbeat-interval=20",
+            "--election-timeout=100",
+        ]);
+        self.spawn("etcd", command);
+    }
+
+    fn start(&mut self, id: u16, more: &str) {
+        let port = self.first_port + 5 * id;
+        let words =
+            format!("start -D i{id} -p {port} -cunix_socket_directories= -credoubt.file_cache_size=0 {more}");
+        self.spawn(&format!("i{id}"), self.command(&words));
+        self.wait_for(id, "SELECT 1", "1");
+    }
+
+    fn stop(&mut self, name: &str) {
+        let mut child = self.running.remove(name).expect("it runs");
+        Command::new("kill").arg(child.id().to_string()).status().expect("kill runs");
+        child.wait().expect("it ends");
+    }
+
+    fn ask(&self, id: u16, database: &str, sql: &str) -> Result<String, String> {
+        Client::connect_at(local(self.first_port + 5 * id + 2), database)?.attempt(sql)
+    }
+
+    /// On a busy machine an instance may start again at any time, so statements are repeated.
+    #[track_caller]
+    fn wait_for(&self, id: u16, sql: &str, expect: &str) {
+        wait(sql, || {
+            self.ask(id, "postgres", sql).unwrap_or_else(|error| error.chars().take(5).collect()) == expect
+        });
+    }
+
+    fn reload(&self, id: u16) {
+        self.wait_for(id, "SELECT pg_reload_conf()", "t");
+    }
+
+    /// Whether an instance has the rules [`CLOSED`].
+    fn is_closed(&self, id: u16) -> bool {
+        let mut answer = Ok(String::new());
+        wait("the rules answer", || {
+            answer = self.ask(id, "template1", "SELECT");
+            answer.as_ref().err().is_none_or(|error| error.contains("pg_hba.conf rejects"))
+        });
+        answer.is_err()
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        fs::write(self.home.join(path), text).expect("written");
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.home.join(path)).unwrap_or_default()
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        for child in self.running.values_mut() {
+            let _ended = child.kill().and_then(|()| child.wait());
+        }
+        if std::thread::panicking() {
+            eprintln!("{}", ["i1.log", "i2.log", "i3.log"].map(|log| self.read(log)).join("\n"));
+        }
+    }
+}
+
+#[test]
+fn instances_share_rules_settings_and_the_archive() {
+    const SHOW: &str = "SELECT current_setting('work_mem'), current_setting('lock_timeout'), current_setting('effective_cache_size')";
+    let mut all = Machines::new("");
+    all.start(1, &format!("-credoubt.archive_location={}/archive", all.home.display()));
+    all.write("i1/pg_hba.conf", CLOSED);
+    all.write("i1/postgresql.conf", "work_mem = 7MB\neffective_cache_size = 1GB\n");
+    all.reload(1);
+    all.start(2, "");
+    assert!(all.is_closed(2));
+    all.wait_for(2, SHOW, "7MB|0|4GB");
+
+    all.write("i2/postgresql.local.conf", "work_mem = 9MB");
+    all.wait_for(2, "ALTER SYSTEM SET lock_timeout = '1h'", "");
+    all.reload(1);
+    all.wait_for(1, SHOW, "7MB|1h|1GB");
+    all.wait_for(2, SHOW, "9MB|1h|4GB");
+
+    // A slip stays on its machine, and does not keep the cluster's rules from it.
+    all.write("i2/postgresql.conf", "work_mem = much");
+    all.write("i2/pg_hba.conf", "nonsense");
+    all.reload(2);
+    all.wait_for(1, "ALTER SYSTEM RESET ALL", "");
+    all.write("i1/pg_hba.conf", "host all all all trust");
+    all.reload(1);
+    all.wait_for(1, SHOW, "7MB|0|1GB");
+    wait("the rules arrive", || !all.is_closed(2));
+    assert_eq!(all.read("i2/pg_hba.conf.replaced"), "nonsense");
+    // An edit counts at a reload through any machine.
+    all.write("i2/postgresql.conf", "");
+    all.wait_for(1, "ALTER SYSTEM SET archive_mode = on", "");
+    all.reload(1);
+    all.wait_for(1, SHOW, "4MB|0|1GB");
+
+    all.stop("i1");
+    all.wait_for(2, "SELECT pg_switch_wal() IS NOT NULL, current_setting('archive_mode')", "t|on");
+    wait("the archive can be restored", || all.run("ctl backup create -D i2").is_ok());
+    assert!(all.home.join("archive").exists() && !all.home.join("i2/archive").exists());
+
+    all.key_file = "key";
+    assert!(all.run("node -D n7 --zone a").is_err_and(|error| error.contains("cluster is not encrypted")));
+}
+
+#[test]
+fn rules_outlive_an_etcd_that_is_down_or_goes_back() {
+    let mut all = Machines::new("");
+    [1, 2]
+        .into_iter()
+        .for_each(|id| all.start(id, "-credoubt.writer_lease_ms=10s -credoubt.reader_timeout_s=120"));
+    all.stop("etcd");
+    assert!(
+        Command::new("cp")
+            .args(["-a", "etcd", "old"])
+            .current_dir(&all.home)
+            .status()
+            .expect("cp runs")
+            .success()
+    );
+    all.wait_for(1, "ALTER SYSTEM SET work_mem = '7MB'", "F0000");
+    all.write("i1/pg_hba.conf", CLOSED);
+    all.reload(1);
+    assert!(all.is_closed(1));
+    all.reload(2);
+    all.start_etcd("etcd");
+    wait("the rules arrive", || all.is_closed(2));
+
+    all.stop("etcd");
+    all.start_etcd("old");
+    wait("etcd has them again", || {
+        all.run("ctl config status -D i2").is_ok_and(|said| !said.contains("differs"))
+    });
+    all.start(3, "");
+    assert_eq!([1, 2, 3].map(|id| all.is_closed(id)), [true; 3]);
+    all.wait_for(3, "SHOW work_mem", "4MB");
+}
+
+#[test]
+fn directories_from_before_keep_their_files_and_are_told() {
+    let mut all = Machines::new("");
+    [1, 2].into_iter().for_each(|id| all.start(id, ""));
+    for name in ["i2", "i1"] {
+        all.stop(name);
+        fs::remove_file(all.home.join(name).join("configuration.json")).expect("removed");
+    }
+    all.write("i2/pg_hba.conf", CLOSED);
+    all.write("i1/postgresql.auto.conf", "work_mem = 7MB");
+    [1, 2, 3].into_iter().for_each(|id| all.start(id, ""));
+    all.reload(1);
+    assert_eq!([1, 2, 3].map(|id| all.is_closed(id)), [false, true, true]);
+    (1..).zip(["7MB", "4MB", "7MB"]).for_each(|(id, value)| all.wait_for(id, "SHOW work_mem", value));
+    assert!(all.read("i1.log").contains("pg_hba.conf differs"));
+    assert_eq!(
+        all.run("ctl config status -D i2").as_deref(),
+        Ok("postgresql.auto.conf: work_mem differs: not set here, \"7MB\" in the cluster")
+    );
+    all.run("ctl config publish -D i2").expect("published");
+    all.wait_for(1, "SHOW work_mem", "4MB");
+    wait("the rules arrive", || all.is_closed(1));
+}
+
+#[test]
+fn members_need_the_clusters_key_and_dead_nodes_are_listed() {
+    let mut all = Machines::new("key");
+    all.start(1, "");
+    let refuses = |all: &mut Machines, key_file| {
+        all.key_file = key_file;
+        for words in ["node -D new --zone a", "start -D new"] {
+            assert!(
+                all.run(words).is_err_and(|error| error.contains("cluster is encrypted with master key"))
+            );
+        }
+    };
+    ["", "other"].into_iter().for_each(|key_file| refuses(&mut all, key_file));
+    all.write("both", &[all.read("other"), all.read("key")].join("\n"));
+    all.key_file = "both";
+    all.run("ctl key rotate -D i1").expect("rotated");
+    refuses(&mut all, "key");
+    assert!(all.run("ctl config status -D n1").is_ok_and(|said| said.starts_with("encryption differs")));
+
+    let lists = |all: &Machines, dir: &str, dead: u16| {
+        let table = all.run(&format!("ctl node list -D {dir}")).unwrap_or_default();
+        table.lines().skip(1).map(|row| row.contains("unreachable")).eq((1..=6).map(|id| id == dead))
+    };
+    wait("all nodes answer another", || lists(&all, "n1", 0));
+    all.stop("n2");
+    wait("one is missed", || lists(&all, "i1", 2));
+}
+
+#[test]
+fn a_reload_reaches_all_instances_of_one_machine() {
+    let cluster = Cluster::start(1, &[]);
+    cluster.writer().after("ALTER SYSTEM SET work_mem = '7MB'").run("SELECT pg_reload_conf()");
+    wait("the reader has it", || cluster.instance(2).run("SHOW work_mem") == "7MB");
+}

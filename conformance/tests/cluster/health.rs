@@ -1,0 +1,62 @@
+//! Status, probes and metrics say only what was checked.
+
+use crate::{Cluster, local, wait};
+use redoubt_conformance::{members, metrics};
+use serde_json::json;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+fn passes(port: u16, path: &str) -> bool {
+    let (mut stream, mut answer) = (TcpStream::connect(local(port)).expect("it listens"), String::new());
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
+    stream.read_to_string(&mut answer).expect("an answer");
+    answer.contains(" 200 OK")
+}
+
+#[test]
+fn a_hung_reader_lags_and_probes_fail_without_storage() {
+    let cluster = Cluster::start_with(1, |port| {
+        vec![format!("-credoubt.metrics_address={}", local(port + 30)), "-carchive_mode=on".into()]
+    });
+    let (writer, reader) = (cluster.server.port + 30, cluster.server.port + 31);
+    let rules = include_str!("../../../packaging/prometheus/alerts.yml");
+    for name in
+        rules.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| word.starts_with("redoubt_"))
+    {
+        wait(name, || metrics(writer, [name]).is_ok());
+    }
+
+    let hung = cluster.pause("instance-2");
+    wait("its lag grows", || {
+        cluster.with_role("reader").iter().any(|one| one["lag_us"].as_u64() > Some(2_000_000))
+    });
+    let lags = "SELECT replay_lag > '2 s' FROM pg_stat_replication";
+    wait("also in SQL", || cluster.server.psql(lags) == "t");
+    drop(hung);
+
+    let probes = || {
+        [(writer, "/readyz"), (writer, "/primary"), (reader, "/readyz"), (reader, "/replica")]
+            .map(|(port, path)| passes(port, path))
+    };
+    let tolerates = |writes: i32, data: i32| {
+        wait("the tolerance", || {
+            members::status(&cluster.server.dir)["writer"]["tolerates"]
+                == json!({ "writes": writes, "data": data })
+        });
+    };
+    tolerates(2, 2);
+    wait("the probes pass", || probes() == [true; 4]);
+    // These have the full segments.
+    for (node, left) in [(1, 1), (3, 0), (5, -1)] {
+        let pid = members::pid(&cluster.server.dir, &format!("node-{node}")).parse().expect("a number");
+        members::signal(&cluster.server.dir, &format!("node-{node}"), "-TERM");
+        wait("it stops", || !members::is_running(pid));
+        tolerates(left, left);
+    }
+    wait("the probes fail", || probes() == [false; 4]);
+    assert_eq!(metrics(writer, ["redoubt_write_failures_tolerated"]), Ok([-1.0]));
+    assert!(passes(writer, "/healthz"));
+    let back = members::Member::start(&cluster.server.dir, &["--node", "5"]);
+    wait("the probes pass again", || probes() == [true; 4]);
+    drop((cluster, back));
+}

@@ -1,0 +1,112 @@
+//! The units, the alert rules, the container's arguments, and the modes of what a server makes.
+
+use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+fn checkout(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+/// The standard output of a success, or all that a failure says.
+fn run(command: &mut Command) -> Result<String, String> {
+    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(text(&output.stdout) + &text(&output.stderr))
+    }
+}
+
+#[test]
+fn the_alert_rules_pass_their_tests() {
+    let root = match run(Command::new(checkout("tools/fetch-postgresql")).arg("promtool")) {
+        Ok(root) => root,
+        Err(reason) => return say_skipped("the alert rules", &reason),
+    };
+    let mut promtool = Command::new(root + "/usr/bin/promtool");
+    run(promtool.args(["test", "rules"]).arg(checkout("packaging/prometheus/alerts.test.yml")))
+        .expect("passed");
+}
+
+#[test]
+fn systemd_accepts_the_units() {
+    if let Err(reason) = run(Command::new("systemd-analyze").arg("--version")) {
+        return say_skipped("the systemd units", &reason);
+    }
+    let scratch = scratch_dir("units");
+    let units = ["redoubt.service", "redoubt-instance.service", "redoubt-node@.service"].map(|name| {
+        let text = fs::read_to_string(checkout("packaging").join(name)).expect("a unit");
+        assert!(
+            text.contains("\nStartLimitIntervalSec=0\n") && text.contains("\nAfter=network-online.target")
+        );
+        let installed =
+            text.replace("ExecStart=redoubt", &format!("ExecStart={}", redoubt_binary().display()));
+        fs::write(scratch.join(name), installed).expect("written");
+        scratch.join(name)
+    });
+    let output = Command::new("systemd-analyze").arg("verify").args(units).output().expect("it runs");
+    // An unknown key is only a warning.
+    assert!(
+        output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("redoubt"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn the_container_makes_its_directory_with_the_given_arguments() {
+    let (scratch, port) = (scratch_dir("container"), unused_port());
+    std::os::unix::fs::symlink(redoubt_binary(), scratch.join("redoubt")).expect("linked");
+    let (data, mut command) = (scratch.join("data"), Command::new(checkout("packaging/container-start")));
+    command.env("PATH", format!("{}:{}", scratch.display(), std::env::var("PATH").expect("there is a PATH")));
+    command.env("PGDATA", &data).env("POSTGRES_PASSWORD", "secret").args(["-p", &port.to_string()]);
+    command.args(
+        "--processes --segment-pages 4096 -c redoubt.tail_segments=off -cunix_socket_directories=".split(' '),
+    );
+    let server = Server::start_by(command, &data, port);
+    assert_eq!(server.psql("SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL"), "postgres");
+    assert!(!redoubt_conformance::members::status(&data).to_string().contains("\"full\":false"));
+    assert_eq!(server.stop(), Some(0));
+}
+
+#[test]
+fn other_users_can_read_nothing_but_exports() {
+    let mode = |path: &Path| path.metadata().expect("it exists").permissions().mode() & 0o777;
+    let set_mode =
+        |path: &Path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("set");
+    let (scratch, port) = (scratch_dir("modes"), unused_port());
+    let redoubt = || {
+        let mut command = Command::new("sh");
+        command.args(["-c", "umask 0; exec \"$@\"", "sh"]).arg(redoubt_binary()).current_dir(&scratch);
+        command
+    };
+    let start = |name: &str, arguments: &[&str]| {
+        let mut command = redoubt();
+        command.args(Server::command(&scratch.join(name), port, arguments).get_args());
+        Server::start_by(command, &scratch.join(name), port)
+    };
+    fs::create_dir(scratch.join("restored")).expect("made");
+    set_mode(&scratch.join("restored"), 0o755);
+    let server = start("data", &["--processes", "-carchive_mode=on"]);
+    server.psql(&format!("COPY (SELECT 1) TO '{}/export'", scratch.display()));
+    assert_eq!(mode(&scratch.join("export")), 0o644);
+    for words in [
+        "ctl backup create -D data",
+        "restore --from data -D restored",
+        "restore --standby --from data -D standby",
+        "ctl clone clone -D data",
+    ] {
+        run(redoubt().args(words.split(' '))).expect(words);
+    }
+    assert_eq!(server.stop(), Some(0));
+    for (before, after) in [(0o750, 0o750), (0o755, 0o700)] {
+        set_mode(&scratch.join("clone"), before);
+        start("clone", &[]).stop();
+        assert_eq!(mode(&scratch.join("clone")), after);
+    }
+    let find = "data restored standby -perm /077".split(' ');
+    assert_eq!(run(Command::new("find").args(find).current_dir(&scratch)).as_deref(), Ok(""));
+}

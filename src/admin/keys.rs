@@ -1,0 +1,43 @@
+//! Which master keys a directory needs.
+
+use crate::backup::{archiving, cloning};
+use crate::datadir::encryption;
+use crate::datadir::shared_config::{Scope, SharedConfig};
+use crate::datadir::topology::Topology;
+use crate::error::{Context, Result};
+use redoubt_archive::master_keys_in;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The ids of the keys.
+pub(crate) struct KeyStatus {
+    /// That of the directory's data key.
+    pub(crate) own: String,
+    /// Those of the objects that a clone or a standby has from an archive. Rotation does not change them.
+    pub(crate) origin: BTreeSet<String>,
+    /// Those of its archive. Nothing if that is not on this machine, and so was not read.
+    pub(crate) archive: Option<BTreeSet<String>>,
+    pub(crate) is_standby: bool,
+}
+
+impl KeyStatus {
+    pub(crate) fn of(dir: &Path) -> Result<Self> {
+        let own = encryption::master_key_of(dir)?.to_string();
+        let is_standby = matches!(Topology::of(dir)?, Topology::Standby(_));
+        let read = |folder: &Path| {
+            folder.is_dir().then(|| master_keys_in(folder)).transpose().context(folder.display())
+        };
+        let archive = match std::fs::read_to_string(dir.join(archiving::LOCATION_FILE)) {
+            Ok(location) => read(&dir.join(location.trim_end()))?,
+            Err(_) => Some(BTreeSet::new()),
+        };
+        Ok(Self { own, origin: read(&dir.join(cloning::ORIGIN))?.unwrap_or_default(), archive, is_standby })
+    }
+}
+
+/// Puts a directory under the first of the master keys. Members that join its cluster need that one from now on.
+pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
+    encryption::rotate(dir)?;
+    SharedConfig::of(dir)?.synchronise(Scope::Receive)?;
+    KeyStatus::of(dir)
+}

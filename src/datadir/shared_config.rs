@@ -1,0 +1,477 @@
+//! The configuration that belongs to the cluster (`docs/configuration.md`).
+//!
+//! Servers always load the files of their directory. On several machines these are working copies of one record in the metadata
+//! store: a start or a reload publishes their edits, and other members' changes are written into them. On one machine all
+//! instances have the same files, and the record only tells them of reloads.
+
+mod files;
+mod record;
+
+use crate::datadir::config::{self, AUTO_FILE};
+use crate::datadir::joining::Machine;
+use crate::datadir::options::Start;
+use crate::datadir::{directory, encryption, settings};
+use crate::error::{Context, Error, Result};
+use files::{HBA_FILE, MAIN_FILE, SharedFile};
+use record::{Author, DEFAULT, INHERITED, Record, Replica, Step};
+use redoubt_client::{MetadataError, MetadataStore, Placement};
+use redoubt_crypto::MasterKeys;
+use redoubt_session::SystemChange;
+use redoubt_session::settings::Parameter;
+use redoubt_wire::DEFAULT_HBA_FILE;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+/// A failover must not change these, so they are shared even from a command line.
+pub(crate) const ARCHIVE_SETTINGS: [Parameter; 8] = [
+    Parameter::ArchiveMode,
+    Parameter::ArchiveLocation,
+    Parameter::ArchiveBuffers,
+    Parameter::ArchiveHeadLag,
+    Parameter::ArchiveInterval,
+    Parameter::ArchiveRetention,
+    Parameter::ArchiveSize,
+    Parameter::ArchiveTimeout,
+];
+
+const STORE_KEY: &str = "configuration";
+const REPLICA_FILE: &str = "configuration.json";
+/// Well below what etcd takes in one request.
+const MAX_RECORD_BYTES: usize = 512 << 10;
+/// Keys of the record beside those of the files. This one is followed by the number of the member that has reloaded, so that
+/// a later reload does not hide one that was made without the store.
+const RELOAD: &str = "reload/";
+/// The id of the master key, or [`OFF`].
+const ENCRYPTION: &str = "encryption";
+/// Followed by the name of one of [`ARCHIVE_SETTINGS`].
+const COMMAND_LINE: &str = "command line/";
+const OFF: &str = "off";
+/// What a directory joins with.
+const NO_ACCESS: &str = "\
+# The cluster's access rules replace these. If it has none, write them here and reload.
+local all all reject
+host all all all reject
+";
+
+/// How far a synchronisation goes. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    /// The cluster's changes are written to the files.
+    Receive,
+    /// The files' edits are published. If there are any, all instances reload.
+    Edits,
+    /// All instances reload.
+    Reload,
+}
+
+/// Rises with each reload in the cluster.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReloadMark(u128);
+
+/// Something that a directory has otherwise than its cluster.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Difference {
+    what: String,
+    here: Option<String>,
+    cluster: Option<String>,
+}
+
+impl std::fmt::Display for Difference {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [here, cluster] = [&self.here, &self.cluster]
+            .map(|value| value.as_ref().map_or("not set".into(), |value| format!("\"{value}\"")));
+        write!(f, "{} differs: {here} here, {cluster} in the cluster", self.what)
+    }
+}
+
+/// One directory's part in the cluster's configuration.
+pub(crate) struct SharedConfig {
+    start: Start,
+    /// On several machines.
+    member: Option<(Machine, Arc<dyn MetadataStore>)>,
+}
+
+/// Refuses a new member that would not encrypt as the cluster does. The first one decides, and gives it the default rules.
+pub(crate) fn admit(store: &dyn MetadataStore) -> Result<()> {
+    let own = if redoubt_crypto::is_on() { MasterKeys::get()?.current().to_string() } else { OFF.into() };
+    let is_new = !Placement::exists(store)?;
+    let record = update(store, |record| {
+        if is_new && record.0.is_empty() {
+            record.seed(ENCRYPTION, &own, DEFAULT);
+            record.seed(HBA_FILE, DEFAULT_HBA_FILE, DEFAULT);
+        }
+    })?;
+    match record.value(ENCRYPTION) {
+        Some(key) if key == own => Ok(()),
+        Some(OFF) => Err("the cluster is not encrypted, but a master key is set".into()),
+        Some(key) => Err(format!("the cluster is encrypted with master key {key}; REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND must give that first").into()),
+        None => Err(Error::Unavailable("the cluster's configuration is not known yet; start one of its members first".into())),
+    }
+}
+
+/// For a directory that joins: it lets nobody in until it has the cluster's rules.
+pub(crate) fn deny_access(dir: &Path) -> Result<()> {
+    Ok(directory::write_durably(&dir.join(HBA_FILE), NO_ACCESS)?)
+}
+
+/// Makes all that an instance's files say the cluster's configuration, edited or not, and has all instances reload.
+pub(crate) fn publish(dir: &Path) -> Result<()> {
+    let shared = SharedConfig::of(dir)?;
+    if shared.member.as_ref().is_none_or(|(machine, _)| machine.is_node) {
+        return Err("only an instance of a cluster on several machines has files to publish".into());
+    }
+    settings::load_rules(dir, &settings::load_settings(&shared.start, true)?, None, true)?;
+    let files = SharedFile::read_all(dir)?;
+    shared.change(|record, author| {
+        for file in &files {
+            let values = file.values();
+            keys_of(file, &values, record)
+                .iter()
+                .for_each(|key| record.set(key, values.get(key).map(String::as_str), author));
+        }
+        note_reload(record, author);
+    })
+}
+
+/// The archive's settings that some instance of the cluster has on its command line.
+pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
+    let entries = read_replica(dir)?.unwrap_or_default().record.0.into_iter();
+    Ok(entries
+        .filter_map(|(key, entry)| Some((key.strip_prefix(COMMAND_LINE)?.into(), entry.value?)))
+        .collect())
+}
+
+impl SharedConfig {
+    /// For an instance. Nothing is asked yet.
+    pub(crate) fn open(start: &Start) -> Result<Self> {
+        let connect = |machine: Machine| machine.etcd().map(|store| (machine, Arc::new(store) as _));
+        Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
+    }
+
+    /// For a node or a command.
+    pub(crate) fn of(dir: &Path) -> Result<Self> {
+        Self::open(&Start { directory: dir.into(), ..Start::default() })
+    }
+
+    pub(crate) fn spans_machines(&self) -> bool {
+        self.member.is_some()
+    }
+
+    /// Brings the files and the record together. Without the store, edits count here and wait in the replica.
+    pub(crate) fn synchronise(&self, scope: Scope) -> Result<ReloadMark> {
+        if !self.spans_machines() && scope < Scope::Reload {
+            return self.poll();
+        }
+        let stored = self.exchange(|_| ());
+        let record = self.reconcile(stored.as_ref().ok(), scope)?;
+        if let Err(error) =
+            stored.and_then(|stored| if stored == record { Ok(stored) } else { self.exchange(|_| ()) })
+        {
+            tracing::warn!(%error, "the configuration of this directory counts; changes are shared when the metadata store takes them");
+        }
+        Ok(mark_of(&record))
+    }
+
+    /// Receives what has changed, and gives the store what it lacks. One read if neither is the case.
+    pub(crate) fn poll(&self) -> Result<ReloadMark> {
+        let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
+        match &self.member {
+            Some((_, store)) if read(&**store)?.1 != known => {
+                Ok(mark_of(&self.reconcile(Some(&self.exchange(|_| ())?), Scope::Receive)?))
+            }
+            _ => Ok(mark_of(&known)),
+        }
+    }
+
+    /// A shared setting is in the store before this returns.
+    pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> Result<()> {
+        let shared_key = |name: &str| files::key_of(AUTO_FILE, name).filter(|_| self.spans_machines());
+        match *change {
+            SystemChange::Set(name, value) if let Some(key) = shared_key(name) => {
+                config::with_setting("", name, Some(value))?;
+                self.change(|record, author| record.set(&key, Some(value), author))
+            }
+            SystemChange::Reset(name) if let Some(key) = shared_key(name) => {
+                self.change(|record, author| record.set(&key, None, author))
+            }
+            _ => {
+                if self.spans_machines() && matches!(change, SystemChange::ResetAll) {
+                    self.change(|record, author| {
+                        let keys =
+                            Vec::from_iter(record.0.keys().filter(|key| key.starts_with(AUTO_FILE)).cloned());
+                        keys.iter().for_each(|key| record.set(key, None, author));
+                    })?;
+                }
+                let _lock = self.lock()?;
+                Ok(config::alter_system(&self.start.directory, change)?)
+            }
+        }
+    }
+
+    /// Compares with the store. Changes nothing.
+    pub(crate) fn check(&self) -> Result<Vec<Difference>> {
+        let Some((machine, store)) = &self.member else { return Ok(Vec::new()) };
+        machine.registry(&**store)?;
+        self.differences_from(Some(read(&**store)?.1))
+    }
+
+    /// Compares with the record as it was last received.
+    pub(crate) fn differences(&self) -> Result<Vec<Difference>> {
+        self.differences_from(None)
+    }
+
+    fn differences_from(&self, stored: Option<Record>) -> Result<Vec<Difference>> {
+        let Some((machine, _)) = &self.member else { return Ok(Vec::new()) };
+        let Replica { record, arguments, .. } = read_replica(&self.start.directory)?.unwrap_or_default();
+        let (record, mut found) = (stored.unwrap_or(record), Vec::new());
+        let mut compare =
+            |what: &str, here: Option<&String>, cluster: Option<&str>, shown: fn(&str) -> String| {
+                found.push(Difference {
+                    what: what.replace('/', ": "),
+                    here: here.map(|value| shown(value)),
+                    cluster: cluster.map(shown),
+                });
+            };
+        compare(ENCRYPTION, Some(&self.own_encryption()?), record.value(ENCRYPTION), str::to_owned);
+        for file in SharedFile::read_all(&self.start.directory)?.iter().filter(|_| !machine.is_node) {
+            let values = file.values();
+            for key in keys_of(file, &values, &record) {
+                compare(
+                    &key,
+                    values.get(&key),
+                    record.value(&key),
+                    if file.has_settings() { str::to_owned } else { files::rules_in },
+                );
+            }
+        }
+        for (name, value) in &arguments {
+            let keys = [
+                format!("{AUTO_FILE}/{name}"),
+                format!("{MAIN_FILE}/{name}"),
+                format!("{COMMAND_LINE}{name}"),
+            ];
+            compare(
+                &keys[2],
+                Some(value),
+                keys.iter().find_map(|key| record.value(key)).or(Some(OFF).filter(|_| value == OFF)),
+                str::to_owned,
+            );
+        }
+        found.retain(|difference| difference.here != difference.cluster);
+        Ok(found)
+    }
+
+    /// Changes the store, and then the files.
+    fn change(&self, change: impl Fn(&mut Record, Author)) -> Result<()> {
+        let stored = self
+            .exchange(|record| change(record, self.author()))
+            .context("could not change the cluster's configuration")?;
+        self.reconcile(Some(&stored), Scope::Receive).map(drop)
+    }
+
+    /// Merges the replica into the store, with a change. No lock is held, for the store may hang.
+    fn exchange(&self, change: impl Fn(&mut Record)) -> Result<Record> {
+        let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
+        let Some((machine, store)) = &self.member else { return Ok(known) };
+        // An emptied store may hold another cluster by now.
+        machine.registry(&**store)?;
+        update(&**store, |record| {
+            record.merge(&known);
+            change(record);
+        })
+    }
+
+    /// The replica is saved after the files. After a crash between the two, the files agree with the news that comes again.
+    fn reconcile(&self, stored: Option<&Record>, scope: Scope) -> Result<Record> {
+        let (dir, _lock) = (&self.start.directory, self.lock()?);
+        let before = read_replica(dir)?;
+        let mut replica = before.clone().unwrap_or_default();
+        stored.into_iter().for_each(|stored| replica.record.merge(stored));
+        let received = replica.record.clone();
+        if let Some((machine, _)) = &self.member {
+            let files = SharedFile::read_all(dir)?;
+            let settings_load = if machine.is_node {
+                Ok(())
+            } else {
+                settings::load_settings(&self.start, true)
+                    .and_then(|loaded| settings::load_tls(dir, &loaded))
+                    .map(drop)
+            };
+            if before.is_none() {
+                inherit(&mut replica, &files, |file| {
+                    !machine.is_node && file.is_valid(settings_load.is_ok())
+                });
+            }
+            self.note_encryption(&mut replica)?;
+            for file in files {
+                let edited_us = file.is_valid(settings_load.is_ok()).then_some(file.modified_us);
+                self.reconcile_file(&mut replica, file, edited_us, scope)?;
+            }
+            if scope >= Scope::Edits && settings_load.is_ok() {
+                self.note_arguments(&mut replica);
+            }
+        }
+        if scope == Scope::Reload || (scope == Scope::Edits && replica.record != received) {
+            note_reload(&mut replica.record, self.author());
+        }
+        if before.as_ref() != Some(&replica) {
+            encode(&replica.record)?;
+            directory::write_durably(&dir.join(REPLICA_FILE), &serde_json::to_string_pretty(&replica)?)?;
+        }
+        Ok(replica.record)
+    }
+
+    fn reconcile_file(
+        &self,
+        replica: &mut Replica,
+        mut file: SharedFile,
+        edited_us: Option<u64>,
+        scope: Scope,
+    ) -> Result<()> {
+        let (values, mut is_changed) = (file.values(), false);
+        for key in keys_of(&file, &values, &replica.record) {
+            let local = values.get(&key).map(String::as_str);
+            match replica.compare(&key, local, edited_us) {
+                Step::Agree => {}
+                Step::Publish if scope >= Scope::Edits => {
+                    replica.record.set(&key, local, self.author());
+                    tracing::info!("{key} is changed for the whole cluster");
+                }
+                Step::Publish | Step::Keep => continue,
+                Step::Write { loses_own } => {
+                    if loses_own && local != Some(NO_ACCESS) {
+                        let copy = file.back_up()?;
+                        tracing::warn!(
+                            "{key} is replaced by a change of the cluster; the old file is \"{}\"",
+                            copy.display()
+                        );
+                    }
+                    file.set(&key, replica.record.value(&key))?;
+                    is_changed = true;
+                }
+            }
+            replica.agree(&key);
+        }
+        if is_changed { file.save() } else { Ok(()) }
+    }
+
+    /// A cluster with one encrypted member is encrypted, and its key is the one that a member last rotated to.
+    fn note_encryption(&self, replica: &mut Replica) -> Result<()> {
+        let own = self.own_encryption()?;
+        replica.record.seed(ENCRYPTION, &own, if own == OFF { DEFAULT } else { INHERITED });
+        if replica
+            .seen
+            .insert(ENCRYPTION.into(), own.clone())
+            .is_some_and(|before| before != own && own != OFF)
+        {
+            replica.record.set(ENCRYPTION, Some(&own), self.author());
+        }
+        Ok(())
+    }
+
+    /// The first instance that has a setting on its command line shares it, and alone changes or withdraws it.
+    fn note_arguments(&self, replica: &mut Replica) {
+        let (names, author) = (ARCHIVE_SETTINGS.map(|parameter| parameter.definition().name), self.author());
+        let given = self.start.settings.iter().flat_map(|argument| config::parse_argument(argument));
+        replica.arguments = given.map(|given| (given.name.to_ascii_lowercase(), given.value)).collect();
+        replica.arguments.retain(|name, _| names.contains(&name.as_str()));
+        for name in names {
+            let key = format!("{COMMAND_LINE}{name}");
+            let own = replica.arguments.get(name).map(String::as_str).filter(|value| *value != OFF);
+            let is_free =
+                replica.record.0.get(&key).is_none_or(|entry| entry.value.is_none() || entry.by == author.id);
+            if is_free && own != replica.record.value(&key) {
+                replica.record.set(&key, own, author);
+            }
+        }
+    }
+
+    fn own_encryption(&self) -> Result<String> {
+        let dir = &self.start.directory;
+        Ok(if encryption::is_encrypted(dir) {
+            encryption::master_key_of(dir)?.to_string()
+        } else {
+            OFF.into()
+        })
+    }
+
+    fn author(&self) -> Author {
+        let id = self.member.as_ref().map_or(0, |(machine, _)| machine.id);
+        Author { id, now_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64 }
+    }
+
+    /// Keeps other threads and processes from the files.
+    fn lock(&self) -> Result<File> {
+        let lock = File::create(self.start.directory.join("configuration.lock"))?;
+        lock.lock()?;
+        Ok(lock)
+    }
+}
+
+/// Begins a replica. A directory from before the record keeps what its files say, and offers that where the cluster has
+/// nothing better.
+fn inherit(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
+    replica.seen = files.iter().flat_map(SharedFile::values).collect();
+    replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != NO_ACCESS);
+    if !replica.keeps_own {
+        return replica.seen.retain(|key, _| key == HBA_FILE);
+    }
+    for (key, value) in files.iter().filter(|file| offers(file)).flat_map(SharedFile::values) {
+        let is_default = key == HBA_FILE && files::rules_in(&value) == files::rules_in(DEFAULT_HBA_FILE);
+        replica.record.seed(&key, &value, if is_default { DEFAULT } else { INHERITED });
+    }
+}
+
+fn keys_of(file: &SharedFile, values: &BTreeMap<String, String>, record: &Record) -> BTreeSet<String> {
+    values.keys().chain(record.0.keys().filter(|key| file.owns(key))).cloned().collect()
+}
+
+fn mark_of(record: &Record) -> ReloadMark {
+    ReloadMark(
+        record
+            .0
+            .iter()
+            .filter(|(key, _)| key.starts_with(RELOAD))
+            .map(|(_, entry)| u128::from(entry.stamp))
+            .sum(),
+    )
+}
+
+fn note_reload(record: &mut Record, author: Author) {
+    record.set(&format!("{RELOAD}{}", author.id), None, author);
+}
+
+fn read_replica(dir: &Path) -> Result<Option<Replica>> {
+    let path = dir.join(REPLICA_FILE);
+    let read = || -> Result<Replica> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
+    path.exists().then(read).transpose().context(path.display())
+}
+
+fn read(store: &dyn MetadataStore) -> Result<(Option<u64>, Record)> {
+    let Some(stored) = store.read(STORE_KEY)? else { return Ok((None, Record::default())) };
+    Ok((Some(stored.revision), serde_json::from_slice(&stored.value).context("the cluster's configuration")?))
+}
+
+fn encode(record: &Record) -> Result<Vec<u8>> {
+    let bytes = Some(serde_json::to_vec(record)?).filter(|bytes| bytes.len() <= MAX_RECORD_BYTES);
+    Ok(bytes.ok_or(format!("the cluster's configuration is limited to {} kB", MAX_RECORD_BYTES >> 10))?)
+}
+
+fn update(store: &dyn MetadataStore, change: impl Fn(&mut Record)) -> Result<Record> {
+    loop {
+        let (revision, before) = read(store)?;
+        let mut record = before.clone();
+        change(&mut record);
+        if record == before {
+            return Ok(record);
+        }
+        match store.compare_and_set(STORE_KEY, revision, &encode(&record)?) {
+            Err(MetadataError::Conflict) => {}
+            written => return Ok(written.map(|_| record)?),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The configuration files as keys of the record: `FILE/NAME` for a setting, `FILE` for the whole text of access rules.
+
+use crate::datadir::config::{self, AUTO_FILE, Assignment};
+use crate::datadir::directory;
+use crate::error::{Context, Result};
+use redoubt_wire::{HbaRules, IdentMaps};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+use std::{fs, io};
+
+pub(super) const MAIN_FILE: &str = "postgresql.conf";
+pub(super) const HBA_FILE: &str = "pg_hba.conf";
+const IDENT_FILE: &str = "pg_ident.conf";
+
+/// Settings that are never shared.
+const OF_AN_INSTANCE: &[&str] = &[
+    "ident_file",
+    "listen_addresses",
+    "port",
+    "redoubt.console_address",
+    "redoubt.metrics_address",
+    "unix_socket_directories",
+];
+/// Sizes and paths: `postgresql.conf` sets them for its machine, ALTER SYSTEM for all.
+const OF_A_MACHINE: &[&str] = &[
+    "effective_cache_size",
+    "redoubt.column_cache_file_size",
+    "redoubt.data_api_port",
+    "redoubt.file_cache_size",
+    "redoubt.io_method",
+    "redoubt.max_capacity",
+    "redoubt.memory_limit",
+    "redoubt.min_capacity",
+    "redoubt.shards",
+    "redoubt.tsearch_data",
+    "shared_buffers",
+    "ssl_ca_file",
+    "ssl_cert_file",
+    "ssl_crl_file",
+    "ssl_key_file",
+];
+
+/// The key of a setting in a file, if it is shared.
+pub(super) fn key_of(file: &str, name: &str) -> Option<String> {
+    let name = name.to_ascii_lowercase();
+    let is_local = OF_AN_INSTANCE.contains(&&*name) || (file == MAIN_FILE && OF_A_MACHINE.contains(&&*name));
+    (!is_local).then(|| format!("{file}/{name}"))
+}
+
+/// Access rules without their comment lines and spacing.
+pub(super) fn rules_in(text: &str) -> String {
+    let rules = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    rules.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>().join("; ")
+}
+
+/// One file, in memory.
+pub(super) struct SharedFile {
+    name: &'static str,
+    path: PathBuf,
+    text: Option<String>,
+    pub(super) modified_us: u64,
+}
+
+impl SharedFile {
+    pub(super) fn read_all(dir: &Path) -> Result<Vec<Self>> {
+        let read = |name| {
+            let path = dir.join(name);
+            let text = match fs::read_to_string(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                text => Some(text.context(format!("could not read \"{}\"", path.display()))?),
+            };
+            let modified = path.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
+            let modified_us = modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
+            Ok(Self { name, path, text, modified_us })
+        };
+        [HBA_FILE, IDENT_FILE, MAIN_FILE, AUTO_FILE].into_iter().map(read).collect()
+    }
+
+    pub(super) fn has_settings(&self) -> bool {
+        [MAIN_FILE, AUTO_FILE].contains(&self.name)
+    }
+
+    pub(super) fn owns(&self, key: &str) -> bool {
+        match key.split_once('/') {
+            Some((_, name)) => self.has_settings() && key_of(self.name, name).as_deref() == Some(key),
+            None => !self.has_settings() && key == self.name,
+        }
+    }
+
+    /// Settings can only be judged together, so the caller says whether they load.
+    pub(super) fn is_valid(&self, settings_load: bool) -> bool {
+        match self.name {
+            HBA_FILE => self.text.as_deref().is_some_and(|text| HbaRules::parse(text).is_ok()),
+            IDENT_FILE => self.text.as_deref().is_none_or(|text| IdentMaps::parse(text).is_ok()),
+            _ => settings_load,
+        }
+    }
+
+    /// What it says of shared keys.
+    pub(super) fn values(&self) -> BTreeMap<String, String> {
+        if !self.has_settings() {
+            return self.text.iter().map(|text| (self.name.into(), text.clone())).collect();
+        }
+        let assignments = config::lines(self.text.as_deref().unwrap_or_default()).flat_map(|(_, line)| line);
+        assignments
+            .filter_map(|Assignment { name, value }| Some((key_of(self.name, &name)?, value)))
+            .collect()
+    }
+
+    /// Changes a key that it owns. Other settings' lines and comments stay.
+    pub(super) fn set(&mut self, key: &str, value: Option<&str>) -> Result<()> {
+        self.text = match key.split_once('/') {
+            Some((_, name)) => {
+                Some(config::with_setting(self.text.as_deref().unwrap_or_default(), name, value)?)
+            }
+            None => value.map(String::from),
+        };
+        Ok(())
+    }
+
+    /// Copies the file as it is on the disk, and returns where to.
+    pub(super) fn back_up(&self) -> Result<PathBuf> {
+        let copy = self.path.with_extension("conf.replaced");
+        fs::copy(&self.path, &copy).context(copy.display())?;
+        Ok(copy)
+    }
+
+    pub(super) fn save(&self) -> Result<()> {
+        match &self.text {
+            Some(text) => directory::write_durably(&self.path, text),
+            None => fs::remove_file(&self.path),
+        }
+        .context(format!("could not write \"{}\"", self.path.display()))
+    }
+}

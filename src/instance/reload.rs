@@ -1,0 +1,114 @@
+//! Reloads and ALTER SYSTEM, whichever instance of the cluster they were asked of.
+
+use crate::datadir::options::Start;
+use crate::datadir::shared_config::{ARCHIVE_SETTINGS, ReloadMark, Scope, SharedConfig};
+use crate::datadir::{encryption, settings};
+use crate::error::{Error, Result};
+use parking_lot::Mutex;
+use redoubt_session::settings::Parameter;
+use redoubt_session::{Instance, blocking};
+use redoubt_wire::Door;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+struct Reloader {
+    start: Start,
+    door: Arc<Door>,
+    shared: SharedConfig,
+    /// The cluster's last reload that was carried out here. Locked during a reload.
+    done: Mutex<ReloadMark>,
+}
+
+/// Follows the cluster's configuration until the result is dropped. For an instance that serves nobody yet.
+pub(crate) fn start(start: &Start, instance: &Arc<Instance>, door: &Arc<Door>) -> Result<mpsc::Sender<()>> {
+    let shared = SharedConfig::open(start)?;
+    let reloader =
+        Arc::new(Reloader { start: start.clone(), door: door.clone(), shared, done: Mutex::default() });
+    let has_peers = !instance.settings().text(Parameter::InstanceName).is_empty();
+    let (asked, altered, scope) =
+        (reloader.clone(), reloader.clone(), if has_peers { Scope::Reload } else { Scope::Edits });
+    instance.on_reload(move |instance| blocking(|| asked.reload(instance, scope)));
+    instance.on_alter_system(move |change| {
+        blocking(|| altered.shared.alter_system(change)).map_err(|error| error.to_string())
+    });
+    let (running, stopped) = mpsc::channel();
+    if has_peers {
+        // It may have waited long for its role since it read the rules.
+        reloader.load(instance, Scope::Edits);
+        let (instance, thread) =
+            (instance.clone(), std::thread::Builder::new().name("redoubt-config".into()));
+        thread.spawn(move || reloader.follow(&instance, &stopped)).map_err(Error::Threads)?;
+    }
+    Ok(running)
+}
+
+/// A promoted reader archives as the cluster is set to now, and not as it was when the reader started.
+pub(crate) fn adopt_archive_settings(start: &Start, instance: &Instance) {
+    match settings::load_settings(start, true) {
+        Ok(settings) => instance.adopt_start_settings(&settings, &ARCHIVE_SETTINGS),
+        Err(error) => {
+            tracing::error!(%error, "the archive's settings stay as they were at this instance's start")
+        }
+    }
+}
+
+impl Reloader {
+    fn follow(&self, instance: &Instance, stopped: &mpsc::Receiver<()>) {
+        let mut is_failing = false;
+        while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let polled = self.shared.poll();
+            match &polled {
+                Ok(mark) if *mark > *self.done.lock() => self.reload(instance, Scope::Edits),
+                Err(error) if !is_failing => {
+                    tracing::warn!(%error, "changes of the cluster's configuration are not received")
+                }
+                _ => {}
+            }
+            is_failing = polled.is_err();
+            // A reload that has failed is not repeated.
+            let mut done = self.done.lock();
+            *done = std::mem::take(&mut *done).max(polled.unwrap_or_default());
+        }
+    }
+
+    fn reload(&self, instance: &Instance, scope: Scope) {
+        encryption::reload();
+        if self.load(instance, scope) {
+            settings::warn_of_unknown(&instance.settings());
+            tracing::info!("the configuration has been read again");
+        }
+    }
+
+    /// Returns whether the files could be loaded. If not, the settings stay as they were.
+    fn load(&self, instance: &Instance, scope: Scope) -> bool {
+        let mut done = self.done.lock();
+        match self.shared.synchronise(scope) {
+            Ok(mark) => *done = mark,
+            Err(error) => tracing::error!(%error, "the configuration is not shared with the other instances"),
+        }
+        let differences = self.shared.differences().unwrap_or_default();
+        differences.iter().for_each(|difference| tracing::warn!("{difference}; see redoubt ctl config"));
+        let loaded = settings::load_again(&self.start).map(|(settings, rules)| {
+            for parameter in instance.adopt_settings(&settings) {
+                tracing::warn!(parameter, "cannot be changed without restarting the server");
+            }
+            self.door.replace(rules);
+        });
+        if let Err(error) = &loaded {
+            tracing::error!(%error, "the configuration has not been read again");
+            // A slip in one machine's settings must not leave it open to clients that the others refuse.
+            let (dir, tls) = (&self.start.directory, self.door.rules().tls.clone());
+            if self.shared.spans_machines()
+                && let Ok(rules) = settings::load_rules(dir, &instance.settings(), tls, true)
+            {
+                self.door.replace(rules);
+            }
+        }
+        metrics::gauge!("redoubt_configuration_differences")
+            .set((differences.len() + usize::from(loaded.is_err())) as f64);
+        loaded.is_ok()
+    }
+}

@@ -1,0 +1,33 @@
+//! Which master keys the objects in a local folder need. No key is needed to find that out.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+use redoubt_crypto::KeyId;
+
+use crate::store::ENCRYPTED_MAGIC;
+
+/// The ids of the keys, from the header of every object below `folder`. Objects may be deleted meanwhile.
+///
+/// # Errors
+/// When a folder or an object cannot be read.
+pub fn master_keys_in(folder: &Path) -> io::Result<BTreeSet<String>> {
+    let mut ids = BTreeSet::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        match if path.is_dir() { master_keys_in(&path) } else { key_of(&path).map(BTreeSet::from_iter) } {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            found => ids.extend(found?),
+        }
+    }
+    Ok(ids)
+}
+
+fn key_of(object: &Path) -> io::Result<Option<String>> {
+    let mut header = Vec::new();
+    File::open(object)?.take(32).read_to_end(&mut header)?;
+    let after_checksum = header.strip_prefix(ENCRYPTED_MAGIC).and_then(|rest| rest.get(4..));
+    Ok(after_checksum.and_then(KeyId::named_in).map(|id| id.to_string()))
+}
