@@ -193,6 +193,7 @@ impl Core {
         segment_pages: u64,
         transport: Arc<dyn Transport>,
         metadata: Arc<dyn MetadataStore>,
+        changes: Changes,
     ) -> Self {
         let (vdl, floor, groups) = (writer.vdl(), writer.read_floor(), writer.group_count());
         let mut writing = Writing {
@@ -230,7 +231,7 @@ impl Core {
             growing: Mutex::new(()),
             created: Mutex::default(),
             creation_answered: Condvar::new(),
-            changes: Changes::default(),
+            changes,
             segment_pages,
             page_count: AtomicU64::new(groups as u64 * segment_pages),
         }
@@ -395,6 +396,9 @@ impl Core {
         let mut for_writer = false;
         messages.retain(|message| {
             let is_for_writer = !self.take_answer(message);
+            if is_for_writer {
+                self.changes.on_message(message);
+            }
             for_writer |= is_for_writer;
             is_for_writer
         });

@@ -1,103 +1,176 @@
-//! Replacing segments that their nodes have lost, or whose nodes are drained: the
-//! driver of the protocol's replacement machine.
+//! The driver of the protocol's membership machine, for an opener and for a writer.
 //!
-//! A thread of its own looks at an interval, because the steps wait for the metadata store and the way of the data must
-//! not. What a step was, and whether it came about, is in the machine; this only carries it out, once more at every
-//! look.
+//! A writer has a thread for it, because requests wait for the metadata store and the way of the data must not.
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::atomic::AtomicBool;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use redoubt_page::{Lsn, PgId};
+use redoubt_page::PgId;
 use redoubt_protocol::{
-    Address, CreateSegment, Member, Membership, Message, NewSegment, NodeId, Refusal, ReplacementCore,
-    ReplacementState, RequestId, SegmentId, SegmentView, Zone,
+    Address, ChangeReason, ChangeStatus, LayoutAnswer, LayoutRequest, MembershipCore, MembershipOutput,
+    Message, NewSegment, NodeId, NodePool, OpeningCore, RequestId, Zone,
 };
 
-use crate::core::{Core, Writing};
+use crate::core::Core;
 use crate::error::{MetadataError, VolumeError};
-use crate::growth::{change_volume, next_create_request, read_group, read_volume, write_group};
-use crate::metadata::VolumeRecord;
+use crate::growth::{change_volume, read_group, read_volume, write_group};
+use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::placement::Placement;
+use crate::transport::Transport;
+use crate::volume::Volume;
 
-/// How often it is looked whether there is something to do.
+/// The interval of the machine's ticks.
 const LOOK: Duration = Duration::from_millis(250);
+/// How long a node may take to make a segment.
+const PATIENCE_MS: u64 = 10_000;
 
-/// Segments that are moved at a time.
-const MOVES: usize = 4;
+/// Nodes to which there is no connection.
+pub(crate) type Unreachable = HashSet<NodeId>;
 
-/// Changes of membership under way, and what was said about those that cannot be made.
-#[derive(Debug, Default)]
-pub(crate) struct Changes {
-    under_way: Mutex<BTreeMap<PgId, Change>>,
-    /// The nodes that are to hold segments; all, until that has been read.
-    pub(crate) active: Mutex<Option<Vec<(NodeId, Zone)>>>,
-    /// A failure of the metadata store was logged, and nothing has succeeded since.
-    pub(crate) has_complained: AtomicBool,
-}
-
-/// A replacement, and the request to make its segment.
+/// The machine, and what its driver remembers.
 #[derive(Debug)]
-struct Change {
-    core: ReplacementCore,
-    request: RequestId,
-    step: ChangeStep,
+pub(crate) struct Changes {
+    /// Never held during I/O.
+    machine: Mutex<MembershipCore>,
+    /// Held while the metadata store is asked.
+    store_turn: Mutex<StoreTurn>,
+    begun: Instant,
 }
 
-/// What a change of membership waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeStep {
-    /// The node to make the new segment.
-    Creating,
-    /// The metadata store to name the new membership.
-    Naming,
-    /// Write quorums of the old and of the new membership to hold it.
-    Settling,
-    /// The new segment to hold everything that was durable when it joined.
-    Filling,
-}
-
-/// A change of a group's membership under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ChangeStatus {
-    /// The segment that leaves.
-    pub leaving: SegmentId,
-    /// The segment that joins. It counts in no quorum of reads before it holds everything up to its join point.
-    pub joining: SegmentId,
-    /// What was durable when the change began.
-    pub join_point: Lsn,
-    /// What is waited for.
-    pub step: ChangeStep,
+#[derive(Debug, Default)]
+struct StoreTurn {
+    /// A failure of the metadata store was logged, and nothing has succeeded since.
+    has_complained: bool,
+    joined: BTreeMap<NodeId, Zone>,
+    replace_after: Option<Duration>,
 }
 
 impl Changes {
+    /// For the opener that has taken the record's epoch.
+    pub(crate) fn new(record: &VolumeRecord) -> Self {
+        let new = NewSegment {
+            volume: record.volume,
+            segment_pages: record.segment_pages,
+            request: RequestId::new(0),
+        };
+        let machine = Mutex::new(MembershipCore::new(record.volume_epoch, new, PATIENCE_MS));
+        Self { machine, store_turn: Mutex::default(), begun: Instant::now() }
+    }
+
     /// The change of a group, if there is one.
     pub(crate) fn of(&self, pg: PgId) -> Option<ChangeStatus> {
-        let under_way = self.under_way.lock();
-        let change = under_way.get(&pg)?;
-        let core = &change.core;
-        let join_point = core.join_point();
-        Some(ChangeStatus { leaving: core.leaving(), joining: core.joining(), join_point, step: change.step })
+        self.machine.lock().change(pg)
+    }
+
+    pub(crate) fn on_message(&self, message: &Message) {
+        if MembershipCore::wants(message) {
+            self.machine.lock().on_message(message);
+        }
+    }
+
+    /// One tick for an opener. Returns whether a group has got another membership.
+    pub(crate) fn tick_opening(
+        &self,
+        opening: &mut OpeningCore,
+        unreachable: &Unreachable,
+        metadata: &dyn MetadataStore,
+        transport: &dyn Transport,
+    ) -> bool {
+        if opening.is_sealed() {
+            return false;
+        }
+        let active = read_volume(metadata).ok().map(|(record, _)| record.nodes.into_iter().collect());
+        let mut machine = self.machine.lock();
+        machine.set_pool(active.map(|active| NodePool { active, ..NodePool::default() }));
+        machine.observe(self.now_ms(), unreachable.iter().copied());
+        machine.tick_opening(opening);
+        // A writer moves segments between nodes only if it is told to follow the placement.
+        machine.set_pool(None);
+        let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
+        drop(machine);
+        let has_changed = outputs.iter().any(|output| matches!(output, MembershipOutput::Wake(..)));
+        outputs.into_iter().for_each(|output| carry_out(output, transport));
+        self.ask_store(metadata);
+        has_changed
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64
+    }
+
+    /// Carries out the machine's requests, up to the first that fails. Returns whether there were any and none did.
+    fn ask_store(&self, metadata: &dyn MetadataStore) -> bool {
+        let (mut turn, mut has_asked) = (self.store_turn.lock(), false);
+        loop {
+            let Some(request) = self.machine.lock().poll_request() else { return has_asked };
+            let answer = execute(request, metadata);
+            self.machine.lock().on_answer(answer.clone().unwrap_or(LayoutAnswer::Failed));
+            match answer {
+                Ok(_) => (turn.has_complained, has_asked) = (false, true),
+                Err(VolumeError::Metadata(MetadataError::Conflict)) => return false,
+                Err(error) => {
+                    if !std::mem::replace(&mut turn.has_complained, true) {
+                        tracing::warn!(%error, "changes of membership wait");
+                    }
+                    return false;
+                }
+            }
+        }
     }
 }
 
-/// Goes on with what an earlier writer left, and looks from then on, for as long as the volume is used.
-pub(crate) fn start(core: &Arc<Core>) {
-    let mut under_way = core.changes.under_way.lock();
-    let writing = core.writing.lock();
-    for pg in (0..writing.writer.group_count() as u32).map(PgId::new) {
-        let known = writing.writer.membership(pg);
-        if let Some(core) = known.and_then(|known| ReplacementCore::resume(pg, known)) {
-            tracing::info!(%pg, leaving = %core.leaving(), joining = %core.joining(), "a change of membership goes on");
-            let request = next_create_request();
-            under_way.insert(pg, Change { core, request, step: ChangeStep::Settling });
+fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<LayoutAnswer, VolumeError> {
+    match request {
+        LayoutRequest::TakeIdentities { count, at_least } => {
+            let record = change_volume(metadata, |record| {
+                record.next_segment = record.next_segment.max(at_least).saturating_add(count);
+                Ok(())
+            })?;
+            return Ok(LayoutAnswer::Identities(record.next_segment - count..record.next_segment));
+        }
+        LayoutRequest::ReadGroup(pg) => {
+            let stored = read_group(metadata, pg.get())?;
+            return Ok(LayoutAnswer::Group(stored.revision, stored.membership));
+        }
+        LayoutRequest::ReadEpoch => return Ok(LayoutAnswer::Epoch(read_volume(metadata)?.0.volume_epoch)),
+        LayoutRequest::WriteGroup(pg, revision, next) => write_group(metadata, pg, revision, &next)?,
+        LayoutRequest::Activate(node, zone) => {
+            Placement::add(metadata, node, zone)?;
+            tracing::warn!(%node, "a spare storage node becomes active");
+        }
+        LayoutRequest::Deactivate(node) => {
+            Placement::drain(metadata, node)?;
+            tracing::warn!(%node, "a storage node that stays away has been replaced; it is a spare if it returns");
         }
     }
-    drop(writing);
-    drop(under_way);
+    Ok(LayoutAnswer::Written)
+}
+
+fn carry_out(output: MembershipOutput, transport: &dyn Transport) {
+    match output {
+        MembershipOutput::Create(node, create) => transport.send(node, Message::CreateSegment(create)),
+        MembershipOutput::Wake(..) => {}
+        MembershipOutput::Replacing(pg, old, new, ChangeReason::Lost) => tracing::warn!(
+            %pg, node = %old.node, leaving = %old.segment, joining = %new.segment,
+            "a storage node has lost its segment; a new one takes its place"
+        ),
+        MembershipOutput::Replacing(pg, old, new, reason) => {
+            tracing::info!(%pg, from = %old.node, to = %new.node, ?reason, "a segment is moved");
+        }
+        MembershipOutput::Repairing(pg, new) => {
+            let new_on_nodes: Vec<u16> = new.iter().map(|member| member.node.get()).collect();
+            tracing::warn!(%pg, ?new_on_nodes, "a protection group is repaired from its read quorum");
+        }
+        MembershipOutput::Done(pg, membership) => {
+            tracing::info!(%pg, membership_epoch = membership.epoch().get(), "a change of membership is complete");
+        }
+    }
+}
+
+/// Ticks for as long as the volume is used.
+pub(crate) fn start(core: &Arc<Core>) {
     let watched = Arc::downgrade(core);
     let spawned = std::thread::Builder::new().name("redoubt-members".into()).spawn(move || watch(&watched));
     if let Err(error) = spawned {
@@ -105,13 +178,15 @@ pub(crate) fn start(core: &Arc<Core>) {
     }
 }
 
-/// Looks until the volume is dropped or over.
 fn watch(watched: &Weak<Core>) {
     loop {
         match watched.upgrade() {
             Some(core) if core.waiters.ended().is_none() => {
                 core.send_gathered();
-                core.look_after_members();
+                core.tick_members();
+                if core.changes.ask_store(&*core.metadata) {
+                    core.tick_members();
+                }
             }
             _ => return,
         }
@@ -119,261 +194,60 @@ fn watch(watched: &Weak<Core>) {
     }
 }
 
-impl Core {
-    /// Takes every change a step further, and begins those that are needed.
-    fn look_after_members(&self) {
-        let mut under_way = self.changes.under_way.lock();
-        let drained = self.drained_segments();
-        let lost = self.writing.lock().lost_segments();
-        for address in lost.iter().chain(drained.iter().take(MOVES)) {
-            match under_way.get_mut(&address.pg) {
-                // It was lost as well: the change goes back, and another one is begun.
-                Some(change) if change.core.joining() == address.segment => change.core.give_up(),
-                Some(_) => {}
-                None => match self.begin_change(*address, drained.contains(address)) {
-                    Ok(Some(change)) => {
-                        under_way.insert(address.pg, change);
-                    }
-                    Ok(None) => {}
-                    Err(error) => self.complain(&error),
-                },
-            }
-        }
-        for change in under_way.values_mut() {
-            // The old one is back, with everything that it held.
-            let leaving = Address { pg: change.core.pg(), segment: change.core.leaving() };
-            if self.writing.lock().is_ready(leaving) && !drained.contains(&leaving) {
-                change.core.give_up();
-            }
-        }
-        under_way.retain(|_, change| match self.take_step(change) {
-            Ok(is_under_way) => is_under_way,
-            Err(error) => {
-                self.complain(&error);
-                true
-            }
-        });
+impl Volume {
+    /// Names all nodes that have joined the cluster. From the next `follow_placement` on, those without a part in the volume
+    /// take the place of a node that has been away for `replace_after`.
+    pub fn set_spares(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
+        let mut turn = self.core.changes.store_turn.lock();
+        (turn.joined, turn.replace_after) = (joined, replace_after);
     }
+}
 
-    /// Those on nodes that are to hold none.
-    fn drained_segments(&self) -> Vec<Address> {
-        let Some(active) = self.changes.active.lock().clone() else { return Vec::new() };
-        self.segments_outside(&active).into_iter().map(|(address, _)| address).collect()
+impl Core {
+    fn tick_members(&self) {
+        let mut machine = self.changes.machine.lock();
+        let mut writing = self.writing.lock();
+        machine.observe(self.changes.now_ms(), writing.unreachable.iter().copied());
+        machine.tick_writer(&mut writing.writer);
+        let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
+        for output in &outputs {
+            if let MembershipOutput::Wake(pg, membership) | MembershipOutput::Done(pg, membership) = output {
+                writing.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
+                writing.mark(*pg, true);
+            }
+            if let MembershipOutput::Done(pg, membership) = output {
+                let stays = |of: &Address| of.pg != *pg || membership.member(of.segment).is_some();
+                writing.failed.retain(|(address, _)| stays(address));
+            }
+        }
+        drop((writing, machine));
+        if !outputs.is_empty() {
+            outputs.into_iter().for_each(|output| carry_out(output, &*self.transport));
+            self.ring();
+        }
     }
 
     pub(crate) fn follow_placement(&self) -> Result<(), VolumeError> {
+        let turn = self.changes.store_turn.lock();
         let (record, _) = read_volume(&*self.metadata)?;
-        self.check_newest(&record)?;
-        let leaving = self.segments_outside(&record.nodes).into_iter().map(|(_, node)| node).collect();
+        if record.volume_epoch > self.writing.lock().writer.volume_epoch() {
+            return Err(VolumeError::Fenced { by: record.volume_epoch });
+        }
+        let active: BTreeMap<NodeId, Zone> = record.nodes.into_iter().collect();
+        let mut leaving = self.nodes_in_quorums();
+        leaving.retain(|node| !active.contains_key(node));
         Placement::set_leaving(&*self.metadata, &leaving)?;
-        *self.changes.active.lock() = Some(record.nodes);
+        let mut spares = turn.joined.clone();
+        spares.retain(|node, _| !active.contains_key(node) && !leaving.contains(node));
+        let replace_after_ms = turn.replace_after.map(|after| after.as_millis() as u64);
+        self.changes.machine.lock().set_pool(Some(NodePool { active, spares, replace_after_ms }));
         Ok(())
     }
 
     /// By the memberships that are in force.
-    fn segments_outside(&self, active: &[(NodeId, Zone)]) -> Vec<(Address, NodeId)> {
+    fn nodes_in_quorums(&self) -> BTreeSet<NodeId> {
         let writer = &self.writing.lock().writer;
-        let mut drained = Vec::new();
-        for pg in (0..writer.group_count() as u32).map(PgId::new) {
-            let members = writer.membership(pg).into_iter().flat_map(|membership| membership.members());
-            let members = members.filter(|member| !active.contains(&(member.node, member.zone)));
-            drained.extend(members.map(|member| (Address { pg, segment: member.segment }, member.node)));
-        }
-        drained
-    }
-
-    /// The emptiest node of a zone that is reachable and has no segment of this group.
-    fn destination(&self, zone: Zone, membership: &Membership) -> Result<Option<NodeId>, VolumeError> {
-        let mut nodes = Placement::read(&*self.metadata)?.emptiest(zone).into_iter();
-        let writing = self.writing.lock();
-        Ok(nodes.find(|node| {
-            !writing.unreachable.contains(node)
-                && membership.members().iter().all(|member| member.node != *node)
-        }))
-    }
-
-    /// Says once that the metadata store does not serve; it is tried again at every look.
-    fn complain(&self, error: &VolumeError) {
-        let said = self.changes.has_complained.swap(true, std::sync::atomic::Ordering::Relaxed);
-        // Another process changing the same key is nothing to complain about: it is looked at again.
-        if !said && *error != VolumeError::Metadata(MetadataError::Conflict) {
-            tracing::warn!(%error, "a change of membership waits");
-        }
-    }
-
-    /// Begins to replace a segment, on another node if its own is drained. Nothing when the metadata store names another
-    /// membership than this writer's: a writer that is over has named that one, and the next opening goes on with it.
-    fn begin_change(&self, lost: Address, is_drained: bool) -> Result<Option<Change>, VolumeError> {
-        let stored = read_group(&*self.metadata, lost.pg.get())?;
-        let Some(member) = stored.membership.member(lost.segment).copied() else { return Ok(None) };
-        let known = self.writing.lock().writer.membership(lost.pg).map(|known| known.epoch());
-        if known != Some(stored.membership.epoch()) {
-            return Ok(None);
-        }
-        let node =
-            if is_drained { self.destination(member.zone, &stored.membership)? } else { Some(member.node) };
-        let Some(node) = node else { return Ok(None) };
-        let record = self.take_segment_number()?;
-        let segment = SegmentId::new(record.next_segment - 1);
-        let joining = Member { segment, node, ..member };
-        let request = next_create_request();
-        let new = NewSegment { volume: record.volume, segment_pages: record.segment_pages, request };
-        let mut writing = self.writing.lock();
-        // It may have been found in the meantime: a node that was starting, say.
-        if !is_drained && !writing.lost_segments().contains(&lost) {
-            return Ok(None);
-        }
-        let begun = ReplacementCore::begin(&mut writing.writer, lost.pg, lost.segment, joining, new);
-        drop(writing);
-        match begun {
-            Ok(core) if is_drained => {
-                tracing::info!(pg = %lost.pg, from = %member.node, to = %node, "a segment is moved");
-                Ok(Some(Change { core, request, step: ChangeStep::Creating }))
-            }
-            Ok(core) => {
-                tracing::warn!(
-                    pg = %lost.pg, node = %member.node, leaving = %lost.segment, joining = %segment,
-                    "a storage node has lost its segment; a new one takes its place"
-                );
-                Ok(Some(Change { core, request, step: ChangeStep::Creating }))
-            }
-            Err(error) => {
-                tracing::error!(pg = %lost.pg, leaving = %lost.segment, %error, "a segment cannot be replaced");
-                Ok(None)
-            }
-        }
-    }
-
-    /// Takes an identity that nobody had, and makes sure that this writer is still the newest.
-    fn take_segment_number(&self) -> Result<VolumeRecord, VolumeError> {
-        change_volume(&*self.metadata, |record| self.check_newest(record).map(|()| record.next_segment += 1))
-    }
-
-    fn check_newest(&self, record: &VolumeRecord) -> Result<(), VolumeError> {
-        let own = self.writing.lock().writer.volume_epoch();
-        match record.volume_epoch > own {
-            true => Err(VolumeError::Fenced { by: record.volume_epoch }),
-            false => Ok(()),
-        }
-    }
-
-    /// Carries out one step. Returns whether the change goes on.
-    fn take_step(&self, change: &mut Change) -> Result<bool, VolumeError> {
-        self.note_created(change);
-        let pg = change.core.pg();
-        let next = change.core.next_step(&mut self.writing.lock().writer);
-        let next = match next {
-            Ok(next) => next,
-            Err(error) => {
-                tracing::error!(%pg, %error, "a change of membership cannot go on");
-                return Ok(false);
-            }
-        };
-        match next {
-            ReplacementState::Create(create) => {
-                change.step = ChangeStep::Creating;
-                self.send_create(*create);
-            }
-            ReplacementState::Name(membership) => {
-                change.step = ChangeStep::Naming;
-                self.name(change, &membership)?;
-            }
-            ReplacementState::Install(membership) => {
-                change.step = ChangeStep::Settling;
-                let mut writing = self.writing.lock();
-                writing.writer.change_membership(pg, Arc::clone(&membership));
-                writing.connect_new(pg, &membership);
-                drop(writing);
-                self.ring();
-            }
-            ReplacementState::Settling => change.step = ChangeStep::Settling,
-            ReplacementState::Filling => change.step = ChangeStep::Filling,
-            ReplacementState::Done(membership) => {
-                let (leaving, joining) = (change.core.leaving(), change.core.joining());
-                let is_replaced = membership.member(joining).is_some();
-                tracing::info!(
-                    %pg, %leaving, %joining, is_replaced, membership_epoch = membership.epoch().get(),
-                    "a change of membership is complete"
-                );
-                self.created.lock().remove(&change.request);
-                self.writing.lock().forget_those_without(pg, &membership);
-                return Ok(false);
-            }
-            ReplacementState::Overtaken => {
-                tracing::warn!(%pg, "a change of membership was given up");
-                self.created.lock().remove(&change.request);
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// The node may have said that the new segment exists.
-    fn note_created(&self, change: &mut Change) {
-        let answer = self.created.lock().get(&change.request).copied().flatten();
-        if let Some(status) = answer {
-            change.core.on_created(&status);
-        }
-    }
-
-    fn send_create(&self, create: CreateSegment) {
-        let node = create.membership.member(create.to.segment).map(|member| member.node);
-        let node = node.expect("a segment joins a membership that it is a member of");
-        let is_reachable = !self.writing.lock().unreachable.contains(&node);
-        if is_reachable {
-            self.transport.send(node, Message::CreateSegment(Box::new(create)));
-        }
-    }
-
-    /// Puts the next membership in the place of the one before.
-    fn name(&self, change: &mut Change, next: &Arc<Membership>) -> Result<(), VolumeError> {
-        let (record, _) = read_volume(&*self.metadata)?;
-        self.check_newest(&record)?;
-        let stored = read_group(&*self.metadata, change.core.pg().get())?;
-        if *stored.membership == **next {
-            // It was done before, and the answer lost.
-            change.core.on_named();
-        } else if stored.membership.epoch().next() == next.epoch() {
-            write_group(&*self.metadata, change.core.pg(), stored.revision, next)?;
-            change.core.on_named();
-        } else {
-            change.core.on_overtaken();
-        }
-        self.changes.has_complained.store(false, std::sync::atomic::Ordering::Relaxed);
-        Ok(())
+        let groups = (0_u32..).map(PgId::new).map_while(|pg| writer.membership(pg));
+        groups.flat_map(|membership| membership.members()).map(|member| member.node).collect()
     }
 }
-
-impl Writing {
-    /// Segments whose nodes have said that they do not know them, and not otherwise since.
-    fn lost_segments(&self) -> Vec<Address> {
-        let failed = self.failed.iter().filter(|(_, reason)| *reason == Refusal::UnknownSegment);
-        failed.map(|(address, _)| *address).filter(|address| !self.is_ready(*address)).collect()
-    }
-
-    /// Whether a segment takes records.
-    fn is_ready(&self, address: Address) -> bool {
-        let mut views = self.writer.segments(address.pg);
-        views.any(|view: SegmentView| view.segment == address.segment && view.ready)
-    }
-
-    /// Connects segments that a membership has brought.
-    fn connect_new(&mut self, pg: PgId, membership: &Membership) {
-        for member in membership.members() {
-            let is_new = self.nodes.insert(member.segment, member.node).is_none();
-            if is_new && !self.unreachable.contains(&member.node) {
-                self.writer.on_connected(Address { pg, segment: member.segment });
-            }
-        }
-        self.mark(pg, true);
-    }
-
-    /// Forgets what is known of segments that are members no more.
-    fn forget_those_without(&mut self, pg: PgId, membership: &Membership) {
-        let is_gone = |address: &Address| address.pg == pg && membership.member(address.segment).is_none();
-        self.failed.retain(|(address, _)| !is_gone(address));
-    }
-}
-
-/// Nodes to which there is no connection.
-pub(crate) type Unreachable = HashSet<NodeId>;

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use redoubt_page::{Lsn, VolumeEpoch};
 use redoubt_protocol::{
-    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, VoidedRange, VolumeGeometry, VolumeId,
-    WriterCore, Zone,
+    History, Message, NodeId, OpeningCore, OpeningState, SegmentId, Undecided, VoidedRange, VolumeGeometry,
+    VolumeId, WriterCore, Zone,
 };
 
 use crate::core::Core;
 use crate::error::{MetadataError, OpenError, VolumeError};
 use crate::growth::{create_messages, name_group, plan_group, read_groups, read_volume};
-use crate::membership;
+use crate::membership::{self, Changes};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 use crate::read_only::ReadOnlyVolume;
 use crate::transport::{Load, Transport};
@@ -229,18 +229,14 @@ impl Volume {
         if memberships.is_empty() {
             return Err(OpenError::Absent);
         }
-        let nodes: HashMap<SegmentId, NodeId> = memberships
-            .iter()
-            .flat_map(|membership| membership.members())
-            .map(|member| (member.segment, member.node))
-            .collect();
+        let changes = Changes::new(&record);
         let mut opening = OpeningCore::start(record.volume_epoch, record.allocation_limit, memberships);
-        run_opening(&mut opening, &nodes, &*transport, receiver)?;
+        run_opening(&mut opening, &changes, &*metadata, &*transport, receiver)?;
         let geometry = VolumeGeometry::new(record.segment_pages)
             .ok_or_else(|| MetadataError::Damaged("the volume's segments have no pages".into()))?;
         let start = opening.writer_start(geometry, options.max_unacked_bytes, options.max_straggler_bytes);
         let writer = WriterCore::open(start.expect("the opening is done"));
-        let core = Arc::new(Core::new(writer, record.segment_pages, transport, metadata));
+        let core = Arc::new(Core::new(writer, record.segment_pages, transport, metadata, changes));
         if receiver.shared.core.set(Arc::clone(&core)).is_err() {
             panic!("a receiver serves one volume");
         }
@@ -303,11 +299,13 @@ fn take_epoch(metadata: &dyn MetadataStore) -> Result<VolumeRecord, OpenError> {
 /// Carries the opening machine's messages until it is done.
 fn run_opening(
     opening: &mut OpeningCore,
-    nodes: &HashMap<SegmentId, NodeId>,
+    changes: &Changes,
+    metadata: &dyn MetadataStore,
     transport: &dyn Transport,
     receiver: &Receiver,
 ) -> Result<(), OpenError> {
     let mut headway = headway::Headway::new(Instant::now());
+    let mut nodes = nodes_of(opening);
     let mut next_tick = Instant::now() + TICK;
     loop {
         while let Some((to, message)) = opening.poll_output() {
@@ -318,23 +316,53 @@ fn run_opening(
         match opening.state() {
             OpeningState::Open => return Ok(()),
             OpeningState::Fenced(by) => return Err(OpenError::Overtaken { by: *by }),
+            // The next tick adopts it.
+            OpeningState::Stuck(Undecided::NewerMembership(_)) => {}
             OpeningState::Stuck(undecided) => return Err(undecided.clone().into()),
             OpeningState::Sealing | OpeningState::Copying | OpeningState::Voiding => {}
         }
         if receiver.failure().is_some() || headway.moved_at.elapsed() >= GIVE_UP_AFTER {
-            return Err(unavailable(receiver, &format!("recovery stands at {:?}", opening.state())));
+            return Err(unavailable(receiver, &describe_standstill(opening)));
         }
         match receiver.next(next_tick) {
             Some(message) => {
                 headway.note(&message, Instant::now());
+                changes.on_message(&message);
                 opening.on_message(&message);
             }
             None => {
                 opening.on_tick();
+                let unreachable = receiver.shared.unreachable.lock().clone();
+                if changes.tick_opening(opening, &unreachable, metadata, transport) {
+                    (nodes, headway.moved_at) = (nodes_of(opening), Instant::now());
+                }
                 next_tick = Instant::now() + TICK;
             }
         }
     }
+}
+
+fn nodes_of(opening: &OpeningCore) -> HashMap<SegmentId, NodeId> {
+    let members = opening.reports().into_iter().flat_map(|group| group.membership.members());
+    members.map(|member| (member.segment, member.node)).collect()
+}
+
+/// What an opening waits for, and what the operator can do about it.
+fn describe_standstill(opening: &OpeningCore) -> String {
+    let Some((pg, group)) = opening.short_groups().next() else {
+        return format!("recovery stands at {:?}", opening.state());
+    };
+    let votes = |segment| group.reports.iter().any(|r| r.from.segment == segment && r.joined && r.is_sound());
+    let missing = group.membership.members().iter().filter(|member| !votes(member.segment));
+    let missing: Vec<String> = missing.map(|member| member.node.to_string()).collect();
+    let remedy = match group.membership.read().is_met(votes) {
+        true => "start them with empty disks, or add other nodes and drain these (redoubt ctl node)",
+        false => "restore a backup, or see redoubt salvage",
+    };
+    format!(
+        "recovery stands at Sealing: protection group {pg} lacks its segments on nodes {}; if they are lost for good, {remedy}",
+        missing.join(", ")
+    )
 }
 
 fn unavailable(receiver: &Receiver, what: &str) -> OpenError {

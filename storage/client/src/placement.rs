@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use redoubt_protocol::{NodeId, Zone};
+use redoubt_protocol::{NodeId, SEGMENTS_PER_ZONE, Zone};
 
 use crate::error::{MetadataError, VolumeError};
 use crate::growth::{change_volume, read_groups};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
-
-/// Segments of a protection group in each zone.
-pub const SEGMENTS_PER_ZONE: usize = 2;
 
 /// The drained nodes that the writer still counts in a quorum, two bytes each. A membership is named in the metadata store
 /// before it is in force, so the groups' keys alone would let a node go too early.
@@ -22,6 +19,8 @@ pub struct Placement {
     pub nodes: Vec<(NodeId, Zone)>,
     /// How many each node holds that is needed. Zero: the change that takes its last one away is not in force yet.
     pub segments: BTreeMap<NodeId, usize>,
+    /// How many of those are full.
+    pub full_segments: BTreeMap<NodeId, usize>,
 }
 
 impl Placement {
@@ -42,15 +41,19 @@ impl Placement {
     pub fn read(metadata: &dyn MetadataStore) -> Result<Self, MetadataError> {
         let Some(stored) = metadata.read(VOLUME_KEY)? else { return Ok(Self::default()) };
         let (record, mut segments) = (VolumeRecord::decode(&stored.value)?, BTreeMap::new());
-        for member in read_groups(metadata, record.groups)?.iter().flat_map(|group| group.members()) {
-            *segments.entry(member.node).or_default() += 1;
+        let mut full_segments = BTreeMap::new();
+        for group in read_groups(metadata, record.groups)? {
+            for member in group.members() {
+                *segments.entry(member.node).or_default() += 1;
+                *full_segments.entry(member.node).or_default() += usize::from(group.is_full(member.segment));
+            }
         }
         // After the groups: a node is entered there before its first segment moves.
         let leaving = metadata.read(LEAVING_KEY)?.map(|stored| stored.value).unwrap_or_default();
         for node in leaving.as_chunks().0 {
             segments.entry(NodeId::new(u16::from_le_bytes(*node))).or_default();
         }
-        Ok(Self { nodes: record.nodes, segments })
+        Ok(Self { nodes: record.nodes, segments, full_segments })
     }
 
     /// The writer says which drained nodes it still needs.
@@ -99,19 +102,24 @@ impl Placement {
     }
 
     /// The nodes of a zone, the emptiest first.
-    pub(crate) fn emptiest(&self, zone: Zone) -> Vec<NodeId> {
+    fn emptiest(&self, zone: Zone) -> Vec<NodeId> {
         let mut nodes: Vec<_> =
             self.nodes.iter().filter(|(_, of)| *of == zone).map(|(node, _)| *node).collect();
         nodes.sort_by_key(|node| self.segments.get(node));
         nodes
     }
 
-    /// Where a new group goes.
+    /// Where a new group goes. The first node of each zone gets the full segment: in a zone of two always the same, in a
+    /// larger one the node that has fewer.
     pub(crate) fn for_new_group(&self) -> Vec<(NodeId, Zone)> {
         let is_chosen = |(node, zone): &(NodeId, Zone)| {
             self.emptiest(*zone).iter().take(SEGMENTS_PER_ZONE).any(|n| n == node)
         };
-        self.nodes.iter().copied().filter(is_chosen).collect()
+        let mut chosen: Vec<_> = self.nodes.iter().copied().filter(is_chosen).collect();
+        chosen.sort_by_key(|(node, zone)| {
+            self.full_segments.get(node).filter(|_| self.emptiest(*zone).len() > SEGMENTS_PER_ZONE)
+        });
+        chosen
     }
 }
 
@@ -125,7 +133,7 @@ mod tests {
             let nodes = [(1, 0), (2, 0), (3, 1), (4, 1), (5, 0)]
                 .map(|(node, zone)| (NodeId::new(node), Zone::new(zone)));
             let segments = held.iter().map(|(node, count)| (NodeId::new(*node), *count)).collect();
-            let chosen = Placement { nodes: nodes.into(), segments }.for_new_group();
+            let chosen = Placement { nodes: nodes.into(), segments, ..Placement::default() }.for_new_group();
             assert!(chosen.iter().map(|(node, _)| node.get()).eq(expect), "{held:?}: {chosen:?}");
         };
         check(&[], [1, 2, 3, 4]);

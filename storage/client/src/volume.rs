@@ -5,12 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redoubt_page::{Lsn, Op, OpsBuf, PAGE_BYTES, Page, PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{Address, Budget, NewRecord, NodeId, SegmentView};
+use redoubt_protocol::{Address, Budget, ChangeStatus, NewRecord, NodeId, SegmentView};
 
 use crate::core::Core;
 use crate::error::VolumeError;
 use crate::following::Follower;
-use crate::membership::ChangeStatus;
 use crate::ranges::{self, Filtering};
 use crate::reads::Source;
 

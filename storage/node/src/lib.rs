@@ -20,4 +20,4 @@ pub use error::ShardError;
 pub use inbox::{Cargo, Counters, Outbound, ShardHandle};
 pub use inspect::Inspector;
 pub use placement::{MAX_SHARDS, Placement};
-pub use shard::{Shard, ShardIdentity, ShardOptions};
+pub use shard::{Remains, Salvage, SalvageError, Shard, ShardIdentity, ShardOptions};

@@ -20,6 +20,7 @@ mod pending;
 mod ranges;
 mod read_loop;
 mod repair;
+mod salvage;
 mod scrub;
 mod shedding;
 mod starting_over;
@@ -46,6 +47,7 @@ use crate::signal::Signal;
 
 pub use create::ShardIdentity;
 pub(crate) use open::{Remembered, remember};
+pub use salvage::{Remains, Salvage, SalvageError};
 
 /// How a shard works. What is fixed when it is made is in its identity.
 #[derive(Clone, Copy, Debug)]

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use redoubt_page::{Lsn, MembershipEpoch, PageId, PgId};
 
+use crate::history::History;
 use crate::ids::{NodeId, SegmentId, Zone};
 use crate::quorum::{QuorumError, QuorumSet, overlaps};
 
@@ -54,6 +55,15 @@ pub struct Member {
     /// The PGCL when the segment joined. Until its SCL has reached this once, it counts in no read, seal or
     /// recovery quorum. Zero for a founding member.
     pub join_point: Lsn,
+}
+
+impl Member {
+    /// Whether an SCL covers everything up to the join point. That may be no record: the group was empty, or a recovery has voided
+    /// it. Then it takes `durable` to tell, a VDL and the group's last record at or below it.
+    pub(crate) fn is_filled(&self, scl: Lsn, history: &History, durable: Option<(Lsn, Lsn)>) -> bool {
+        scl >= self.join_point
+            || durable.is_some_and(|(vdl, pg_tail)| vdl >= history.clipped(self.join_point) && scl >= pg_tail)
+    }
 }
 
 /// A write and a read quorum that belong together: one set of segments under consideration.
@@ -218,6 +228,24 @@ impl Membership {
         if !overlaps(&next.read, &self.write, &[])? {
             return Err(QuorumError::ReadMissesWrite);
         }
+        Ok(next)
+    }
+
+    /// The membership after a repair: one of this one's alternatives, with new members in the places of some segments.
+    pub(crate) fn repaired(
+        &self,
+        epoch: MembershipEpoch,
+        kept: &QuorumPair,
+        swaps: &[(SegmentId, Member)],
+    ) -> Result<Membership, QuorumError> {
+        let pair = swaps.iter().fold(kept.clone(), |pair, (old, new)| QuorumPair {
+            write: pair.write.substituted(*old, new.segment),
+            read: pair.read.substituted(*old, new.segment),
+        });
+        let all = self.members.iter().chain(swaps.iter().map(|(_, new)| new));
+        let members = all.filter(|member| pair.write.names(member.segment)).copied().collect();
+        let next = Membership::new(epoch, members, alloc::vec![pair])?;
+        next.check_reads_see(&self.write)?;
         Ok(next)
     }
 

@@ -20,6 +20,7 @@ mod history;
 mod ids;
 mod lease;
 mod links;
+mod membership;
 mod message;
 mod opening;
 mod planted;
@@ -43,6 +44,10 @@ pub use geometry::{Member, Membership, QuorumPair, VolumeGeometry};
 pub use history::{History, HistoryError, MAX_VOIDED_RANGES, VoidedRange};
 pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, VolumeId, Zone};
 pub use lease::{Appointment, LeaseCore, usable_lease_ms};
+pub use membership::{
+    ChangeReason, ChangeStatus, ChangeStep, LayoutAnswer, LayoutRequest, MembershipCore, MembershipOutput,
+    NodePool, SEGMENTS_PER_ZONE,
+};
 pub use message::*;
 pub use opening::{OpeningCore, OpeningState};
 pub use planted::Planted;

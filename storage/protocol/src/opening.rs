@@ -4,10 +4,12 @@
 //! carries messages; everything else is decided here and in `recovery`. Every message is idempotent and is
 //! sent again by `on_tick` until it is answered.
 
+mod sealing;
+
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use redoubt_page::{Lsn, PgId, VolumeEpoch};
+use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 
 use crate::geometry::{Membership, VolumeGeometry};
 use crate::ids::{RequestId, SegmentId};
@@ -38,7 +40,7 @@ pub enum OpeningState {
     Open,
     /// A newer epoch exists: another opener has overtaken this one.
     Fenced(VolumeEpoch),
-    /// Nothing can be decided on these reports; `NewerMembership` means to start again with it.
+    /// Nothing can be decided on these reports; `MembershipCore::tick_opening` resolves `NewerMembership`.
     Stuck(Undecided),
 }
 
@@ -50,6 +52,7 @@ struct Candidate {
     scl: Option<Lsn>,
     /// The epoch of its history.
     history_epoch: VolumeEpoch,
+    membership_epoch: MembershipEpoch,
     clean: bool,
     /// Whether a copy to it is under way since the last tick.
     busy: bool,
@@ -71,6 +74,8 @@ pub struct OpeningCore {
     groups: Vec<Group>,
     state: OpeningState,
     decision: Option<Decision>,
+    is_sealed: bool,
+    is_held: bool,
     /// Which segment the records asked for with a request are to be sent to.
     copies: BTreeMap<RequestId, Address>,
     next_request: u64,
@@ -101,6 +106,8 @@ impl OpeningCore {
             groups: groups.collect(),
             state: OpeningState::Sealing,
             decision: None,
+            is_sealed: false,
+            is_held: false,
             copies: BTreeMap::new(),
             next_request: 1,
             ticks: 0,
@@ -143,6 +150,8 @@ impl OpeningCore {
         self.ticks += 1;
         if self.state == OpeningState::Sealing {
             self.try_decide();
+        } else if self.state == OpeningState::Copying && !self.is_sealed {
+            self.go_on_copying();
         }
         for candidate in self.groups.iter_mut().flat_map(|g| &mut g.candidates) {
             candidate.patience = candidate.patience.saturating_sub(1);
@@ -157,6 +166,7 @@ impl OpeningCore {
         match message {
             Message::SealReport(report) => self.on_report(report),
             Message::HistoryWritten(written) => self.on_history_written(written),
+            Message::MembershipWritten(written) => self.on_membership_written(written),
             Message::Records(records) => self.on_records(records),
             Message::AppendAck(ack) => self.on_copied(ack),
             Message::Refused(refused) => self.on_refused(refused),
@@ -223,7 +233,8 @@ impl OpeningCore {
         }
         let Some(candidate) = group.candidate(report.from.segment) else { return };
         candidate.history_epoch = report.history.epoch();
-        candidate.clean = report.clean;
+        candidate.membership_epoch = report.membership.epoch();
+        candidate.clean = report.is_sound();
         candidate.scl = base.and_then(|base| live_scl(report, &base));
         group.reports.reports.push(report.clone());
         match self.state {
@@ -255,6 +266,9 @@ impl OpeningCore {
     }
 
     fn go_on_copying(&mut self) {
+        if !self.try_end_sealing() {
+            return;
+        }
         let Some(decision) = &self.decision else { return };
         let copied = self.groups.iter().zip(&decision.tails).all(|(g, tail)| g.is_copied(*tail));
         if self.state == OpeningState::Copying && copied {
@@ -268,6 +282,10 @@ impl OpeningCore {
     fn send_missing(&mut self) {
         match self.state {
             OpeningState::Sealing => self.send_seals(),
+            OpeningState::Copying if !self.is_sealed => {
+                self.send_seals();
+                self.send_memberships();
+            }
             OpeningState::Copying => self.send_copies(),
             OpeningState::Voiding => self.send_histories(),
             OpeningState::Open | OpeningState::Fenced(_) | OpeningState::Stuck(_) => {}
@@ -461,6 +479,7 @@ impl Candidate {
             segment,
             scl: None,
             history_epoch: VolumeEpoch::ZERO,
+            membership_epoch: MembershipEpoch::default(),
             clean: false,
             busy: false,
             patience: 0,

@@ -48,6 +48,18 @@ pub enum Planted {
     ShedForOne,
     /// A tail goes on using its images after it has shed records.
     ImagesUsedAfterShedding,
+    /// The new segments of a repair vote before they hold anything.
+    RepairedVoteAtOnce,
+    /// A repair gives segments up although no read quorum is left.
+    RepairFromTooFew,
+    /// An opener repairs without segments that are merely silent.
+    SilenceTakenForLoss,
+    /// An opener keeps the metadata store's membership although segments report a newer one.
+    StoreBelieved,
+    /// A membership is installed although the request to name it has timed out.
+    TimeoutTakenForNamed,
+    /// A writer names and installs memberships after another has taken a newer epoch.
+    DeposedNames,
     /// A reader lets its pages be seen between the records of a mini-transaction.
     HalfMtrShown,
     /// A reader takes records that are not durable.

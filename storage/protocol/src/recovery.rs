@@ -52,7 +52,7 @@ pub enum Undecided {
     /// Too few clean voters of this group have reported.
     #[error("protection group {0} has too few clean reports")]
     TooFewReports(PgId),
-    /// A segment holds a newer membership than the recovery's: read the metadata store and start again.
+    /// A segment holds a newer membership than the recovery's: `MembershipCore` has the opener adopt it.
     #[error("protection group {0} has a newer membership than recovery started with")]
     NewerMembership(PgId),
     /// The reports contradict each other or themselves; nothing may be written on their word.
@@ -119,10 +119,17 @@ fn numbered(groups: &[GroupReports]) -> impl Iterator<Item = (PgId, &GroupReport
 }
 
 /// The reports that count: of members that have reached their join point and can read back what they hold.
-fn voters(group: &GroupReports, bugs: Bugs) -> impl Iterator<Item = &SealReport> {
+pub(crate) fn voters(group: &GroupReports, bugs: Bugs) -> impl Iterator<Item = &SealReport> {
     let is_member = |r: &&SealReport| group.membership.member(r.from.segment).is_some();
     let joined = move |r: &&SealReport| r.joined || bugs.has(Planted::JoinerCountsEarly);
-    group.reports.iter().filter(is_member).filter(joined).filter(|r| r.clean)
+    group.reports.iter().filter(is_member).filter(joined).filter(|r| r.is_sound())
+}
+
+impl SealReport {
+    /// Whether the segment can read back what it reports: it is neither damaged nor retired.
+    pub fn is_sound(&self) -> bool {
+        self.clean && self.membership.member(self.from.segment).is_some()
+    }
 }
 
 /// Whether enough have reported for this group: a read quorum of voters, and for group 0 promises of a
@@ -131,7 +138,9 @@ fn check_group(pg: PgId, group: &GroupReports, epoch: VolumeEpoch, bugs: Bugs) -
     if group.reports.iter().any(|r| r.volume_epoch != epoch || r.from.pg != pg) {
         return Err(Undecided::Contradiction(pg));
     }
-    if group.reports.iter().any(|r| r.membership.epoch() > group.membership.epoch()) {
+    if group.reports.iter().any(|r| r.membership.epoch() > group.membership.epoch())
+        && !bugs.has(Planted::StoreBelieved)
+    {
         return Err(Undecided::NewerMembership(pg));
     }
     let votes = |s: SegmentId| voters(group, bugs).any(|r| r.from.segment == s);

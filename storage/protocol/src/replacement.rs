@@ -140,7 +140,7 @@ impl ReplacementCore {
         self.target.member(self.joining).map_or(Lsn::ZERO, |member| member.join_point)
     }
 
-    /// The segment that was to leave is back: the change is taken back, if it is not complete before.
+    /// The change is taken back, if it is not complete before.
     pub fn give_up(&mut self) {
         self.gives_up = true;
     }
@@ -212,8 +212,6 @@ impl ReplacementCore {
 
     /// Whether the joining segment holds all that was durable when it joined (rule 8).
     fn is_complete(&self, writer: &WriterCore) -> bool {
-        let Some(member) = self.target.member(self.joining) else { return false };
-        let holds = |scl| scl >= member.join_point;
-        writer.segments(self.pg).any(|s| s.segment == self.joining && s.ready && holds(s.scl))
+        self.target.member(self.joining).is_some_and(|member| writer.has_joined(self.pg, member))
     }
 }

@@ -220,6 +220,7 @@ impl SegmentCore {
         }
         self.writer = Some(from);
         self.hear(&append);
+        self.join_if_reached();
         match &append.batch {
             None => self.persist_positions_alone(from),
             // A log that fills up with what must wait has no room left for what it waits for.
@@ -277,7 +278,7 @@ impl SegmentCore {
         if epochs.membership > installed {
             return Err(Refusal::NeedMembership { installed });
         }
-        Ok(())
+        if self.is_retired() { Err(Refusal::UnknownSegment) } else { Ok(()) }
     }
 
     /// Takes what a fill brought. It may well go on from before a voided range to behind it, as the two sides are
@@ -503,17 +504,6 @@ impl SegmentCore {
         }
     }
 
-    /// A segment that replaces another counts once it holds all that was durable when it joined (rule 8).
-    fn join_if_reached(&mut self) {
-        if self.promised.joined || self.health == Health::LogDead {
-            return;
-        }
-        if self.promised.join_point().is_some_and(|p| self.links.scl() >= p) {
-            self.promised.joined = true;
-            self.persist_control(None);
-        }
-    }
-
     /// A write or flush of the log failed. The log is dead: its records are what their last completed
     /// flush made them, nothing is retried, and the segment is rebuilt from its peers.
     pub fn on_flush_failed(&mut self) {
@@ -581,6 +571,7 @@ impl SegmentCore {
 }
 
 mod answers;
+mod belonging;
 mod images;
 pub use images::ImageProgress;
 mod outputs;

@@ -432,9 +432,8 @@ impl WriterCore {
         if scl > group.last() {
             return WriterEvent::Contradiction(from);
         }
-        if !group.take_scl(from.segment, scl) {
-            return WriterEvent::Nothing;
-        }
+        // An SCL that is no news may still raise PGCL: the quorum may have changed.
+        group.take_scl(from.segment, scl);
         let Some(acked_bytes) = group.raise_pgcl(self.bugs) else { return WriterEvent::Nothing };
         group.release_stragglers(self.max_straggler_bytes);
         self.unacked_bytes -= acked_bytes;
@@ -530,6 +529,12 @@ impl WriterCore {
     /// When the group does not exist.
     pub fn change_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
         self.groups[pg.get() as usize].change_membership(membership);
+    }
+
+    /// Begins a repair, which the metadata store already names. It takes over from a change under way, and is in force once a
+    /// read quorum of the membership before holds it (rule 20).
+    pub(crate) fn repair_membership(&mut self, pg: PgId, membership: Arc<Membership>) {
+        self.groups[pg.get() as usize].repair_membership(membership);
     }
 
     /// A membership is about to be named whose join point is the group's PGCL: what becomes durable from here on

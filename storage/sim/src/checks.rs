@@ -63,6 +63,7 @@ impl World {
         self.say(&"world", format_args!("heals"));
         self.is_healing = true;
         self.network.heal();
+        self.metadata.store.faults = crate::metadata_store::StoreFaults::default();
         for host in 0..self.places.len() {
             self.places[host].slowness = 1;
             self.places[host].is_paused = false;
@@ -137,6 +138,7 @@ impl World {
         };
         is_acknowledged
             && is_whole
+            && (!self.plan.has_spares || self.is_balanced())
             && self.sound_members().iter().all(is_installed)
             && self.sound_members().iter().all(is_at_tail)
     }

@@ -1,13 +1,13 @@
 //! A compute process: it takes an epoch, opens the volume, and writes and reads it. It does not know what the
 //! simulation knows; what it is told by segments is all it goes by.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, VolumeEpoch, apply_op, finish};
 use redoubt_protocol::{
-    Address, History, Membership, Message, NewRecord, OpeningCore, OpeningState, ReadPage, ReplacementCore,
-    RequestId, VolumeGeometry, WriterCore, WriterEvent,
+    Address, History, Membership, MembershipCore, Message, NewRecord, NodeId, NodePool, OpeningCore,
+    OpeningState, ReadPage, RequestId, VolumeGeometry, WriterCore, WriterEvent,
 };
 
 use crate::rng::Rng;
@@ -72,10 +72,12 @@ pub struct Compute {
     next_read: u64,
     /// Read points handed out some time ago; the floor follows them.
     points: VecDeque<Lsn>,
-    /// Segments that must be replaced.
-    pub lost: BTreeSet<Address>,
-    /// Replacements under way, one per group at most.
-    pub replacements: Vec<ReplacementCore>,
+    /// Replaces and repairs segments.
+    pub members: MembershipCore,
+    /// When it began.
+    pub started_us: u64,
+    /// The store has gone back, so that a decision means nothing until the sealing is over.
+    pub may_be_misled: bool,
     next_value: u64,
 }
 
@@ -102,6 +104,7 @@ impl Compute {
         allocation_limit: u64,
         geometry: VolumeGeometry,
         memberships: Vec<Arc<Membership>>,
+        members: MembershipCore,
     ) -> Compute {
         Compute {
             epoch,
@@ -119,8 +122,9 @@ impl Compute {
             reads: BTreeMap::new(),
             next_read: 1,
             points: VecDeque::new(),
-            lost: BTreeSet::new(),
-            replacements: Vec::new(),
+            members,
+            started_us: 0,
+            may_be_misled: false,
             next_value: 0,
         }
     }
@@ -129,6 +133,7 @@ impl Compute {
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&mut self, planted: redoubt_protocol::Planted) {
         self.opening.plant(planted);
+        self.members.plant(planted);
     }
 
     /// Where the opening stands.
@@ -143,7 +148,8 @@ impl Compute {
 
     /// Looks at what the opening has come to. Returns whether the volume has just been opened.
     pub fn look(&mut self, truth: &mut Truth, max_straggler_bytes: u64) -> bool {
-        if let Some(decision) = self.opening.decision().filter(|_| !self.has_decided) {
+        let is_binding = self.opening.is_sealed() || !self.may_be_misled;
+        if let Some(decision) = self.opening.decision().filter(|_| !self.has_decided && is_binding) {
             truth.decided(self.epoch, decision);
             self.has_decided = true;
         }
@@ -162,14 +168,7 @@ impl Compute {
             self.pages.insert(page, truth.page_at(&self.history, page, start.vdl));
         }
         self.points.push_back(start.vdl);
-        let writer = WriterCore::open(start);
-        for (pg, membership) in (0..writer.group_count()).filter_map(|pg| {
-            let pg = redoubt_page::PgId::new(pg as u32);
-            Some((pg, Arc::clone(writer.membership(pg)?)))
-        }) {
-            self.replacements.extend(ReplacementCore::resume(pg, &membership));
-        }
-        self.writer = Some(writer);
+        self.writer = Some(WriterCore::open(start));
         true
     }
 
@@ -182,11 +181,23 @@ impl Compute {
         }
     }
 
+    /// Lets the membership machine go on.
+    pub fn tick_members(&mut self, now_us: u64, unreachable: Vec<NodeId>, pool: NodePool) {
+        self.members.set_pool(Some(pool));
+        self.members.observe((now_us - self.started_us) / 1000, unreachable.into_iter());
+        match &mut self.writer {
+            Some(writer) => self.members.tick_writer(writer),
+            None => self.members.tick_opening(&mut self.opening),
+        }
+        self.has_decided &= self.opening.decision().is_some();
+    }
+
     /// Handles a message from a segment.
     pub fn on_message(&mut self, message: &Message, truth: &mut Truth) -> Heard {
         if let Some(heard) = self.take_read(message, truth) {
             return heard;
         }
+        self.members.on_message(message);
         let Some(writer) = &mut self.writer else {
             self.opening.on_message(message);
             return if matches!(self.opening.state(), OpeningState::Fenced(_)) {
@@ -195,18 +206,11 @@ impl Compute {
                 Heard::Nothing
             };
         };
-        if let Message::Status(status) = message {
-            self.replacements.iter_mut().for_each(|r| r.on_created(status));
-        }
         let event = writer.on_message(message);
         truth.saw_vcl(self.epoch, writer.vdl(), writer.vcl());
         match event {
             WriterEvent::VdlAdvanced => Heard::Advanced(truth.acknowledged(self.epoch, writer.vdl())),
             WriterEvent::Fenced { .. } => Heard::Fenced,
-            WriterEvent::SegmentFailed(address, redoubt_protocol::Refusal::UnknownSegment) => {
-                self.lost.insert(address);
-                Heard::Nothing
-            }
             WriterEvent::Contradiction(from) if !truth.is_damaged(from.segment) => {
                 panic!("a segment contradicts the writer of epoch {}: {message:?}", self.epoch)
             }

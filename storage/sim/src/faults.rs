@@ -87,6 +87,8 @@ pub struct FaultPlan {
     pub is_scripted: bool,
     /// Whether nodes 3 to 5 have tail segments. Each node has a host of its own then.
     pub has_tails: bool,
+    /// Whether there are six more hosts, which begin without segments.
+    pub has_spares: bool,
 }
 
 /// The faults of seeds with small logs.
@@ -125,7 +127,7 @@ impl FaultPlan {
                 strength.insert(*fault, how);
             }
         }
-        FaultPlan { strength, is_tight, is_together, is_scripted: false, has_tails: false }
+        FaultPlan { strength, is_tight, is_together, is_scripted: false, has_tails: false, has_spares: false }
     }
 
     /// No faults by chance. Every other seed has small logs.
@@ -137,6 +139,7 @@ impl FaultPlan {
             is_together: false,
             is_scripted: true,
             has_tails: false,
+            has_spares: false,
         }
     }
 

@@ -6,6 +6,7 @@ mod compute;
 mod disk;
 mod faults;
 mod host;
+mod layout;
 mod leases;
 mod metadata_store;
 mod network;

@@ -92,6 +92,11 @@ impl Network {
         }
     }
 
+    /// Whether nothing at all passes, so that a connection would end.
+    pub fn is_cut(&self, from: Party, to: Party) -> bool {
+        self.blocks.iter().any(|b| b.from == from && b.to == to && b.pg.is_none() && !b.is_for_long)
+    }
+
     /// Notes an arrival; `number` rises with the order of sending.
     pub fn arrived(&mut self, from: Party, to: Party, number: u64, coverage: &mut Coverage) {
         let newest = self.delivered.entry((from, to)).or_default();

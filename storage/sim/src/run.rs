@@ -84,6 +84,9 @@ pub fn run(seed: u64, options: &Options, trace: Trace) -> Outcome {
     if options.has_tails || options.script == Some(Script::FullSegmentsAway) {
         (plan.has_tails, plan.is_together) = (true, false);
     }
+    if options.script.is_some_and(|script| Script::WITH_SPARES.contains(&script)) {
+        (plan.has_spares, plan.has_tails) = (true, plan.has_tails || !seed.is_multiple_of(3));
+    }
     let mut world = World::new(seed, plan.clone(), options.wrong.flush, trace);
     #[cfg(feature = "planted-bugs")]
     world.plant(options.wrong.planted);

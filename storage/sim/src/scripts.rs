@@ -1,6 +1,8 @@
 //! Scripts: what faults by chance bring about too rarely. The rest of a run is as in any other: what must hold is checked
 //! all the time, then everything heals.
 
+mod losses;
+
 use redoubt_page::{PgId, VolumeEpoch};
 
 use crate::party::Party;
@@ -24,6 +26,14 @@ pub enum Script {
     FullSegmentsAway,
     /// A writer paces its batches, peers cannot help each other, and one node after the other falls silent.
     LeadersFallSilent,
+    /// A zone and one more node lose their disks, perhaps during a replacement, while two survivors lag and writers change.
+    ZonePlusOneLost,
+    /// Three nodes are given up and return, perhaps with the old writer, to a store that has forgotten the repair.
+    GivenUpComeBack,
+    /// Four nodes are given up, and return.
+    TooManyGivenUp,
+    /// Up to three nodes stay away and spares replace them. Then they return and take their share.
+    SparesTakeOver,
 }
 
 impl Script {
@@ -35,7 +45,15 @@ impl Script {
         Script::ReplacedWhileOnePauses,
         Script::FullSegmentsAway,
         Script::LeadersFallSilent,
+        Script::ZonePlusOneLost,
+        Script::GivenUpComeBack,
+        Script::TooManyGivenUp,
+        Script::SparesTakeOver,
     ];
+
+    /// Those with twelve hosts. Two of three of their seeds have tails.
+    pub const WITH_SPARES: [Script; 4] =
+        [Script::ZonePlusOneLost, Script::GivenUpComeBack, Script::TooManyGivenUp, Script::SparesTakeOver];
 
     /// Its name on the command line.
     pub fn word(self) -> &'static str {
@@ -46,6 +64,10 @@ impl Script {
             Script::ReplacedWhileOnePauses => "replaced-while-one-pauses",
             Script::FullSegmentsAway => "full-segments-away",
             Script::LeadersFallSilent => "leaders-fall-silent",
+            Script::ZonePlusOneLost => "zone-plus-one-lost",
+            Script::GivenUpComeBack => "given-up-come-back",
+            Script::TooManyGivenUp => "too-many-given-up",
+            Script::SparesTakeOver => "spares-take-over",
         }
     }
 }
@@ -75,6 +97,10 @@ impl World {
             Script::ReplacedWhileOnePauses => self.replaced_while_one_pauses(),
             Script::FullSegmentsAway => self.full_segments_away(),
             Script::LeadersFallSilent => self.leaders_fall_silent(),
+            Script::ZonePlusOneLost => self.zone_plus_one_lost(),
+            Script::GivenUpComeBack => self.given_up_come_back(),
+            Script::TooManyGivenUp => self.too_many_given_up(),
+            Script::SparesTakeOver => self.spares_take_over(),
         }
     }
 
@@ -175,7 +201,7 @@ impl World {
             ahead.iter().for_each(|other| self.network.block_long(thin, Party::Host(host), *other, GROUP));
         }
         let has_begun = |world: &World| {
-            world.computes.last().is_some_and(|compute| compute.replacements.iter().any(|r| r.pg() == GROUP))
+            world.computes.last().is_some_and(|compute| compute.members.change(GROUP).is_some())
         };
         for _ in 0..500 {
             if has_begun(self) {

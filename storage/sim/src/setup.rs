@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
 use redoubt_protocol::{
-    Address, CreateSegment, History, Member, Membership, Message, NewSegment, NodeId, OpeningState,
-    ReplacementCore, ReplacementState, RequestId, SegmentId, Zone,
+    Address, CreateSegment, History, Member, Membership, MembershipCore, Message, NewSegment, NodeId,
+    OpeningState, RequestId, SegmentId, Undecided, Zone,
 };
 
 use crate::compute::Compute;
 use crate::faults::Fault;
+use crate::layout::PATIENCE_MS;
 use crate::party::Party;
 use crate::world::{Event, NODES, World, ZONES};
 
@@ -45,7 +46,7 @@ impl World {
                 self.places[host].host.deliver(from, Message::CreateSegment(Box::new(create)));
                 self.run_host(host);
             }
-            self.metadata.memberships.push(membership);
+            self.metadata.add_group(pg, membership);
         }
         for host in 0..self.places.len() {
             // From now on flushes take their time.
@@ -72,9 +73,7 @@ impl World {
     /// Sees to it that somebody writes, or is about to.
     pub(crate) fn watch(&mut self) {
         let is_busy = self.computes.last().is_some_and(|c| {
-            c.is_alive
-                && (c.writer.is_some()
-                    || !matches!(c.opening(), OpeningState::Stuck(_) | OpeningState::Fenced(_)))
+            c.is_alive && (c.writer.is_some() || !matches!(c.opening(), OpeningState::Fenced(_)))
         });
         if !is_busy {
             self.start_compute();
@@ -90,8 +89,15 @@ impl World {
         let tick_us = self.rng.between(3_000, 12_000);
         let memberships = self.metadata.memberships.clone();
         let limit = self.shape.allocation_limit;
-        #[cfg_attr(not(feature = "planted-bugs"), expect(unused_mut, reason = "planted only"))]
-        let mut compute = Compute::start(epoch, tick_us, limit, self.geometry, memberships);
+        (0_u32..).map(PgId::new).zip(&memberships).for_each(|(pg, stored)| self.excuse_retired(pg, stored));
+        let new = NewSegment {
+            volume: self.volume,
+            segment_pages: self.shape.segment_pages,
+            request: RequestId::new(0),
+        };
+        let members = MembershipCore::new(epoch, new, PATIENCE_MS);
+        let mut compute = Compute::start(epoch, tick_us, limit, self.geometry, memberships, members);
+        (compute.started_us, compute.may_be_misled) = (self.now_us, self.metadata.store.rollbacks() > 0);
         #[cfg(feature = "planted-bugs")]
         compute.plant(self.planted);
         self.say(&Party::Compute(epoch), format_args!("begins to open the volume"));
@@ -109,33 +115,29 @@ impl World {
         if let Some(writer) = &mut self.computes[at].writer {
             writer.plant(self.planted);
         }
-        self.connect_writer(at);
+        let running: Vec<bool> = self.places.iter().map(|place| place.host.is_running()).collect();
+        self.connect_writer(at, |host| running[host]);
         self.at(100, Event::Work { epoch });
     }
 
-    fn connect_writer(&mut self, at: usize) {
-        let up: Vec<Address> = (0..self.places.len())
-            .filter(|host| self.places[*host].host.is_running())
-            .flat_map(|host| self.addresses_on(host))
-            .collect();
-        if let Some(writer) = &mut self.computes[at].writer {
-            up.iter().for_each(|to| writer.on_connected(*to));
+    /// Connects a writer to its segments on some hosts.
+    pub(crate) fn connect_writer(&mut self, at: usize, is_up: impl Fn(usize) -> bool) {
+        let Some(mut writer) = self.computes[at].writer.take() else { return };
+        for pg in (0..self.shape.groups).map(PgId::new) {
+            let all: Vec<Address> =
+                writer.segments(pg).map(|view| Address { pg, segment: view.segment }).collect();
+            let up = all.into_iter().filter(|to| self.host_of_segment(*to).is_some_and(&is_up));
+            up.for_each(|to| writer.on_connected(to));
         }
+        self.computes[at].writer = Some(writer);
     }
 
     /// Some round trips have passed for a process.
     pub(crate) fn tick(&mut self, epoch: VolumeEpoch) {
         let Some(at) = self.computes.iter().position(|c| c.epoch == epoch && c.is_alive) else { return };
         self.computes[at].tick();
-        if matches!(
-            self.computes[at].opening(),
-            OpeningState::Stuck(redoubt_protocol::Undecided::NewerMembership(_))
-        ) {
-            // It reads the metadata and starts again, under another epoch.
-            self.computes[at].is_alive = false;
-            return;
-        }
-        if let OpeningState::Stuck(why) = self.computes[at].opening() {
+        self.tick_members(at);
+        if let OpeningState::Stuck(why @ Undecided::Contradiction(_)) = self.computes[at].opening() {
             panic!("the recovery of epoch {epoch} is stuck: {why}");
         }
         let keep = self.shape.keep_points;
@@ -143,7 +145,6 @@ impl World {
         if self.rng.permille(300) {
             self.computes[at].writer.iter_mut().for_each(|w| w.announce_positions());
         }
-        self.replace_segments(at);
         self.after_compute(at);
         let tick_us = self.computes[at].tick_us;
         self.at(tick_us, Event::Tick { epoch });
@@ -189,88 +190,5 @@ impl World {
         if let Some(message) = self.computes[at].read(to, page, &mut self.rng) {
             self.send(Party::Compute(epoch), Party::Host(host), message);
         }
-    }
-
-    /// Takes replacements of lost segments a step further.
-    fn replace_segments(&mut self, at: usize) {
-        if self.computes[at].epoch != self.metadata.epoch || self.computes[at].writer.is_none() {
-            return;
-        }
-        self.begin_replacements(at);
-        let mut under_way = std::mem::take(&mut self.computes[at].replacements);
-        under_way.retain_mut(|replacement| self.take_step(at, replacement));
-        self.computes[at].replacements.append(&mut under_way);
-    }
-
-    fn begin_replacements(&mut self, at: usize) {
-        let epoch = self.computes[at].epoch;
-        let lost: Vec<Address> = self.computes[at].lost.iter().copied().collect();
-        for address in lost {
-            let compute = &mut self.computes[at];
-            let known = &self.metadata.memberships[address.pg.get() as usize];
-            let Some(member) = known.member(address.segment).copied() else {
-                self.computes[at].lost.remove(&address);
-                continue;
-            };
-            let is_busy = compute.replacements.iter().any(|r| r.pg() == address.pg);
-            let Some(writer) = compute.writer.as_mut().filter(|_| !is_busy) else { continue };
-            if writer.membership(address.pg).map(|m| m.epoch()) != Some(known.epoch()) {
-                continue;
-            }
-            let joining = Member { segment: SegmentId::new(self.metadata.next_segment), ..member };
-            self.metadata.next_segment += 1;
-            let new = NewSegment {
-                volume: self.volume,
-                segment_pages: self.shape.segment_pages,
-                request: RequestId::new(1 << 62),
-            };
-            if let Ok(begun) = ReplacementCore::begin(writer, address.pg, address.segment, joining, new) {
-                self.say(
-                    &Party::Compute(epoch),
-                    format_args!(
-                        "replaces s{} of group {} by s{}",
-                        address.segment, address.pg, joining.segment
-                    ),
-                );
-                self.coverage.hit("replacement begun");
-                self.computes[at].replacements.push(begun);
-            }
-        }
-    }
-
-    /// One step of a replacement. Returns whether there are more.
-    fn take_step(&mut self, at: usize, replacement: &mut ReplacementCore) -> bool {
-        let (epoch, pg) = (self.computes[at].epoch, replacement.pg());
-        let Some(writer) = &mut self.computes[at].writer else { return false };
-        match replacement.next_step(writer).expect("quorums overlap") {
-            ReplacementState::Create(create) => {
-                let node = create.membership.member(create.to.segment).map(|m| m.node);
-                let host = self.host_of(node.expect("it joins its membership"));
-                self.send(Party::Compute(epoch), Party::Host(host), Message::CreateSegment(create));
-            }
-            ReplacementState::Name(next) => {
-                let stored = &mut self.metadata.memberships[pg.get() as usize];
-                if stored.epoch().next() != next.epoch() {
-                    replacement.on_overtaken();
-                } else {
-                    *stored = next;
-                    replacement.on_named();
-                }
-            }
-            ReplacementState::Install(next) => {
-                if let Some(writer) = &mut self.computes[at].writer {
-                    writer.change_membership(pg, next);
-                }
-                self.connect_writer(at);
-            }
-            ReplacementState::Settling | ReplacementState::Filling => {}
-            ReplacementState::Done(_) => {
-                self.coverage.hit("segment replaced");
-                self.say(&Party::Compute(epoch), format_args!("s{} took its place", replacement.joining()));
-                return false;
-            }
-            ReplacementState::Overtaken => return false,
-        }
-        true
     }
 }

@@ -228,7 +228,7 @@ impl World {
         }
     }
 
-    fn kill_writer(&mut self) {
+    pub(crate) fn kill_writer(&mut self) {
         let Some(compute) = self.computes.last_mut().filter(|c| c.is_alive) else { return };
         compute.is_alive = false;
         let (epoch, was_open) = (compute.epoch, compute.writer.is_some());
@@ -249,9 +249,13 @@ impl World {
     pub(crate) fn wipe(&mut self, host: usize) {
         let place = &self.places[host];
         let may = place.host.nodes.len() == 1 && !place.is_damaged && self.is_whole(host);
-        if !may || self.hurt() >= MOST_HURT {
-            return;
+        if may && self.hurt() < MOST_HURT {
+            self.lose_disk(host);
         }
+    }
+
+    /// As `wipe`, however many hosts are hurt.
+    pub(crate) fn lose_disk(&mut self, host: usize) {
         self.coverage.hit("disk wiped");
         self.say(&Party::Host(host), format_args!("loses its disk"));
         self.kill_host(host);

@@ -72,6 +72,8 @@ pub struct Truth {
     said: BTreeMap<SegmentId, Said>,
     /// Segments whose disk was damaged: what they said before may be forgotten.
     damaged: BTreeSet<SegmentId>,
+    /// Segments that have left their groups, of which the same holds.
+    retired: BTreeSet<SegmentId>,
 }
 
 impl Truth {
@@ -189,7 +191,12 @@ impl Truth {
         self.damaged.insert(segment);
     }
 
-    /// Whether its disk was.
+    /// A membership without this segment is in use.
+    pub fn retired(&mut self, segment: SegmentId) {
+        self.retired.insert(segment);
+    }
+
+    /// Whether its disk was damaged.
     pub fn is_damaged(&self, segment: SegmentId) -> bool {
         self.damaged.contains(&segment)
     }
@@ -201,7 +208,7 @@ impl Truth {
         let mut news: BTreeMap<SegmentId, Said> = BTreeMap::new();
         for message in messages {
             let from = message.address();
-            if self.damaged.contains(&from.segment) {
+            if self.damaged.contains(&from.segment) || self.retired.contains(&from.segment) {
                 continue;
             }
             let (promised, history, scl, joined) = match message {

@@ -3,18 +3,17 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use redoubt_node::ShardOptions;
 use redoubt_page::{PageId, PgId, VolumeEpoch};
-use redoubt_protocol::{
-    Address, Membership, Message, NodeId, Origin, Pace, SegmentId, VolumeGeometry, VolumeId,
-};
+use redoubt_protocol::{Address, Message, NodeId, Origin, Pace, SegmentId, VolumeGeometry, VolumeId};
 
 use crate::compute::{Compute, Heard};
 use crate::disk::{FlushBug, SimDisk};
 use crate::faults::{Coverage, Fault, FaultPlan};
 use crate::host::{Ended, Host};
+use crate::layout::Metadata;
+use crate::metadata_store::StoreFaults;
 use crate::network::Network;
 use crate::party::Party;
 use crate::rng::Rng;
@@ -66,6 +65,7 @@ impl Shape {
         let layout = if is_apart { 0 } else { rng.below(10) };
         let hosts = match layout {
             _ if plan.is_together => vec![(0..NODES).map(node).collect()],
+            _ if plan.has_spares => (0..2 * NODES).map(|n| vec![node(n)]).collect(),
             0..=6 => (0..NODES).map(|n| vec![node(n)]).collect(),
             7..=8 => (0..ZONES).map(|z| vec![node(z), node(z + ZONES)]).collect(),
             _ => vec![(0..NODES).map(node).collect()],
@@ -153,13 +153,6 @@ pub(crate) struct Place {
     pub(crate) starts: u64,
 }
 
-/// What everybody agrees on: who may write, and who holds what.
-pub(crate) struct Metadata {
-    pub(crate) epoch: VolumeEpoch,
-    pub(crate) memberships: Vec<Arc<Membership>>,
-    pub(crate) next_segment: u64,
-}
-
 /// See the module.
 pub struct World {
     pub(crate) now_us: u64,
@@ -176,6 +169,7 @@ pub struct World {
     pub(crate) places: Vec<Place>,
     pub(crate) computes: Vec<Compute>,
     pub(crate) metadata: Metadata,
+    pub(crate) store_served_ms: u64,
     pub(crate) truth: Truth,
     /// What happened, counted.
     pub coverage: Coverage,
@@ -220,6 +214,7 @@ impl World {
             starts: 0,
         };
         let places = (0..shape.hosts.len()).map(place).collect();
+        let store_faults = if plan.is_scripted { StoreFaults::default() } else { StoreFaults::UNRELIABLE };
         World {
             now_us: 0,
             queue: BinaryHeap::new(),
@@ -232,7 +227,8 @@ impl World {
             network: Network::new(seed, &plan),
             places,
             computes: Vec::new(),
-            metadata: Metadata { epoch: VolumeEpoch::new(1), memberships: Vec::new(), next_segment: 1 },
+            metadata: Metadata::new(seed, store_faults),
+            store_served_ms: 0,
             truth: Truth::default(),
             coverage: Coverage::default(),
             trace,
@@ -289,6 +285,7 @@ impl World {
             self.now_us = at_us;
             self.handled += 1;
             let event = self.events.remove(&number).expect("a queued event exists");
+            self.serve_store();
             self.handle(event);
         }
         self.now_us = end_us;
@@ -425,11 +422,7 @@ impl World {
     }
 
     fn connect_host(&mut self, host: usize) {
-        let addresses = self.addresses_on(host);
-        for compute in self.computes.iter_mut().filter(|c| c.is_alive) {
-            let Some(writer) = &mut compute.writer else { continue };
-            addresses.iter().for_each(|to| writer.on_connected(*to));
-        }
+        (0..self.computes.len()).for_each(|at| self.connect_writer(at, |other| other == host));
         let epochs: Vec<VolumeEpoch> = self.computes.iter().filter(|c| c.is_alive).map(|c| c.epoch).collect();
         epochs.into_iter().for_each(|epoch| self.pump(epoch));
     }
@@ -575,11 +568,9 @@ impl World {
         }
     }
 
-    /// Where a segment is, as far as memberships say, the ones on their way included.
+    /// Where a segment is that was ever named.
     pub(crate) fn host_of_segment(&self, address: Address) -> Option<usize> {
-        let stored = self.metadata.memberships.get(address.pg.get() as usize);
-        let node = stored.and_then(|m| m.member(address.segment)).map(|m| m.node);
-        node.map(|node| self.host_of(node))
+        self.metadata.nodes.get(&address.segment).map(|node| self.host_of(*node))
     }
 
     /// Pages drawn for a mini-transaction.

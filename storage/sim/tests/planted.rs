@@ -54,6 +54,28 @@ fn wrong_machines_are_caught() {
 }
 
 #[test]
+fn wrong_repairs_are_caught() {
+    for (planted, script) in [
+        (Planted::RepairedVoteAtOnce, Script::ZonePlusOneLost),
+        (Planted::TimeoutTakenForNamed, Script::ZonePlusOneLost),
+        (Planted::DeposedNames, Script::ZonePlusOneLost),
+        (Planted::RepairFromTooFew, Script::TooManyGivenUp),
+        (Planted::SilenceTakenForLoss, Script::GivenUpComeBack),
+        (Planted::StoreBelieved, Script::GivenUpComeBack),
+    ] {
+        let options = Options {
+            wrong: Wrong { planted, flush: FlushBug::None },
+            script: Some(script),
+            ..Options::default()
+        };
+        let found =
+            SCRIPT_SEEDS.into_iter().find_map(|seed| Some((seed, run(seed, &options, Trace::Off).failure?)));
+        println!("{planted:?}: {found:?}");
+        assert!(found.is_some(), "{planted:?} is not caught");
+    }
+}
+
+#[test]
 fn wrong_flushes_are_caught() {
     for flush in [FlushBug::NeverFlushed, FlushBug::ErrorSwallowed] {
         let wrong = Wrong { planted: Planted::None, flush };

@@ -55,6 +55,26 @@ fn leaders_fall_silent() {
     assert_eq!(first_failure(Script::LeadersFallSilent, 0..20), None);
 }
 
+#[test]
+fn zone_plus_one_lost() {
+    assert_eq!(first_failure(Script::ZonePlusOneLost, 0..20), None);
+}
+
+#[test]
+fn given_up_come_back() {
+    assert_eq!(first_failure(Script::GivenUpComeBack, 0..8), None);
+}
+
+#[test]
+fn too_many_given_up() {
+    assert_eq!(first_failure(Script::TooManyGivenUp, 0..4), None);
+}
+
+#[test]
+fn spares_take_over() {
+    assert_eq!(first_failure(Script::SparesTakeOver, 0..6), None);
+}
+
 /// Nothing that a run does may depend on anything but its seed: a script keeps logs full, where it did once.
 #[test]
 fn a_script_is_the_same_run_again() {

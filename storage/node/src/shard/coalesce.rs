@@ -189,7 +189,9 @@ impl<S: Storage> Shard<S> {
     /// Bare segments get no images. Returns whether they have shed all that counts in the chunk.
     fn leave_out_shed(&self, chunk: &Chunk, limits: &mut Limits, urge: Urge) -> bool {
         let mut is_shed = true;
-        for (pg, _, high) in chunk.ranges().into_iter().filter(|(pg, ..)| self.is_bare(*pg)) {
+        for (pg, _, high) in
+            chunk.ranges().into_iter().filter(|(pg, ..)| self.is_bare(*pg) && !self.nodes[0].has_retired(*pg))
+        {
             if limits.remove(&pg).is_none_or(|limit| limit.min(high) > self.contained(0, pg)) {
                 is_shed = false;
                 if urge == Urge::Room {
@@ -266,7 +268,7 @@ impl<S: Storage> Shard<S> {
     /// group; blocked while somebody holds records up to `high` that none of these can link.
     pub(super) fn furthest(&self, pg: PgId, high: Lsn) -> Result<Option<Lsn>, Blocked> {
         let (mut best, mut top): (Option<Lsn>, Lsn) = (None, Lsn::ZERO);
-        for node in &self.nodes {
+        for node in self.nodes.iter().filter(|node| !node.has_retired(pg)) {
             let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
             let Some(core) = by_group.get(&pg).and_then(|segment| segments.get(segment)) else { continue };
             let waits = core.waiting().map(|(first, last, _)| if first <= high { last } else { Lsn::ZERO });
@@ -286,7 +288,7 @@ impl<S: Storage> Shard<S> {
     pub(super) fn known_to_stay(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
-        if core.scl() < self.contained_anywhere(pg) {
+        if core.is_retired() || core.scl() < self.contained_anywhere(pg) {
             // It is adrift, and serves nothing of the group until it has all of it.
             return None;
         }

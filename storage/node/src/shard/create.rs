@@ -236,6 +236,13 @@ impl<S: Storage> Node<S> {
         }
     }
 
+    /// Whether the node's segment of a group has left it, so that its records need not be kept.
+    pub(super) fn has_retired(&self, pg: redoubt_page::PgId) -> bool {
+        let segment = self.by_group.borrow().get(&pg).copied();
+        segment
+            .is_some_and(|segment| self.segments.borrow().get(&segment).is_some_and(SegmentCore::is_retired))
+    }
+
     /// Takes in a segment. One of the same group that was made earlier, and that the group has given up since, goes.
     pub(super) fn adopt(&self, core: SegmentCore) {
         let address = core.control().address;

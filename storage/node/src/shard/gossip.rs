@@ -65,7 +65,7 @@ impl<S: Storage> Shard<S> {
                 if !only_behind {
                     self.ask_full_segments(core);
                 }
-                if core.unflushed_count() > 0 {
+                if core.unflushed_count() > 0 || core.is_retired() {
                     continue;
                 }
                 let is_due = !only_behind && round.is_multiple_of(LOOKS_PER_GUESS) && self.stands_still(core);
@@ -75,7 +75,7 @@ impl<S: Storage> Shard<S> {
                 let segment = core.control().address.segment;
                 let turn = self.asked.borrow_mut().entry(segment).or_default().turn(core.scl(), round);
                 let Some((to, peer)) = turn.and_then(|turn| self.peer_of(core, turn)) else { continue };
-                if let Some(question) = core.gap_question(peer) {
+                if let Some(question) = core.gap_question(peer).or_else(|| core.membership_question(peer)) {
                     self.outgoing.borrow_mut().push(to, Message::AskGaps(question));
                 }
             }

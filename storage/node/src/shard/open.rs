@@ -45,6 +45,21 @@ impl<S: Storage> Shard<S> {
         handle: ShardHandle,
         outbound: Box<dyn Outbound>,
     ) -> Result<Self, ShardError> {
+        let (shard, oldest_needed) = Self::load(storage, options, handle, outbound).await?;
+        shard.make_first_room(oldest_needed).await?;
+        shard.begin_lap().await?;
+        shard.settle_lost_stores().await?;
+        shard.publish_statuses();
+        Ok(shard)
+    }
+
+    /// Reads a shard's state back. Returns it with the oldest lap that holds some of that.
+    pub(super) async fn load(
+        storage: Rc<S>,
+        options: ShardOptions,
+        handle: ShardHandle,
+        outbound: Box<dyn Outbound>,
+    ) -> Result<(Self, Lap), ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
         let (log, mut scanned) = Log::open(Rc::clone(&storage), identity.shape(&options)).await?;
         let mut memories = Vec::new();
@@ -64,12 +79,7 @@ impl<S: Storage> Shard<S> {
         for (node, memory) in nodes.iter().zip(&memories) {
             restore_segments(&scanned, node, memory);
         }
-        let shard = Self::assemble(storage, log, nodes, options, identity, handle, outbound);
-        shard.make_first_room(oldest_needed).await?;
-        shard.begin_lap().await?;
-        shard.settle_lost_stores().await?;
-        shard.publish_statuses();
-        Ok(shard)
+        Ok((Self::assemble(storage, log, nodes, options, identity, handle, outbound), oldest_needed))
     }
 
     /// Nodes whose page store is lost are no clean voters. A store that several share is made anew before anybody asks:
@@ -107,7 +117,7 @@ impl<S: Storage> Shard<S> {
     /// Whether every record of a chunk is contained in durable images on every node.
     pub(super) fn is_in_images(&self, chunk: &crate::log::ring::Chunk) -> bool {
         chunk.ranges().iter().all(|(pg, _, high)| {
-            self.nodes.iter().filter(|node| !node.needs_rebuild.get()).all(|node| {
+            self.nodes.iter().filter(|node| !node.needs_rebuild.get() && !node.has_retired(*pg)).all(|node| {
                 let segment = node.by_group.borrow().get(pg).copied();
                 segment.is_none_or(|segment| node.store.borrow().applied(segment) >= *high)
             })

@@ -33,7 +33,7 @@ impl<S: Storage> Shard<S> {
         let (sound, segments) = (self.sound_peers.take(), self.nodes[0].segments.borrow());
         let is_spared =
             |core: &SegmentCore| core.control().membership.write().is_met(|peer| sound.contains(&peer));
-        if segments.values().all(is_spared) {
+        if segments.values().filter(|core| !core.is_retired()).all(is_spared) {
             return self.start_over_wanted.set();
         }
         for control in segments.values().map(SegmentCore::control) {

@@ -135,9 +135,21 @@ impl<S: Storage> Shard<S> {
             return self.refuse_unknown(from, create.to);
         };
         // A node has one segment of a group. One that the group has given up makes way; one that is still a member does
-        // not, because pages of both would be in one store.
+        // not, because pages of both would be in one store. Nor does any for a request that is older than itself.
         let held = self.nodes[slot].by_group.borrow().get(&create.to.pg).copied();
-        if held.is_some_and(|held| create.membership.member(held).is_some()) {
+        let stays = |core: &SegmentCore| {
+            let held = core.control();
+            let is_member = !core.is_retired() && create.membership.member(held.address.segment).is_some();
+            is_member || held.address.segment > segment || held.volume_epoch > create.volume_epoch
+        };
+        let is_overtaken = |other: &Creation| {
+            other.create.to.pg == create.to.pg
+                && other.create.to.segment > segment
+                && other.create.membership.member(other.create.to.segment).map(|member| member.node) == node
+        };
+        if held.is_some_and(|held| self.nodes[slot].segments.borrow().get(&held).is_some_and(stays))
+            || creating.iter().any(is_overtaken)
+        {
             return self.refuse_unknown(from, create.to);
         }
         let items = self.control_items(slot, &RestorePoint::default(), &control);

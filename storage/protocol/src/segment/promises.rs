@@ -69,17 +69,25 @@ impl SegmentCore {
             return self.refuse(from, write.request, reason);
         }
         if write.membership.epoch() > self.promised.membership_epoch() {
+            if self.promised.join_point().is_none() && write.membership.member(write.to.segment).is_some() {
+                // Its records may be gone (rule 24).
+                return self.refuse(from, write.request, Refusal::UnknownSegment);
+            }
             self.promised.membership = Arc::clone(&write.membership);
         }
-        if self.promised == self.durable {
-            return self.send_membership_written(from, write.request);
+        let then = (!write.is_notice_of_retirement()).then_some((from, write.request, Then::Membership));
+        if self.promised != self.durable {
+            self.persist_control(then);
+        } else if then.is_some() {
+            self.send_membership_written(from, write.request);
         }
-        self.persist_control(Some((from, write.request, Then::Membership)));
     }
 
     /// The segment exists: creating it again changes nothing, and is answered once its state is durable.
     pub(super) fn on_create_again(&mut self, from: Origin, create: &CreateSegment) {
         let same = create.volume == self.durable.volume
+            && create.membership.member(create.to.segment)
+                == self.durable.membership.member(create.to.segment)
             && create.to == self.durable.address
             && create.segment_pages == self.durable.geometry.segment_pages();
         if !same {
@@ -184,6 +192,11 @@ impl SegmentCore {
             Then::Membership => self.send_membership_written(from, request),
             Then::Status => self.send_status(from, request),
         }
+    }
+
+    /// The SCL that a later history would leave. Nothing if that voids records which cannot be undone here.
+    pub fn scl_under(&self, history: &crate::history::History) -> Option<Lsn> {
+        crate::recovery::live_scl(&self.report(RequestId::new(0)), history)
     }
 
     /// What recovery needs to know, as of now.

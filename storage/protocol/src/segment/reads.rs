@@ -57,6 +57,7 @@ impl SegmentCore {
         let scl = self.links.scl();
         let admitted = self
             .admit_recovery(fetch.volume_epoch)
+            .and_then(|()| if self.is_retired() { Err(Refusal::UnknownSegment) } else { Ok(()) })
             .and_then(|()| if fetch.upto > scl { Err(Refusal::Behind { scl }) } else { Ok(()) });
         match admitted {
             Err(reason) => self.refuse(from, fetch.request, reason),
@@ -72,6 +73,9 @@ impl SegmentCore {
     }
 
     pub(super) fn on_ask_gaps(&mut self, from: Origin, ask: AskGaps) {
+        if let Some(notice) = self.notice_of_retirement(&ask) {
+            return self.send(from, notice);
+        }
         if let Err(reason) = self.admit(ask.epochs) {
             return self.refuse(from, RequestId::new(0), reason);
         }

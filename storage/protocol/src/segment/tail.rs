@@ -41,12 +41,12 @@ struct Stuck {
 impl SegmentCore {
     /// Whether this segment need not keep page images.
     pub fn is_tail(&self) -> bool {
-        !self.durable.membership.is_full(self.durable.address.segment)
+        !self.durable.membership.is_full(self.durable.address.segment) && !self.is_retired()
     }
 
-    /// Whether it has shed records, so that it can make no page.
+    /// Whether it has shed records or is retired, so that it can make no page.
     pub fn is_bare(&self) -> bool {
-        self.tail.is_bare
+        self.tail.is_bare || self.is_retired()
     }
 
     /// To be set before records are shed, and after a restart; to be cleared once a peer's pages are current.

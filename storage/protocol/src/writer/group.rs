@@ -6,6 +6,7 @@ use super::link::{Link, LinkState, SendContext};
 use super::positions::SegmentView;
 use crate::batch::{BatchBuilder, RecordBatch};
 use crate::ids::SegmentId;
+use crate::quorum::QuorumSet;
 use redoubt_page::MembershipEpoch;
 
 #[derive(Debug)]
@@ -16,6 +17,8 @@ pub(super) struct Group {
     pending: Option<Arc<Membership>>,
     /// A membership that is about to be named: PGCL must not pass its join point without its write quorum.
     expected: Option<Arc<Membership>>,
+    /// Who must hold `pending` for it to be in force, if it is a repair.
+    survivors: Option<QuorumSet>,
     links: Vec<Link>,
     /// Records that have not left yet.
     open: BatchBuilder,
@@ -43,6 +46,7 @@ impl Group {
             membership: start.membership,
             pending: None,
             expected: None,
+            survivors: None,
             open: BatchBuilder::default(),
             kept: VecDeque::new(),
             first_seq: 0,
@@ -213,12 +217,10 @@ impl Group {
         self.links.iter_mut().for_each(|l| l.announce = true);
     }
 
-    /// Returns whether the SCL is news.
-    pub(super) fn take_scl(&mut self, segment: SegmentId, scl: Lsn) -> bool {
-        let Some(link) = self.link(segment) else { return false };
-        let news = scl > link.scl;
-        link.scl = link.scl.max(scl);
-        news
+    pub(super) fn take_scl(&mut self, segment: SegmentId, scl: Lsn) {
+        if let Some(link) = self.link(segment) {
+            link.scl = link.scl.max(scl);
+        }
     }
 
     /// Recomputes PGCL. Returns how many bytes it newly covers, or nothing when it did not move.
@@ -290,6 +292,8 @@ impl Group {
     pub(super) fn is_up_to_date(&mut self, from: Address, membership: MembershipEpoch) -> WriterEvent {
         let newest = self.pending.as_ref().unwrap_or(&self.membership).epoch();
         let first_seq = self.first_seq;
+        let is_newcomer =
+            self.newest_membership().member(from.segment).is_some_and(|m| m.join_point > Lsn::ZERO);
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         if link.state == LinkState::Down {
             return WriterEvent::Nothing;
@@ -308,6 +312,8 @@ impl Group {
         } else {
             link.state = LinkState::Ready;
             link.next_seq = first_seq;
+            // In an idle group nothing else tells it how much there is to hold.
+            link.announce |= is_newcomer;
             self.settle_membership();
         }
         WriterEvent::Wake(from)
@@ -352,6 +358,16 @@ impl Group {
                 self.links.push(Link::new(member.segment, self.membership.epoch()));
             }
         }
+        self.send_pending(membership);
+    }
+
+    pub(super) fn repair_membership(&mut self, membership: Arc<Membership>) {
+        self.survivors = Some(self.newest_membership().read().clone());
+        self.expected = None;
+        self.send_pending(membership);
+    }
+
+    fn send_pending(&mut self, membership: Arc<Membership>) {
         self.pending = Some(membership);
         for link in &mut self.links {
             if link.is_ready() {
@@ -360,15 +376,27 @@ impl Group {
         }
     }
 
-    /// Puts the pending membership in force once its epoch is on a write quorum of both.
+    /// Puts the pending membership in force once its epoch is on a write quorum of both, or on the survivors of a repair.
     fn settle_membership(&mut self) {
         let Some(pending) = &self.pending else { return };
         let links = &self.links;
         let has =
             |s: SegmentId| links.iter().any(|l| l.segment == s && l.membership_epoch >= pending.epoch());
-        if self.membership.write().is_met(has) && pending.write().is_met(has) {
+        let is_settled = match &self.survivors {
+            Some(survivors) => survivors.is_met(has),
+            None => self.membership.write().is_met(has) && pending.write().is_met(has),
+        };
+        if is_settled {
             let settled = Arc::clone(pending);
             self.links.retain(|l| settled.member(l.segment).is_some());
+            // The new segments of a repair hear from the writer only now.
+            for member in settled.members() {
+                if self.link(member.segment).is_none() {
+                    self.links.push(Link::new(member.segment, settled.epoch()));
+                    self.on_connected(member.segment);
+                }
+            }
+            self.survivors = None;
             self.membership = settled;
             self.pending = None;
         }

@@ -2,6 +2,7 @@
 
 use super::*;
 
+use crate::geometry::Member;
 use crate::ids::SegmentId;
 
 /// What a writer knows of one segment.
@@ -97,6 +98,14 @@ impl WriterCore {
     pub fn complete_segments(&self, pg: PgId, read_point: Lsn) -> impl Iterator<Item = SegmentId> {
         let needed = self.pg_tail(pg).map_or(Lsn::MAX, |tail| tail.min(read_point));
         self.segments(pg).filter(move |s| s.ready && s.scl >= needed).map(|s| s.segment)
+    }
+
+    /// Whether a member takes records, and holds all that was durable when it joined (rule 8).
+    pub(crate) fn has_joined(&self, pg: PgId, member: &Member) -> bool {
+        let durable = self.pg_tail(pg).map(|tail| (self.vdl, tail));
+        self.segments(pg).any(|s| {
+            s.segment == member.segment && s.ready && member.is_filled(s.scl, &self.history, durable)
+        })
     }
 
     /// The fencing numbers for requests to a segment.

@@ -1,0 +1,274 @@
+//! The pages of a volume from whatever segments are left, read from the files of nodes that do not run.
+//!
+//! It needs no quorum, so it cannot know what was acknowledged. It finds the last consistency point up to which these segments
+//! hold every record. If images have passed that point there is no way back to it, and every group gives what it has.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use redoubt_crypto::Cipher;
+use redoubt_io::Storage;
+use redoubt_page::{Lsn, MAX_MTR_PAGES, Page, PageId, PgId, decode_record_prefix};
+use redoubt_protocol::{History, Message, NodeId, Origin, Positions, VolumeGeometry};
+
+use super::{Shard, ShardOptions};
+use crate::error::ShardError;
+use crate::inbox::{Outbound, ShardHandle};
+use crate::log::lookup::Found;
+
+/// Why nothing can be salvaged.
+#[derive(Debug, thiserror::Error)]
+pub enum SalvageError {
+    /// The nodes are empty.
+    #[error("these nodes hold no segment")]
+    NoSegments,
+    /// The nodes are not of one cluster.
+    #[error("these nodes hold segments of different volumes")]
+    SeveralVolumes,
+}
+
+/// A shard that was opened to be salvaged.
+pub struct Remains<S: Storage>(Rc<Shard<S>>);
+
+struct Unconnected;
+
+impl Outbound for Unconnected {
+    fn deliver(&self, _: Origin, messages: &mut Vec<Message>) {
+        messages.clear();
+    }
+}
+
+impl<S: Storage> Remains<S> {
+    /// Opens a shard without changing its log or its pages.
+    ///
+    /// # Errors
+    /// As [`Shard::open`].
+    pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
+        let options = ShardOptions { cipher, ..ShardOptions::default() };
+        let (shard, _) = Shard::load(storage, options, ShardHandle::default(), Box::new(Unconnected)).await?;
+        Ok(Self(Rc::new(shard)))
+    }
+}
+
+/// One segment.
+struct Source<S: Storage> {
+    shard: Rc<Shard<S>>,
+    slot: usize,
+    has_pages: bool,
+    /// Its log has the records above this one, up to `scl`.
+    contained: Lsn,
+    scl: Lsn,
+    persisted: Positions,
+}
+
+/// The segments of one group, by rising SCL.
+struct Group<S: Storage>(Vec<Source<S>>);
+
+impl<S: Storage> Group<S> {
+    /// A segment with pages, and then those whose logs go on from there: a tail may be ahead of the full segment.
+    fn chain<'a>(&'a self, base: &'a Source<S>) -> impl Iterator<Item = &'a Source<S>> {
+        let mut reached = base.scl;
+        std::iter::once(base).chain(self.0.iter().filter(move |next| {
+            let goes_on = next.contained <= reached && reached < next.scl;
+            reached = if goes_on { next.scl } else { reached };
+            goes_on
+        }))
+    }
+
+    fn reach_of(&self, base: &Source<S>) -> Option<Lsn> {
+        self.chain(base).last().filter(|_| base.has_pages).map(|last| last.scl)
+    }
+
+    /// The last record that pages can be brought to. Nothing without pages.
+    fn reach(&self) -> Option<Lsn> {
+        self.0.iter().filter_map(|base| self.reach_of(base)).max()
+    }
+
+    /// The segments from whose images that can be done.
+    fn bases(&self) -> impl Iterator<Item = &Source<S>> {
+        let reach = self.reach();
+        self.0.iter().rev().filter(move |base| reach.is_some() && self.reach_of(base) == reach)
+    }
+
+    /// Up to where the group is known to lack no record.
+    fn complete_to(&self) -> Option<Lsn> {
+        let reach = self.reach()?;
+        Some(
+            self.0
+                .iter()
+                .filter(|s| s.persisted.pg_tail <= reach)
+                .map(|s| s.persisted.vdl)
+                .fold(reach, Lsn::max),
+        )
+    }
+}
+
+/// See the module.
+pub struct Salvage<S: Storage> {
+    groups: BTreeMap<PgId, Group<S>>,
+    history: Arc<History>,
+    /// How the volume's pages are divided.
+    pub geometry: VolumeGeometry,
+    /// The position as of which pages are given, in the groups that are complete so far.
+    pub point: Lsn,
+    /// The highest VDL that a segment has heard of.
+    pub known_durable: Lsn,
+    /// Up to where no group that has pages lacks a record.
+    complete_to: Lsn,
+}
+
+impl<S: Storage> Salvage<S> {
+    /// Finds out what these shards can give.
+    ///
+    /// # Errors
+    /// When they hold no volume, or several.
+    pub async fn survey(shards: &[Remains<S>]) -> Result<Self, SalvageError> {
+        let mut controls = Vec::new();
+        for node in shards.iter().flat_map(|shard| &shard.0.nodes) {
+            controls.extend(node.segments.borrow().values().map(|core| core.control().clone()));
+        }
+        let newest =
+            controls.iter().max_by_key(|control| control.history.epoch()).ok_or(SalvageError::NoSegments)?;
+        if controls.iter().any(|control| control.volume != newest.volume) {
+            return Err(SalvageError::SeveralVolumes);
+        }
+        let (history, geometry) = (Arc::clone(&newest.history), newest.geometry);
+        let groups = groups_in(shards, &history);
+        let vdls: Vec<Lsn> =
+            groups.values().flat_map(|group| &group.0).map(|source| source.persisted.vdl).collect();
+        let known_durable = vdls.iter().copied().max().unwrap_or_default();
+        let complete_to = groups.values().filter_map(Group::complete_to).min().unwrap_or_default();
+        let imaged = groups.values().filter_map(|group| group.bases().map(|base| base.contained).min()).max();
+        let mut salvage =
+            Self { groups, history, geometry, point: known_durable, known_durable, complete_to };
+        salvage.complete_to = salvage.walk().await;
+        let consistent =
+            vdls.into_iter().filter(|vdl| *vdl <= salvage.complete_to).max().max(salvage.last_cpl().await);
+        salvage.point = consistent.filter(|_| consistent >= imaged).unwrap_or(known_durable);
+        Ok(salvage)
+    }
+
+    /// The nodes that have a segment of a group.
+    pub fn nodes_of(&self, pg: PgId) -> Vec<NodeId> {
+        let sources = self.groups.get(&pg).into_iter().flat_map(|group| &group.0);
+        let mut nodes: Vec<_> = sources.map(|source| source.shard.nodes[source.slot].id).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    /// Up to where a group is known to lack no record, at most `point`. Nothing if no segment has its pages.
+    pub fn complete_to(&self, pg: PgId) -> Option<Lsn> {
+        Some(self.groups.get(&pg)?.complete_to()?.max(self.complete_to).min(self.point))
+    }
+
+    /// A page as of `point`, or as of later if every image has passed that. Nothing if no copy can be read.
+    pub async fn page(&self, id: PageId) -> Option<Page> {
+        let pg = self.geometry.pg_of(id);
+        let (group, mut newer) = (self.groups.get(&pg)?, None);
+        for base in group.bases() {
+            match self.page_from(group, base, id).await {
+                Some(page) if page.lsn() <= self.point => return Some(page),
+                page => newer = newer.or(page),
+            }
+        }
+        newer
+    }
+
+    async fn page_from(&self, group: &Group<S>, base: &Source<S>, id: PageId) -> Option<Page> {
+        let mut page = base.shard.stored_image(base.slot, id).await.ok()?;
+        let mut above = page.lsn();
+        for Source { shard, slot, scl, .. } in group.chain(base) {
+            let upto = self.point.min(*scl);
+            if above < upto {
+                (page, _) =
+                    shard.apply_records(*slot, self.geometry.pg_of(id), page, above, upto).await.ok()?;
+                above = upto;
+            }
+        }
+        Some(page)
+    }
+
+    /// Follows the log from `complete_to` up to the first record that is missing. LSNs have no gaps but the voided ranges.
+    async fn walk(&self) -> Lsn {
+        let (mut held, mut reached) = (Vec::new(), self.complete_to);
+        self.for_each_record(reached, Lsn::MAX, |_, found| held.push(found.entry.lsn)).await;
+        held.sort_unstable();
+        for lsn in held {
+            if lsn.checked_sub(1).map(|before| self.history.clipped(before)) == Some(reached) {
+                reached = lsn;
+            }
+        }
+        reached
+    }
+
+    /// The end of the last whole mini-transaction at or below `complete_to`, if a log still has it.
+    async fn last_cpl(&self) -> Option<Lsn> {
+        let (above, mut last) =
+            (self.complete_to.checked_sub(MAX_MTR_PAGES as u64).unwrap_or_default(), Vec::new());
+        self.for_each_record(above, self.complete_to, |source, found| last.push((source, found))).await;
+        let mut cpl = None;
+        for (source, Found { chunk, entry }) in last {
+            let Ok(copy) = source.shard.log.read_copy(&chunk, &entry, source.slot).await else { continue };
+            let record = copy
+                .payload()
+                .get(entry.record_at as usize..)
+                .and_then(|bytes| decode_record_prefix(bytes).ok());
+            if record.is_some_and(|(record, _)| record.header().flags.is_cpl()) {
+                cpl = cpl.max(Some(entry.lsn));
+            }
+        }
+        cpl
+    }
+
+    /// Visits the live records in `(above, upto]` that can be applied to pages. A chunk that cannot be read has none.
+    async fn for_each_record<'a>(
+        &'a self,
+        above: Lsn,
+        upto: Lsn,
+        mut visit: impl FnMut(&'a Source<S>, Found),
+    ) {
+        for (pg, group) in &self.groups {
+            for source in &group.0 {
+                let upto = upto.min(source.scl).min(group.reach().unwrap_or_default());
+                for chunk in source.shard.log.chunks_with(*pg, above, upto) {
+                    for entry in source.shard.log.entries(&chunk).await.unwrap_or_default() {
+                        let is_own =
+                            entry.copies.contains(source.slot) && self.geometry.pg_of(entry.page) == *pg;
+                        if is_own
+                            && above < entry.lsn
+                            && entry.lsn <= upto
+                            && !self.history.is_voided(entry.lsn)
+                        {
+                            visit(source, Found { chunk: Rc::clone(&chunk), entry });
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn groups_in<S: Storage>(shards: &[Remains<S>], history: &History) -> BTreeMap<PgId, Group<S>> {
+    let mut groups = BTreeMap::new();
+    for Remains(shard) in shards {
+        // Without its page store, nothing says where a node's log begins.
+        for (slot, node) in shard.nodes.iter().enumerate().filter(|(_, node)| !node.needs_rebuild.get()) {
+            for core in node.segments.borrow().values().filter(|core| !core.is_retired()) {
+                let (pg, Some(scl)) = (core.control().address.pg, core.scl_under(history)) else { continue };
+                let (contained, persisted) = (shard.contained(slot, pg), core.persisted_positions());
+                let source = Source {
+                    shard: Rc::clone(shard),
+                    slot,
+                    has_pages: !core.is_bare(),
+                    contained,
+                    scl,
+                    persisted,
+                };
+                groups.entry(pg).or_insert_with(|| Group(Vec::new())).0.push(source);
+            }
+        }
+    }
+    groups.values_mut().for_each(|group| group.0.sort_by_key(|source| source.scl));
+    groups
+}

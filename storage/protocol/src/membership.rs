@@ -1,0 +1,387 @@
+//! Keeps every protection group whole: decides which segments are replaced and where, and carries each change through the
+//! nodes, the metadata store and the writer or opener.
+//!
+//! A group with a write quorum changes by *replacement* (`replacement.rs`), one without by *repair* (`repair.rs`). The driver
+//! passes on what segments say, calls `tick_opening` or `tick_writer` at an interval, and carries out `poll_output` and
+//! `poll_request`.
+
+mod naming;
+mod placing;
+mod repair;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+use redoubt_page::{Lsn, MembershipEpoch, PgId, VolumeEpoch};
+
+use crate::geometry::{Member, Membership};
+use crate::ids::{NodeId, SegmentId};
+use crate::message::{Address, CreateSegment, Message};
+use crate::planted::{Bugs, Planted};
+use crate::refusal::Refusal;
+use crate::replacement::{NewSegment, ReplacementCore, ReplacementState};
+use crate::writer::WriterCore;
+
+use naming::Job;
+pub use naming::{LayoutAnswer, LayoutRequest};
+use placing::Loads;
+pub use placing::{NodePool, SEGMENTS_PER_ZONE};
+use repair::Repair;
+
+/// Segments that are moved at a time although they serve.
+const MOVES: usize = 4;
+
+/// Why a segment leaves its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChangeReason {
+    /// Its node answers that it does not have it.
+    Lost,
+    /// Its node has been unreachable for `NodePool::replace_after_ms`.
+    Away,
+    /// The operator has drained its node.
+    Drained,
+    /// Another node of the zone holds less than its share.
+    Rebalanced,
+}
+
+/// What a change of membership waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeStep {
+    /// The node to make the new segment.
+    Creating,
+    /// The metadata store to name the new membership.
+    Naming,
+    /// Enough segments to hold it.
+    Settling,
+    /// The new segment to hold everything that was durable when it joined.
+    Filling,
+}
+
+/// A change of a group's membership under way. Of a repair, its first new segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangeStatus {
+    /// The segment that leaves.
+    pub leaving: SegmentId,
+    /// The segment that joins. It counts in no quorum of reads before it holds everything up to its join point.
+    pub joining: SegmentId,
+    /// What was durable when the change began.
+    pub join_point: Lsn,
+    /// What is waited for.
+    pub step: ChangeStep,
+}
+
+/// What the driver has to do, or to log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MembershipOutput {
+    /// Send this to the node.
+    Create(NodeId, Box<CreateSegment>),
+    /// The writer or opener has something to send to this membership's segments, new ones perhaps.
+    Wake(PgId, Arc<Membership>),
+    /// The replacement of the first member by the second has begun.
+    Replacing(PgId, Member, Member, ChangeReason),
+    /// A repair has begun, with these new members.
+    Repairing(PgId, Vec<Member>),
+    /// A change is over, and this membership is in force.
+    Done(PgId, Arc<Membership>),
+}
+
+#[derive(Debug)]
+enum Kind {
+    Replacement(ReplacementCore),
+    Repair(Repair),
+}
+
+#[derive(Debug)]
+struct Change {
+    kind: Kind,
+    /// Each segment that leaves, and the one in its place.
+    swaps: Vec<(SegmentId, Member)>,
+    step: ChangeStep,
+    begun_ms: u64,
+}
+
+/// See the module. One serves one volume epoch: first its opener, then its writer.
+#[derive(Debug)]
+pub struct MembershipCore {
+    epoch: VolumeEpoch,
+    new: NewSegment,
+    patience_ms: u64,
+    now_ms: u64,
+    /// Unknown until `set_pool`. Until then segments stay on their nodes.
+    pool: Option<NodePool>,
+    away_since_ms: BTreeMap<NodeId, u64>,
+    /// When a node last failed to make a segment.
+    failed_at_ms: BTreeMap<NodeId, u64>,
+    lost: BTreeSet<Address>,
+    /// Segments that were lost and have answered since the last tick.
+    found: Vec<Address>,
+    /// The highest membership epoch that each member has reported.
+    reported: BTreeMap<Address, MembershipEpoch>,
+    changes: BTreeMap<PgId, Change>,
+    /// Identities taken from the store for the next tick, and how many more the present one needs.
+    identities: Range<u64>,
+    identities_wanted: u64,
+    /// Work for the store, which gets one request at a time.
+    jobs: VecDeque<Job>,
+    is_asking: bool,
+    is_deposed: bool,
+    /// The group that was last compared with the store, and when.
+    audited: (u32, u64),
+    outputs: VecDeque<MembershipOutput>,
+    bugs: Bugs,
+}
+
+impl MembershipCore {
+    /// A machine for the holder of a volume epoch. Its time begins at zero. The node of a new segment may be silent for
+    /// `patience_ms` before another is chosen.
+    pub fn new(epoch: VolumeEpoch, new: NewSegment, patience_ms: u64) -> Self {
+        Self {
+            epoch,
+            new,
+            patience_ms,
+            now_ms: 0,
+            pool: None,
+            away_since_ms: BTreeMap::new(),
+            failed_at_ms: BTreeMap::new(),
+            lost: BTreeSet::new(),
+            found: Vec::new(),
+            reported: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            identities: 0..0,
+            identities_wanted: 0,
+            jobs: VecDeque::new(),
+            is_asking: false,
+            is_deposed: false,
+            audited: (0, 0),
+            outputs: VecDeque::new(),
+            bugs: Bugs::default(),
+        }
+    }
+
+    /// Plants a wrong variant, for the tests that must notice it.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, planted: Planted) {
+        self.bugs = Bugs::planted(planted);
+    }
+
+    /// Which nodes may hold segments. It must have been read after the last `on_answer`.
+    pub fn set_pool(&mut self, pool: Option<NodePool>) {
+        // A node that has just been added gets its full time to come up.
+        if let Some((before, now)) = self.pool.as_ref().zip(pool.as_ref()) {
+            self.away_since_ms
+                .retain(|node, _| before.active.contains_key(node) || !now.active.contains_key(node));
+        }
+        self.pool = pool;
+    }
+
+    /// Tells the time, and to which nodes there is no connection. To be called before each tick.
+    pub fn observe(&mut self, now_ms: u64, unreachable: impl Iterator<Item = NodeId>) {
+        let since = |node| (node, self.away_since_ms.get(&node).copied().unwrap_or(now_ms));
+        (self.away_since_ms, self.now_ms) = (unreachable.map(since).collect(), now_ms);
+    }
+
+    /// Whether `on_message` has a use for a message. Acknowledgements and pages need not be passed on.
+    pub fn wants(message: &Message) -> bool {
+        matches!(message, Message::Status(_) | Message::Refused(_) | Message::SealReport(_))
+    }
+
+    /// Handles a message from a segment.
+    pub fn on_message(&mut self, message: &Message) {
+        let from = message.address();
+        match message {
+            Message::Refused(refused) if refused.reason == Refusal::UnknownSegment => {
+                self.lost.insert(from);
+            }
+            Message::SealReport(_) => _ = self.lost.remove(&from),
+            Message::Status(status) => {
+                self.found.extend(self.lost.take(&from));
+                self.reported.insert(from, status.membership_epoch);
+                match self.changes.get_mut(&from.pg).map(|change| &mut change.kind) {
+                    Some(Kind::Replacement(core)) => core.on_created(status),
+                    Some(Kind::Repair(repair)) => repair.uncreated.retain(|new| new.segment != from.segment),
+                    None => {}
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The next thing to do.
+    pub fn poll_output(&mut self) -> Option<MembershipOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// The change of a group, if one is under way.
+    pub fn change(&self, pg: PgId) -> Option<ChangeStatus> {
+        let Change { swaps, step, .. } = self.changes.get(&pg)?;
+        let (leaving, Member { segment: joining, join_point, .. }) = *swaps.first()?;
+        Some(ChangeStatus { leaving, joining, join_point, step: *step })
+    }
+
+    /// Takes every change of an open volume a step further, and begins those that are needed.
+    pub fn tick_writer(&mut self, writer: &mut WriterCore) {
+        if self.is_deposed || writer.fenced_by().is_some() {
+            return;
+        }
+        for address in core::mem::take(&mut self.found) {
+            writer.on_connected(address);
+            self.wake(writer, address.pg);
+        }
+        let groups = || (0_u32..).map(PgId::new).map_while(|pg| writer.newest_membership(pg).cloned());
+        let groups: Vec<Arc<Membership>> = groups().collect();
+        let mut loads = self.loads(&groups);
+        for (pg, membership) in (0_u32..).map(PgId::new).zip(&groups) {
+            self.begin_for_writer(writer, pg, membership, &mut loads);
+        }
+        self.rebalance(writer, &groups, &mut loads);
+        self.release_absent_nodes(&loads);
+        self.order_identities(&groups);
+        self.audit(&groups);
+        let mut changes = core::mem::take(&mut self.changes);
+        changes.retain(|pg, change| self.take_step(writer, *pg, change));
+        self.changes = changes;
+    }
+
+    fn begin_for_writer(
+        &mut self,
+        writer: &mut WriterCore,
+        pg: PgId,
+        newest: &Arc<Membership>,
+        loads: &mut Loads,
+    ) {
+        let is_writable = |membership: &Arc<Membership>| {
+            membership
+                .write()
+                .is_met(|segment| membership.member(segment).is_some_and(|m| self.is_there(pg, m)))
+        };
+        if !is_writable(newest) || !writer.membership(pg).is_some_and(is_writable) {
+            return self.begin_writer_repair(writer, pg, newest, loads);
+        }
+        if self.changes.contains_key(&pg) {
+            return;
+        }
+        if self.highest_epoch(pg, newest) > newest.epoch() {
+            // The store has forgotten a change that reached a few segments. They serve again under a higher epoch.
+            return self.begin_writer_repair(writer, pg, newest, loads);
+        }
+        if let Some(core) = ReplacementCore::resume(pg, newest) {
+            let swaps =
+                Vec::from_iter(newest.member(core.joining()).map(|joining| (core.leaving(), *joining)));
+            return self.add_change(pg, Kind::Replacement(core), swaps, ChangeStep::Settling);
+        }
+        let movable = newest.members().iter().filter_map(|member| {
+            let reason = self.reason_to_leave(pg, member)?;
+            Some((reason, *member, self.destination(pg, newest, member, &[], loads)?))
+        });
+        if let Some((reason, leaving, node)) = movable.min_by_key(|(reason, ..)| *reason)
+            && (reason < ChangeReason::Drained || self.may_move())
+        {
+            loads.shift(leaving.node, node, newest.is_full(leaving.segment));
+            self.begin_replacement(writer, pg, leaving, node, reason);
+        }
+    }
+
+    fn may_move(&self) -> bool {
+        self.changes.len() + (self.identities_wanted as usize) < MOVES
+    }
+
+    fn begin_replacement(
+        &mut self,
+        writer: &mut WriterCore,
+        pg: PgId,
+        leaving: Member,
+        node: NodeId,
+        reason: ChangeReason,
+    ) {
+        let Some(first) = self.take_identities(1) else { return };
+        let joining = Member { segment: SegmentId::new(first), node, ..leaving };
+        let Ok(core) = ReplacementCore::begin(writer, pg, leaving.segment, joining, self.new) else { return };
+        let swaps = alloc::vec![(leaving.segment, Member { join_point: core.join_point(), ..joining })];
+        self.outputs.push_back(MembershipOutput::Replacing(pg, leaving, joining, reason));
+        self.add_change(pg, Kind::Replacement(core), swaps, ChangeStep::Creating);
+    }
+
+    fn add_change(&mut self, pg: PgId, kind: Kind, swaps: Vec<(SegmentId, Member)>, step: ChangeStep) {
+        self.changes.insert(pg, Change { kind, swaps, step, begun_ms: self.now_ms });
+    }
+
+    /// Returns whether the change goes on.
+    fn take_step(&mut self, writer: &mut WriterCore, pg: PgId, change: &mut Change) -> bool {
+        let Kind::Replacement(core) = &mut change.kind else {
+            return self.step_writer_repair(writer, pg, change);
+        };
+        let Some(&(_, joining)) = change.swaps.first() else { return false };
+        let is_late =
+            change.step == ChangeStep::Creating && self.now_ms >= change.begun_ms + self.patience_ms;
+        let is_lost = change.step != ChangeStep::Creating && self.is_lost(pg, &joining);
+        if is_late || is_lost || self.is_away_for(joining.node, self.patience_ms) {
+            self.failed_at_ms.insert(joining.node, self.now_ms);
+            core.give_up();
+        }
+        change.step = match core.next_step(writer) {
+            Ok(ReplacementState::Create(create)) => {
+                self.create(joining.node, create);
+                ChangeStep::Creating
+            }
+            Ok(ReplacementState::Name(next)) => {
+                self.name_once(pg, change, next);
+                ChangeStep::Naming
+            }
+            Ok(ReplacementState::Install(next)) => {
+                let is_new = writer.segments(pg).all(|view| view.segment != joining.segment);
+                writer.change_membership(pg, next);
+                if is_new {
+                    writer.on_connected(Address { pg, segment: joining.segment });
+                }
+                self.wake(writer, pg);
+                ChangeStep::Settling
+            }
+            Ok(ReplacementState::Settling) => ChangeStep::Settling,
+            Ok(ReplacementState::Filling) => ChangeStep::Filling,
+            Ok(ReplacementState::Done(membership)) => {
+                self.finish(pg, membership);
+                return false;
+            }
+            Ok(ReplacementState::Overtaken) | Err(_) => return false,
+        };
+        true
+    }
+
+    fn create(&mut self, node: NodeId, create: Box<CreateSegment>) {
+        if !self.is_away_for(node, 0) {
+            self.outputs.push_back(MembershipOutput::Create(node, create));
+        }
+    }
+
+    fn wake(&mut self, writer: &WriterCore, pg: PgId) {
+        self.outputs.extend(writer.newest_membership(pg).map(|m| MembershipOutput::Wake(pg, Arc::clone(m))));
+    }
+
+    fn finish(&mut self, pg: PgId, membership: Arc<Membership>) {
+        let stays = |address: &Address| address.pg != pg || membership.member(address.segment).is_some();
+        self.lost.retain(stays);
+        self.reported.retain(|address, _| stays(address));
+        self.outputs.push_back(MembershipOutput::Done(pg, membership));
+    }
+
+    fn highest_epoch(&self, pg: PgId, membership: &Membership) -> MembershipEpoch {
+        let reported = |m: &Member| self.reported.get(&Address { pg, segment: m.segment }).copied();
+        let usable =
+            membership.members().iter().filter_map(reported).filter(|epoch| epoch.get() < u64::MAX / 2);
+        usable.fold(membership.epoch(), MembershipEpoch::max)
+    }
+
+    fn is_lost(&self, pg: PgId, member: &Member) -> bool {
+        self.lost.contains(&Address { pg, segment: member.segment })
+    }
+
+    fn is_away_for(&self, node: NodeId, for_ms: u64) -> bool {
+        self.away_since_ms.get(&node).is_some_and(|since_ms| self.now_ms.saturating_sub(*since_ms) >= for_ms)
+    }
+
+    fn is_there(&self, pg: PgId, member: &Member) -> bool {
+        !self.is_lost(pg, member) && !self.is_away_for(member.node, 0)
+    }
+}

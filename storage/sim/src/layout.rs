@@ -1,0 +1,188 @@
+//! The volume's layout in the metadata store, and the driver of each compute process's membership machine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use redoubt_page::{PgId, VolumeEpoch};
+use redoubt_protocol::{
+    LayoutAnswer, LayoutRequest, Membership, MembershipOutput, Message, NodeId, NodePool, SegmentId, Zone,
+};
+
+use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreFaults};
+use crate::party::Party;
+use crate::world::{NODES, World, ZONES};
+
+/// See `MembershipCore::new`.
+pub(crate) const PATIENCE_MS: u64 = 300;
+
+/// Who may write, and who holds what. The groups' keys are in a store that fails. The volume's record is beside it: requests
+/// for it travel and fail in the same way, but it does not go back.
+pub(crate) struct Metadata {
+    pub(crate) epoch: VolumeEpoch,
+    pub(crate) next_segment: u64,
+    pub(crate) pool: NodePool,
+    pub(crate) store: SimulatedStore<(VolumeEpoch, LayoutRequest), Arc<Membership>>,
+    /// What the store holds now.
+    pub(crate) memberships: Vec<Arc<Membership>>,
+    /// Every membership that it has ever held, and the volume epoch when it first did.
+    named: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
+    /// Where every segment of those is.
+    pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
+}
+
+/// A host's node and its zone, where each host has one.
+pub(crate) fn node_of(host: usize) -> (NodeId, Zone) {
+    (NodeId::new(host as u16), Zone::new((host as u16 % ZONES) as u8))
+}
+
+fn key(pg: PgId) -> String {
+    format!("group-{pg}")
+}
+
+impl Metadata {
+    pub(crate) fn new(seed: u64, faults: StoreFaults) -> Self {
+        Self {
+            epoch: VolumeEpoch::new(1),
+            next_segment: 1,
+            pool: NodePool { active: (0..NODES.into()).map(node_of).collect(), ..NodePool::default() },
+            store: SimulatedStore::new(seed, faults),
+            memberships: Vec::new(),
+            named: Vec::new(),
+            nodes: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn add_group(&mut self, pg: PgId, membership: Arc<Membership>) {
+        self.store.put(&key(pg), membership);
+        self.look_into_store();
+    }
+
+    pub(crate) fn look_into_store(&mut self) {
+        let stored = (0_u32..).map(PgId::new).map_while(|pg| self.store.peek(&key(pg)).cloned());
+        self.memberships = stored.collect();
+        for (pg, membership) in (0_u32..).map(PgId::new).zip(&self.memberships) {
+            if !self.named.iter().any(|(_, known, _)| Arc::ptr_eq(known, membership)) {
+                self.named.push((pg, Arc::clone(membership), self.epoch));
+                self.nodes.extend(membership.members().iter().map(|member| (member.segment, member.node)));
+            }
+        }
+    }
+
+    /// A membership is used only if the store had it before a later opener could read the group.
+    fn check_named(&self, pg: PgId, membership: &Arc<Membership>, by: VolumeEpoch) {
+        let is_named = self.named.iter().any(|(of, named, at)| *of == pg && named == membership && *at <= by);
+        assert!(
+            is_named,
+            "epoch {by} uses membership {} of group {pg}, which was not named in time",
+            membership.epoch()
+        );
+    }
+
+    fn submit(&mut self, now_ms: u64, by: VolumeEpoch, request: LayoutRequest) {
+        match request.clone() {
+            LayoutRequest::WriteGroup(pg, revision, next) => {
+                self.store.compare_and_set(now_ms, (by, request), &key(pg), Some(revision), next);
+            }
+            LayoutRequest::ReadGroup(pg) => self.store.read(now_ms, (by, request), &key(pg)),
+            _ => self.store.read(now_ms, (by, request), "volume"),
+        }
+    }
+
+    fn answer(&mut self, request: &LayoutRequest, answer: StoreAnswer<Arc<Membership>>) -> LayoutAnswer {
+        match (request, answer) {
+            (_, StoreAnswer::Conflict | StoreAnswer::TimedOut) => return LayoutAnswer::Failed,
+            (_, StoreAnswer::Read(Some((revision, stored)))) => return LayoutAnswer::Group(revision, stored),
+            (LayoutRequest::ReadEpoch, _) => return LayoutAnswer::Epoch(self.epoch),
+            (LayoutRequest::TakeIdentities { count, .. }, _) => {
+                self.next_segment += count;
+                return LayoutAnswer::Identities(self.next_segment - count..self.next_segment);
+            }
+            (LayoutRequest::Activate(node, zone), _) => self.pool.active.extend([(*node, *zone)]),
+            (LayoutRequest::Deactivate(node), _) => {
+                self.pool.spares.extend(self.pool.active.remove_entry(node))
+            }
+            _ => {}
+        }
+        LayoutAnswer::Written
+    }
+}
+
+impl World {
+    /// Hands out the store's answers that are due, and takes the next requests. Does nothing twice in a millisecond.
+    pub(crate) fn serve_store(&mut self) {
+        let now_ms = self.now_us / 1000;
+        if std::mem::replace(&mut self.store_served_ms, now_ms) == now_ms {
+            return;
+        }
+        while let Some(((by, request), answer)) = self.metadata.store.poll(now_ms) {
+            self.metadata.look_into_store();
+            let answer = self.metadata.answer(&request, answer);
+            if let Some(compute) = self.computes.iter_mut().find(|c| c.epoch == by) {
+                compute.members.on_answer(answer);
+            }
+        }
+        self.metadata.look_into_store();
+        for compute in self.computes.iter_mut().filter(|c| c.is_alive) {
+            if let Some(request) = compute.members.poll_request() {
+                self.metadata.submit(now_ms, compute.epoch, request);
+            }
+        }
+    }
+
+    /// One tick of a process's membership machine.
+    pub(crate) fn tick_members(&mut self, at: usize) {
+        let epoch = self.computes[at].epoch;
+        let party = Party::Compute(epoch);
+        let is_cut_off = |host: &usize| {
+            !self.places[*host].host.is_running() || self.network.is_cut(party, Party::Host(*host))
+        };
+        let hosts = (0..self.places.len()).filter(is_cut_off);
+        let unreachable: Vec<NodeId> = hosts.flat_map(|host| self.places[host].host.nodes.clone()).collect();
+        self.computes[at].tick_members(self.now_us, unreachable, self.metadata.pool.clone());
+        while let Some(output) = self.computes[at].members.poll_output() {
+            match output {
+                MembershipOutput::Create(node, create) => {
+                    self.send(party, Party::Host(self.host_of(node)), Message::CreateSegment(create));
+                }
+                MembershipOutput::Wake(pg, membership) => {
+                    self.metadata.check_named(pg, &membership, epoch);
+                    self.excuse_retired(pg, &membership);
+                }
+                MembershipOutput::Replacing(pg, old, new, reason) => {
+                    self.coverage.hit("replacement begun");
+                    self.say(
+                        &party,
+                        format_args!(
+                            "replaces g{pg}/s{} by s{} on node {}: {reason:?}",
+                            old.segment, new.segment, new.node
+                        ),
+                    );
+                }
+                MembershipOutput::Repairing(pg, new) => {
+                    let is_open = self.computes[at].writer.is_some();
+                    self.coverage.hit(if is_open { "repair by a writer" } else { "repair by an opener" });
+                    let new: Vec<_> =
+                        new.iter().map(|member| (member.segment.get(), member.node.get())).collect();
+                    self.say(&party, format_args!("repairs group {pg} with segments on nodes {new:?}"));
+                }
+                MembershipOutput::Done(pg, membership) => {
+                    self.coverage.hit("segment replaced");
+                    self.say(&party, format_args!("has membership {} of group {pg}", membership.epoch()));
+                }
+            }
+        }
+    }
+
+    /// Segments that have left may drop what they once said they hold.
+    pub(crate) fn excuse_retired(&mut self, pg: PgId, membership: &Membership) {
+        let earlier = self
+            .metadata
+            .named
+            .iter()
+            .filter(|(of, named, _)| *of == pg && named.epoch() < membership.epoch());
+        let members = earlier.flat_map(|(_, named, _)| named.members()).map(|member| member.segment);
+        members
+            .filter(|segment| membership.member(*segment).is_none())
+            .for_each(|segment| self.truth.retired(segment));
+    }
+}

@@ -1,0 +1,239 @@
+//! Scripts in which a group loses its write quorum for good, or nodes come and go. Hosts 6 to 11 begin without segments; each is
+//! in the zone of the host six below it.
+
+use redoubt_page::PgId;
+use redoubt_protocol::ChangeStep;
+
+use crate::layout::node_of;
+use crate::metadata_store::StoreFaults;
+use crate::party::Party;
+use crate::world::{NODES, World};
+
+const FOUNDERS: usize = NODES as usize;
+/// How long anything may take that must happen.
+const LIMIT_US: u64 = 15_000_000;
+
+impl World {
+    /// A zone and one more host, and the other three, the one with the last zone's full segments first.
+    fn zone_plus_one(&mut self) -> ([usize; 3], [usize; 3]) {
+        let (zone, step) = (self.strikes.below(3), 1 + self.strikes.below(2));
+        let (more, intact) = ((zone + step) % 3 + 3 * self.strikes.below(2), (zone + 2 * step) % 3);
+        ([zone, zone + 3, more], [intact, intact + 3, (more + 3) % FOUNDERS])
+    }
+
+    fn go_on_for_up_to(&mut self, most_us: u64) {
+        let for_us = self.strikes.between(0, most_us);
+        self.go_on_for(for_us);
+    }
+
+    fn expect(&mut self, what: &str, holds: impl Fn(&World) -> bool) {
+        let end_us = self.now_us + LIMIT_US;
+        while !holds(self) {
+            assert!(self.now_us < end_us, "{what} does not come about");
+            self.go_on_for(5_000);
+        }
+    }
+
+    fn part(&mut self, id: u64, hosts: &[usize], others: impl IntoIterator<Item = Party>) {
+        for other in others {
+            hosts.iter().for_each(|host| self.network.block(id, Party::Host(*host), other, None));
+        }
+    }
+
+    /// Cuts hosts off from all other hosts.
+    fn isolate(&mut self, hosts: &[usize]) -> u64 {
+        let id = self.network.new_block();
+        self.part(id, hosts, (0..self.places.len()).filter(|host| !hosts.contains(host)).map(Party::Host));
+        id
+    }
+
+    /// What an operator does about a host: adds another of its zone, and drains it.
+    fn give_up(&mut self, host: usize) {
+        self.say(&"operator", format_args!("drains host {host}"));
+        self.metadata.pool.active.extend([node_of(host + FOUNDERS)]);
+        self.metadata.pool.active.remove(&node_of(host).0);
+    }
+
+    /// Leaves what is acknowledged in the next moments to the other four hosts.
+    fn let_lag(&mut self, hosts: &[usize]) -> u64 {
+        let id = self.isolate(hosts);
+        self.part(id, hosts, [Party::Compute(self.metadata.epoch)]);
+        self.go_on_for(30_000);
+        id
+    }
+
+    fn hold_nothing(&self, hosts: &[usize]) -> bool {
+        let is_changing =
+            |pg| self.computes.last().is_some_and(|c| c.members.change(PgId::new(pg)).is_some());
+        hosts.iter().all(|host| self.addresses_on(*host).is_empty())
+            && !(0..self.shape.groups).any(is_changing)
+    }
+
+    pub(super) fn zone_plus_one_lost(&mut self) {
+        let (lost, mut left) = self.zone_plus_one();
+        left.rotate_left(self.strikes.below(3));
+        self.metadata.store.faults = StoreFaults::UNRELIABLE;
+        // A replacement may be at any of its steps: of a host that is about to be lost, or of one that stays.
+        match self.strikes.below(4) {
+            0 => self.lose_disk(lost[2]),
+            1 => self.give_up(lost[0]),
+            2 => self.give_up(left[2]),
+            _ => {}
+        }
+        self.go_on_for_up_to(150_000);
+        let lag = self.let_lag(&left[1..]);
+        for host in lost {
+            self.lose_disk(host);
+            if self.strikes.permille(400) {
+                self.places[host].is_dead = true;
+                self.give_up(host);
+            }
+        }
+        self.network.unblock(lag);
+        self.interrupt_repair(left);
+        for _ in 0..self.strikes.below(3) {
+            self.go_on_for_up_to(200_000);
+            if self.strikes.permille(500) {
+                self.kill_writer();
+            }
+            if self.strikes.permille(500) {
+                // The only host with all that was acknowledged is late.
+                self.kill_for(left[0], 250_000, "host killed");
+            }
+            self.start_compute();
+        }
+        self.expect_commit(LIMIT_US);
+        self.go_on_for(50_000);
+    }
+
+    /// Goes on until the writer has a change at this step, but not for long.
+    fn go_on_to(&mut self, step: ChangeStep) {
+        for _ in 0..500 {
+            let mut changes =
+                (0..self.shape.groups).filter_map(|pg| self.computes.last()?.members.change(PgId::new(pg)));
+            if changes.any(|change| change.step == step) {
+                return;
+            }
+            self.go_on_for(1_000);
+        }
+    }
+
+    /// Strikes at one of a repair's worst moments, or not at all.
+    fn interrupt_repair(&mut self, [ahead, lagging @ ..]: [usize; 3]) {
+        let (id, writer) = (self.network.new_block(), self.metadata.epoch);
+        match self.strikes.below(5) {
+            // It is named, and the next opener hears only segments that lack acknowledged records.
+            0 => {
+                for pg in (0..self.shape.groups).map(PgId::new) {
+                    for other in (0..self.places.len()).map(Party::Host).chain([Party::Compute(writer)]) {
+                        lagging
+                            .into_iter()
+                            .chain([ahead])
+                            .for_each(|host| self.network.block_long(id, Party::Host(host), other, pg));
+                    }
+                }
+                self.go_on_for(400_000);
+                self.part(id, &[ahead], [Party::Compute(writer.next())]);
+                self.start_compute();
+            }
+            // The writer is deposed while it names it, and no segment tells it.
+            1 => {
+                self.go_on_to(ChangeStep::Naming);
+                self.part(id, &Vec::from_iter(0..self.places.len()), [Party::Compute(writer.next())]);
+                self.start_compute();
+            }
+            2 => {
+                self.go_on_to(ChangeStep::Naming);
+                self.metadata.store.faults.lost_request = 300;
+            }
+            _ => return,
+        }
+        self.go_on_for(250_000);
+        self.metadata.store.faults = StoreFaults::UNRELIABLE;
+        self.network.unblock(id);
+    }
+
+    pub(super) fn given_up_come_back(&mut self) {
+        let (away, left) = self.zone_plus_one();
+        let (backup, pool) = (self.metadata.store.backup(), self.metadata.pool.clone());
+        let apart = self.isolate(&away);
+        let others: Vec<usize> = (0..self.places.len()).filter(|host| !away.contains(host)).collect();
+        if self.strikes.permille(500) {
+            // The old writer lives on with those that are given up.
+            self.part(apart, &others, [Party::Compute(self.metadata.epoch)]);
+            self.part(apart, &away, [Party::Compute(self.metadata.epoch.next())]);
+            self.start_compute();
+        } else {
+            self.part(apart, &away, [Party::Compute(self.metadata.epoch)]);
+        }
+        away.into_iter().for_each(|host| self.give_up(host));
+        self.expect("the repair", |world| world.hold_nothing(&away));
+        self.expect_commit(LIMIT_US);
+        self.go_on_for_up_to(100_000);
+        if self.strikes.permille(750) {
+            self.say(&"store", format_args!("goes back"));
+            self.metadata.store.restore(backup);
+            self.metadata.look_into_store();
+            // There are nodes enough for a second repair, from the wrong three.
+            self.metadata.pool.active =
+                pool.active.into_iter().chain(left.map(|host| node_of(host + FOUNDERS))).collect();
+        }
+        // The next opener hears those that were given up, and later one survivor as well.
+        let (next, hidden) = (Party::Compute(self.metadata.epoch.next()), self.network.new_block());
+        self.part(apart, &left[1..], [next]);
+        self.part(hidden, &left[..1], [next]);
+        self.start_compute();
+        for id in [hidden, apart] {
+            self.go_on_for(250_000);
+            self.network.unblock(id);
+        }
+        self.expect_commit(LIMIT_US);
+        self.go_on_for(200_000);
+    }
+
+    pub(super) fn too_many_given_up(&mut self) {
+        let (away, [fourth, left @ ..]) = self.zone_plus_one();
+        let lag = self.let_lag(&left);
+        self.kill_writer();
+        for host in away.into_iter().chain([fourth]) {
+            self.kill_for(host, 400_000, "host killed");
+            self.give_up(host);
+        }
+        self.network.unblock(lag);
+        self.go_on_for(400_000);
+        self.expect_commit(LIMIT_US);
+    }
+
+    pub(super) fn spares_take_over(&mut self) {
+        let (away, _) = self.zone_plus_one();
+        let away = &away[self.strikes.below(3)..];
+        self.metadata.store.faults = StoreFaults::UNRELIABLE;
+        self.metadata.pool.spares = (FOUNDERS..2 * FOUNDERS).map(node_of).collect();
+        self.metadata.pool.replace_after_ms = Some(50);
+        away.iter().for_each(|host| self.kill_host(*host));
+        self.expect("the replacement", |world| {
+            world.hold_nothing(away)
+                && away.iter().all(|host| !world.metadata.pool.active.contains_key(&node_of(*host).0))
+        });
+        self.expect_commit(LIMIT_US);
+        // They return with their old segments, and take a share again.
+        self.metadata.pool.replace_after_ms = None;
+        self.metadata.store.faults = StoreFaults::default();
+        away.iter().for_each(|host| self.start_host(*host));
+        self.metadata.pool.active.extend(away.iter().copied().map(node_of));
+        self.expect("the balance", World::is_balanced);
+        self.go_on_for(300_000);
+    }
+
+    /// Whether no two active nodes of a zone differ by more than one segment.
+    pub(crate) fn is_balanced(&self) -> bool {
+        let members = || self.metadata.memberships.iter().flat_map(|membership| membership.members());
+        let load = |node| members().filter(|member| member.node == node).count();
+        let active = &self.metadata.pool.active;
+        members().all(|member| active.contains_key(&member.node))
+            && self.hold_nothing(&[])
+            && active
+                .iter()
+                .all(|(a, zone)| active.iter().all(|(b, of)| of != zone || load(*a) <= load(*b) + 1))
+    }
+}
