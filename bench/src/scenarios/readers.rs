@@ -10,7 +10,7 @@ pub const SCENARIO: Scenario =
     Scenario { name: "readers", size: Size { seconds: 20, rounds: 10, scale: 10 }, measure };
 
 const UPDATE: &str = "\\set aid random(1, 100000 * :scale)\n\
-    UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid";
+    UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;\n";
 
 fn measure(run: &mut Run<'_>) -> Result<(), String> {
     let cluster = run.start_loaded(PeerName::Processes, "cluster", &["--readers=2"])?;
