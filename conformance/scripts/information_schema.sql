@@ -155,6 +155,7 @@ SELECT sizing_id, sizing_name, supported_value FROM information_schema.sql_sizin
 SELECT feature_id, feature_name, is_supported FROM information_schema.sql_parts ORDER BY 1;
 SELECT feature_id, feature_name, sub_feature_id, sub_feature_name FROM information_schema.sql_features
  WHERE feature_id ~ '^E0[123]' ORDER BY 1, 3;
+SELECT count(*) FROM information_schema.sql_features WHERE is_supported = 'YES';
 SELECT count(*) FROM information_schema.sql_features;
 SELECT count(*) FROM information_schema.tables a JOIN information_schema.columns b USING (table_schema, table_name)
  WHERE table_schema = 'information_schema';
