@@ -172,6 +172,19 @@ fn exclusive_locks_wait_for_readers_and_then_end_them() {
 }
 
 #[test]
+fn vacuum_truncates_a_table_under_a_reader_s_scan() {
+    let cluster = Cluster::start(1, &["max_standby_streaming_delay=0", "autovacuum=off"]);
+    let mut writer = cluster.writer().after(TABLE).after("DELETE FROM t WHERE id > 2");
+    let mut scanning = cluster.reader().after("BEGIN; DECLARE c CURSOR FOR SELECT id FROM t; FETCH c");
+    wait("the table is cut", || {
+        writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "8192"
+    });
+    writer.run("INSERT INTO t SELECT generate_series(3, 100)");
+    cluster.reader().check("SELECT count(*) FROM t", "100");
+    scanning.check("FETCH ALL c", "2");
+}
+
+#[test]
 fn a_silent_reader_expires_and_comes_back() {
     let cluster = Cluster::start(1, &["redoubt.reader_timeout_s=5"]);
     let mut writer = cluster.writer().after(TABLE);

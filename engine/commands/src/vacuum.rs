@@ -284,10 +284,18 @@ fn truncate_tail(
         return Ok(0);
     }
     let tag = LockTag::Relation { database: relation.database, relation: relation.oid };
-    if tx.txn().lock(tag, LockMode::AccessExclusive, LockWait::NoWait)? == LockOutcome::NotAvailable {
+    let txn = tx.txn();
+    let outcome = txn.lock(tag, LockMode::AccessExclusive, LockWait::NoWait)?;
+    if outcome == LockOutcome::NotAvailable {
         return Ok(0);
     }
-    heap.truncate_empty_tail()
+    let cut = heap.truncate_empty_tail()?;
+    // Readers take the locks that are held at the commit. They need none for this: the blocks stay readable there, and
+    // hold no row that any of their snapshots sees.
+    if outcome == LockOutcome::Acquired {
+        txn.manager().locks().release_early(txn.backend(), tag, LockMode::AccessExclusive);
+    }
+    Ok(cut)
 }
 
 /// Tells `pg_class` how large the table and its indexes are.
