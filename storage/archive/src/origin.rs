@@ -262,6 +262,10 @@ impl Inherited for Origin {
         self.lsn()
     }
 
+    fn try_page(&self, page: PageId) -> Option<Page> {
+        self.page(page).ok()
+    }
+
     fn page(&self, page: PageId) -> std::result::Result<Page, VolumeError> {
         self.page(page).map_err(|error| {
             tracing::error!(origin = %self.store.location, %error, "an inherited page cannot be read");

@@ -3,8 +3,8 @@
 //! Its LSNs begin above the origin's, so a page's LSN tells whose it is. The first record for an inherited page is a full
 //! image that follows nothing, so that nodes need not know of clones.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use redoubt_page::{Lsn, Page, PageId};
@@ -27,6 +27,10 @@ pub trait Inherited: Send + Sync {
     /// # Errors
     /// When it cannot be read.
     fn page(&self, page: PageId) -> Result<Page, VolumeError>;
+    /// The same, without logging a failure.
+    fn try_page(&self, page: PageId) -> Option<Page> {
+        self.page(page).ok()
+    }
 }
 
 /// Opens the origin. It is called only for a volume that has one.
@@ -36,6 +40,7 @@ pub type OpenOrigin<'a> = &'a dyn Fn() -> Result<Arc<dyn Inherited>, String>;
 pub(crate) struct Inheritance {
     origin: RwLock<Option<Arc<dyn Inherited>>>,
     lsn: AtomicU64,
+    metadata: OnceLock<Arc<dyn MetadataStore>>,
 }
 
 impl std::fmt::Debug for Inheritance {
@@ -51,16 +56,22 @@ impl Inheritance {
 
     /// The volume's page, given the nodes'.
     pub(crate) fn complete(&self, page: Page) -> Result<Page, VolumeError> {
-        match (!page.is_initialised()).then(|| self.origin.read().clone()).flatten() {
-            Some(origin) => origin.page(page.page_id()),
-            None => Ok(page),
+        let Some(origin) = (!page.is_initialised()).then(|| self.origin.read().clone()).flatten() else {
+            return Ok(page);
+        };
+        if let Some(inherited) = origin.try_page(page.page_id()) {
+            return Ok(inherited);
         }
+        // Another instance may have detached the volume and deleted the origin. Then the page was never written.
+        if self.metadata.get().is_some_and(|metadata| matches!(stored_lsn(&**metadata), Ok(Some(0)))) {
+            *self.origin.write() = None;
+            return Ok(page);
+        }
+        origin.page(page.page_id())
     }
 
-    fn open(&self, metadata: &dyn MetadataStore, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
-        let Some(stored) = metadata.read(KEY)? else { return Ok(()) };
-        let lsn =
-            u64::from_le_bytes(stored.value.try_into().map_err(|_| MetadataError::Damaged(KEY.into()))?);
+    fn open(&self, metadata: &Arc<dyn MetadataStore>, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
+        let lsn = stored_lsn(&**self.metadata.get_or_init(|| metadata.clone()))?.unwrap_or(0);
         if lsn > 0 {
             let origin = open().map_err(VolumeError::Unavailable)?;
             if origin.lsn().get() != lsn {
@@ -76,13 +87,18 @@ impl Inheritance {
     }
 }
 
+fn stored_lsn(metadata: &dyn MetadataStore) -> Result<Option<u64>, MetadataError> {
+    let Some(stored) = metadata.read(KEY)? else { return Ok(None) };
+    Ok(Some(u64::from_le_bytes(stored.value.try_into().map_err(|_| MetadataError::Damaged(KEY.into()))?)))
+}
+
 impl Volume {
     /// Gives a clone its origin. To be called for any volume before a page is read.
     ///
     /// # Errors
     /// When it needs an origin and gets none, or one of another moment.
     pub fn inherit(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
-        self.core.reads.inheritance.open(&*self.core.metadata, open)
+        self.core.reads.inheritance.open(&self.core.metadata, open)
     }
 
     /// The LSN of its origin, while it reads from one.
@@ -115,6 +131,6 @@ impl ReadOnlyVolume {
     /// # Errors
     /// As there.
     pub fn inherit(&self, open: OpenOrigin<'_>) -> Result<(), VolumeError> {
-        self.reads().inheritance.open(&*self.metadata, open)
+        self.reads().inheritance.open(&self.metadata, open)
     }
 }
