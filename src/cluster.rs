@@ -4,7 +4,6 @@ mod addresses;
 mod feed;
 mod instance;
 mod link;
-pub(crate) mod machine;
 mod orders;
 mod replay;
 mod router;
@@ -17,18 +16,22 @@ mod warming;
 pub(crate) mod writing;
 
 pub(crate) use instance::{Options as InstanceOptions, run as run_instance};
-pub(crate) use router::{Router, RouterHandle};
+pub(crate) use orders::{contents_of, file_of};
+pub(crate) use router::{BoundRouter, RouterHandle};
 
+use crate::datadir::requests;
 use crate::error::Result;
 use link::{Link, Order, Request};
 use redoubt_session::cluster::Member;
+use std::io;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 /// A writer and fifteen readers.
 pub(crate) const MAX_INSTANCES: u16 = 16;
 
 /// Of all that routers and instances say to each other. Raise it when the program before would misunderstand any of it.
-pub(crate) const PROTOCOL_VERSION: u32 = 2;
+pub(crate) const PROTOCOL_VERSION: u32 = 3;
 
 /// The instances of a cluster that runs with readers.
 pub(crate) fn members(directory: &Path) -> Option<Vec<Member>> {
@@ -48,7 +51,22 @@ pub(crate) fn failover(directory: &Path, to: Option<u16>) -> Result<Member> {
     }
 }
 
-/// Has a reader begin to start again. Its sessions wait for it.
-pub(crate) fn restart_reader(directory: &Path, id: u16) -> Result<()> {
+/// Connects to a socket in the directory of an instance's machine, or of the writer's. If another machine has no such socket,
+/// the stream ends at once.
+pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
+    if let Ok(link) = Link::connect(directory) {
+        let (ours, theirs) = UnixStream::pair()?;
+        link.send(&Request::Dial { instance, socket: socket.into() }, &[theirs.into()])?;
+        match link.receive()?.0 {
+            Order::Dialed { is_local: false } => return Ok(ours),
+            Order::Refused(reason) => return Err(io::Error::other(reason)),
+            _ => {}
+        }
+    }
+    requests::connect(directory, socket)
+}
+
+/// Has an instance begin to start again. Its sessions wait for it.
+pub(crate) fn restart_instance(directory: &Path, id: u16) -> Result<()> {
     Link::ask(directory, &Request::Restart { id }).map(drop)
 }

@@ -3,6 +3,8 @@
 pub(crate) mod node;
 mod owner;
 mod processes;
+mod restart;
+mod waiting;
 pub(crate) mod writer;
 
 use crate::admin;
@@ -17,18 +19,18 @@ use redoubt_quic::MemberName;
 /// Runs all that a directory holds, or `only` one member of a cluster of processes, until it is told to stop.
 pub(crate) fn start(start: &Start, joining: &Joining, only: Option<MemberName>) -> Result<()> {
     owner::run(start, |start| {
-        joining.enter(&start.directory, Part::Instance)?;
+        waiting::for_metadata(joining, &start.directory, Part::Instance)?;
         match (Topology::to_start(&start.directory, start.mode)?, only) {
             (Topology::Machine(_), _) if start.mode == Mode::Processes => {
                 Err("a directory that has joined a cluster is started without --processes".into())
             }
-            (Topology::Machine(machine), _) => processes::run_machine(start, &machine),
+            (Topology::Machine(_), _) => processes::run(start, true),
             _ if start.readers == 0 && !start.endpoint.is_empty() => {
                 Err("--endpoint needs --readers or --join".into())
             }
             (Topology::Standby(_), _) => standby::run(start, admin::SERVICES),
             (Topology::Embedded, _) => writer::run_embedded(start),
-            (Topology::Processes, None) => processes::run(start),
+            (Topology::Processes, None) => processes::run(start, false),
             (Topology::Processes, Some(MemberName::Writer)) => writer::run(start, true, false),
             (Topology::Processes, Some(MemberName::Node(id))) => {
                 let Start { directory, settings, .. } = start.clone();

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("REDOUBT_COMMIT"), ")");
@@ -12,7 +12,13 @@ const RESTARTED: &str = "REDOUBT_RESTARTED";
 
 /// Replaces this process by a new run of its command line. Returns only if that fails.
 pub(crate) fn start_again() -> Result<()> {
-    let error = Command::new(binary()?).args(std::env::args_os().skip(1)).env(RESTARTED, "1").exec();
+    start_again_reading(Stdio::inherit())
+}
+
+/// The same with another standard input.
+pub(crate) fn start_again_reading(input: Stdio) -> Result<()> {
+    let error =
+        Command::new(binary()?).args(std::env::args_os().skip(1)).env(RESTARTED, "1").stdin(input).exec();
     Err(format!("could not start again: {error}").into())
 }
 

@@ -1,10 +1,23 @@
 //! When to stop: at SIGINT, at SIGTERM, and, for a member that another process owns, when that process has gone.
 
 use std::io::Read;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::OnceLock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, oneshot};
 
 static STOP: Notify = Notify::const_new();
+static REPLACED_INPUT: OnceLock<OwnedFd> = OnceLock::new();
+
+/// The standard input that the process was first started with.
+pub(crate) fn standard_input() -> std::io::Result<OwnedFd> {
+    REPLACED_INPUT.get().map_or_else(|| std::io::stdin().as_fd().try_clone_to_owned(), OwnedFd::try_clone)
+}
+
+/// For a process that has started itself again with another.
+pub(crate) fn replace_standard_input(first: OwnedFd) {
+    REPLACED_INPUT.get_or_init(|| first);
+}
 
 /// Tells this process to stop, as SIGTERM does.
 pub(crate) fn stop() {
@@ -43,10 +56,13 @@ pub(crate) fn told_to_reload() -> Option<Signal> {
 }
 
 async fn standard_input_ends() {
+    let Ok(mut input) = standard_input().map(std::fs::File::from) else {
+        return std::future::pending().await;
+    };
     let (ended, wait) = oneshot::channel();
     let watch = move || {
         let mut bytes = [0; 64];
-        while std::io::stdin().read(&mut bytes).is_ok_and(|count| count > 0) {}
+        while input.read(&mut bytes).is_ok_and(|count| count > 0) {}
         // Nobody waits any more when the process is ending anyway.
         let _ = ended.send(());
     };

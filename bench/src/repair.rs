@@ -51,7 +51,8 @@ impl fmt::Display for Repair {
 pub fn measure(suite: &Suite, home: &Path, mib: u32) -> Result<Repair, String> {
     // With little log kept, nearly everything is in page images, as in a segment that has grown over time.
     let lazy = "redoubt.log_lazy_size=64MB";
-    let peer = Peer::start(PeerName::Processes, suite, home, &[lazy.to_string()])?;
+    let peer =
+        Peer::start(PeerName::Processes, suite, home, &[lazy.into(), "restart_after_crash=off".into()])?;
     let dir = home.join("data");
     pgbench::load(suite, &peer, mib.div_ceil(SCALE_MIB))?;
     wait_for(&dir, |status| (1..=6).all(|node| is_complete(status, node)) && has_little_log(status))?;

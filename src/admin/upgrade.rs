@@ -1,16 +1,27 @@
 //! `redoubt ctl upgrade`: the members of a running cluster start again from the binary that is installed now, one at a time.
 
-use crate::admin::status::{Kind, Status};
-use crate::cluster;
-use crate::datadir::directory;
+pub(crate) mod nodes;
+
+use crate::datadir::members::Cluster;
 use crate::datadir::owner::{self, Description, Request};
-use crate::error::Result;
-use crate::instance::reports::GroupStatus;
+use crate::datadir::requests::Call;
+use crate::datadir::topology::Topology;
+use crate::datadir::{control, directory};
+use crate::error::{Context, Error, Result};
+use crate::instance::reports::{GroupStatus, WriterStatus};
+use crate::{cluster, program};
+use nodes::NodeUpgrade;
+use redoubt_quic::MemberName;
 use redoubt_session::cluster::{Member, Role};
+use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+/// In the directory of a server without a router: a request here has it start again.
+pub(crate) const RESTART_SOCKET: &str = "restart";
+/// How long a running member may take to answer.
+const PATIENCE: Duration = Duration::from_secs(30);
 /// How long one member may take to be back.
 const LIMIT: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(20);
@@ -24,72 +35,148 @@ pub(crate) fn formats() -> String {
     )
 }
 
+/// Whether this process could start again from its binary and stay in its cluster. Returns that binary's version.
+pub(crate) fn check_binary() -> Result<String> {
+    check(&program::binary()?, &formats())
+}
+
 /// Nodes, then readers, then the writer. It stops at the first member that does not come back.
 /// `upgraded` gets the name of each that has. Returns the version that all run.
 pub(crate) fn run(dir: &Path, upgraded: impl Fn(&str) -> Result<()>) -> Result<String> {
-    let (owner, status) = (owner::ask::<Description>(dir, &Request::Describe)?, Status::of(dir)?);
-    let mut instances = cluster::members(dir).unwrap_or_default();
-    if status.mode != Kind::Processes || !instances.iter().any(|member| member.role == Role::Reader) {
-        return Err(
-            "only a cluster with --processes and a running reader is upgraded as it runs; restart this one"
-                .into(),
-        );
-    }
-    let formats = output_of(&owner.binary, "formats")?;
-    if formats != owner.formats {
-        return Err(format!(
-            "the new binary has {formats}, and the cluster {}; stop it to upgrade",
-            owner.formats
-        )
-        .into());
-    }
-    if let Some(node) = status.nodes.iter().find(|node| node.process.is_none()) {
-        return Err(format!("node-{} is not running; start it first", node.node).into());
-    }
-    wait_for_segments(dir)?;
-    for id in status.nodes.iter().map(|node| node.node) {
-        owner::ask::<()>(dir, &Request::RestartNode(id))?;
-        wait_for_segments(dir)?;
-        upgraded(&format!("node-{id}"))?;
-    }
-    instances.sort_by_key(|member| member.role == Role::Writer);
-    for old in instances {
-        match old.role {
-            Role::Writer => cluster::failover(dir, None).map(|_| ())?,
-            _ => cluster::restart_reader(dir, old.id)?,
+    let topology = Topology::of(dir)?;
+    match &topology {
+        Topology::Standby(_) => return Err("a standby is not upgraded as it runs; restart it".into()),
+        Topology::Machine(machine) if machine.is_node => {
+            return Err("this is a storage node's directory; name that of an instance".into());
         }
-        let is_back = |new: &Member| new.id == old.id && new.run != old.run && new.role != Role::Starting;
-        wait(&old.name(), || cluster::members(dir).is_some_and(|members| members.iter().any(is_back)))?;
-        upgraded(&old.name())?;
+        _ => {}
     }
-    output_of(&owner.binary, "--version")
+    let owner = owner::ask::<Description>(dir, &Request::Describe)?;
+    let version = check(&owner.binary, &owner.formats)?;
+    if matches!(topology, Topology::Embedded) {
+        return upgrade_server(dir).map(|()| version);
+    }
+    for member in cluster::members(dir).unwrap_or_default() {
+        let call = cluster::dial(dir, Some(member.id), owner::SOCKET).map(Call::from)?;
+        expect_version(&member.name(), call.ask(&Request::CheckBinary, Some(PATIENCE)), &version)?;
+    }
+    upgrade_nodes(dir, &version, &upgraded)?;
+    match cluster::members(dir) {
+        Some(instances) => upgrade_instances(dir, instances, &upgraded)?,
+        None => {
+            upgrade_server(&dir.join(MemberName::Writer.to_string())).and_then(|()| upgraded("writer"))?
+        }
+    }
+    Ok(version)
 }
 
-/// Until every node runs, takes the writer's records, and has all that were durable at the call.
+fn check(binary: &Path, running: &str) -> Result<String> {
+    let formats = output_of(binary, "formats")?;
+    if formats != running {
+        return Err(
+            format!("the new binary has {formats}, and the cluster {running}; stop it to upgrade").into()
+        );
+    }
+    output_of(binary, "--version")
+}
+
+fn expect_version(member: &str, installed: Result<String>, version: &str) -> Result<()> {
+    match installed.context(member)? {
+        installed if installed == version => Ok(()),
+        other => Err(format!("{member} would start as {other}; install {version} there first").into()),
+    }
+}
+
+fn upgrade_nodes(dir: &Path, version: &str, upgraded: &impl Fn(&str) -> Result<()>) -> Result<()> {
+    let cluster = Cluster::read(dir)?;
+    let mut upgrade = NodeUpgrade::begin(cluster.metadata()?)?;
+    let members = || cluster.nodes.iter().map(|entry| (entry.id, MemberName::Node(entry.node()).to_string()));
+    for (id, name) in members() {
+        let may_run =
+            cluster.machine.is_some() || cluster::dial(dir, None, &format!("{name}/control")).is_ok();
+        let reply = may_run.then(|| poll(PATIENCE, || upgrade.reply(id))).flatten();
+        let reply = reply.ok_or(format!("{name} is not running; start it first"))?;
+        expect_version(&name, reply.version.map_err(Error::Refused), version)?;
+    }
+    wait_for_segments(dir)?;
+    for (id, name) in members() {
+        let old = wait(&name, || upgrade.reply(id))?.run;
+        upgrade.restart(old)?;
+        wait(&name, || upgrade.reply(id).filter(|new| new.run != old))?;
+        wait_for_segments(dir)?;
+        upgraded(&name)?;
+    }
+    Ok(())
+}
+
+fn upgrade_instances(
+    dir: &Path,
+    mut instances: Vec<Member>,
+    upgraded: &impl Fn(&str) -> Result<()>,
+) -> Result<()> {
+    instances.sort_by_key(|member| member.role == Role::Writer);
+    for old in instances {
+        // The members, once this one has a role in a run other than `not`. A pause has upgraded them all.
+        let settled = |not: Option<u64>| {
+            let is_back =
+                |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
+            let is_paused = |members: &[Member]| members.is_empty() && not.is_none();
+            wait(&old.name(), || {
+                cluster::members(dir).filter(|members| is_paused(members) || members.iter().any(is_back))
+            })
+        };
+        let members = settled(None)?;
+        if let Some(current) = members.iter().find(|member| member.run == old.run) {
+            match current.role == Role::Writer && members.iter().any(|member| member.role == Role::Reader) {
+                true => cluster::failover(dir, None).map(drop)?,
+                false => cluster::restart_instance(dir, old.id)?,
+            }
+            settled(Some(old.run))?;
+        }
+        upgraded(&old.name())?;
+    }
+    Ok(())
+}
+
+/// An embedded server, or a writer without a router.
+fn upgrade_server(home: &Path) -> Result<()> {
+    let call = Call::to(home, RESTART_SOCKET).context("the writer does not answer")?;
+    let epoch: u64 = call.ask(&(), Some(PATIENCE))?;
+    wait("the writer", || control::ask::<WriterStatus>(home).filter(|now| now.volume_epoch > epoch)).map(drop)
+}
+
+/// Until every segment takes the writer's records, and has all that were durable at the call.
 fn wait_for_segments(dir: &Path) -> Result<()> {
-    let before = Status::of(dir)?.writer.unwrap_or_default();
+    let before = wait("the writer", || groups(dir))?;
     let is_whole = |(now, before): (&GroupStatus, &GroupStatus)| {
         now.segments.iter().all(|segment| segment.ready && segment.scl >= before.tail)
     };
-    wait("a storage node", || {
-        Status::of(dir).is_ok_and(|now| {
-            now.nodes.iter().all(|node| node.process.is_some())
-                && now.writer.is_some_and(|writer| writer.groups.iter().zip(&before.groups).all(is_whole))
-        })
-    })
+    wait("a storage node", || groups(dir).filter(|now| now.iter().zip(&before).all(is_whole))).map(drop)
 }
 
-fn wait(whom: &str, is_back: impl Fn() -> bool) -> Result<()> {
-    let begun = Instant::now();
-    while !is_back() {
-        if begun.elapsed() > LIMIT {
-            return Err(
-                format!("{whom} is not ready after {} s; the upgrade stops here", LIMIT.as_secs()).into()
-            );
-        }
-        std::thread::park_timeout(LOOK);
+/// As the writer sees them. A paused cluster has none to wait for.
+fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
+    if cluster::members(dir).is_some_and(|members| members.is_empty()) {
+        return Some(Vec::new());
     }
-    Ok(())
+    let stream = cluster::dial(dir, None, "writer/control").ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    serde_json::from_reader(BufReader::new(stream)).ok().map(|status: WriterStatus| status.groups)
+}
+
+fn wait<T>(whom: &str, look: impl Fn() -> Option<T>) -> Result<T> {
+    let late = || format!("{whom} is not ready after {} s; the upgrade stops here", LIMIT.as_secs());
+    Ok(poll(LIMIT, look).ok_or_else(late)?)
+}
+
+fn poll<T>(limit: Duration, look: impl Fn() -> Option<T>) -> Option<T> {
+    let begun = Instant::now();
+    loop {
+        match look() {
+            None if begun.elapsed() < limit => std::thread::park_timeout(LOOK),
+            found => return found,
+        }
+    }
 }
 
 fn output_of(binary: &Path, argument: &str) -> Result<String> {

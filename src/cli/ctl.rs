@@ -60,7 +60,7 @@ pub(crate) enum Command {
     },
     /// Makes a running standby a cluster of its own. Stop its primary first.
     Promote(restore::PromoteArguments),
-    /// Starts the members of a cluster with readers again, one at a time, from the binary that is installed now.
+    /// Starts the members of a cluster again, one at a time, from the binary that is installed now.
     Upgrade {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]

@@ -18,14 +18,14 @@ pub(super) const MAX_LAG_US: u64 = 5_000_000;
 const DATA_API: &str = "Data API";
 
 /// Where an address leads.
-pub(super) enum Target {
+enum Target {
     Writer,
     Readers,
     Chosen(Vec<u16>),
 }
 
 impl Target {
-    pub(super) fn among(&self, serving: &[&Member]) -> Vec<u16> {
+    fn among(&self, serving: &[&Member]) -> Vec<u16> {
         let is_wanted = |member: &Member| match self {
             Self::Writer => member.role == Role::Writer,
             Self::Readers => member.role == Role::Reader && member.lag_us <= MAX_LAG_US,
@@ -52,7 +52,7 @@ pub(super) struct Waiting {
 
 pub(super) struct Address {
     name: String,
-    pub(super) target: Target,
+    target: Target,
     listeners: Vec<OwnedFd>,
     _files: Vec<SocketFile>,
     pub(super) waiting: VecDeque<Waiting>,
@@ -109,10 +109,15 @@ impl Address {
         Ok(Self { name: name.to_owned(), target, listeners, _files, waiting: VecDeque::new(), turn: 0 })
     }
 
-    /// Where the sessions of a reader wait while it starts again.
-    pub(super) fn of_reader(id: u16) -> Self {
+    /// At which of the addresses the sessions of a reader wait while it starts again. It is added if it is missing.
+    pub(super) fn of_reader(all: &mut Vec<Self>, id: u16) -> usize {
         let (name, target) = (format!("instance-{id}"), Target::Chosen(vec![id]));
-        Self { name, target, listeners: Vec::new(), _files: Vec::new(), waiting: VecDeque::new(), turn: 0 }
+        let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
+        found.unwrap_or_else(|| {
+            let (listeners, _files, waiting, turn) = Default::default();
+            all.push(Self { name, target, listeners, _files, waiting, turn });
+            all.len() - 1
+        })
     }
 
     /// The sockets at which it accepts clients now.

@@ -8,13 +8,14 @@ use crate::error::Result;
 use redoubt_client::{Follower, Volume};
 use redoubt_page::Lsn;
 use redoubt_protocol::{Floors, Roster};
-use redoubt_session::cluster::{Sender, now_us};
+use redoubt_session::cluster::{Cluster as _, Goal, Sender, now_us};
 use redoubt_session::settings::{Parameter, Settings};
 use redoubt_txn::{TxnManager, Xid};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -35,6 +36,7 @@ pub(super) enum Event {
     Said(u64, ToWriter),
     Closed(u64),
     Released(u64),
+    BarrierLogged,
 }
 
 pub(super) type Events = (mpsc::Sender<Event>, mpsc::Receiver<Event>);
@@ -80,12 +82,14 @@ struct Outlet {
     unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
     question: Option<u64>,
+    /// It has followed the writer before, and this one has kept everything for it.
+    is_inherited: bool,
 }
 
-impl Default for Outlet {
-    fn default() -> Self {
+impl Outlet {
+    fn new(is_inherited: bool) -> Self {
         let (queue, unsent) = mpsc::channel();
-        Self { queue, unsent: Some(unsent), socket: None, question: None }
+        Self { queue, unsent: Some(unsent), socket: None, question: None, is_inherited }
     }
 }
 
@@ -102,6 +106,10 @@ struct Feed {
     events: mpsc::Sender<Event>,
     roster: Roster,
     outlets: BTreeMap<u64, Outlet>,
+    /// Asks [`log_barriers`] for one.
+    barriers: mpsc::Sender<()>,
+    /// For each that is not in the log yet, the floors that hold vacuum until it is.
+    held: VecDeque<Floors>,
     /// The last frame.
     head: Floors,
     shipped: Instant,
@@ -123,19 +131,57 @@ pub(super) fn start(
     readers.iter().for_each(|reader| roster.inherit(*reader, state.now_ms()));
     let sender = Sender { started_us: now_us(), ..Sender::default() };
     state.update(|status| status.senders = readers.iter().map(|reader| (*reader, sender)).collect());
+    let (barriers, requests) = mpsc::channel();
+    let (logging, volume, manager, done) =
+        (state.clone(), log.volume.clone(), txns.clone(), events.0.clone());
+    state.spawn("redoubt-barriers", move || {
+        log_barriers(&logging, &volume, &manager, requests, &done);
+        Ok(())
+    });
     let mut feed = Feed {
+        barriers,
+        held: VecDeque::new(),
         state: state.clone(),
         log: Arc::new(log),
         txns: txns.clone(),
         events: events.0,
         roster,
-        outlets: readers.iter().map(|reader| (*reader, Outlet::default())).collect(),
+        outlets: readers.iter().map(|reader| (*reader, Outlet::new(true))).collect(),
         head,
         shipped: Instant::now(),
     };
+    // For readers that the router did not know of.
+    feed.hold_until_barrier(Floors::default());
     // If this thread fails, its holds must outlive it: the readers may go on with the next writer.
     std::mem::forget(feed.log.clone());
     state.spawn("redoubt-feed", move || feed.run(&events.1));
+}
+
+/// A barrier is a record that a reader may pass only in the stream of the writer that logged it. So a reader that was given up
+/// cannot go on under a later writer, whatever the routers and the metadata store remember.
+///
+/// On a thread of its own, because the log may be full until the feed has raised the read floor.
+fn log_barriers(
+    state: &State,
+    volume: &Volume,
+    txns: &TxnManager,
+    requests: mpsc::Receiver<()>,
+    done: &mpsc::Sender<Event>,
+) {
+    while !state.wait(Goal::Promoted, IDLE) {}
+    for () in requests {
+        let mut mtr = loop {
+            match txns.space().pool().begin_mtr(1, 32) {
+                _ if state.is_stopping.load(Ordering::SeqCst) => return,
+                Ok(mtr) => break mtr,
+                Err(_) => std::thread::park_timeout(IDLE),
+            }
+        };
+        txns.space().count_exclusive_commit(&mut mtr);
+        mtr.commit();
+        volume.send();
+        let _ended = done.send(Event::BarrierLogged);
+    }
 }
 
 impl Feed {
@@ -153,7 +199,7 @@ impl Feed {
             if Instant::now() >= due || self.outlets.values().any(|outlet| outlet.question.is_some()) {
                 self.ship()?;
             }
-            let floors = self.roster.floors();
+            let floors = self.held.iter().copied().fold(self.roster.floors(), Floors::lowest);
             self.txns.hold_for_readers(floors.snapshot, Xid::new(floors.xmin));
         }
     }
@@ -183,26 +229,39 @@ impl Feed {
             }
             Event::Closed(reader) => self.evict(reader),
             Event::Released(reader) => {
-                self.outlets.remove(&reader);
-                self.roster.remove(reader);
-                self.state.update(|status| status.senders.retain(|run, _| *run != reader));
+                if self.outlets.get(&reader).is_some_and(|outlet| outlet.socket.is_none()) {
+                    self.evict(reader);
+                }
             }
+            Event::BarrierLogged => _ = self.held.pop_front(),
         }
         Ok(())
     }
 
-    /// Its floors count until the router has taken it out, and so will not give it to the next writer.
+    /// The nodes' log is let go at once: a read below the floor fails. Row versions are kept until the barrier.
     fn evict(&mut self, reader: u64) {
-        self.outlets.remove(&reader);
-        self.state.tell_router(&Request::Evict { reader });
+        if self.outlets.remove(&reader).is_some() {
+            self.state.tell_router(&Request::Evict { reader });
+            self.hold_until_barrier(self.roster.floors());
+            self.roster.remove(reader);
+            self.state.update(|status| status.senders.retain(|run, _| *run != reader));
+        }
+    }
+
+    fn hold_until_barrier(&mut self, floors: Floors) {
+        self.held.push_back(floors);
+        let _stopping = self.barriers.send(());
     }
 
     fn listen_to(&mut self, reader: u64, socket: Arc<UnixStream>) {
         if !self.roster.contains(reader) {
             self.roster.attach(reader, self.state.now_ms());
-            self.outlets.insert(reader, Outlet::default());
+            self.outlets.insert(reader, Outlet::new(false));
         }
-        let Some(outlet) = self.outlets.get_mut(&reader) else { return };
+        // A second stream means that the first was lost on the way, perhaps with frames.
+        let Some(outlet) = self.outlets.get_mut(&reader).filter(|outlet| outlet.socket.is_none()) else {
+            return self.evict(reader);
+        };
         outlet.socket = Some(socket.clone());
         let events = self.events.clone();
         self.state.spawn("redoubt-reports", move || {
@@ -217,6 +276,10 @@ impl Feed {
     fn greet(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
         self.ship()?;
         let Some(outlet) = self.outlets.get_mut(&reader) else { return Ok(()) };
+        if applied.is_some() && !outlet.is_inherited {
+            self.evict(reader);
+            return Ok(());
+        }
         let (Some(queue), Some(socket)) = (outlet.unsent.take(), outlet.socket.clone()) else {
             return Ok(());
         };
@@ -277,9 +340,7 @@ impl Feed {
         self.log.follower.forget(vdl);
         self.log.follower.hold_read_floor(self.roster.floors().read_point);
         for reader in self.roster.overdue(self.state.now_ms()) {
-            if self.outlets.contains_key(&reader) {
-                tracing::warn!("a reader is silent or too far behind, and is dropped");
-            }
+            tracing::warn!("a reader is silent or too far behind, and is dropped");
             self.evict(reader);
         }
         Ok(())

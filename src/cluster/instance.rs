@@ -6,7 +6,7 @@ use super::feed::{self, Log};
 use super::link::{Link, Order, Request};
 use super::orders::{self, Assignment, Lead};
 use super::replay::{self, Replay};
-use super::state::{End, READ_LEASE_MS, State};
+use super::state::{End, State};
 use super::stream;
 use super::volume::Leased;
 use super::writing::Writing;
@@ -31,6 +31,7 @@ use redoubt_session::settings::{Parameter, Settings};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Duration;
 
@@ -103,9 +104,12 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
 
 /// On several machines nodes are drained, and a writer may reach etcd but not them.
 fn watch_nodes(state: &State, volume: &Volume) -> Result<()> {
-    let begun = std::time::Instant::now();
+    let mut begun = std::time::Instant::now();
     while volume.unconfirmed_for().min(begun.elapsed()) < CUT_OFF || state.status().members.len() < 2 {
-        let _reported_by_the_router = volume.follow_placement();
+        // Without the metadata store no other instance could take over, and this one could not start again.
+        if volume.follow_placement().is_err() {
+            begun = std::time::Instant::now();
+        }
         std::thread::park_timeout(CUT_OFF / 20);
     }
     Err("the storage nodes do not answer".into())
@@ -153,7 +157,7 @@ impl Run {
 
     /// Fences the writer before. Nothing is written unless this instance is still the writer afterwards: one that was deposed
     /// before it got here does not know its readers.
-    fn open(&self, found: &Found, lead: &Lead, settings: &Settings) -> Result<(Storage, Log)> {
+    fn open(&self, found: &Found, settings: &Settings) -> Result<(Storage, Log)> {
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;
         storage.volume.inherit(&cloning::opener(&self.start.directory))?;
         let (log, state, volume) = (Log::of(&storage.volume), self.state.clone(), storage.volume.clone());
@@ -161,12 +165,12 @@ impl Run {
             volume.ask_for_confirmation();
             self.state.spawn("redoubt-nodes", move || watch_nodes(&state, &volume));
         }
-        self.state.confirm_appointment(if lead.must_wait { READ_LEASE_MS } else { 0 })?;
+        self.state.complete_takeover(storage.volume.volume_epoch())?;
         Ok((storage, log))
     }
 
     fn start_as_writer(&self, front: Front, found: &Found, lead: Lead) -> Result<Server> {
-        let (storage, log) = self.open(found, &lead, &front.settings)?;
+        let (storage, log) = self.open(found, &front.settings)?;
         self.state.written.get_or_init(|| storage.volume.clone());
         let engine = server::open_engine(&storage.volume, &front.settings)?;
         engine.txns().refuse_borrowing_below(Lsn::MAX);
@@ -194,7 +198,7 @@ impl Run {
             replay::hello(&stream, Some(self.state.vdl()));
         };
         let begun_ms = self.state.now_ms();
-        let (storage, log) = self.open(&Found::Cluster, &lead, &instance.settings())?;
+        let (storage, log) = self.open(&Found::Cluster, &instance.settings())?;
         replay.bridge(&log.records(self.state.vdl(), log.opened_at)?, log.opened_at)?;
         feed::start(&self.state, log, replay.engine.txns(), &lead.readers, lead.events, &instance.settings());
         self.state.written.get_or_init(|| storage.volume.clone());
@@ -229,6 +233,7 @@ impl Run {
                 () = signals::told_to_stop(owned) => None,
                 end = watched.wait_for(Option::is_some) => end.ok().and_then(|end| end.clone()),
             };
+            self.state.is_stopping.store(true, Ordering::SeqCst);
             match &end {
                 None => tracing::info!("stopping"),
                 Some(End::Failed(reason)) => {

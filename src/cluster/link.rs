@@ -30,11 +30,7 @@ pub(super) enum Request {
     Join {
         id: Option<u16>,
     },
-    /// `sent_ms` is of the instance's own clock.
-    Heartbeat {
-        sent_ms: u64,
-        member: Member,
-    },
+    Heartbeat(Heartbeat),
     /// The answer to [`Order::Offer`].
     Ready,
     /// From the writer: it gives a reader up.
@@ -59,11 +55,27 @@ pub(super) enum Request {
     Failover {
         to: Option<u16>,
     },
-    /// A reader is to step down and start again.
+    /// An instance is to step down and start again.
     Restart {
         id: u16,
     },
+    /// With a socket that is to be joined to one on an instance's machine, or on the writer's.
+    Dial {
+        instance: Option<u16>,
+        socket: String,
+    },
     Status,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Heartbeat {
+    /// Of the instance's own clock.
+    pub(super) sent_ms: u64,
+    pub(super) member: Member,
+    /// Its volume epoch once it has taken over as the writer, else 0.
+    pub(super) epoch: u64,
+    /// Its [`redoubt_wire::Keepalive`], for the clients that the router carries to other machines.
+    pub(super) keepalive: Option<[u32; 4]>,
 }
 
 /// From the router. An instance whose link the router closes is out of the cluster, and starts again.
@@ -74,13 +86,12 @@ pub(super) enum Order {
     /// It was still the writer when the heartbeat that was sent then arrived.
     Renewed {
         sent_ms: u64,
+        fenced_epoch: u64,
     },
     Members(Vec<Member>),
     /// Become the writer of these readers.
     Lead {
         readers: Vec<u64>,
-        /// The writer before may still answer from its cache.
-        must_wait: bool,
     },
     /// With the reader's end of a new stream.
     Follow,
@@ -88,7 +99,7 @@ pub(super) enum Order {
     Feed {
         reader: u64,
     },
-    /// The reader is out of the cluster: nothing has to be kept for it.
+    /// A reader of [`Order::Lead`] has gone, and need not be waited for.
     Release {
         reader: u64,
     },
@@ -109,6 +120,10 @@ pub(super) enum Order {
     },
     Reload,
     Promoted(Member),
+    /// On this machine the caller connects by itself.
+    Dialed {
+        is_local: bool,
+    },
 }
 
 impl Order {

@@ -25,7 +25,6 @@ pub(super) enum Assignment {
 /// [`Order::Lead`], and what arrives for the feed from then on.
 pub(super) struct Lead {
     pub(super) readers: Vec<u64>,
-    pub(super) must_wait: bool,
     pub(super) events: Events,
 }
 
@@ -68,12 +67,15 @@ fn listen(
         let mut stream = || files.pop().map(UnixStream::from).ok_or("a stream could not be received");
         let instance = state.server.get().map(|(instance, _)| instance);
         match order {
-            Order::Renewed { sent_ms } => state.renewed_ms.store(sent_ms, Ordering::Release),
+            Order::Renewed { sent_ms, fenced_epoch } => {
+                state.fenced_epoch.store(fenced_epoch, Ordering::Release);
+                state.renewed_ms.store(sent_ms, Ordering::Release);
+            }
             Order::Members(members) => state.note_members(members),
-            Order::Lead { readers, must_wait } => {
+            Order::Lead { readers } => {
                 followed.change(None);
                 let events = events.take().ok_or("it was appointed twice")?;
-                drop(assign.send(Assignment::Lead(Lead { readers, must_wait, events })));
+                drop(assign.send(Assignment::Lead(Lead { readers, events })));
             }
             Order::Follow => {
                 let stream = Arc::new(stream()?);
@@ -93,9 +95,15 @@ fn listen(
             Order::Cancel { pid, secret } => {
                 instance.into_iter().for_each(|instance| instance.cancel_here(pid, secret))
             }
-            Order::Reload => instance.into_iter().for_each(|instance| instance.reload()),
+            Order::Reload => instance.cloned().into_iter().for_each(|instance| {
+                // It may wait for the metadata store, and renewals must not.
+                state.spawn("redoubt-reload", move || {
+                    instance.reload();
+                    Ok(())
+                });
+            }),
             Order::Refused(reason) => tracing::warn!(reason, "the router has refused a promotion"),
-            Order::Admitted(_) | Order::Promoted(_) => {}
+            Order::Admitted(_) | Order::Promoted(_) | Order::Dialed { .. } => {}
         }
     }
 }
@@ -120,7 +128,7 @@ fn take_client(state: &State, files: Vec<OwnedFd>, ends: Option<Ends>) {
     let mut files = files.into_iter();
     let (Some((_, host)), Some(socket)) = (state.server.get(), files.next()) else { return };
     let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
-    if let Err(error) = contents_of(file).and_then(|session| host.resume(socket, &session)) {
+    if let Err(error) = contents_of(&file).and_then(|session| host.resume(socket, &session)) {
         tracing::warn!(%error, "a session of the writer before could not be continued");
     }
 }
@@ -131,14 +139,14 @@ pub(super) fn give_client(state: &State, socket: OwnedFd, session: &[u8]) -> io:
 }
 
 /// A session's description may be longer than a packet, so it travels as a file in memory.
-pub(super) fn file_of(session: &[u8]) -> io::Result<OwnedFd> {
+pub(crate) fn file_of(session: &[u8]) -> io::Result<OwnedFd> {
     let mut file = std::fs::File::from(rustix::fs::memfd_create("session", rustix::fs::MemfdFlags::CLOEXEC)?);
     file.write_all(session)?;
-    file.rewind()?;
     Ok(file.into())
 }
 
-pub(super) fn contents_of(file: OwnedFd) -> io::Result<Vec<u8>> {
-    let mut session = Vec::new();
-    std::fs::File::from(file).read_to_end(&mut session).map(|_| session)
+pub(crate) fn contents_of(file: &OwnedFd) -> io::Result<Vec<u8>> {
+    let (mut file, mut session) = (std::fs::File::from(file.try_clone()?), Vec::new());
+    file.rewind()?;
+    file.read_to_end(&mut session).map(|_| session)
 }

@@ -92,14 +92,14 @@ impl Replay {
 
     /// Applies the last records of a writer that has ended.
     pub(super) fn bridge(&self, records: &[u8], vdl: Lsn) -> PgResult<()> {
-        let exclusive_commits = self.engine.space().exclusive_commits();
+        // Before any page changes: after a barrier the records may remove what this reader's snapshots see.
+        if self.engine.space().has_exclusive_commit(records)? {
+            let message = "this reader has missed a lock, or was given up, under a writer that has ended";
+            return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
+        }
         self.engine.txns().refuse_borrowing_below(vdl);
         self.apply(records, vdl)?;
         let outcomes = self.engine.txns().final_outcomes(vdl)?;
-        if self.engine.space().exclusive_commits() != exclusive_commits {
-            let message = "the writer has ended without saying what its last commits had locked";
-            return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
-        }
         self.show(&outcomes, vdl, now_us())
     }
 

@@ -1,84 +1,109 @@
-//! The router: a thread of `redoubt start` that grants the writer's lease, joins readers to the writer, and hands each
-//! accepted socket to an instance. No byte of a session passes through it, and it never waits for an instance.
+//! The router: a thread of `redoubt start` that takes part in the election, joins readers to the writer, and hands each accepted
+//! socket to an instance. It never waits for an instance, the metadata store or another machine.
+
+mod delivery;
+mod events;
+mod peers;
+mod roles;
+mod store;
+mod view;
 
 use super::MAX_INSTANCES;
 use super::addresses::{Address, Waiting};
-use super::link::{Admission, Link, Order, Request};
+use super::link::{Admission, Heartbeat, Link, Order, Request};
 use super::scaling::{Scaler, Wanted};
+use crate::datadir::members::Cluster;
 use crate::datadir::options::Start;
 use crate::datadir::settings;
-use crate::error::Result;
-use redoubt_page::Lsn;
-use redoubt_protocol::{Appointment, LeaseCore};
-use redoubt_session::cluster::{Member, Role};
+use crate::error::{Error, Result};
+use delivery::{Call, Sender};
+use events::{Event, Inbox};
+use peers::Peers;
+use redoubt_protocol::Election;
+use redoubt_session::cluster::Member;
 use redoubt_session::settings::{Parameter, Settings};
+use redoubt_wire::Keepalive;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::SocketFlags;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Instant;
+use view::Gossip;
 
 /// How often leases and waiting clients are looked at when nothing happens.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-/// Clients handed over after one offer; their packets fit the link's buffer.
-const CLIENTS_PER_OFFER: usize = 32;
+/// Taken from one link before the others have their turn.
+const MESSAGES_PER_TURN: usize = 64;
+/// How long a router that ends tries to appoint its writer's successor.
+const RESIGNATION_MS: u64 = 2000;
 
-/// An instance, or `redoubt ctl`.
-struct Peer {
+/// An instance of this machine, or `redoubt ctl`.
+struct Local {
     link: Link,
+    /// From its admission until it is expelled.
     member: Option<Member>,
-    /// Under which writer it was last given a stream; 0 if never.
-    fed_in_term: u64,
+    /// The writer whose stream it was given last.
+    follows: Option<u64>,
     has_offer: bool,
-    /// Once it is a reader that starts again: the address at which its sessions wait.
+    /// Once it steps down: the address at which its sessions wait.
     returns_at: Option<usize>,
-    /// When it asked for a failover that is not done yet.
-    asked_ms: Option<u64>,
+    /// When it asked for a switchover that is not done yet, and who was the writer.
+    switchover: Option<(u64, u64)>,
 }
 
 #[derive(Default)]
-pub(super) struct Wishes {
-    pub(super) reload: AtomicBool,
-    pub(super) wind_down: AtomicBool,
-    pub(super) end: AtomicBool,
+struct Signals {
+    reload: AtomicBool,
+    wind_down: AtomicBool,
+    end: AtomicBool,
+}
+
+/// A router that has its addresses, and has touched nothing in the directory.
+pub(crate) struct BoundRouter {
+    addresses: Vec<Address>,
+    scaler: Option<Scaler>,
 }
 
 /// See the module.
-pub(crate) struct Router {
+struct Router {
+    /// The number of its machine's instance; 0 in a cluster of one machine.
+    id: u16,
     addresses: Vec<Address>,
-    /// By a number that is never used again: the name of one run of an instance.
-    peers: BTreeMap<u64, Peer>,
-    last_peer: u64,
-    lease: LeaseCore,
-    /// Counts the writers.
-    term: u64,
-    is_stepping_down: bool,
+    /// By a random number, which is an instance's run.
+    locals: BTreeMap<u64, Local>,
+    /// By router: what it said last, and when.
+    others: BTreeMap<u16, (Gossip, u64)>,
+    peers: Option<Arc<Peers>>,
+    election: Election,
+    store: mpsc::Sender<store::Job>,
+    is_store_down: bool,
+    /// Readers that this machine's writer was told to expect.
+    inherited: Vec<u64>,
+    /// The last readers that it has given up.
+    evicted: VecDeque<u64>,
     admission: Admission,
+    keepalive: Keepalive,
     failover_wait_ms: u64,
+    started: Instant,
     now_ms: u64,
-    wishes: Arc<Wishes>,
+    signals: Arc<Signals>,
     scaler: Option<Scaler>,
 }
 
 /// The running router. It ends when this is dropped.
-pub(crate) struct RouterHandle(Arc<Wishes>, Option<JoinHandle<()>>);
+pub(crate) struct RouterHandle(Arc<Signals>, Option<JoinHandle<()>>);
 
 impl RouterHandle {
-    pub(super) fn new(wishes: Arc<Wishes>, thread: JoinHandle<()>) -> Self {
-        Self(wishes, Some(thread))
-    }
-
-    /// Has all instances read the configuration again.
+    /// Has this machine's instances read the configuration again.
     pub(crate) fn reload(&self) {
         self.0.reload.store(true, Ordering::SeqCst);
     }
 
-    /// The cluster stops: nobody joins or is appointed any more.
+    /// The machine stops: none of its instances joins or is appointed any more.
     pub(crate) fn wind_down(&self) {
         self.0.wind_down.store(true, Ordering::SeqCst);
     }
@@ -91,112 +116,183 @@ impl Drop for RouterHandle {
     }
 }
 
-impl Router {
+impl BoundRouter {
+    pub(crate) fn new(start: &Start, settings: &Settings) -> Result<Self> {
+        let scaler =
+            settings::is_scaling(settings).then(|| Scaler::new(start.readers, settings)).transpose()?;
+        Ok(Self { addresses: Address::bind_all(start, settings)?, scaler })
+    }
+
     /// The instances that should run, if that follows the load.
     pub(crate) fn wanted(&self) -> Option<Wanted> {
         self.scaler.as_ref().map(|scaler| scaler.wanted.clone())
     }
 
-    /// Takes the addresses. Touches nothing in the directory.
-    pub(crate) fn bind(start: &Start, settings: &Settings) -> Result<Self> {
-        let scaler =
-            settings::is_scaling(settings).then(|| Scaler::new(start.readers, settings)).transpose()?;
+    /// Routes from now on. The caller has locked the directory.
+    pub(crate) fn spawn(self, start: &Start, cluster: &Cluster, settings: &Settings) -> Result<RouterHandle> {
+        let (Self { addresses, scaler }, inbox, metadata) = (self, Inbox::new()?, cluster.metadata()?);
         let readers = scaler.as_ref().map_or(start.readers, |scaler| scaler.max_readers);
-        let admission = Admission { readers, ..Admission::of(start, settings) };
-        Ok(Self {
-            addresses: Address::bind_all(start, settings)?,
-            peers: BTreeMap::new(),
-            last_peer: 0,
-            lease: LeaseCore::new(admission.lease_ms),
-            term: 0,
-            is_stepping_down: false,
+        let mut admission = Admission { readers, ..Admission::of(start, settings) };
+        let (mut id, mut network) = (0, None);
+        if let Some(machine) = &cluster.machine {
+            (id, admission.is_alone) = (machine.id, true);
+            admission.segment_pages = machine.registry(&*metadata)?.segment_pages;
+            let address = (machine.address, admission.port + 3).into();
+            let (peers, runtime) = Peers::start(cluster, address, admission.lease_ms, inbox.sender())?;
+            store::keep_registered(metadata.clone(), id, &peers).map_err(Error::Threads)?;
+            network = Some((peers, runtime));
+        }
+        let (peers, runtime) = network.unzip();
+        let router = Router {
+            id,
+            addresses,
+            locals: BTreeMap::new(),
+            others: BTreeMap::new(),
+            peers,
+            election: Election::new(id, admission.lease_ms),
+            store: store::spawn(metadata, cluster.machine.clone(), inbox.sender()).map_err(Error::Threads)?,
+            is_store_down: false,
+            inherited: Vec::new(),
+            evicted: VecDeque::new(),
             admission,
+            keepalive: Keepalive::of(settings),
             failover_wait_ms: settings.int(Parameter::FailoverWait) as u64 * 1000,
+            started: Instant::now(),
             now_ms: 0,
-            wishes: Arc::default(),
+            signals: Arc::default(),
             scaler,
-        })
-    }
-
-    pub(crate) fn spawn(mut self, directory: &std::path::Path) -> io::Result<RouterHandle> {
-        let (door, wishes, started) = (Link::listen(directory)?, self.wishes.clone(), Instant::now());
+        };
+        let (door, signals) = (Link::listen(&start.directory)?, router.signals.clone());
         let thread = std::thread::Builder::new().name("redoubt-router".into()).spawn(move || {
-            while !self.wishes.end.load(Ordering::SeqCst) {
-                self.listen(&door, started);
-                self.direct();
-                self.route();
-                self.scale();
+            router.run(&door, &inbox);
+            drop(runtime);
+        });
+        Ok(RouterHandle(signals, Some(thread.map_err(Error::Threads)?)))
+    }
+}
+
+impl Router {
+    fn run(mut self, door: &OwnedFd, inbox: &Inbox) {
+        let mut ended_ms = None;
+        loop {
+            self.listen(door, inbox);
+            self.direct();
+            self.route();
+            self.scale();
+            self.announce();
+            if self.signals.end.load(Ordering::SeqCst) {
+                let appointment = self.election.appointment();
+                let has_resigned = appointment.writer.is_none() || appointment.router != self.id;
+                let is_late = self.now_ms > *ended_ms.get_or_insert(self.now_ms) + RESIGNATION_MS;
+                if has_resigned || is_late || self.is_store_down {
+                    return;
+                }
             }
-        })?;
-        Ok(RouterHandle::new(wishes, thread))
+        }
     }
 
-    /// Waits for something to happen, and takes one message of each peer.
-    fn listen(&mut self, door: &OwnedFd, started: Instant) {
-        let links = self.peers.values().map(|peer| &peer.link.0);
-        let sockets = links.chain([door]).chain(self.addresses.iter().flat_map(Address::listeners));
+    fn read_clock(&mut self) {
+        self.now_ms = self.started.elapsed().as_millis() as u64;
+    }
+
+    /// Waits for something to happen, and takes the messages that have come.
+    fn listen(&mut self, door: &OwnedFd, inbox: &Inbox) {
+        let links = self.locals.values().map(|local| &local.link.0);
+        let sockets = [door, inbox.bell()].into_iter().chain(links);
+        let sockets = sockets.chain(self.addresses.iter().flat_map(Address::listeners));
         let mut polled: Vec<_> = sockets.map(|socket| PollFd::new(socket, PollFlags::IN)).collect();
         let _interrupted = poll(&mut polled, Some(&TICK));
-        // After the messages have arrived: a lease must not count from before it was asked for.
-        self.now_ms = started.elapsed().as_millis() as u64;
         let is_ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
-        let heard: Vec<u64> =
-            self.peers.keys().zip(&is_ready).filter_map(|(key, is)| is.then_some(*key)).collect();
-        if is_ready[self.peers.len()]
-            && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
-        {
-            self.last_peer += 1;
-            let peer = Peer {
-                link: Link(socket),
-                member: None,
-                fed_in_term: 0,
-                has_offer: false,
-                returns_at: None,
-                asked_ms: None,
-            };
-            self.peers.insert(self.last_peer, peer);
+        self.read_clock();
+        let heard = self.locals.keys().zip(&is_ready[2..]).filter_map(|(key, is)| is.then_some(*key));
+        for key in heard.collect::<Vec<_>>() {
+            self.receive(key);
         }
-        for key in heard {
-            match self.peers.get(&key).map(|peer| peer.link.receive()) {
-                Some(Ok((request, files))) => self.handle(key, request, files),
-                Some(Err(error)) if error.kind() == io::ErrorKind::BrokenPipe => self.remove(key),
-                Some(Err(error)) => tracing::warn!(%error, "a message to the router was not understood"),
-                None => {}
+        if is_ready[0]
+            && let Ok(socket) = rustix::net::accept_with(door, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)
+            && let Ok(random) = getrandom::u64()
+        {
+            let (member, follows, has_offer, returns_at, switchover) = Default::default();
+            // Below 2^53, for those who read JSON.
+            self.locals.insert(
+                random >> 11,
+                Local { link: Link(socket), member, follows, has_offer, returns_at, switchover },
+            );
+        }
+        if is_ready[1] {
+            inbox.take().for_each(|event| self.on_event(event));
+        }
+    }
+
+    fn receive(&mut self, key: u64) {
+        for _ in 0..MESSAGES_PER_TURN {
+            let Some(received) = self.locals.get(&key).map(|local| local.link.receive()) else { return };
+            // After the message has arrived: a lease must not count from before it was asked for.
+            self.read_clock();
+            match received {
+                Ok((request, files)) => self.on_request(key, request, files),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                    self.locals.remove(&key);
+                    self.election.on_ended(key);
+                }
+                Err(error) => tracing::warn!(%error, "a message to the router was not understood"),
             }
         }
     }
 
-    fn handle(&mut self, key: u64, request: Request, files: Vec<OwnedFd>) {
-        let is_writer = self.writer() == Some(key);
-        let returns_at = self.peers.get(&key).and_then(|peer| peer.returns_at);
+    fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Stored(answer) => self.on_stored(answer),
+            Event::Checked(key, change, outcome) => {
+                if let Err(reason) = outcome.and_then(|()| self.begin_change(key, change)) {
+                    self.tell(key, &Order::refusal(reason), &[]);
+                }
+            }
+            Event::Gossip(gossip) => self.on_gossip(gossip),
+            Event::Called(call, files, answer) => {
+                let _caller_has_gone = answer.send(self.execute(&call, &files));
+            }
+            Event::Undelivered(parcel) => self.on_undelivered(parcel),
+        }
+    }
+
+    fn on_request(&mut self, key: u64, request: Request, files: Vec<OwnedFd>) {
         let answer = match request {
             Request::Join { id } => self.admit(key, id).map_or_else(Order::refusal, Order::Admitted),
-            Request::Heartbeat { sent_ms, member } => return self.on_heartbeat(key, sent_ms, member),
+            Request::Heartbeat(heartbeat) => return self.on_heartbeat(key, heartbeat),
             Request::Ready => return self.hand_over(key),
-            Request::Evict { reader } if is_writer && reader != key => return self.remove(reader),
-            Request::Session if (is_writer || returns_at.is_some()) && files.len() == 2 => {
-                return self.addresses[returns_at.unwrap_or(0)].waiting.push_back(Waiting {
-                    files,
-                    since_ms: self.now_ms,
-                    instance: None,
-                });
-            }
-            Request::Tasks { reader } if self.instances().any(|(asking, _)| asking == key) => {
-                self.tell(reader, &Order::Tasks, &files);
+            Request::Evict { reader } => return self.evict(key, reader),
+            Request::Session => {
+                if let Some(at) = self.locals[&key].returns_at.filter(|_| files.len() == 2) {
+                    self.addresses[at].waiting.push_back(Waiting {
+                        files,
+                        since_ms: self.now_ms,
+                        instance: None,
+                    });
+                }
                 return;
             }
-            Request::Evict { .. } | Request::Session | Request::Tasks { .. } => return,
-            Request::Cancel { pid, secret } => return self.tell_all(&Order::Cancel { pid, secret }),
+            Request::Tasks { .. } if self.locals[&key].member.is_none() => return,
+            Request::Tasks { reader } => {
+                return self.deliver(reader, Call::Tasks(reader), files, Sender::Nobody);
+            }
+            Request::Cancel { pid, secret } => {
+                for Member { run, .. } in self.members() {
+                    self.deliver(run, Call::Cancel { run, pid, secret }, Vec::new(), Sender::Nobody);
+                }
+                return;
+            }
             Request::Warm { reader } => {
-                let _told = self.successor(reader).map(|(key, _)| self.tell(key, &Order::Warm, &files));
+                if let Ok(run) = self.successor(reader) {
+                    self.deliver(run, Call::Warm(run), files, Sender::Nobody);
+                }
                 return;
             }
-            Request::Failover { to } => match self.begin_failover(key, to) {
-                Ok(()) => return,
-                Err(reason) => Order::refusal(reason),
-            },
-            Request::Restart { id } => {
-                self.restart(id).map_or_else(Order::refusal, |()| Order::Members(self.members()))
+            Request::Failover { to } => return self.ask_for_change(key, roles::Change::Switchover { to }),
+            Request::Restart { id } => return self.ask_for_change(key, roles::Change::Restart { id }),
+            Request::Dial { instance, socket } => {
+                self.dial(instance, socket, files).unwrap_or_else(Order::refusal)
             }
             Request::Status => Order::Members(self.members()),
         };
@@ -204,30 +300,41 @@ impl Router {
     }
 
     fn admit(&mut self, key: u64, id: Option<u16>) -> Result<Admission> {
-        if self.wishes.wind_down.load(Ordering::SeqCst) {
+        if self.signals.wind_down.load(Ordering::SeqCst) {
             return Err("the cluster is stopping".into());
         }
-        // The first numbers are for `redoubt start`'s own instances.
-        let unused = || (self.admission.readers + 2..=MAX_INSTANCES).find(|id| self.find(*id).is_none());
-        let id = id
-            .or_else(unused)
-            .filter(|id| *id <= MAX_INSTANCES)
-            .ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?;
+        let is_running = |id: u16| self.own_instances().any(|seen| seen.member.id == id);
+        let (id, place) = if self.admission.is_alone {
+            let id = id.filter(|id| *id == self.id);
+            (id.ok_or("this directory has its instance; add another with redoubt start --join")?, 1)
+        } else {
+            // The first numbers are for `redoubt start`'s own instances.
+            let unused = || (self.admission.readers + 2..=MAX_INSTANCES).find(|id| !is_running(*id));
+            let id = id.or_else(unused).filter(|id| *id <= MAX_INSTANCES);
+            id.map(|id| (id, id)).ok_or(format!("a cluster has at most {} readers", MAX_INSTANCES - 1))?
+        };
         let member = Member { id, run: key, ..Member::default() };
-        if self.find(id).is_some() {
+        if is_running(id) {
             return Err(format!("{} is running already", member.name()).into());
         }
-        self.lease.on_joined(id, self.now_ms);
-        self.peers.entry(key).and_modify(|peer| peer.member = Some(member));
-        Ok(Admission { id, run: key, port: self.admission.port + 1 + id, ..self.admission.clone() })
+        self.election.on_joined(key, id, self.now_ms);
+        self.locals.entry(key).and_modify(|local| local.member = Some(member));
+        Ok(Admission { id, run: key, port: self.admission.port + 1 + place, ..self.admission.clone() })
     }
 
-    fn on_heartbeat(&mut self, key: u64, sent_ms: u64, said: Member) {
-        let Some(member) = self.peers.get_mut(&key).and_then(|peer| peer.member.as_mut()) else { return };
-        let has_new_role = member.role != said.role;
-        *member = Member { id: member.id, run: key, ..said };
-        if self.lease.on_heartbeat(member.id, Lsn::new(member.lsn), self.now_ms) {
-            self.tell(key, &Order::Renewed { sent_ms }, &[]);
+    fn on_heartbeat(&mut self, key: u64, said: Heartbeat) {
+        let Some(member) = self.locals.get_mut(&key).and_then(|local| local.member.as_mut()) else { return };
+        let has_new_role = member.role != said.member.role;
+        *member = Member { id: member.id, run: key, ..said.member };
+        self.keepalive = said.keepalive.map_or(self.keepalive, Keepalive);
+        if let Some(renewal) =
+            self.election.on_heartbeat(key, said.sent_ms, member.lsn, said.epoch, self.now_ms)
+        {
+            self.tell(
+                key,
+                &Order::Renewed { sent_ms: renewal.sent_ms, fenced_epoch: renewal.fenced_epoch },
+                &[],
+            );
         }
         if has_new_role {
             self.tell_all(&Order::Members(self.members()));
@@ -236,196 +343,21 @@ impl Router {
         }
     }
 
-    /// The run and the number of the reader that a switchover goes to.
-    fn successor(&self, to: Option<u16>) -> Result<(u64, u16)> {
-        let to =
-            to.or_else(|| self.lease.next_writer(self.now_ms)).ok_or("there is no reader to fail over to")?;
-        let reader = self.serving().find(|(_, member)| member.id == to && member.role == Role::Reader);
-        reader.map(|(key, _)| (key, to)).ok_or(format!("instance-{to} is not a running reader").into())
-    }
-
-    fn begin_failover(&mut self, key: u64, to: Option<u16>) -> Result<()> {
-        let (writer, _) = self.serving_writer().ok_or("a failover is under way")?;
-        let (_, to) = self.successor(to)?;
-        if !self.tell(writer, &Order::StepDown, &[]) {
-            return Err("the writer does not answer".into());
-        }
-        self.lease.prefer(to);
-        self.is_stepping_down = true;
-        self.peers.entry(key).and_modify(|peer| peer.asked_ms = Some(self.now_ms));
-        Ok(())
-    }
-
-    fn restart(&mut self, id: u16) -> Result<()> {
-        let reader = self.serving().find(|(_, member)| member.id == id && member.role == Role::Reader);
-        let key = reader.map(|(key, _)| key).filter(|key| self.tell(*key, &Order::StepDown, &[]));
-        let key = key.ok_or(format!("instance-{id} is not a running reader"))?;
-        self.peers.entry(key).and_modify(|peer| peer.returns_at = Some(self.addresses.len()));
-        self.addresses.push(Address::of_reader(id));
-        Ok(())
-    }
-
-    /// Takes out a peer that has ended, or that has no lease.
-    fn remove(&mut self, key: u64) {
-        if let Some(member) = self.peers.remove(&key).and_then(|peer| peer.member) {
-            self.lease.on_ended(member.id);
-        }
-        if let Some(writer) = self.writer() {
-            self.tell(writer, &Order::Release { reader: key }, &[]);
-        }
-    }
-
-    /// Sees to it that there is a writer, and that everybody else follows it.
-    fn direct(&mut self) {
-        if self.wishes.wind_down.load(Ordering::SeqCst) {
-            // Those that wait for a role would not notice otherwise.
-            return self
-                .peers
-                .retain(|_, peer| peer.member.as_ref().is_some_and(|member| member.role != Role::Starting));
-        }
-        if self.wishes.reload.swap(false, Ordering::SeqCst) {
-            self.tell_all(&Order::Reload);
-        }
-        if let Some(appointment) = self.lease.poll(self.now_ms) {
-            self.appoint(appointment);
-        }
-        let writer = self.serving_writer().map(|(key, member)| (key, member.clone()));
-        for peer in self.peers.values_mut() {
-            if peer
-                .asked_ms
-                .take_if(|at| writer.is_some() || self.now_ms > *at + self.failover_wait_ms)
-                .is_some()
-            {
-                let late = Order::Refused("no writer within redoubt.failover_wait_s".into());
-                let _gone =
-                    peer.link.send(&writer.clone().map_or(late, |(_, writer)| Order::Promoted(writer)), &[]);
-            }
-        }
-        let Some((writer, _)) = writer else { return };
-        let unfed = self
-            .instances()
-            .map(|(key, _)| key)
-            .filter(|key| *key != writer && self.peers[key].fed_in_term < self.term);
-        for reader in unfed.collect::<Vec<_>>() {
-            if let Ok((writers, readers)) = UnixStream::pair()
-                && self.tell(writer, &Order::Feed { reader }, &[writers.into()])
-            {
-                // If it cannot be told, the writer finds the stream closed and evicts it.
-                self.tell(reader, &Order::Follow, &[readers.into()]);
-                self.peers.entry(reader).and_modify(|peer| peer.fed_in_term = self.term);
-            }
-        }
-    }
-
-    fn appoint(&mut self, Appointment { writer, deposed }: Appointment) {
-        if let Some(deposed) = deposed {
-            tracing::warn!("the lease of instance-{deposed} has run out");
-            self.find(deposed).and_then(|key| self.peers.remove(&key));
-        }
-        tracing::info!("instance-{writer} is appointed writer");
-        (self.term, self.is_stepping_down) = (self.term + 1, false);
-        let writer = self.find(writer).expect("candidates are peers");
-        let readers = self.peers.iter().filter(|(key, peer)| **key != writer && peer.fed_in_term > 0);
-        if !self.tell(
-            writer,
-            &Order::Lead { readers: readers.map(|(key, _)| *key).collect(), must_wait: false },
-            &[],
-        ) {
-            self.remove(writer);
-        }
-    }
-
-    /// Accepts clients, and offers them to instances.
-    fn route(&mut self) {
-        let mut addresses = std::mem::take(&mut self.addresses);
-        let serving: Vec<&Member> = self.serving().map(|(_, member)| member).collect();
-        for address in &mut addresses {
-            address.accept(self.now_ms);
-            address.assign(&serving);
-            address.refuse_before(self.now_ms.saturating_sub(self.failover_wait_ms));
-        }
-        for peer in self.peers.values_mut().filter(|peer| !peer.has_offer) {
-            let Some(member) = &peer.member else { continue };
-            let mut clients = addresses.iter().flat_map(|address| &address.waiting);
-            peer.has_offer = clients.any(|client| client.instance == Some(member.id))
-                && peer.link.send(&Order::Offer, &[]).is_ok();
-        }
-        self.addresses = addresses;
-    }
-
-    fn hand_over(&mut self, key: u64) {
-        let is_serving = self.serving().any(|(serving, _)| serving == key);
-        let Some(Peer { link, member: Some(member), has_offer, .. }) = self.peers.get_mut(&key) else {
-            return;
-        };
-        *has_offer = false;
-        for address in self.addresses.iter_mut().filter(|_| is_serving) {
-            let mut room = CLIENTS_PER_OFFER;
-            address.waiting.retain(|client| {
-                let is_taken = room > 0
-                    && client.instance == Some(member.id)
-                    && link.send(&Order::Client { ends: None }, &client.files).is_ok();
-                room -= usize::from(is_taken);
-                !is_taken
-            });
-        }
-    }
-
     fn tell(&self, key: u64, order: &Order, files: &[OwnedFd]) -> bool {
-        self.peers.get(&key).is_some_and(|peer| peer.link.send(order, files).is_ok())
+        self.locals.get(&key).is_some_and(|local| local.link.send(order, files).is_ok())
     }
 
     fn tell_all(&self, order: &Order) {
-        for (key, _) in self.instances() {
-            self.tell(key, order, &[]);
+        for seen in self.own_instances() {
+            self.tell(seen.member.run, order, &[]);
         }
-    }
-
-    fn instances(&self) -> impl Iterator<Item = (u64, &Member)> {
-        self.peers.iter().filter_map(|(key, peer)| Some((*key, peer.member.as_ref()?)))
     }
 
     fn scale(&mut self) {
         if let Some(mut scaler) = self.scaler.take() {
-            scaler.step(
-                self.now_ms,
-                &self.members(),
-                self.addresses.iter().any(|address| !address.waiting.is_empty()),
-            );
+            let clients_wait = self.addresses.iter().any(|address| !address.waiting.is_empty());
+            scaler.step(self.now_ms, &self.members(), clients_wait);
             self.scaler = Some(scaler);
         }
-    }
-
-    fn members(&self) -> Vec<Member> {
-        let mut members: Vec<_> = self.instances().map(|(_, member)| member.clone()).collect();
-        members.sort_by_key(|member| member.id);
-        members
-    }
-
-    fn find(&self, id: u16) -> Option<u64> {
-        self.instances().find(|(_, member)| member.id == id).map(|(key, _)| key)
-    }
-
-    /// Who has the lease.
-    fn writer(&self) -> Option<u64> {
-        self.find(self.lease.holder()?)
-    }
-
-    /// Those that take clients now.
-    fn serving(&self) -> impl Iterator<Item = (u64, &Member)> {
-        self.instances().filter(|(key, member)| {
-            let has_lease = self.lease.holder() == Some(member.id);
-            self.lease.is_alive(member.id, self.now_ms)
-                && self.scaler.as_ref().is_none_or(|scaler| scaler.takes_clients(member))
-                && match member.role {
-                    Role::Starting => false,
-                    Role::Reader => !has_lease && self.peers[key].returns_at.is_none(),
-                    Role::Writer => has_lease && !self.is_stepping_down,
-                }
-        })
-    }
-
-    fn serving_writer(&self) -> Option<(u64, &Member)> {
-        self.serving().find(|(_, member)| member.role == Role::Writer)
     }
 }

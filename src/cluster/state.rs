@@ -1,31 +1,31 @@
 //! What the threads of one instance share, and what its sessions may ask of it.
 
 use super::addresses::MAX_LAG_US;
-use super::link::{Admission, Link, Request};
+use super::link::{Admission, Heartbeat, Link, Request};
 use super::stream::{self, ToWriter};
 use super::warming::Warming;
 use crate::error::Result;
 use parking_lot::{Condvar, Mutex};
 use redoubt_client::Volume;
-use redoubt_page::Lsn;
-use redoubt_protocol::usable_lease_ms;
+use redoubt_page::{Lsn, VolumeEpoch};
+use redoubt_protocol::{Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 use redoubt_session::Instance;
 use redoubt_session::cluster::{Cluster, ClusterStatus, Goal, Member, Readers, Role, now_us};
-use redoubt_wire::Host;
+use redoubt_wire::{Host, Keepalive};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// On several machines a writer answers for so long after the nodes last confirmed its epoch. The same for all of them.
-pub(super) const READ_LEASE_MS: u64 = 1000;
+const READ_LEASE_MS: u64 = 1000;
 /// A reader that has shown no frame for so long counts that time as its lag.
 const SILENCE_US: u64 = 1_000_000;
 /// News of another machine's instance may take so long, whatever the lease.
-const NEWS_MS: u64 = 2000;
+pub(super) const NEWS_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and starts again.
 #[derive(Clone, Debug)]
@@ -43,6 +43,12 @@ pub(super) struct State {
     started: Instant,
     /// When the last heartbeat was sent that found it the writer.
     pub(super) renewed_ms: AtomicU64,
+    /// See [`Renewal::fenced_epoch`].
+    pub(super) fenced_epoch: AtomicU64,
+    /// See [`Heartbeat::epoch`].
+    epoch: AtomicU64,
+    /// Its sessions are being ended, for whatever reason.
+    pub(super) is_stopping: AtomicBool,
     /// What snapshots see while it is a reader.
     pub(super) visible: AtomicU64,
     /// The volume, once it is the writer.
@@ -73,6 +79,9 @@ impl State {
             link,
             started: Instant::now(),
             renewed_ms: AtomicU64::default(),
+            fenced_epoch: AtomicU64::default(),
+            epoch: AtomicU64::default(),
+            is_stopping: AtomicBool::default(),
             visible: AtomicU64::default(),
             written: Arc::default(),
             server: OnceLock::new(),
@@ -96,23 +105,25 @@ impl State {
         self.written.get().map_or_else(|| Lsn::new(self.visible.load(Ordering::Acquire)), Volume::vdl)
     }
 
-    /// On several machines it is the nodes' word that counts, so that etcd may be down.
+    /// Whether it has the router's lease, and on several machines the read lease too. Neither needs the metadata store.
     pub(super) fn has_lease(&self) -> bool {
-        match self.written.get() {
-            Some(volume) if self.admission.is_alone => {
-                volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
-            }
-            _ => {
-                self.now_ms()
-                    < self.renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.admission.lease_ms)
-            }
-        }
+        let is_confirmed = |volume: &Volume| {
+            volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
+        };
+        self.now_ms() < self.renewed_ms.load(Ordering::Acquire) + usable_lease_ms(self.admission.lease_ms)
+            && (!self.admission.is_alone || self.written.get().is_none_or(is_confirmed))
     }
 
-    /// Waits for the router's word that it is still the writer `after_ms` from now.
-    pub(super) fn confirm_appointment(&self, after_ms: u64) -> Result<()> {
-        let (asked_ms, mut pause) = (self.now_ms() + after_ms, Duration::from_millis(1));
-        while self.renewed_ms.load(Ordering::Acquire) <= asked_ms {
+    /// For who has just opened the volume: waits until it may write.
+    pub(super) fn complete_takeover(&self, epoch: VolumeEpoch) -> Result<()> {
+        let takeover =
+            Takeover::new(epoch, self.now_ms(), if self.admission.is_alone { READ_LEASE_MS } else { 0 });
+        let renewal = || Renewal {
+            sent_ms: self.renewed_ms.load(Ordering::Acquire),
+            fenced_epoch: self.fenced_epoch.load(Ordering::Acquire),
+        };
+        let mut pause = Duration::from_millis(1);
+        while !takeover.is_complete(renewal()) {
             if self.end.borrow().is_some() {
                 return Err("another instance was appointed meanwhile".into());
             }
@@ -120,17 +131,25 @@ impl State {
             std::thread::park_timeout(pause);
             pause = (self.heartbeat_interval() / 4).min(pause * 3 / 2);
         }
+        self.epoch.store(epoch.get(), Ordering::Release);
         Ok(())
     }
 
     pub(super) fn heartbeat_interval(&self) -> Duration {
-        Duration::from_millis((self.admission.lease_ms / 8).min(200))
+        Duration::from_millis(heartbeat_interval_ms(self.admission.lease_ms))
     }
 
     pub(super) fn heartbeat(&self) {
+        let keepalive = self.server.get().map(|(instance, _)| Keepalive::of(&instance.settings()).0);
         // Sent under the lock: a role is not overtaken by the one before.
         let status = self.status.lock();
-        self.tell_router(&Request::Heartbeat { sent_ms: self.now_ms(), member: self.own(&status) });
+        let (sent_ms, epoch) = (self.now_ms(), self.epoch.load(Ordering::Acquire));
+        self.tell_router(&Request::Heartbeat(Heartbeat {
+            sent_ms,
+            member: self.own(&status),
+            epoch,
+            keepalive,
+        }));
     }
 
     fn own(&self, status: &ClusterStatus) -> Member {

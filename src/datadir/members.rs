@@ -171,6 +171,8 @@ impl Addresses for Endpoints {
 pub struct MemberLock {
     _lock: Option<DirectoryLock>,
     pid_file: PathBuf,
+    /// A shared lock on that file, which shows a supervisor that the member runs.
+    _running: fs::File,
 }
 
 impl MemberLock {
@@ -184,7 +186,9 @@ impl MemberLock {
         let pid_file = directory.join("pid");
         fs::write(&pid_file, format!("{}\n", std::process::id()))
             .context(format!("could not write \"{}\"", pid_file.display()))?;
-        Ok(Self { _lock: lock, pid_file })
+        let _running = fs::File::open(&pid_file)?;
+        _running.lock_shared()?;
+        Ok(Self { _lock: lock, pid_file, _running })
     }
 
     /// Takes a member's directory. Refuses while the member is alive.

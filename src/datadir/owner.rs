@@ -15,7 +15,8 @@ pub(crate) enum Request {
     Describe,
     /// Stop the cluster, answer, and start it again.
     Suspend,
-    RestartNode(u16),
+    /// Answered with the version of the binary that members would start from now, if that fits the cluster.
+    CheckBinary,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -38,9 +38,20 @@ pub(crate) fn serve<R: DeserializeOwned>(
     thread().spawn(accept).map(drop)
 }
 
+/// Connects to a socket in a directory.
+pub(crate) fn connect(directory: &Path, name: &str) -> io::Result<UnixStream> {
+    at_short_path(directory, name, UnixStream::connect)
+}
+
+impl From<UnixStream> for Call {
+    fn from(stream: UnixStream) -> Self {
+        Self(stream)
+    }
+}
+
 impl Call {
     pub(crate) fn to(directory: &Path, name: &str) -> io::Result<Self> {
-        at_short_path(directory, name, UnixStream::connect).map(Self)
+        connect(directory, name).map(Self)
     }
 
     pub(crate) fn ask<A: DeserializeOwned>(

@@ -152,6 +152,21 @@ impl Server {
         nodes: Option<Vec<ShardHandle>>,
         ended: impl Future<Output = ()>,
     ) {
+        self.run_and_drain(volume, nodes, ended, async {});
+    }
+
+    pub(crate) fn listeners(&self) -> &Listeners {
+        &self.front.listeners
+    }
+
+    /// As [`Server::run`]. `drain` runs when no client is accepted any more, and sessions still go on.
+    pub(crate) fn run_and_drain(
+        self,
+        volume: Arc<OnceLock<Volume>>,
+        nodes: Option<Vec<ShardHandle>>,
+        ended: impl Future<Output = ()>,
+        drain: impl Future<Output = ()>,
+    ) {
         let Front { settings, started, runtime, listeners, metrics, .. } = self.front;
         let (port, ready_after_ms) = (settings.int(Parameter::Port), started.elapsed().as_millis() as u64);
         tracing::info!(port, ready_after_ms, "ready to accept connections");
@@ -161,6 +176,7 @@ impl Server {
         drop(serving);
         let reloads = runtime.spawn(reload_when_told(self.instance.clone()));
         let workers = runtime.block_on(listeners.serve(self.host, ended));
+        runtime.block_on(drain);
         reloads.abort();
         drop(metrics);
         self.instance.shut_down();

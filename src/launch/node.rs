@@ -1,5 +1,6 @@
 //! `redoubt node`: one storage node in a process of its own.
 
+use crate::admin::upgrade;
 use crate::datadir::control::Control;
 use crate::datadir::joining::{Joining, Part};
 use crate::datadir::members::{Cluster, MemberLock};
@@ -8,10 +9,11 @@ use crate::datadir::{directory, permissions, settings};
 use crate::error::{Context, Result};
 use crate::instance::node::{Running, start};
 use crate::instance::reports::NodeStatus;
-use crate::signals;
+use crate::{program, signals};
 use redoubt_quic::MemberName;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
 /// What a storage node is started with.
 #[derive(Default)]
@@ -28,7 +30,13 @@ pub(crate) struct Options {
 
 /// Runs a node until it is told to stop.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let machine = options.joining.enter(&options.directory, Part::Node { zone: options.zone })?;
+    // Asked now: later the file may have been replaced.
+    program::binary()?;
+    let machine = super::waiting::for_metadata(
+        &options.joining,
+        &options.directory,
+        Part::Node { zone: options.zone },
+    )?;
     directory::examine(&options.directory, directory::Mode::Processes)?;
     let cluster = Cluster::read(&options.directory)?;
     let id = match (machine, options.id) {
@@ -55,6 +63,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (shown, id, zone) = (shards.handles().to_vec(), entry.id, entry.zone);
     let _control = Control::serve(&home, move || NodeStatus::of(id, zone, listen, &shown));
     tracing::info!(node = id, %zone, %listen, is_new, shards = executors, reader, %device, "storage node is ready");
+    let is_upgraded = upgrade::nodes::attend(cluster.metadata()?, id)?;
     signals::wait(options.owned);
-    shards.stop().context(format!("node {id}"))
+    shards.stop().context(format!("node {id}"))?;
+    if is_upgraded.load(Ordering::SeqCst) { program::start_again() } else { Ok(()) }
 }

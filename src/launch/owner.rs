@@ -9,7 +9,6 @@ use crate::{program, signals};
 use parking_lot::Mutex;
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::sync::mpsc;
 
 /// Who waits for this process to have stopped its cluster.
 static SUSPENDER: Mutex<Option<Call>> = Mutex::new(None);
@@ -17,20 +16,17 @@ static SUSPENDER: Mutex<Option<Call>> = Mutex::new(None);
 /// Answers while it lives.
 pub(crate) struct Owner {
     socket: PathBuf,
-    /// Storage nodes that are to be started again.
-    pub(crate) restarts: mpsc::Receiver<(u16, Call)>,
 }
 
 impl Owner {
     /// For who has locked the directory.
     pub(crate) fn serve(start: &Start) -> Result<Self> {
-        let (restart, restarts) = mpsc::channel();
         let (pid, formats) = (std::process::id(), upgrade::formats());
         let description =
             Description { pid, binary: program::binary()?, formats, settings: start.settings.clone() };
         let handle = move |request, call: Call| match request {
             Request::Describe => call.answer(Ok(&description)),
-            Request::RestartNode(id) => drop(restart.send((id, call))),
+            Request::CheckBinary => call.answer(upgrade::check_binary()),
             Request::Suspend => {
                 *SUSPENDER.lock() = Some(call);
                 signals::stop();
@@ -39,7 +35,7 @@ impl Owner {
         if let Err(error) = requests::serve(&start.directory, SOCKET, handle) {
             tracing::warn!(%error, "no socket for commands: backtrack and ctl upgrade will not find this server");
         }
-        Ok(Self { socket: start.directory.join(SOCKET), restarts })
+        Ok(Self { socket: start.directory.join(SOCKET) })
     }
 }
 

@@ -1,13 +1,12 @@
-//! `redoubt start --processes`: a cluster of real processes on this machine, six storage nodes and a writer or several
-//! instances, owned by this one.
+//! `redoubt start` as a supervisor. With `--processes` it owns six storage nodes and a writer or several instances; on one
+//! machine among several, that machine's instance.
 //!
-//! It stays in the foreground, and stops everybody when it is told to stop. With readers it starts an instance again that has
-//! failed. Any other member may be killed and started again by hand; the log says how.
+//! It stays in the foreground, and stops everybody when it is told to stop. A member that crashes is started again, unless
+//! `restart_after_crash` is off. One that was told to stop stays away.
 
 use crate::cluster::scaling::Wanted;
-use crate::cluster::{self, Router, RouterHandle};
+use crate::cluster::{BoundRouter, RouterHandle};
 use crate::datadir::directory::{self, Found, Mode};
-use crate::datadir::joining::Machine;
 use crate::datadir::members::{Cluster, NodeEntry};
 use crate::datadir::options::Start;
 use crate::datadir::{control, settings};
@@ -17,7 +16,9 @@ use crate::launch::owner::Owner;
 use crate::{program, signals};
 use redoubt_io::{DirectoryLock, LockError};
 use redoubt_quic::MemberName;
+use redoubt_session::settings::Parameter;
 use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -26,33 +27,42 @@ use std::time::{Duration, Instant};
 
 /// How long members have to stop by themselves.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Before an instance that has failed is started again: the promotion has the processors first.
+/// Before a member that has crashed is started again: a promotion has the processors first. It doubles with each crash,
 const RESTART_AFTER: Duration = Duration::from_millis(300);
+/// up to this. A member that has run for so long, or was killed from outside, begins anew.
+const MAX_RESTART_AFTER: Duration = Duration::from_secs(5);
+/// A volume opens without so many of its nodes.
+const DISPENSABLE_NODES: usize = 2;
 /// How often it is looked whether the writer is ready, or somebody has ended.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Starts a whole cluster.
-pub(crate) fn run(start: &Start) -> Result<()> {
+/// Starts the members that the directory holds.
+pub(crate) fn run(start: &Start, has_other_machines: bool) -> Result<()> {
     let found = directory::examine(&start.directory, Mode::Processes)?;
     let settings = server::check_start(start, &found)?;
-    let router = (start.readers > 0 || settings::is_scaling(&settings))
-        .then(|| Router::bind(start, &settings))
+    if has_other_machines {
+        settings::refuse_scaling(&settings)?;
+    }
+    let router = (has_other_machines || start.readers > 0 || settings::is_scaling(&settings))
+        .then(|| BoundRouter::new(start, &settings))
         .transpose()?;
-    let wanted = router.as_ref().and_then(Router::wanted);
+    let wanted = router.as_ref().and_then(BoundRouter::wanted);
     let (cluster, _lock) = prepare(&start.directory, &found)?;
-    let router = router.map(|router| router.spawn(&start.directory)).transpose();
-    let router = router.context("could not start the router")?;
-    Members::start(start, &cluster, router)?.attend(start, &cluster, wanted)
-}
-
-/// Runs the router and the instance of one machine among several.
-pub(crate) fn run_machine(start: &Start, machine: &Machine) -> Result<()> {
-    let found = directory::examine(&start.directory, Mode::Processes)?;
-    let settings = server::check_start(start, &found)?;
-    settings::refuse_scaling(&settings)?;
-    let (cluster, _lock) = prepare(&start.directory, &found)?;
-    let router = cluster::machine::spawn(start, machine, &cluster.identity(MemberName::Writer)?, &settings);
-    Members::start(start, &cluster, Some(router?))?.attend(start, &cluster, None)
+    let router = router.map(|router| router.spawn(start, &cluster, &settings)).transpose();
+    let mut members = Members {
+        start,
+        cluster: &cluster,
+        binary: program::binary()?,
+        running: Vec::new(),
+        due: Vec::new(),
+        backoffs: BTreeMap::new(),
+        was_ready: has_other_machines,
+        is_new: found != Found::Cluster,
+        router: router.context("could not start the router")?,
+    };
+    let outcome = members.attend(wanted.as_ref());
+    members.stop();
+    outcome
 }
 
 /// Takes the directory, and initialises it when it is new: certificates and description here, the volume by the writer.
@@ -88,32 +98,28 @@ impl std::fmt::Display for Owned {
 }
 
 /// The processes this one owns.
-struct Members {
+struct Members<'a> {
+    start: &'a Start,
+    cluster: &'a Cluster,
     binary: PathBuf,
     running: Vec<(Owned, Child)>,
+    /// Who is to be started, and when.
+    due: Vec<(Owned, Instant)>,
+    /// By name, for those that have crashed: the last delay, and its end.
+    backoffs: BTreeMap<String, (Duration, Instant)>,
+    /// There has been a writer. Until then a failure is taken for one of the configuration.
+    was_ready: bool,
+    is_new: bool,
     router: Option<RouterHandle>,
 }
 
-impl Members {
-    fn start(start: &Start, cluster: &Cluster, router: Option<RouterHandle>) -> Result<Self> {
-        let binary = program::binary()?;
-        let id = cluster.machine.as_ref().map_or(1, |machine| machine.id);
-        let first = match router {
-            Some(_) => (Owned::Instance(id), instance_line(start, id)),
-            None => (Owned::Member(MemberName::Writer), writer_line(start)),
+impl Members<'_> {
+    fn spawn(&mut self, member: Owned) -> Result<()> {
+        let arguments = match member {
+            Owned::Member(MemberName::Node(id)) => node_line(self.start, self.cluster.node(id.get())?),
+            Owned::Member(MemberName::Writer) => writer_line(self.start),
+            Owned::Instance(id) => instance_line(self.start, id),
         };
-        let mut members = Self { binary, running: Vec::new(), router };
-        let nodes = cluster
-            .nodes
-            .iter()
-            .map(|entry| (Owned::Member(MemberName::Node(entry.node())), node_line(start, entry)));
-        for (member, line) in nodes.filter(|_| cluster.machine.is_none()).chain([first]) {
-            members.spawn(member, &line).inspect_err(|_| members.stop())?;
-        }
-        Ok(members)
-    }
-
-    fn spawn(&mut self, member: Owned, arguments: &[String]) -> Result<()> {
         let binary = &self.binary;
         let shown: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
         tracing::info!("{member}: {} {}", quoted(&binary.display().to_string()), shown.join(" "));
@@ -129,85 +135,95 @@ impl Members {
         Ok(())
     }
 
-    /// Waits for the end of this process's time, and says who has ended before.
-    fn attend(mut self, start: &Start, cluster: &Cluster, wanted: Option<Wanted>) -> Result<()> {
-        let reloads = signals::reloads_until_stop().map_err(Error::Threads)?;
-        let owner = Owner::serve(start)?;
-        let writer_home = cluster.member_dir(MemberName::Writer);
+    /// Keeps the members running until this process is told to stop.
+    fn attend(&mut self, wanted: Option<&Wanted>) -> Result<()> {
+        let (cluster, reloads) = (self.cluster, signals::reloads_until_stop().map_err(Error::Threads)?);
+        for entry in cluster.nodes.iter().filter(|_| cluster.machine.is_none()) {
+            self.spawn(Owned::Member(MemberName::Node(entry.node())))?;
+        }
+        self.spawn(match self.router {
+            Some(_) => Owned::Instance(cluster.machine.as_ref().map_or(1, |machine| machine.id)),
+            None => Owned::Member(MemberName::Writer),
+        })?;
+        // When this is gone, the writer knows that no other follows it.
+        let _owner = Owner::serve(self.start)?;
         // Readers come when there is a volume.
-        let mut due: Vec<_> = (2..=start.readers + 1).map(|id| (id, Instant::now())).collect();
-        let mut was_ready = cluster.machine.is_some();
+        self.due.extend((2..=self.start.readers + 1).map(|id| (Owned::Instance(id), Instant::now())));
         loop {
             std::thread::park_timeout(LOOK);
             match reloads.try_recv() {
-                Ok(()) if was_ready => self.reload(),
+                Ok(()) if self.was_ready => self.reload(),
                 Ok(()) | Err(mpsc::TryRecvError::Empty) => {}
                 Err(mpsc::TryRecvError::Disconnected) => break,
             }
-            for (id, call) in owner.restarts.try_iter() {
-                call.answer(cluster.node(id).and_then(|entry| self.restart_node(start, entry)));
-            }
-            was_ready = was_ready || control::is_there(&writer_home);
+            self.was_ready = self.was_ready || control::is_there(&cluster.member_dir(MemberName::Writer));
             for (member, status) in self.reap() {
-                if wanted.is_some() && matches!(member, Owned::Instance(_)) && status.success() {
-                    was_ready = true;
-                    continue;
-                }
-                if let Owned::Instance(id) = member
-                    && was_ready
-                    && !status.success()
-                {
-                    tracing::warn!("{member} has ended: {}; it is started again", describe(status));
-                    due.push((id, Instant::now() + RESTART_AFTER));
-                    continue;
-                }
-                tracing::warn!("{member} has ended: {}; it is not started again", describe(status));
-                if !was_ready && !status.success() {
-                    self.stop();
-                    return Err(format!("{member} ended while the cluster was starting").into());
+                match member {
+                    Owned::Instance(_) if wanted.is_some() && status.success() => self.was_ready = true,
+                    _ => self.on_ended(member, status)?,
                 }
             }
-            if let Some(wanted) = &wanted {
-                self.follow(wanted, &mut due);
-            }
-            due.retain_mut(|(id, at)| {
-                if !was_ready || Instant::now() < *at {
-                    return true;
-                }
-                *at = Instant::now() + RESTART_AFTER;
-                self.spawn(Owned::Instance(*id), &instance_line(start, *id))
-                    .inspect_err(|error| tracing::error!("{error}"))
-                    .is_err()
-            });
+            wanted.into_iter().for_each(|wanted| self.follow(wanted));
+            self.spawn_due();
         }
         tracing::info!("stopping the cluster");
-        // The writer learns from this that no other follows it.
-        drop(owner);
-        self.stop();
         Ok(())
     }
 
+    fn on_ended(&mut self, member: Owned, status: ExitStatus) -> Result<()> {
+        let is_node = |member: Owned| matches!(member, Owned::Member(MemberName::Node(_)));
+        let nodes = self.running.iter().filter(|(member, _)| is_node(*member)).count();
+        let may_open =
+            is_node(member) && !self.is_new && nodes + DISPENSABLE_NODES >= self.cluster.nodes.len();
+        let is_fatal = !status.success() && !self.was_ready && !may_open;
+        // Read now, so that it follows the configuration.
+        let is_restarted = || {
+            let loaded = settings::load_again(self.start).ok();
+            loaded.is_none_or(|(settings, _)| settings.bool(Parameter::RestartAfterCrash))
+        };
+        if status.success() || is_fatal || !is_restarted() {
+            tracing::warn!("{member} has ended: {}; it is not started again", describe(status));
+        } else {
+            tracing::warn!("{member} has ended: {}; it is started again", describe(status));
+            if status.signal() == Some(Signal::KILL.as_raw()) {
+                self.backoffs.remove(&member.to_string());
+            }
+            self.schedule(member);
+        }
+        if is_fatal { Err(format!("{member} ended while the cluster was starting").into()) } else { Ok(()) }
+    }
+
+    fn schedule(&mut self, member: Owned) {
+        let recent =
+            self.backoffs.get(&member.to_string()).filter(|(_, at)| at.elapsed() < MAX_RESTART_AFTER);
+        let delay = recent.map_or(RESTART_AFTER, |(delay, _)| MAX_RESTART_AFTER.min(*delay * 2));
+        self.backoffs.insert(member.to_string(), (delay, Instant::now() + delay));
+        self.due.push((member, Instant::now() + delay));
+    }
+
+    fn spawn_due(&mut self) {
+        for (member, at) in std::mem::take(&mut self.due) {
+            if !self.was_ready || Instant::now() < at {
+                self.due.push((member, at));
+            } else if runs_by_hand(&self.start.directory.join(member.to_string())) {
+                self.due.push((member, Instant::now() + RESTART_AFTER));
+            } else if let Err(error) = self.spawn(member) {
+                tracing::error!("{error}");
+                self.schedule(member);
+            }
+        }
+    }
+
     /// Stops the instances that are not wanted, and makes those due that are missing.
-    fn follow(&mut self, wanted: &Wanted, due: &mut Vec<(u16, Instant)>) {
+    fn follow(&mut self, wanted: &Wanted) {
         let mut missing = wanted.lock().clone();
         for (member, child) in &mut self.running {
             if matches!(member, Owned::Instance(id) if !missing.remove(id)) {
                 drop(child.stdin.take());
             }
         }
-        due.retain(|(id, _)| missing.remove(id));
-        due.extend(missing.into_iter().map(|id| (id, Instant::now())));
-    }
-
-    fn restart_node(&mut self, start: &Start, entry: &NodeEntry) -> Result<()> {
-        let node = Owned::Member(MemberName::Node(entry.node()));
-        let at = self.running.iter().position(|(member, _)| *member == node);
-        let old = self
-            .running
-            .remove(at.ok_or(format!("{node} was started by hand; restart the cluster instead"))?);
-        // Apart from the others, whose ends must not go unnoticed meanwhile.
-        Self { binary: self.binary.clone(), running: vec![old], router: None }.stop();
-        self.spawn(node, &node_line(start, entry))
+        self.due.retain(|(member, _)| !matches!(member, Owned::Instance(id) if !missing.remove(id)));
+        self.due.extend(missing.into_iter().map(|id| (Owned::Instance(id), Instant::now())));
     }
 
     /// Passes SIGHUP on.
@@ -257,6 +273,12 @@ impl Members {
         }
         self.running.retain(|(member, _)| !wanted(*member));
     }
+}
+
+/// Whether somebody else has started the member with this directory. A writer that has fenced another holds no lock on the
+/// directory, and a new one would fence it in turn.
+fn runs_by_hand(home: &Path) -> bool {
+    std::fs::File::open(home.join("pid")).is_ok_and(|file| file.try_lock().is_err())
 }
 
 fn describe(status: ExitStatus) -> String {

@@ -1,23 +1,30 @@
 //! A writer without a router: in one process with its storage nodes, or as `redoubt writer` over QUIC.
 
-use crate::backup::cloning;
+use super::{restart, waiting};
+use crate::admin::upgrade;
+use crate::backup::{archiving, cloning};
 use crate::cluster::writing::Writing;
 use crate::datadir::directory::{self, Found, Mode};
 use crate::datadir::members::{Cluster, MemberLock};
 use crate::datadir::options::Start;
+use crate::datadir::requests::{self, Call};
 use crate::datadir::topology::Topology;
 use crate::error::Result;
 use crate::instance::group_commit::GroupCommit;
 use crate::instance::server::{Front, open_engine, prepare_catalogs};
 use crate::instance::storage::{Nodes, Storage, open_embedded};
 use crate::launch::owner::Owner;
-use crate::{admin, signals};
+use crate::{admin, program, signals};
 use redoubt_catalog::Catalog;
 use redoubt_page::Lsn;
 use redoubt_quic::MemberName;
-use redoubt_session::settings::Settings;
+use redoubt_session::settings::{Parameter, Settings};
+use redoubt_wire::Listeners;
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Runs an embedded server until it is told to stop.
 pub(crate) fn run_embedded(start: &Start) -> Result<()> {
@@ -51,8 +58,28 @@ pub(crate) fn run(start: &Start, exclusive: bool, owned: bool) -> Result<()> {
         false => MemberLock::shared(&home)?,
     };
     serve(start, &found, Mode::Processes, owned, &home, |found, settings| {
-        Nodes::dial(&cluster)?.open(found, start.segment_pages, Lsn::ZERO, settings)
+        let nodes = Nodes::dial(&cluster)?;
+        let open = || nodes.open(found, start.segment_pages, Lsn::ZERO, settings);
+        // An owner starts it again.
+        if owned || *found != Found::Cluster { open() } else { waiting::for_nodes(open) }
     })
+}
+
+/// What is returned is notified when `redoubt ctl upgrade` wants this server to start again.
+fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
+    let upgrades = Arc::new(Notify::new());
+    let wanted = upgrades.clone();
+    let handle = move |(), call: Call| match upgrade::check_binary() {
+        Ok(_) => {
+            call.answer(Ok(epoch));
+            wanted.notify_one();
+        }
+        Err(error) => call.refuse(error),
+    };
+    if let Err(error) = requests::serve(home, upgrade::RESTART_SOCKET, handle) {
+        tracing::warn!(%error, "no socket for commands: ctl upgrade will not find this server");
+    }
+    upgrades
 }
 
 /// Runs an engine on the storage that `open` gives, until it is told to stop or is fenced.
@@ -64,7 +91,10 @@ fn serve(
     home: &Path,
     open: impl FnOnce(&Found, &Settings) -> Result<Storage>,
 ) -> Result<()> {
+    program::binary()?;
+    let sessions = restart::inherit()?;
     let front = Front::bind(start, found, "", 0, admin::SERVICES)?;
+    Listeners::inherit(Vec::new());
     let storage = open(found, &front.settings)?;
     let _owner = (mode == Mode::Embedded).then(|| Owner::serve(start)).transpose()?;
     storage.volume.inherit(&cloning::opener(&start.directory))?;
@@ -74,15 +104,35 @@ fn serve(
     let durability = Box::new(GroupCommit::new(volume.clone()));
     let server = front.assemble(start, &start.directory, &engine, Catalog::new(), durability)?;
     let writing = Writing::begin(storage, &engine, &server.instance, start, home)?;
-    let mut fenced = None;
-    server.run(Arc::new(volume.clone().into()), nodes, async {
+    let (host, upgrades) = (server.host.clone(), serve_upgrades(home, volume.volume_epoch().get()));
+    for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err()) {
+        tracing::warn!(%error, "a session of the program before could not be continued");
+    }
+    let (listeners, is_upgraded, mut fenced, mut kept) =
+        (server.listeners().duplicate()?, Cell::new(false), None, None);
+    let ended = async {
         tokio::select! {
             () = signals::told_to_stop(owned) => tracing::info!("stopping"),
+            () = upgrades.notified() => is_upgraded.set(true),
             // The last of all numbers is never reached: this ends when the volume does.
             Err(error) = volume.watch_durable(Lsn::MAX) => tracing::error!(%error, "stopping"),
         }
         fenced = volume.ended();
+    };
+    server.run_and_drain(Arc::new(volume.clone().into()), nodes, ended, async {
+        let (host, listeners) = (host, listeners);
+        if is_upgraded.get() {
+            let patience =
+                Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64);
+            kept = Some((listeners, host.hand_over(patience).await));
+        }
     });
+    if let Some(((listeners, _socket_files), sessions)) = kept {
+        tracing::info!(sessions_kept = sessions.len(), "starting again");
+        archiving::stop(false);
+        writing.stop()?;
+        return restart::start_again_with(&listeners, sessions);
+    }
     writing.stop()?;
     fenced.map_or(Ok(()), |error| Err(error.into()))
 }

@@ -1,6 +1,7 @@
 //! The listening sockets of one port.
 
-use socket2::{Domain, Socket, Type};
+use parking_lot::Mutex;
+use socket2::{Domain, SockAddr, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
@@ -9,6 +10,9 @@ use std::path::{Path, PathBuf};
 
 /// Connections that the kernel keeps until they are accepted.
 const BACKLOG: i32 = 1024;
+
+/// See [`crate::Listeners::inherit`].
+pub(crate) static INHERITED: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
 /// The name of a Unix-domain socket, which is removed when this is dropped.
 pub struct SocketFile(PathBuf);
@@ -38,7 +42,14 @@ pub fn bind_sockets(addresses: &[IpAddr], directories: &[PathBuf], port: u16) ->
     Ok((tcp.collect::<io::Result<_>>()?, unix.collect::<io::Result<_>>()?))
 }
 
+fn take_inherited(is_at: impl Fn(SockAddr) -> bool) -> Option<Socket> {
+    INHERITED.lock().extract_if(.., |socket| socket.local_addr().is_ok_and(&is_at)).next()
+}
+
 fn bind_tcp(address: SocketAddr, has_ipv4: bool) -> io::Result<TcpListener> {
+    if let Some(socket) = take_inherited(|bound| bound.as_socket() == Some(address)) {
+        return Ok(socket.into());
+    }
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
     // Otherwise `::` takes the port of IPv4 too.
     if address.is_ipv6() && has_ipv4 {
@@ -51,6 +62,9 @@ fn bind_tcp(address: SocketAddr, has_ipv4: bool) -> io::Result<TcpListener> {
 }
 
 fn bind_unix(path: &Path) -> io::Result<UnixListener> {
+    if let Some(socket) = take_inherited(|bound| bound.as_pathname() == Some(path)) {
+        return Ok(socket.into());
+    }
     if UnixStream::connect(path).is_ok() {
         return Err(io::Error::new(io::ErrorKind::AddrInUse, "another server answers there"));
     }

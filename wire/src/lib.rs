@@ -33,5 +33,6 @@ pub use hba::{DEFAULT_FILE as DEFAULT_HBA_FILE, HbaRules, Method, Origin};
 pub use ident::IdentMaps;
 pub use listener::{Ends, Host, Listeners, ends_of};
 pub use proof::{Credential, Proof, Visitor};
+pub use socket::Keepalive;
 pub use tls::Tls;
 pub use workers::{STACK_BYTES, Workers};

@@ -1,6 +1,6 @@
 //! Sockets: TCP and Unix-domain, accepted until the server is told to stop.
 
-use crate::bind::{SocketFile, bind_sockets};
+use crate::bind::{INHERITED, SocketFile, bind_sockets};
 use crate::connection::Connection;
 use crate::door::Door;
 use crate::entry::serve;
@@ -11,7 +11,7 @@ use crate::workers::{Spawner, Workers};
 use redoubt_session::{Instance, Session};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 /// The sockets of one server, bound but not served yet.
 pub struct Listeners {
     tcp: Vec<TcpListener>,
-    unix: Vec<(UnixListener, SocketFile)>,
+    unix: Vec<(UnixListener, Arc<SocketFile>)>,
     workers: Workers,
 }
 
@@ -31,8 +31,22 @@ impl Listeners {
         let workers = Workers::start(std::thread::available_parallelism().map_or(1, usize::from))?;
         let (tcp, unix) = bind_sockets(addresses, directories, port)?;
         let tcp = tcp.into_iter().map(TcpListener::from_std).collect::<io::Result<_>>()?;
-        let unix = unix.into_iter().map(|(listener, file)| Ok((UnixListener::from_std(listener)?, file)));
+        let unix =
+            unix.into_iter().map(|(listener, file)| Ok((UnixListener::from_std(listener)?, Arc::new(file))));
         Ok(Listeners { tcp, unix: unix.collect::<io::Result<_>>()?, workers })
+    }
+
+    /// Copies of the sockets, and their files. While these are held, clients wait in the backlog and are not refused.
+    pub fn duplicate(&self) -> io::Result<(Vec<OwnedFd>, Vec<Arc<SocketFile>>)> {
+        let sockets =
+            self.tcp.iter().map(AsFd::as_fd).chain(self.unix.iter().map(|(listener, _)| listener.as_fd()));
+        let sockets = sockets.map(|socket| socket.try_clone_to_owned()).collect::<io::Result<_>>()?;
+        Ok((sockets, self.unix.iter().map(|(_, file)| file.clone()).collect()))
+    }
+
+    /// Has this process use such copies instead of binding their addresses. Closes those of the call before that were not used.
+    pub fn inherit(sockets: Vec<OwnedFd>) {
+        *INHERITED.lock() = sockets.into_iter().map(Into::into).collect();
     }
 
     /// Binds one more port, for [`Host::serve_http`].

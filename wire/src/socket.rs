@@ -25,24 +25,41 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + AsFd + Unpin + Send {
     }
 }
 
-impl Transport for TcpStream {
-    fn keep_alive(&self, settings: &Settings) -> io::Result<()> {
+/// The values of `tcp_keepalives_idle`, `tcp_keepalives_interval`, `tcp_keepalives_count` and `tcp_user_timeout`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Keepalive(pub [u32; 4]);
+
+impl Keepalive {
+    /// Reads them.
+    pub fn of(settings: &Settings) -> Self {
+        use Parameter::{TcpKeepalivesCount, TcpKeepalivesIdle, TcpKeepalivesInterval, TcpUserTimeout};
+        let parameters = [TcpKeepalivesIdle, TcpKeepalivesInterval, TcpKeepalivesCount, TcpUserTimeout];
+        Self(parameters.map(|parameter| u32::try_from(settings.int(parameter)).unwrap_or(0)))
+    }
+
+    /// Sets them on a TCP socket.
+    pub fn apply(self, socket: &impl AsFd) -> io::Result<()> {
         // 0 leaves the system's value.
-        let given = |parameter| u32::try_from(settings.int(parameter)).ok().filter(|value| *value > 0);
+        let [idle_s, interval_s, count, timeout_ms] = self.0.map(|value| (value > 0).then_some(value));
         let mut probes = TcpKeepalive::new();
-        if let Some(idle_s) = given(Parameter::TcpKeepalivesIdle) {
+        if let Some(idle_s) = idle_s {
             probes = probes.with_time(Duration::from_secs(idle_s.into()));
         }
-        if let Some(interval_s) = given(Parameter::TcpKeepalivesInterval) {
+        if let Some(interval_s) = interval_s {
             probes = probes.with_interval(Duration::from_secs(interval_s.into()));
         }
-        if let Some(count) = given(Parameter::TcpKeepalivesCount) {
+        if let Some(count) = count {
             probes = probes.with_retries(count);
         }
-        let socket = SockRef::from(self);
+        let socket = SockRef::from(socket);
         socket.set_tcp_keepalive(&probes)?;
-        socket
-            .set_tcp_user_timeout(given(Parameter::TcpUserTimeout).map(|ms| Duration::from_millis(ms.into())))
+        socket.set_tcp_user_timeout(timeout_ms.map(|ms| Duration::from_millis(ms.into())))
+    }
+}
+
+impl Transport for TcpStream {
+    fn keep_alive(&self, settings: &Settings) -> io::Result<()> {
+        Keepalive::of(settings).apply(self)
     }
 
     fn readiness(&self) -> Option<io::Result<Ready>> {

@@ -113,7 +113,7 @@ fn records_that_are_gone_leave_a_gap_and_no_wrong_answer() {
 #[test]
 fn what_no_quorum_had_is_never_restored() {
     let home = Home::new("voided");
-    let server = start(&home.0, &["--processes"]);
+    let server = start(&home.0, &["--processes", "-crestart_after_crash=off"]);
     server.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
     // Every page that the next such statement needs is cached from here on.
     server.psql("INSERT INTO t VALUES (2)");

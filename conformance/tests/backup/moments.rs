@@ -70,8 +70,12 @@ fn check(mode: &[&str], writers: usize) {
     let longest_pause_ms = (number_from("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
     let home = Home::new("moments");
     // What follows a restore point is archived by the next writer, from the nodes.
-    let settings =
-        [mode, &["archive_timeout=1h", "redoubt.archive_size=1TB", "redoubt.archive_head_lag=1MB"]].concat();
+    let settings = [
+        mode,
+        &["restart_after_crash=off"],
+        &["archive_timeout=1h", "redoubt.archive_size=1TB", "redoubt.archive_head_lag=1MB"],
+    ]
+    .concat();
     let mut server = start(&home.0, &[&settings[..], &["--segment-pages=1024"]].concat());
     assert!(load(&server, &["-i"]).status().expect("pgbench runs").success());
     server.psql("CREATE TABLE marks (n int)");

@@ -14,7 +14,9 @@ mod pgbench;
 mod readers;
 mod regression;
 mod replication;
+mod routers;
 mod serverless;
+mod supervision;
 mod two_phase;
 
 use redoubt_conformance::raw_client::{Message, RawClient, startup};

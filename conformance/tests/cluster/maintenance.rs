@@ -1,6 +1,6 @@
 //! What an operator does to a running cluster: a new binary, a paused reader, a clone, a backtrack.
 
-use crate::{Cluster, WHO, wait};
+use crate::{Client, Cluster, WHO, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -9,29 +9,24 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// As a package manager does. By another process: a file that any child of this one has open for writing cannot be run.
-fn install(from: &Path, to: &Path) {
+pub fn install(from: &Path, to: &Path) {
     assert!(
         Command::new("cp").arg("--remove-destination").args([from, to]).status().expect("cp runs").success()
     );
 }
 
-#[test]
-fn the_binary_is_replaced_under_load() {
-    let home = scratch_dir("upgrade");
-    let (binary, other) = (home.join("redoubt"), home.join("other"));
-    install(&redoubt_binary(), &binary);
-    let cluster = Cluster::start_at(&binary, home.join("data"), 1, |_| Vec::new());
+pub fn runs_from(pid: &str, binary: &Path) -> bool {
+    let inode = |path: &Path| fs::metadata(path).expect("a file").ino();
+    inode(format!("/proc/{pid}/exe").as_ref()) == inode(binary)
+}
+
+/// No statement of two sessions fails while `upgrade` runs. Returns the one that writes.
+pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
     let mut writer =
-        cluster.writer().after("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
-    let mut reader = cluster.reader().after("PREPARE rows AS SELECT count(*) FROM t");
-
-    fs::write(&other, "#!/bin/sh\necho directory 99\n").expect("written");
-    fs::set_permissions(&other, fs::Permissions::from_mode(0o755)).expect("changed");
-    install(&other, &binary);
-    assert!(cluster.run("ctl upgrade").contains("the new binary has directory 99"));
-
-    install(&redoubt_binary(), &binary);
-    let is_done = AtomicBool::new(false);
+        Client::connect(writers).after("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
+    let reader = Client::connect(readers).after("SET redoubt.read_consistency = session");
+    let (mut reader, is_done) =
+        (reader.after("PREPARE rows AS SELECT count(*) FROM t"), AtomicBool::new(false));
     let said = std::thread::scope(|scope| {
         scope.spawn(|| {
             for rows in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
@@ -39,16 +34,55 @@ fn the_binary_is_replaced_under_load() {
                 reader.check("EXECUTE rows", &rows.to_string());
             }
         });
-        let said = cluster.run("ctl upgrade");
+        let said = upgrade();
         is_done.store(true, Ordering::Relaxed);
         said
     });
     assert!(said.contains("all members run redoubt"), "{said}");
-    writer.check(WHO, "instance-2|f");
-    let inode = |path: &Path| fs::metadata(path).expect("a file").ino();
+    writer
+}
+
+#[test]
+fn a_server_without_readers_is_upgraded_under_load() {
+    for mode in [&[][..], &["--processes"], &["--processes", "-credoubt.pause_after_s=600"]] {
+        let (home, (port, _reserved)) = (scratch_dir("upgrade"), reserve_ports());
+        let (binary, dir) = (home.join("redoubt"), home.join("data"));
+        install(&redoubt_binary(), &binary);
+        let mut command = Command::new(&binary);
+        command.args(Server::command(&dir, port, mode).get_args()).arg("-credoubt.switchover_wait_ms=60s");
+        let server = Server::start_by(command, &dir, port);
+        install(&redoubt_binary(), &binary);
+        upgrade_under_load(port, port, || {
+            let mut upgrade = Command::new(&binary);
+            crate::network::output(upgrade.args(["ctl", "upgrade", "-D"]).arg(&dir))
+                .unwrap_or_else(|error| error)
+        });
+        assert!(runs_from(&members::status(&dir)["writer"]["pid"].to_string(), &binary));
+        std::os::unix::net::UnixStream::connect(home.join(format!(".s.PGSQL.{port}")))
+            .expect("it still listens");
+        assert_eq!(server.stop(), Some(0));
+        assert!(!Server::log(&dir).contains("did not stop in time"));
+        fs::remove_dir_all(home).expect("removed");
+    }
+}
+
+#[test]
+fn the_binary_is_replaced_under_load() {
+    let home = scratch_dir("upgrade");
+    let (binary, other) = (home.join("redoubt"), home.join("other"));
+    install(&redoubt_binary(), &binary);
+    let cluster =
+        Cluster::start_at(&binary, home.join("data"), 1, |_| vec!["-crestart_after_crash=off".into()]);
+    fs::write(&other, "#!/bin/sh\necho directory 99\n").expect("written");
+    fs::set_permissions(&other, fs::Permissions::from_mode(0o755)).expect("changed");
+    install(&other, &binary);
+    assert!(cluster.run("ctl upgrade").contains("the new binary has directory 99"));
+
+    install(&redoubt_binary(), &binary);
+    let port = cluster.server.port;
+    upgrade_under_load(port, port + 1, || cluster.run("ctl upgrade")).check(WHO, "instance-2|f");
     for member in (1..=6).map(|n| format!("node-{n}")).chain((1..=2).map(|n| format!("instance-{n}"))) {
-        let running = format!("/proc/{}/exe", members::pid(&cluster.server.dir, &member));
-        assert_eq!(inode(running.as_ref()), inode(&binary), "{member}");
+        assert!(runs_from(&members::pid(&cluster.server.dir, &member), &binary), "{member}");
     }
     cluster.kill("node-3");
     assert!(cluster.run("ctl upgrade").contains("node-3 is not running"));
@@ -94,6 +128,9 @@ fn a_clone_has_readers_and_is_backtracked_with_them() {
     clone.wait_until_whole();
     assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
     clone.reader().check(&format!("{WHO}, count(*) FROM t"), "instance-2|t|2000");
+    // The reader fetches pages that were never written, and their origin is gone.
+    assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
+    assert!(!Server::log(&clone.server.dir).contains("an inherited page cannot be read"));
 }
 
 #[test]

@@ -196,7 +196,8 @@ fn acknowledged_rows_survive() {
     let Some(disk) = Disk::of_size("5G") else { return };
     let number = |name| std::env::var(name).map_or(0, |text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES"));
-    let arguments = [&["--processes", "--segment-pages", "4096"], &SETTINGS[..]].concat();
+    let arguments =
+        [&["--processes", "-crestart_after_crash=off", "--segment-pages", "4096"], &SETTINGS[..]].concat();
     let server = Server::start_with(&disk.0, unused_port(), &arguments);
     server.psql(&format!("{NOTED_TABLE}; {NOISE}"));
     let mut cluster = Cluster { disk, server, members: BTreeMap::new(), random: number("FAULT_SEED") };

@@ -25,7 +25,11 @@ fn counters(server: &Server, name: &str) -> Vec<u64> {
 #[test]
 fn a_zone_and_a_third_node_lost() {
     let dir = scratch_dir("processes").join("data");
-    let server = Server::start_with(&dir, redoubt_conformance::unused_port(), &["--processes"]);
+    let server = Server::start_with(
+        &dir,
+        redoubt_conformance::unused_port(),
+        &["--processes", "-crestart_after_crash=off"],
+    );
     server.psql(NOTED_TABLE);
     let clients = NotingClients::start(&server, 4, 0);
     clients.wait_for(40, &server);

@@ -10,7 +10,12 @@ use std::time::Instant;
 const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, '') FROM generate_series(1, 100) g, generate_series(1, 1500) h GROUP BY h";
 
 fn start(dir: &Path, more: &[&str]) -> Server {
-    let small = ["--processes", "-credoubt.log_size=128MB", "-credoubt.log_lazy_size=16MB"];
+    let small = [
+        "--processes",
+        "-crestart_after_crash=off",
+        "-credoubt.log_size=128MB",
+        "-credoubt.log_lazy_size=16MB",
+    ];
     Server::start_with(dir, unused_port(), &[&small, more].concat())
 }
 

@@ -13,8 +13,9 @@ const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
 /// Several groups, and logs that are soon made into images.
-const SMALL: [&str; 7] = [
+const SMALL: [&str; 8] = [
     "--processes",
+    "-crestart_after_crash=off",
     "--segment-pages",
     "1024",
     "-c",

@@ -176,9 +176,12 @@ impl Space {
         self.control.count_exclusive_commit(mtr);
     }
 
-    /// How many there were. A reader that has only their records learns from this that it has missed one.
-    pub fn exclusive_commits(&self) -> u64 {
-        self.control.exclusive_commits()
+    /// Whether a reader's next records count one. They are not applied.
+    ///
+    /// # Errors
+    /// When they do not fit the control page.
+    pub fn has_exclusive_commit(&self, records: &[u8]) -> PgResult<bool> {
+        self.control.has_exclusive_commit(records)
     }
 
     /// Makes an empty relation fork that belongs to transaction `creator` (0: to everybody, for good).

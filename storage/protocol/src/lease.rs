@@ -1,11 +1,14 @@
-//! Which instance is the writer.
+//! The leases under which a writer answers clients. Epochs fence a deposed writer's records; these fence its reads.
 //!
-//! Epochs fence a deposed writer's records. The lease fences its answers: it counts from when it asked for a renewal, the
-//! grantor from when the request arrived, each on its own clock. So the holder falls silent before another is appointed.
+//! The *writer's lease* is granted by the router of its own machine (`election.rs`). Where there are other machines, whose
+//! routers may not reach that one, it also needs the *read lease*, which the storage nodes grant. The holder counts each from when
+//! it asked, on its own clock, so it falls silent before whoever waits for the lease goes on.
 
 use alloc::collections::BTreeMap;
-use redoubt_page::Lsn;
+use redoubt_page::VolumeEpoch;
 
+use crate::geometry::Membership;
+use crate::ids::SegmentId;
 use crate::planted::{Bugs, Planted};
 
 /// For how much of a lease its holder answers. The rest allows for clocks that run at different rates.
@@ -13,36 +16,33 @@ pub const fn usable_lease_ms(lease_ms: u64) -> u64 {
     lease_ms - lease_ms / 16
 }
 
+/// How often instances and routers show that they are alive.
+pub fn heartbeat_interval_ms(lease_ms: u64) -> u64 {
+    (lease_ms / 8).min(200)
+}
+
+/// A router's answer to its writer's heartbeat.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Renewal {
+    /// When that heartbeat was sent.
+    pub sent_ms: u64,
+    /// No writer of this volume epoch or an earlier one answers any more.
+    pub fenced_epoch: u64,
+}
+
+/// A writer between opening the volume and its first record.
 #[derive(Clone, Copy, Debug)]
-struct Candidate {
-    heard_ms: u64,
-    /// How far it has followed the writer; zero before it has attached.
-    applied: Lsn,
-}
-
-/// A change of the writer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appointment {
-    /// The instance that is to open the volume.
-    pub writer: u16,
-    /// The one whose lease has run out. It is no candidate until it joins again.
-    pub deposed: Option<u16>,
-}
-
-/// The grantor of the writer's lease.
-#[derive(Debug, Default)]
-pub struct LeaseCore {
-    lease_ms: u64,
-    instances: BTreeMap<u16, Candidate>,
-    holder: Option<u16>,
-    successor: Option<u16>,
+pub struct Takeover {
+    epoch: VolumeEpoch,
+    opened_ms: u64,
+    read_lease_ms: u64,
     bugs: Bugs,
 }
 
-impl LeaseCore {
-    /// No instances yet.
-    pub fn new(lease_ms: u64) -> Self {
-        Self { lease_ms, ..Self::default() }
+impl Takeover {
+    /// The volume has just been opened. `read_lease_ms` is zero in a cluster of one machine.
+    pub fn new(epoch: VolumeEpoch, now_ms: u64, read_lease_ms: u64) -> Self {
+        Self { epoch, opened_ms: now_ms, read_lease_ms, bugs: Bugs::default() }
     }
 
     /// Plants a wrong variant, for the tests that must notice it.
@@ -51,59 +51,58 @@ impl LeaseCore {
         self.bugs = Bugs::planted(planted);
     }
 
-    /// Who has the lease.
-    pub fn holder(&self) -> Option<u16> {
-        self.holder
+    /// Whether it is still appointed, and every writer before it is silent. Epochs tell who those were: the record of the
+    /// election may have forgotten one.
+    pub fn is_complete(&self, renewal: Renewal) -> bool {
+        let follows_fenced = renewal.fenced_epoch.checked_add(1) == Some(self.epoch.get())
+            || self.bugs.has(Planted::ReadLeaseNotAwaited);
+        renewal.sent_ms > self.opened_ms + if follows_fenced { 0 } else { self.read_lease_ms }
+    }
+}
+
+/// Up to when the nodes vouch that no other writer had opened the volume.
+///
+/// An opening seals a write quorum of the first group. So a quorum that answers a question under this writer's epoch shows
+/// that none had been sealed when the question was sent.
+#[derive(Debug, Default)]
+pub struct ReadLease {
+    /// When the last question was sent that each segment has answered.
+    answered: BTreeMap<SegmentId, u64>,
+    confirmed_ms: Option<u64>,
+    bugs: Bugs,
+}
+
+impl ReadLease {
+    /// Plants a wrong variant, for the tests that must notice it.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, planted: Planted) {
+        self.bugs = Bugs::planted(planted);
     }
 
-    /// An instance has started.
-    pub fn on_joined(&mut self, instance: u16, now_ms: u64) {
-        self.instances.insert(instance, Candidate { heard_ms: now_ms, applied: Lsn::ZERO });
-    }
-
-    /// An instance is alive. Returns whether that renews a lease.
-    pub fn on_heartbeat(&mut self, instance: u16, applied: Lsn, now_ms: u64) -> bool {
-        if let Some(candidate) = self.instances.get_mut(&instance) {
-            *candidate = Candidate { heard_ms: now_ms, applied };
+    /// A segment of the first group, asked at `asked_ms`, is at `epoch`. The writer has `own_epoch` and `membership`.
+    pub fn on_answer(
+        &mut self,
+        segment: SegmentId,
+        asked_ms: u64,
+        epoch: VolumeEpoch,
+        own_epoch: VolumeEpoch,
+        membership: &Membership,
+    ) {
+        if epoch != own_epoch && !self.bugs.has(Planted::ConfirmedUnderAnyEpoch) {
+            return;
         }
-        self.holder == Some(instance) || self.bugs.has(Planted::DeposedRenewed)
-    }
-
-    /// An instance's process is known to have ended: its lease need not be waited for.
-    pub fn on_ended(&mut self, instance: u16) {
-        self.instances.remove(&instance);
-        self.holder.take_if(|holder| *holder == instance);
-    }
-
-    /// This instance is the next writer, if it is alive then.
-    pub fn prefer(&mut self, instance: u16) {
-        self.successor = Some(instance);
-    }
-
-    /// Whether an instance was heard of within half a lease. After a pause of the whole machine nobody was.
-    pub fn is_alive(&self, instance: u16, now_ms: u64) -> bool {
-        self.instances.get(&instance).is_some_and(|found| now_ms <= found.heard_ms + self.lease_ms / 2)
-    }
-
-    /// Who would be appointed now: the preferred one, else the one that is furthest.
-    pub fn next_writer(&self, now_ms: u64) -> Option<u16> {
-        let others = self.instances.iter().rev().filter(|(instance, _)| Some(**instance) != self.holder);
-        others
-            .filter(|(instance, _)| self.is_alive(**instance, now_ms))
-            .max_by_key(|(instance, found)| (Some(**instance) == self.successor, found.applied))
-            .map(|(instance, _)| *instance)
-    }
-
-    /// Appoints a writer if there is none, or its lease has run out and another could take over.
-    pub fn poll(&mut self, now_ms: u64) -> Option<Appointment> {
-        let lease_ms = self.lease_ms / if self.bugs.has(Planted::LeaseCutShort) { 2 } else { 1 };
-        if self.holder.is_some_and(|holder| now_ms <= self.instances[&holder].heard_ms + lease_ms) {
-            return None;
+        let last = self.answered.entry(segment).or_default();
+        *last = asked_ms.max(*last);
+        let oldest_ms = if self.bugs.has(Planted::ConfirmedByOldAnswers) { 0 } else { asked_ms };
+        let has_answered = |segment| self.answered.get(&segment) >= Some(&oldest_ms);
+        // During a change the next writer may seal either alternative.
+        if membership.alternatives().iter().all(|pair| pair.read.is_met(has_answered)) {
+            self.confirmed_ms = self.confirmed_ms.max(Some(asked_ms));
         }
-        let writer = self.next_writer(now_ms)?;
-        let deposed = self.holder.replace(writer);
-        self.instances.retain(|instance, _| Some(*instance) != deposed);
-        self.successor = None;
-        Some(Appointment { writer, deposed })
+    }
+
+    /// When the last question was sent that a quorum has answered.
+    pub fn confirmed_ms(&self) -> Option<u64> {
+        self.confirmed_ms
     }
 }

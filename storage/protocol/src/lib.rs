@@ -14,6 +14,7 @@ mod batch;
 mod bytes;
 mod codec;
 mod control;
+mod election;
 pub mod fuzz;
 mod geometry;
 mod history;
@@ -40,10 +41,13 @@ pub use batch::{BatchBuilder, BatchError, BatchSummary, LsnRun, MAX_BATCH_BYTES,
 pub use bytes::SharedBytes;
 pub use codec::DecodeError;
 pub use control::ControlState;
+pub use election::{
+    Announcement, Appointment, Candidate, Election, ElectionRecord, ElectionRequest, RoleChange,
+};
 pub use geometry::{Member, Membership, QuorumPair, VolumeGeometry};
 pub use history::{History, HistoryError, MAX_VOIDED_RANGES, VoidedRange};
 pub use ids::{ControlToken, NodeId, Origin, PersistToken, RequestId, SegmentId, VolumeId, Zone};
-pub use lease::{Appointment, LeaseCore, usable_lease_ms};
+pub use lease::{ReadLease, Renewal, Takeover, heartbeat_interval_ms, usable_lease_ms};
 pub use membership::{
     ChangeReason, ChangeStatus, ChangeStep, LayoutAnswer, LayoutRequest, MembershipCore, MembershipOutput,
     NodePool, SEGMENTS_PER_ZONE,

@@ -68,6 +68,18 @@ pub enum Planted {
     FetchedBesideStream,
     /// The writer's floors do not wait for its readers.
     FloorForgotten,
+    /// A router obeys an older appointment after the metadata store has gone back in time.
+    OldAppointmentBelieved,
+    /// A router takes a failed write of an appointment for a success.
+    AppointedWithoutAnswer,
+    /// A router that does not hear the writer's router deposes the writer at once.
+    DeposedWithoutChallenge,
+    /// A new writer does not wait for the read lease of one that nobody has seen end.
+    ReadLeaseNotAwaited,
+    /// Segments that a newer writer has sealed count for the read lease.
+    ConfirmedUnderAnyEpoch,
+    /// Answers to earlier questions count for the read lease.
+    ConfirmedByOldAnswers,
     /// A writer is appointed while the lease of the one before still runs.
     LeaseCutShort,
     /// A deposed writer's lease is renewed.

@@ -18,7 +18,8 @@ pub struct Floors {
 }
 
 impl Floors {
-    fn lowest(self, other: Self) -> Self {
+    /// What both need.
+    pub fn lowest(self, other: Self) -> Self {
         Self {
             read_point: self.read_point.min(other.read_point),
             snapshot: self.snapshot.min(other.snapshot),

@@ -1,69 +1,365 @@
-//! The writer's lease under one seed: instances stand still and end, messages are late, and clocks differ in rate.
+//! The election and the leases under one seed, on one machine or three. Instances and routers stand still and end, machines are
+//! cut off from each other, from nodes and from the metadata store, messages are late, and clocks differ in rate. The store
+//! loses answers, hangs and goes back in time. Of the volume, only the epochs of the first group's segments are modelled.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use redoubt_page::Lsn;
-use redoubt_protocol::{LeaseCore, usable_lease_ms};
+use redoubt_page::{Lsn, MembershipEpoch, VolumeEpoch};
+use redoubt_protocol::{
+    Announcement, Election, ElectionRecord, ElectionRequest, Member, Membership, NodeId, ReadLease, Renewal,
+    RoleChange, SegmentId, Takeover, Zone, heartbeat_interval_ms, usable_lease_ms,
+};
 
+use crate::metadata_store::{SimulatedStore, StoreAnswer, StoreBackup, StoreFaults};
 use crate::readers::ensure;
 use crate::rng::Rng;
 use crate::run::Wrong;
 
+const KEY: &str = "election";
 const LEASE_MS: u64 = 160;
-/// Then all is well for as long again.
-const FAULTS_MS: u64 = 5000;
+const READ_LEASE_MS: u64 = 112;
+const SEGMENTS: usize = 6;
+const WRITE_QUORUM: usize = 4;
+/// A run has four phases. First everything may fail.
+const FAULTS_END_MS: u64 = 6000;
+/// Then nothing does. From the end of this phase on, the same writer must answer without a break:
+const HEALED_MS: u64 = 8000;
+/// while the store fails in every way, and is then left alone,
+const STORE_FAULTS_END_MS: u64 = 9000;
+const PARTITION_MS: u64 = 10_000;
+/// and while the routers do not hear each other.
+const END_MS: u64 = 11_000;
+
+#[derive(Default)]
+enum Stage {
+    #[default]
+    Reading,
+    Appointed,
+    TakingOver(Takeover),
+    Writing,
+}
+
+enum Order {
+    Renewed(Renewal),
+    Role(RoleChange),
+}
 
 #[derive(Default)]
 struct Instance {
-    /// Of its clock, against the grantor's.
+    machine: usize,
+    run: u64,
+    stage: Stage,
+    epoch: VolumeEpoch,
+    paused_until_ms: u64,
+    /// It has failed, and is still ending its sessions.
+    ends_at_ms: Option<u64>,
+    renewal: Option<Renewal>,
+    read_lease: ReadLease,
+    /// On their way: when each was sent, and the epoch that it reports.
+    heartbeats: VecDeque<(u64, u64)>,
+    orders: VecDeque<Order>,
+    /// On their way: the segment, when it was asked, its epoch.
+    answers: VecDeque<(usize, u64, VolumeEpoch)>,
+}
+
+#[derive(Default)]
+struct Machine {
+    election: Election,
+    /// Tells the store's answers to an earlier router from this one's.
+    run: u64,
     rate_percent: u64,
     paused_until_ms: u64,
-    lease_until_ms: u64,
-    is_deposed: bool,
-    /// On their way, each with the time at which the heartbeat was sent.
-    heartbeats: VecDeque<u64>,
-    renewals: VecDeque<u64>,
+    no_peers_until_ms: u64,
+    no_store_until_ms: u64,
+    no_segment_until_ms: [u64; SEGMENTS],
+    announcements: Vec<(u16, Announcement)>,
+    answer: Option<(ElectionRequest, StoreAnswer<ElectionRecord>)>,
+}
+
+struct World {
+    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "planted only"))]
+    wrong: Wrong,
+    rng: Rng,
+    now_ms: u64,
+    store: SimulatedStore<(u64, ElectionRequest), ElectionRecord>,
+    machines: Vec<Machine>,
+    instances: [Instance; 3],
+    last_run: u64,
+    membership: Membership,
+    sealed: [VolumeEpoch; SEGMENTS],
+    /// The newest epoch in which something may have been committed.
+    written: VolumeEpoch,
+    leaders_by_term: BTreeMap<u64, u64>,
+}
+
+fn segment_id(index: usize) -> SegmentId {
+    SegmentId::new(index as u64 + 1)
+}
+
+impl World {
+    fn new(seed: u64, wrong: Wrong) -> Self {
+        let member = |index: usize| Member {
+            segment: segment_id(index),
+            node: NodeId::new(index as u16),
+            zone: Zone::new(index as u8 / 2),
+            join_point: Lsn::ZERO,
+        };
+        let members = (0..SEGMENTS).map(member).collect();
+        let machines = if seed.is_multiple_of(3) { 1 } else { 3 };
+        let mut world = Self {
+            wrong,
+            rng: Rng::new(seed, 0),
+            now_ms: 0,
+            store: SimulatedStore::new(
+                seed,
+                StoreFaults { rollback: seed % 2 * 10, ..StoreFaults::UNRELIABLE },
+            ),
+            machines: (0..machines).map(|_| Machine::default()).collect(),
+            instances: std::array::from_fn(|id| Instance { machine: id % machines, ..Instance::default() }),
+            last_run: 0,
+            membership: Membership::uniform(MembershipEpoch::new(1), members).expect("two in each zone"),
+            sealed: Default::default(),
+            written: VolumeEpoch::default(),
+            leaders_by_term: BTreeMap::new(),
+        };
+        (0..machines).for_each(|machine| world.restart_machine(machine));
+        world
+    }
+
+    fn clock_ms(&self, machine: usize) -> u64 {
+        self.now_ms * self.machines[machine].rate_percent / 100
+    }
+
+    fn is_heartbeat_due(&self) -> bool {
+        self.now_ms.is_multiple_of(heartbeat_interval_ms(LEASE_MS))
+    }
+
+    fn restart_machine(&mut self, at: usize) {
+        self.last_run += 1;
+        let (election, rate_percent) = (Election::new(at as u16, LEASE_MS), self.rng.between(98, 102));
+        self.machines[at] = Machine { election, run: self.last_run, rate_percent, ..Machine::default() };
+        #[cfg(feature = "planted-bugs")]
+        self.machines[at].election.plant(self.wrong.planted);
+        for id in (at..self.instances.len()).step_by(self.machines.len()) {
+            self.restart_instance(id);
+        }
+    }
+
+    fn restart_instance(&mut self, id: usize) {
+        let Instance { machine, run: before, .. } = self.instances[id];
+        let (own_ms, run) = (self.clock_ms(machine), self.rng.next());
+        self.machines[machine].election.on_ended(before);
+        self.machines[machine].election.on_joined(run, id as u16, own_ms);
+        self.instances[id] = Instance { machine, run, ..Instance::default() };
+        #[cfg(feature = "planted-bugs")]
+        self.instances[id].read_lease.plant(self.wrong.planted);
+    }
+
+    fn strike(&mut self) {
+        let id = self.rng.below(self.instances.len());
+        let (at, until_ms) = (self.instances[id].machine, self.now_ms + self.rng.between(1, 5 * LEASE_MS));
+        let machine = &mut self.machines[at];
+        match self.rng.below(2000) {
+            0 => self.restart_machine(at),
+            1..4 => self.restart_instance(id),
+            4..9 => self.instances[id].paused_until_ms = self.now_ms + self.rng.between(1, 2 * LEASE_MS),
+            9 => machine.paused_until_ms = until_ms,
+            10 => machine.no_peers_until_ms = until_ms,
+            11 => machine.no_store_until_ms = until_ms,
+            12..16 => (machine.no_peers_until_ms, machine.no_store_until_ms) = (until_ms, until_ms),
+            16..24 => machine.no_segment_until_ms[self.rng.below(SEGMENTS)] = until_ms,
+            24 => machine.election.prefer(self.instances[self.rng.below(3)].run),
+            _ => {}
+        }
+    }
+
+    fn step_store(&mut self, at: usize) {
+        let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
+        match machine.answer.take() {
+            Some((_, StoreAnswer::Read(stored))) => machine.election.on_stored(stored, own_ms),
+            Some((ElectionRequest::Write(_, record), StoreAnswer::Written(revision))) => {
+                machine.election.on_stored(Some((revision, record)), own_ms);
+            }
+            Some(_) => machine.election.on_store_failed(own_ms),
+            None => {}
+        }
+        let Some(request) = machine.election.poll_request(own_ms) else { return };
+        match request {
+            _ if self.now_ms < machine.no_store_until_ms => {
+                machine.answer = Some((request, StoreAnswer::TimedOut))
+            }
+            ElectionRequest::Read => self.store.read(self.now_ms, (machine.run, request), KEY),
+            ElectionRequest::Write(expected, record) => {
+                self.store.compare_and_set(self.now_ms, (machine.run, request), KEY, expected, record);
+            }
+        }
+    }
+
+    fn step_router(&mut self, at: usize) -> Result<(), String> {
+        self.step_store(at);
+        let (own_ms, machine) = (self.clock_ms(at), &mut self.machines[at]);
+        for (from, said) in machine.announcements.extract_if(.., |_| self.rng.permille(400)) {
+            machine.election.on_announcement(from, &said, own_ms);
+        }
+        for instance in self.instances.iter_mut().filter(|instance| instance.machine == at) {
+            if let Some((sent_ms, epoch)) = instance.heartbeats.pop_front_if(|_| self.rng.permille(400)) {
+                let renewal = machine.election.on_heartbeat(instance.run, sent_ms, 0, epoch, own_ms);
+                instance.orders.extend(renewal.map(Order::Renewed));
+            }
+        }
+        for change in machine.election.poll_roles(own_ms) {
+            let (RoleChange::Lead(run) | RoleChange::Depose(run)) = change;
+            if change == RoleChange::Lead(run) && self.store.rollbacks() == 0 {
+                let before = self.leaders_by_term.insert(machine.election.appointment().term, run);
+                ensure(before.is_none(), "two instances lead in one term")?;
+            }
+            let instance = self.instances.iter_mut().find(|instance| instance.run == run);
+            instance
+                .ok_or("an instance that has ended is given a role")?
+                .orders
+                .push_back(Order::Role(change));
+        }
+        if self.now_ms >= machine.no_peers_until_ms && self.is_heartbeat_due() {
+            let said = self.machines[at].election.announcement(own_ms);
+            for (to, other) in self.machines.iter_mut().enumerate() {
+                if to != at && self.now_ms >= other.no_peers_until_ms {
+                    other.announcements.push((at as u16, said.clone()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn reachable_segments(&self, id: usize) -> Vec<usize> {
+        let machine = &self.machines[self.instances[id].machine];
+        (0..SEGMENTS).filter(|segment| self.now_ms >= machine.no_segment_until_ms[*segment]).collect()
+    }
+
+    /// Seals the segments that it reaches, and has the volume if they are enough.
+    fn open(&mut self, id: usize, own_ms: u64) {
+        let epoch = self.sealed.iter().max().copied().unwrap_or_default().next();
+        let reached = self.reachable_segments(id);
+        reached.iter().for_each(|segment| self.sealed[*segment] = epoch);
+        if reached.len() >= WRITE_QUORUM {
+            let read_lease_ms = if self.machines.len() > 1 { READ_LEASE_MS } else { 0 };
+            #[cfg_attr(not(feature = "planted-bugs"), expect(unused_mut, reason = "planted only"))]
+            let mut takeover = Takeover::new(epoch, own_ms, read_lease_ms);
+            #[cfg(feature = "planted-bugs")]
+            takeover.plant(self.wrong.planted);
+            (self.instances[id].epoch, self.instances[id].stage) = (epoch, Stage::TakingOver(takeover));
+        }
+    }
+
+    fn step_instance(&mut self, id: usize) {
+        let own_ms = self.clock_ms(self.instances[id].machine);
+        let asked = self.is_heartbeat_due().then(|| self.reachable_segments(id));
+        let (instance, mut has_failed) = (&mut self.instances[id], false);
+        if let Some(asked) = asked {
+            let epoch = if matches!(instance.stage, Stage::Writing) { instance.epoch.get() } else { 0 };
+            instance.heartbeats.push_back((own_ms, epoch));
+            if matches!(instance.stage, Stage::TakingOver(_) | Stage::Writing) {
+                instance
+                    .answers
+                    .extend(asked.into_iter().map(|segment| (segment, own_ms, self.sealed[segment])));
+            }
+        }
+        if let Some((segment, asked_ms, epoch)) = instance.answers.pop_front_if(|_| self.rng.permille(800)) {
+            instance.read_lease.on_answer(
+                segment_id(segment),
+                asked_ms,
+                epoch,
+                instance.epoch,
+                &self.membership,
+            );
+            has_failed = epoch > instance.epoch;
+            if instance.ends_at_ms.is_none() && self.rng.permille(50) {
+                // A segment that missed the opening learns of it later.
+                self.sealed[segment] = self.sealed[segment].max(instance.epoch);
+            }
+        }
+        match instance.orders.pop_front_if(|_| self.rng.permille(400)) {
+            Some(Order::Renewed(renewal)) => instance.renewal = Some(renewal),
+            Some(Order::Role(RoleChange::Lead(_))) => instance.stage = Stage::Appointed,
+            Some(Order::Role(RoleChange::Depose(_))) => has_failed = true,
+            None => {}
+        }
+        if has_failed {
+            instance.ends_at_ms.get_or_insert(self.now_ms + self.rng.between(0, 2 * LEASE_MS));
+        }
+        match instance.stage {
+            _ if instance.ends_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) => self.restart_instance(id),
+            Stage::Appointed if self.rng.permille(200) => self.open(id, own_ms),
+            Stage::TakingOver(takeover)
+                if instance.renewal.is_some_and(|renewal| takeover.is_complete(renewal)) =>
+            {
+                (instance.stage, self.written) = (Stage::Writing, self.written.max(instance.epoch));
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether it would answer a client now, were it to wake up.
+    fn answers(&self, instance: &Instance) -> bool {
+        let own_ms = self.clock_ms(instance.machine);
+        let runs = |since_ms: Option<u64>, lease_ms| {
+            since_ms.is_some_and(|ms| own_ms < ms + usable_lease_ms(lease_ms))
+        };
+        matches!(instance.stage, Stage::Writing)
+            && runs(instance.renewal.map(|renewal| renewal.sent_ms), LEASE_MS)
+            && (self.machines.len() == 1 || runs(instance.read_lease.confirmed_ms(), READ_LEASE_MS))
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        while let Some(((run, request), answer)) = self.store.poll(self.now_ms) {
+            if let Some(machine) = self.machines.iter_mut().find(|machine| machine.run == run) {
+                machine.answer = Some((request, answer));
+            }
+        }
+        for at in 0..self.machines.len() {
+            if self.now_ms >= self.machines[at].paused_until_ms {
+                self.step_router(at)?;
+            }
+        }
+        for id in 0..self.instances.len() {
+            if self.now_ms >= self.instances[id].paused_until_ms {
+                self.step_instance(id);
+            }
+        }
+        let is_stale = |instance: &Instance| instance.epoch < self.written && self.answers(instance);
+        ensure(!self.instances.iter().any(is_stale), "an instance answers that is not the writer")
+    }
 }
 
 /// Runs a seed.
 ///
 /// # Errors
-/// When an instance would answer as the writer after another was appointed, or none does in the end.
-#[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "planted only"))]
+/// When an instance would answer after a newer writer has begun, no writer emerges, or a sound one is deposed.
 pub fn run_leases(seed: u64, wrong: Wrong) -> Result<(), String> {
-    let (mut rng, mut core) = (Rng::new(seed, 0), LeaseCore::new(LEASE_MS));
-    #[cfg(feature = "planted-bugs")]
-    core.plant(wrong.planted);
-    let mut instances: [Instance; 3] = Default::default();
-    let mut answered_ms = 0;
-    for now_ms in 0..2 * FAULTS_MS {
-        let has_faults = now_ms < FAULTS_MS;
-        for (id, instance) in (0..).zip(&mut instances) {
-            if now_ms == 0 || rng.permille(if instance.is_deposed { 10 } else { has_faults.into() }) {
-                core.on_ended(id);
-                core.on_joined(id, now_ms);
-                *instance = Instance { rate_percent: rng.between(96, 104), ..Instance::default() };
+    let (mut world, mut backup, mut settled) = (World::new(seed, wrong), StoreBackup::default(), None);
+    let backup_ms = world.rng.between(0, FAULTS_END_MS - 1);
+    for now_ms in 0..END_MS {
+        world.now_ms = now_ms;
+        match now_ms {
+            _ if now_ms == backup_ms => backup = world.store.backup(),
+            0..FAULTS_END_MS => world.strike(),
+            FAULTS_END_MS | STORE_FAULTS_END_MS => world.store.faults = StoreFaults::default(),
+            HEALED_MS => {
+                // A backup from a history that was itself rolled back may hold a term that no router remembers.
+                let is_one_history = world.store.rollbacks() == 0;
+                world.store.restore(if is_one_history { backup.clone() } else { StoreBackup::default() });
+                world.store.faults = StoreFaults::UNRELIABLE;
             }
-            if has_faults && rng.permille(3) {
-                instance.paused_until_ms = now_ms + rng.between(1, 3 * LEASE_MS);
-            }
-            let own_ms = now_ms * instance.rate_percent / 100;
-            if now_ms >= instance.paused_until_ms {
-                instance.heartbeats.extend(now_ms.is_multiple_of(LEASE_MS / 8).then_some(own_ms));
-                if let Some(sent_ms) = instance.renewals.pop_front_if(|_| rng.permille(300)) {
-                    instance.lease_until_ms = sent_ms + usable_lease_ms(LEASE_MS);
-                }
-            }
-            let heard = instance.heartbeats.pop_front_if(|_| rng.permille(300));
-            instance.renewals.extend(heard.filter(|_| core.on_heartbeat(id, Lsn::ZERO, now_ms)));
-            if own_ms < instance.lease_until_ms {
-                ensure(core.holder() == Some(id), "an instance answers that is not the writer")?;
-                answered_ms = now_ms;
-            }
+            PARTITION_MS => world.machines.iter_mut().for_each(|machine| machine.no_peers_until_ms = END_MS),
+            _ => {}
         }
-        if let Some(deposed) = core.poll(now_ms).and_then(|appointment| appointment.deposed) {
-            instances[usize::from(deposed)].is_deposed = true;
+        world.step()?;
+        if now_ms >= HEALED_MS {
+            let writer =
+                world.instances.iter().find(|instance| world.answers(instance)).map(|writer| writer.run);
+            ensure(*settled.get_or_insert(writer) == writer, "a sound writer is deposed")?;
+            ensure(writer.is_some(), "there is no writer in the end")?;
         }
     }
-    ensure(answered_ms + 1 == 2 * FAULTS_MS, "there is no writer in the end")
+    let stored = world.store.peek(KEY).map(|record| record.appointment.writer);
+    ensure(stored == settled, "the store does not name the writer")
 }

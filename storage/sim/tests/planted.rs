@@ -94,6 +94,12 @@ fn wrong_readers_and_leases_are_caught() {
     check(Planted::AppliedAboveVdl, "a reader shows what is not durable");
     check(Planted::FetchedBesideStream, "a reader's page is of another time");
     check(Planted::FloorForgotten, "a reader reads below the floor");
+    check(Planted::OldAppointmentBelieved, "a sound writer is deposed");
+    check(Planted::AppointedWithoutAnswer, "two instances lead in one term");
+    check(Planted::DeposedWithoutChallenge, "a sound writer is deposed");
+    check(Planted::ReadLeaseNotAwaited, "an instance answers that is not the writer");
+    check(Planted::ConfirmedUnderAnyEpoch, "an instance answers that is not the writer");
+    check(Planted::ConfirmedByOldAnswers, "an instance answers that is not the writer");
     check(Planted::LeaseCutShort, "an instance answers that is not the writer");
     check(Planted::DeposedRenewed, "an instance answers that is not the writer");
 }

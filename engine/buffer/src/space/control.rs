@@ -131,8 +131,17 @@ impl Control {
         mtr.change(page, &patch_u64(AT_EXCLUSIVE_COMMITS, &count.to_le_bytes()));
     }
 
-    pub(super) fn exclusive_commits(&self) -> u64 {
-        u64_at(self.page.read().special(), AT_EXCLUSIVE_COMMITS)
+    pub(super) fn has_exclusive_commit(&self, records: &[u8]) -> PgResult<bool> {
+        let mut page = redoubt_page::Page::clone(&self.page.read());
+        let before = u64_at(page.special(), AT_EXCLUSIVE_COMMITS);
+        for record in redoubt_page::records(records) {
+            let record = record.map_err(|error| damaged(CONTROL_PAGE, &error.to_string()))?;
+            if record.page_id() == CONTROL_PAGE {
+                redoubt_page::apply(&mut page, &record)
+                    .map_err(|error| damaged(CONTROL_PAGE, &error.to_string()))?;
+            }
+        }
+        Ok(u64_at(page.special(), AT_EXCLUSIVE_COMMITS) != before)
     }
 
     pub(super) fn page(&self) -> &PinnedPage {

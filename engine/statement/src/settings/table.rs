@@ -352,7 +352,7 @@ parameters! {
     VerifyPlans "redoubt.verify_plans" Kind::Bool, "off", Superuser, [NotInSample], "Developer Options", "Whether each plan is checked for the columns, row marks and orders that its nodes need.";
     WriterLease "redoubt.writer_lease_ms" Kind::Int(200, 600_000, Unit::Ms), "1500", Postmaster, [], "Redoubt", "How long a silent writer stays the writer.";
     RemoveTempFilesAfterCrash "remove_temp_files_after_crash" Kind::Bool, "on", Sighup, [NotInSample Inert], "Developer Options", NO_DEBUGGING;
-    RestartAfterCrash "restart_after_crash" Kind::Bool, "on", Sighup, [Inert], "Error Handling", NO_FEATURE;
+    RestartAfterCrash "restart_after_crash" Kind::Bool, "on", Sighup, [], "Error Handling", "Whether members of a cluster of processes are started again after a crash.";
     RestoreCommand "restore_command" Kind::Only(&Kind::Text, &[""]), "", Sighup, [], "Write-Ahead Log / Archive Recovery", "Fetches archived log.";
     RestrictNonsystemRelationKind "restrict_nonsystem_relation_kind" Kind::Text, "", User, [NotInSample List], "Client Connection Defaults / Statement Behavior", "Kinds of users' relations that statements may not read.";
     Role "role" Kind::Text, "none", User, [NoResetAll NoShowAll NotInSample], "Ungrouped", "The role that SET ROLE has chosen.";

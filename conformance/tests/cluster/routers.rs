@@ -1,0 +1,187 @@
+//! Two routers that are processes on the loopback interface, with one etcd.
+
+use crate::maintenance::{install, runs_from, upgrade_under_load};
+use crate::network::output;
+use crate::{Client, Paused, WHO, local, reserve_ports, wait};
+use redoubt_conformance::{etcd, members, redoubt_binary, scratch_dir};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+
+const TABLE: &str = "CREATE TABLE t AS SELECT generate_series(1, 2000) n";
+const PATIENT: &str =
+    "-credoubt.writer_lease_ms=60s -credoubt.reader_timeout_s=120 -credoubt.switchover_wait_ms=60s";
+
+struct Machines {
+    home: PathBuf,
+    first_port: u16,
+    _reserved: TcpListener,
+    token: String,
+    running: BTreeMap<String, Child>,
+}
+
+impl Machines {
+    /// The writer starts before the nodes, and they before etcd. The second machine has the reader.
+    fn start(settings: &str) -> Self {
+        let ((first_port, _reserved), home) = (reserve_ports(), scratch_dir("routers"));
+        install(&redoubt_binary(), &home.join("redoubt"));
+        let mut all = Self { home, first_port, _reserved, token: String::new(), running: BTreeMap::new() };
+        all.start_etcd();
+        let init = format!("cluster init --metadata etcd://{}", local(first_port));
+        wait("etcd serves", || all.run(&init).map(|token| all.token = token).is_ok());
+        all.kill("etcd");
+        all.start_instance(1, settings);
+        for (id, zone) in (1..).zip("aabbcc".chars()) {
+            all.spawn(
+                &format!("n{id}"),
+                all.command(&format!("node -D n{id} --zone {zone} -credoubt.shards=1")),
+            );
+        }
+        wait("all wait", || {
+            all.running.keys().all(|name| all.log(name).contains("waiting for the metadata store"))
+        });
+        all.start_etcd();
+        wait("there is a writer", || Client::connect_at(local(all.port(1)), "postgres").is_ok());
+        all.start_instance(2, settings);
+        all.wait_for(all.port(1) + 1, "instance-2|t");
+        all
+    }
+
+    fn port(&self, id: u16) -> u16 {
+        self.first_port + 5 * id
+    }
+
+    fn wait_for(&self, port: u16, who: &str) {
+        wait(who, || {
+            Client::connect_at(local(port), "postgres").and_then(|mut to| to.attempt(WHO)).as_deref()
+                == Ok(who)
+        });
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(self.home.join("redoubt"));
+        command.args(words.split_whitespace()).current_dir(&self.home).env("REDOUBT_JOIN", &self.token);
+        command
+    }
+
+    fn run(&self, words: &str) -> Result<String, String> {
+        output(&mut self.command(words))
+    }
+
+    fn spawn(&mut self, name: &str, mut command: Command) {
+        let log = File::options().create(true).append(true).open(self.home.join(format!("{name}.log")));
+        let child = command.current_dir(&self.home).stderr(log.expect("a log")).spawn();
+        self.running.insert(name.into(), child.expect("it starts"));
+    }
+
+    fn start_etcd(&mut self) {
+        let [clients, peers] = [0, 1].map(|offset| format!("http://{}", local(self.first_port + offset)));
+        let words = format!(
+            "--listen-client-urls {clients} --advertise-client-urls {clients} --listen-peer-urls {peers}
+             --initial-advertise-peer-urls {peers} --initial-cluster default={peers} --heartbeat-interval 20 --election-timeout 100"
+        );
+        let mut command = Command::new(etcd());
+        command.args(words.split_whitespace());
+        self.spawn("etcd", command);
+    }
+
+    fn start_instance(&mut self, id: u16, settings: &str) {
+        let small = "-cunix_socket_directories= -credoubt.file_cache_size=0";
+        let words = format!("start -D i{id} -p {} {small} {PATIENT} {settings}", self.port(id));
+        self.spawn(&format!("i{id}"), self.command(&words));
+    }
+
+    fn kill(&mut self, name: &str) {
+        let _ended = self.running.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
+    }
+
+    fn pause(&self, name: &str) -> Paused {
+        let paused = Paused(self.running[name].id().to_string());
+        output(Command::new("kill").args(["-STOP", &paused.0])).expect("stopped");
+        paused
+    }
+
+    fn log(&self, name: &str) -> String {
+        fs::read_to_string(self.home.join(format!("{name}.log"))).unwrap_or_default()
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        Vec::from_iter(self.running.keys().cloned()).iter().for_each(|name| self.kill(name));
+        if std::thread::panicking() {
+            eprintln!("{}\n{}", self.log("i1"), self.log("i2"));
+        }
+        let _absent = fs::remove_file(self.home.join("redoubt"));
+    }
+}
+
+fn wait_until_the_rows_go(writer: &mut Client) {
+    writer.run("DELETE FROM t");
+    wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
+}
+
+/// Whether a connection that was accepted at a port has a keepalive timer of at most so many seconds.
+fn has_keepalive(port: u16, seconds: u64) -> bool {
+    fs::read_to_string("/proc/thread-self/net/tcp").expect("read").lines().any(|line| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let ticks = fields[5].strip_prefix("02:").and_then(|ticks| u64::from_str_radix(ticks, 16).ok());
+        fields[1].ends_with(&format!(":{port:04X}")) && ticks.is_some_and(|ticks| ticks <= seconds * 100)
+    })
+}
+
+#[test]
+fn a_reader_is_given_up_while_etcd_is_down() {
+    let mut all = Machines::start("-ctcp_keepalives_idle=50");
+    let _carried = Client::connect(all.port(2)).after(TABLE);
+    wait("the carried connection has its timer", || has_keepalive(all.port(2), 50));
+    all.kill("etcd");
+    assert!(all.run("ctl failover -D i2").is_err_and(|error| error.contains("the metadata store failed")));
+    members::kill_9(&all.home.join("i2"), "instance-2");
+    all.kill("i2");
+    let mut writer = Client::connect(all.port(1));
+    wait_until_the_rows_go(&mut writer);
+    let position =
+        |name: &str| members::status(&all.home.join("i1"))["writer"][name].as_u64().expect("an LSN");
+    let vdl = position("vdl");
+    wait("the log is let go", || position("read_floor") >= vdl);
+    all.start_instance(2, "");
+    all.start_etcd();
+    all.wait_for(all.port(1) + 1, "instance-2|t");
+    writer.check(WHO, "instance-1|f");
+}
+
+#[test]
+fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
+    // The archiver makes the nodes keep the records that the reader has missed.
+    let lazy_archive =
+        "-carchive_mode=on -credoubt.archive_location=../archive -credoubt.archive_interval_ms=60s";
+    let mut all =
+        Machines::start(&format!("-credoubt.writer_lease_ms=4s -credoubt.reader_timeout_s=5 {lazy_archive}"));
+    let mut writer = Client::connect(all.port(1)).after("SET synchronous_commit = remote_apply").after(TABLE);
+    let mut old = Client::connect(all.port(2) + 2).after("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t");
+    let paused = all.pause("i2");
+    wait_until_the_rows_go(&mut writer);
+    all.kill("i1");
+    drop(paused);
+    all.wait_for(all.port(2), "instance-2|f");
+    old.check("SELECT count(*) FROM t", "72000 snapshot too old");
+    Client::connect(all.port(2)).check("SELECT count(*) FROM t", "0");
+}
+
+#[test]
+fn all_machines_are_upgraded_from_a_reader_s() {
+    let all = Machines::start("");
+    let binary = all.home.join("redoubt");
+    install(&redoubt_binary(), &binary);
+    upgrade_under_load(all.port(2), all.port(1) + 1, || {
+        all.run("ctl upgrade -D i2").unwrap_or_else(|error| error)
+    });
+    let nodes = (1..=6).map(|id| all.running[&format!("n{id}")].id().to_string());
+    let instances =
+        [1, 2].map(|id| members::pid(&all.home.join(format!("i{id}")), &format!("instance-{id}")));
+    nodes.chain(instances).for_each(|pid| assert!(runs_from(&pid, &binary)));
+    Client::connect(all.port(1)).check(WHO, "instance-2|f");
+}

@@ -1,0 +1,42 @@
+//! Members that crash are started again.
+
+use crate::{Cluster, wait};
+use redoubt_conformance::{Server, members};
+use std::process::Stdio;
+
+fn wait_for_log(cluster: &Cluster, line: &str) {
+    wait(line, || Server::log(&cluster.server.dir).contains(line));
+}
+
+#[test]
+fn killed_members_come_back_and_stopped_ones_do_not() {
+    let cluster = Cluster::start(0, &[]);
+    cluster.writer().run("CREATE TABLE t AS SELECT 1 n");
+    members::signal(&cluster.server.dir, "node-6", "-TERM");
+    wait_for_log(&cluster, "node-6 has ended: exit code 0; it is not started again");
+    ["node-1", "node-3", "node-5", "writer"].iter().for_each(|member| cluster.kill(member));
+    cluster.wait_until_whole();
+    let mut writer = cluster.writer().after("INSERT INTO t VALUES (2)");
+    writer.check("SELECT sum(n) FROM t", "3");
+    writer.run("ALTER SYSTEM SET restart_after_crash = off");
+    cluster.kill("node-2");
+    wait_for_log(&cluster, "node-2 has ended: signal 9; it is not started again");
+}
+
+#[test]
+fn a_writer_started_by_hand_is_left_alone_while_it_lives() {
+    let cluster = Cluster::start(0, &[]);
+    let port = cluster.server.port + 20;
+    let mut second = cluster.command(&format!("writer --owned -p {port} -cunix_socket_directories="));
+    let mut second = second.stdin(Stdio::piped()).spawn().expect("the binary starts");
+    wait_for_log(&cluster, "writer has ended: exit code 1");
+    // The supervisor has had its turn once it has started a node that died later.
+    cluster.kill("node-1");
+    let starts = |member: &str| Server::log(&cluster.server.dir).matches(&format!("INFO {member}: ")).count();
+    wait("the node is back", || starts("node-1") == 2);
+    assert_eq!(starts("writer"), 1);
+    crate::Client::connect(port).run("CREATE TABLE t AS SELECT 1");
+    second.kill().and_then(|()| second.wait()).expect("it ends");
+    cluster.wait_until_whole();
+    cluster.writer().check("TABLE t", "1");
+}

@@ -1,0 +1,112 @@
+//! The storage nodes' part in an upgrade. Nodes on other machines share only the metadata store with the command, so it leaves
+//! its request there, and each node its reply.
+
+use super::{LIMIT, LOOK, check_binary};
+use crate::error::{Error, Result};
+use crate::signals;
+use redoubt_client::{MetadataError, MetadataStore};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+const REQUEST_KEY: &str = "instances/upgrade";
+/// How often a node looks for a request while no upgrade is under way.
+const IDLE_LOOK: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Request {
+    /// Drawn by the command.
+    upgrade: u64,
+    /// The run that is to start again. So a request that comes back with a backup of the store is for nobody.
+    restart: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Reply {
+    upgrade: u64,
+    /// Drawn at each start of the node.
+    pub(super) run: u64,
+    /// Of the binary that is installed for it, or why that will not do.
+    pub(super) version: Result<String, String>,
+}
+
+fn reply_key(node: u16) -> String {
+    format!("instances/upgrade-node-{node}")
+}
+
+fn read<T: DeserializeOwned>(metadata: &dyn MetadataStore, key: &str) -> Option<T> {
+    serde_json::from_slice(&metadata.read(key).ok()??.value).ok()
+}
+
+fn overwrite(metadata: &dyn MetadataStore, key: &str, value: &impl Serialize) -> Result<u64> {
+    let revision = metadata.read(key)?.map(|stored| stored.revision);
+    Ok(metadata.compare_and_set(key, revision, &serde_json::to_vec(value)?)?)
+}
+
+/// For a node: replies to upgrades. When it is to start again, the flag is set and the process told to stop.
+pub(crate) fn attend(metadata: Arc<dyn MetadataStore>, node: u16) -> Result<Arc<AtomicBool>> {
+    let (run, is_upgraded) = (getrandom::u64()?, Arc::new(AtomicBool::new(false)));
+    let (flag, mut answered) = (is_upgraded.clone(), None::<(u64, Instant)>);
+    let watch = move || {
+        loop {
+            let request = read::<Request>(&*metadata, REQUEST_KEY);
+            match request {
+                Some(Request { restart, .. }) if restart == Some(run) => {
+                    flag.store(true, Ordering::SeqCst);
+                    return signals::stop();
+                }
+                Some(Request { upgrade, .. }) if answered.is_none_or(|(last, _)| last != upgrade) => {
+                    let reply =
+                        Reply { upgrade, run, version: check_binary().map_err(|error| error.to_string()) };
+                    answered = overwrite(&*metadata, &reply_key(node), &reply)
+                        .ok()
+                        .map(|_| (upgrade, Instant::now()));
+                }
+                _ => {}
+            }
+            // A command that is killed leaves its request behind.
+            let is_under_way = request.is_some() && answered.is_some_and(|(_, at)| at.elapsed() < LIMIT);
+            std::thread::park_timeout(if is_under_way { 5 * LOOK } else { IDLE_LOOK });
+        }
+    };
+    std::thread::Builder::new().name("redoubt-upgrade".into()).spawn(watch).map_err(Error::Threads)?;
+    Ok(is_upgraded)
+}
+
+/// The command's request, which is withdrawn when this is dropped.
+pub(super) struct NodeUpgrade {
+    metadata: Arc<dyn MetadataStore>,
+    upgrade: u64,
+    revision: u64,
+}
+
+impl NodeUpgrade {
+    pub(super) fn begin(metadata: Arc<dyn MetadataStore>) -> Result<Self> {
+        let upgrade = getrandom::u64()?;
+        let revision = overwrite(&*metadata, REQUEST_KEY, &Request { upgrade, restart: None })?;
+        Ok(Self { metadata, upgrade, revision })
+    }
+
+    pub(super) fn reply(&self, node: u16) -> Option<Reply> {
+        read::<Reply>(&*self.metadata, &reply_key(node)).filter(|reply| reply.upgrade == self.upgrade)
+    }
+
+    pub(super) fn restart(&mut self, run: u64) -> Result<()> {
+        let request = serde_json::to_vec(&Request { upgrade: self.upgrade, restart: Some(run) })?;
+        self.revision = match self.metadata.compare_and_set(REQUEST_KEY, Some(self.revision), &request) {
+            Err(MetadataError::Conflict) => {
+                return Err("another upgrade has begun; this one stops here".into());
+            }
+            outcome => outcome?,
+        };
+        Ok(())
+    }
+}
+
+impl Drop for NodeUpgrade {
+    fn drop(&mut self) {
+        let _harmless_if_left = self.metadata.compare_and_set(REQUEST_KEY, Some(self.revision), b"null");
+    }
+}

@@ -1,0 +1,60 @@
+//! How the threads that wait for the metadata store and for other machines reach the router.
+
+use super::delivery::{Call, Parcel};
+use super::roles::Change;
+use super::view::Gossip;
+use crate::error::Result;
+use redoubt_protocol::ElectionRecord;
+use rustix::event::{EventfdFlags, eventfd};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, mpsc};
+use tokio::sync::oneshot;
+
+pub(super) enum Event {
+    /// The answer to the election's request.
+    Stored(Result<Option<(u64, ElectionRecord)>>),
+    /// Whether the store answers, for a change that this link has asked for.
+    Checked(u64, Change, Result<()>),
+    Gossip(Gossip),
+    /// From another router, which waits to hear whether it was carried out.
+    Called(Call, Vec<OwnedFd>, oneshot::Sender<bool>),
+    Undelivered(Parcel),
+}
+
+/// A channel that can be polled together with sockets.
+pub(super) struct Inbox(mpsc::Receiver<Event>, EventSender);
+
+#[derive(Clone)]
+pub(super) struct EventSender(mpsc::Sender<Event>, Arc<OwnedFd>);
+
+impl Inbox {
+    pub(super) fn new() -> io::Result<Self> {
+        let (sender, receiver) = mpsc::channel();
+        Ok(Self(
+            receiver,
+            EventSender(sender, eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?.into()),
+        ))
+    }
+
+    pub(super) fn sender(&self) -> EventSender {
+        self.1.clone()
+    }
+
+    /// Readable while there are events.
+    pub(super) fn bell(&self) -> &OwnedFd {
+        &self.1.1
+    }
+
+    pub(super) fn take(&self) -> impl Iterator<Item = Event> {
+        let _not_rung = rustix::io::read(self.bell(), &mut [0; 8]);
+        self.0.try_iter()
+    }
+}
+
+impl EventSender {
+    pub(super) fn send(&self, event: Event) {
+        let _router_has_ended = self.0.send(event);
+        let _rung_already = rustix::io::write(&*self.1, &1_u64.to_ne_bytes());
+    }
+}

@@ -1,0 +1,249 @@
+//! What crosses between the routers of two machines: a TCP connection with mutual TLS for each call. A call is one message and
+//! an empty answer, after which a socket's bytes may follow. A refusal closes the connection.
+
+use super::delivery::{Call, Parcel};
+use super::events::{Event, EventSender};
+use super::view::Gossip;
+use crate::cluster::{orders, stream};
+use crate::datadir::members::Cluster;
+use crate::datadir::requests;
+use crate::error::{Context, Error, Result};
+use parking_lot::Mutex;
+use redoubt_protocol::heartbeat_interval_ms;
+use redoubt_quic::{MemberName, tls};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// How long a call may take to be answered.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Before a call that has failed is given back to be tried again.
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// Connections through a machine are cut when it has been silent for so many such intervals in a row. They are counted, so that
+/// a pause of this process cuts nothing.
+const SILENT_INTERVALS: u32 = 7;
+const INTERVAL: Duration = Duration::from_millis(500);
+
+type Connection = tokio_rustls::TlsStream<TcpStream>;
+
+pub(super) struct Peers {
+    pub(super) address: SocketAddr,
+    directory: PathBuf,
+    connector: TlsConnector,
+    acceptor: TlsAcceptor,
+    runtime: Handle,
+    events: EventSender,
+    gossip: watch::Sender<Option<Gossip>>,
+    gossip_interval: Duration,
+    /// The routers that get gossip, and how often each has been heard.
+    heard: Mutex<BTreeMap<SocketAddr, u64>>,
+}
+
+async fn send(connection: &mut Connection, message: &impl Serialize, more: &[u8]) -> io::Result<()> {
+    connection.write_all(&stream::encode(message, more)).await?;
+    connection.flush().await
+}
+
+async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T, Vec<u8>)> {
+    let read = async {
+        let lengths = [connection.read_u32_le().await?, connection.read_u32_le().await?];
+        let mut bytes = lengths.map(u32::to_le_bytes).concat();
+        connection.take(lengths.map(u64::from).iter().sum()).read_to_end(&mut bytes).await?;
+        stream::read(&mut &bytes[..])
+    };
+    timeout(PATIENCE, read).await?
+}
+
+impl Peers {
+    /// Answers other routers until the runtime is dropped.
+    pub(super) fn start(
+        cluster: &Cluster,
+        address: SocketAddr,
+        lease_ms: u64,
+        events: EventSender,
+    ) -> Result<(Arc<Self>, Runtime)> {
+        let (identity, runtime) =
+            (cluster.identity(MemberName::Writer)?, Runtime::new().map_err(Error::Threads)?);
+        let listener =
+            runtime.block_on(TcpListener::bind(address)).context(format!("cannot listen on {address}"))?;
+        let peers = Arc::new(Self {
+            address,
+            directory: cluster.directory.clone(),
+            connector: Arc::new(identity.tls_client_config()?).into(),
+            acceptor: Arc::new(identity.tls_server_config()?).into(),
+            runtime: runtime.handle().clone(),
+            events,
+            gossip: watch::Sender::new(None),
+            gossip_interval: Duration::from_millis(heartbeat_interval_ms(lease_ms)),
+            heard: Mutex::default(),
+        });
+        let called = peers.clone();
+        runtime.spawn(async move {
+            loop {
+                match listener.accept().await {
+                    Ok((socket, _)) => drop(tokio::spawn(called.clone().answer(socket))),
+                    Err(_) => sleep(RETRY_AFTER).await,
+                }
+            }
+        });
+        Ok((peers, runtime))
+    }
+
+    /// Sets what the others are told from now on.
+    pub(super) fn publish(&self, gossip: Gossip) {
+        self.gossip.send_if_modified(|last| {
+            let is_news = last.as_ref().is_none_or(|last| gossip.is_news_after(last));
+            *last = Some(gossip);
+            is_news
+        });
+    }
+
+    /// Begins to gossip to a router, unless it has already.
+    pub(super) fn introduce(self: &Arc<Self>, other: SocketAddr) {
+        if other != self.address
+            && let Entry::Vacant(entry) = self.heard.lock().entry(other)
+        {
+            entry.insert(0);
+            let peers = self.clone();
+            self.runtime.spawn(async move {
+                while peers.gossip_to(other).await.is_err() {
+                    sleep(peers.gossip_interval).await;
+                }
+            });
+        }
+    }
+
+    /// Makes calls in their order. The first that fails comes back to the router, with all after it.
+    pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<Parcel>) {
+        let peers = self.clone();
+        self.runtime.spawn(async move {
+            let mut failed = Vec::new();
+            for parcel in parcels {
+                if failed.is_empty()
+                    && let Ok(connection) = peers.call(to, &parcel.call, parcel.files.get(1)).await
+                {
+                    if let Some(socket) = parcel.files.into_iter().next() {
+                        tokio::spawn(peers.clone().carry(socket, connection, to));
+                    }
+                } else {
+                    failed.push(parcel);
+                }
+            }
+            sleep(RETRY_AFTER).await;
+            failed.into_iter().for_each(|parcel| peers.events.send(Event::Undelivered(parcel)));
+        });
+    }
+
+    async fn call(&self, to: SocketAddr, call: &Call, session: Option<&OwnedFd>) -> io::Result<Connection> {
+        let session = session.map(orders::contents_of).transpose()?.unwrap_or_default();
+        let exchange = async {
+            let socket = TcpStream::connect(to).await?;
+            socket.set_nodelay(true)?;
+            let name = MemberName::Writer.to_string().try_into().map_err(io::Error::other)?;
+            let mut connection = self.connector.connect(name, socket).await?.into();
+            send(&mut connection, &(self.address, call), &session).await?;
+            receive::<()>(&mut connection).await?;
+            Ok(connection)
+        };
+        timeout(PATIENCE, exchange).await?
+    }
+
+    /// Each message is acknowledged, so that none waits in a buffer and is taken for news later.
+    async fn gossip_to(&self, other: SocketAddr) -> io::Result<()> {
+        let (mut connection, mut news) =
+            (self.call(other, &Call::Gossip, None).await?, self.gossip.subscribe());
+        loop {
+            let gossip = news.borrow_and_update().clone();
+            if let Some(gossip) = gossip {
+                send(&mut connection, &gossip, &[]).await?;
+                receive::<()>(&mut connection).await?;
+            }
+            let _no_news = timeout(self.gossip_interval, news.changed()).await;
+        }
+    }
+
+    /// Storage nodes have certificates of the same authority, and no business here.
+    async fn accept(&self, socket: TcpStream) -> io::Result<Connection> {
+        socket.set_nodelay(true)?;
+        let connection = self.acceptor.accept(socket).await?;
+        let is_instance =
+            tls::names(connection.get_ref().1.peer_certificates().unwrap_or_default(), MemberName::Writer);
+        if is_instance { Ok(connection.into()) } else { Err(io::ErrorKind::PermissionDenied.into()) }
+    }
+
+    async fn answer(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
+        let mut connection = timeout(PATIENCE, self.accept(socket)).await??;
+        let ((other, call), session) = receive(&mut connection).await?;
+        self.introduce(other);
+        let ours = match call {
+            Call::Gossip => loop {
+                send(&mut connection, &(), &[]).await?;
+                self.events.send(Event::Gossip(receive(&mut connection).await?.0));
+                self.heard.lock().entry(other).and_modify(|count| *count += 1);
+            },
+            Call::Dial(name)
+                if Path::new(&name).components().all(|part| matches!(part, Component::Normal(_))) =>
+            {
+                requests::connect(&self.directory, &name)?
+            }
+            call => {
+                let ((ours, theirs), (tell, told)) = (UnixStream::pair()?, oneshot::channel());
+                let described = (!session.is_empty()).then(|| orders::file_of(&session)).transpose()?;
+                self.events.send(Event::Called(
+                    call,
+                    [theirs.into()].into_iter().chain(described).collect(),
+                    tell,
+                ));
+                if told.await != Ok(true) {
+                    return Ok(());
+                }
+                ours
+            }
+        };
+        send(&mut connection, &(), &[]).await?;
+        self.carry(ours.into(), connection, other).await
+    }
+
+    /// Carries bytes both ways until they end, or the other machine is lost.
+    async fn carry(
+        self: Arc<Self>,
+        socket: OwnedFd,
+        mut connection: Connection,
+        other: SocketAddr,
+    ) -> io::Result<()> {
+        let _not_tcp = rustix::net::sockopt::set_tcp_nodelay(&socket, true);
+        // A machine may be back from a power cut before it is missed, and know nothing of an idle connection.
+        redoubt_wire::Keepalive([10, 5, 0, 0]).apply(connection.get_ref().0)?;
+        // Waiting, reading and writing are the same for sockets of every family.
+        let socket = UnixStream::from(socket);
+        socket.set_nonblocking(true)?;
+        let mut socket = tokio::net::UnixStream::from_std(socket)?;
+        let heard = || self.heard.lock().get(&other).copied();
+        let lost = async {
+            let mut silent = 0;
+            while silent < SILENT_INTERVALS {
+                let before = heard();
+                sleep(INTERVAL).await;
+                silent = if heard() == before { silent + 1 } else { 0 };
+            }
+        };
+        tokio::select! {
+            carried = tokio::io::copy_bidirectional(&mut socket, &mut connection) => carried.map(drop),
+            () = lost => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Drives the election, and turns its outcome into orders: who leads, who follows, who steps down.
+
+use super::Router;
+use super::delivery::{Call, Sender};
+use super::store::Job;
+use crate::cluster::MAX_INSTANCES;
+use crate::cluster::addresses::Address;
+use crate::cluster::link::Order;
+use crate::error::{Error, Result};
+use redoubt_client::MetadataError;
+use redoubt_protocol::{ElectionRecord, RoleChange};
+use redoubt_session::cluster::Role;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
+
+/// So many evicted readers are remembered for routers that are cut off.
+const EVICTIONS_KEPT: usize = 256;
+
+/// What an operator may ask for.
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    Switchover { to: Option<u16> },
+    Restart { id: u16 },
+}
+
+impl Router {
+    /// Sees to it that there is a writer, and that this machine's other instances follow it.
+    pub(super) fn direct(&mut self) {
+        if self.signals.wind_down.load(Ordering::SeqCst) {
+            for seen in self.own_instances().collect::<Vec<_>>() {
+                match seen.member.role {
+                    // It waits for a role, and would not notice otherwise.
+                    Role::Starting => self.expel(seen.member.run),
+                    _ => self.election.withdraw(seen.member.run),
+                }
+            }
+        }
+        if self.signals.reload.swap(false, Ordering::SeqCst) {
+            self.tell_all(&Order::Reload);
+        }
+        for change in self.election.poll_roles(self.now_ms) {
+            self.change_role(change);
+        }
+        if let Some(request) = self.election.poll_request(self.now_ms) {
+            let _panic_was_reported = self.store.send(Job::Election(request));
+        }
+        self.release_missing_readers();
+        self.answer_switchovers();
+        self.feed_readers();
+    }
+
+    pub(super) fn on_stored(&mut self, answer: Result<Option<(u64, ElectionRecord)>>) {
+        let failure =
+            answer.as_ref().err().filter(|error| !matches!(error, Error::Metadata(MetadataError::Conflict)));
+        match (failure, std::mem::replace(&mut self.is_store_down, failure.is_some())) {
+            (Some(error), false) => tracing::warn!(%error, "roles cannot change"),
+            (None, true) => tracing::info!("roles can change again"),
+            _ => {}
+        }
+        match answer {
+            Ok(stored) => self.election.on_stored(stored, self.now_ms),
+            Err(_) => self.election.on_store_failed(self.now_ms),
+        }
+    }
+
+    fn change_role(&mut self, change: RoleChange) {
+        let (RoleChange::Lead(run) | RoleChange::Depose(run)) = change;
+        let Some(member) = self.locals.get(&run).and_then(|local| local.member.as_ref()) else { return };
+        if change == RoleChange::Depose(run) {
+            tracing::warn!("the lease of {} has run out", member.name());
+            return self.expel(run);
+        }
+        tracing::info!("{} is appointed writer", member.name());
+        let readers = self.instances().filter(|seen| seen.has_followed && seen.member.run != run);
+        self.inherited = readers.map(|seen| seen.member.run).collect();
+        if !self.tell(run, &Order::Lead { readers: self.inherited.clone() }, &[]) {
+            self.expel(run);
+        }
+    }
+
+    /// The instance finds its link closed, and starts again. The other direction stays, to tell when it has ended.
+    pub(super) fn expel(&mut self, run: u64) {
+        if let Some(local) = self.locals.get_mut(&run) {
+            local.member = None;
+            local.link.close();
+            self.election.withdraw(run);
+        }
+    }
+
+    pub(super) fn evict(&mut self, writer: u64, reader: u64) {
+        if self.is_appointed(writer) && reader != writer && !self.evicted.contains(&reader) {
+            self.evicted.push_front(reader);
+            self.evicted.truncate(EVICTIONS_KEPT);
+            self.expel(reader);
+        }
+    }
+
+    /// A reader that ends before it has a stream would otherwise be waited for until its timeout.
+    fn release_missing_readers(&mut self) {
+        let Some(writer) = self.election.appointment().writer.filter(|run| self.locals.contains_key(run))
+        else {
+            self.inherited.clear();
+            return self.evicted.clear();
+        };
+        let (mut inherited, members) = (std::mem::take(&mut self.inherited), self.members());
+        inherited.retain(|reader| {
+            members.iter().any(|member| member.run == *reader)
+                || !self.tell(writer, &Order::Release { reader: *reader }, &[])
+        });
+        self.inherited = inherited;
+    }
+
+    fn feed_readers(&mut self) {
+        let Some(writer) = self.serving_writer().map(|writer| writer.run) else { return };
+        let unfed = self.locals.iter().filter(|(key, local)| {
+            **key != writer && local.member.is_some() && local.follows != Some(writer)
+        });
+        for reader in unfed.map(|(key, _)| *key).collect::<Vec<_>>() {
+            let fed = self
+                .instances()
+                .filter(|seen| seen.has_followed && ![reader, writer].contains(&seen.member.run));
+            if fed.count() + 1 < MAX_INSTANCES.into()
+                && let Ok((writers, readers)) = UnixStream::pair()
+            {
+                self.locals.entry(reader).and_modify(|local| local.follows = Some(writer));
+                self.deliver(
+                    writer,
+                    Call::Feed { writer, reader },
+                    vec![writers.into()],
+                    Sender::Reader(reader),
+                );
+                // If it cannot be told, the writer finds the stream closed and evicts it.
+                self.tell(reader, &Order::Follow, &[readers.into()]);
+            }
+        }
+    }
+
+    /// The run of the reader that a switchover goes to.
+    pub(super) fn successor(&self, to: Option<u16>) -> Result<u64> {
+        let next = || self.election.next_writer(self.now_ms).map(|(_, candidate)| candidate.id);
+        let to = to.or_else(next).ok_or("there is no reader to fail over to")?;
+        let reader = self.serving().find(|member| member.id == to && member.role == Role::Reader);
+        Ok(reader.ok_or(format!("instance-{to} is not a running reader"))?.run)
+    }
+
+    /// Nobody steps down unless the metadata store answers: no instance could take its place.
+    pub(super) fn ask_for_change(&self, asker: u64, change: Change) {
+        let _panic_was_reported = self.store.send(Job::Check(asker, change));
+    }
+
+    pub(super) fn begin_change(&mut self, asker: u64, change: Change) -> Result<()> {
+        let (run, successor) = match change {
+            Change::Switchover { to } => {
+                let writer = self.serving_writer().ok_or("a failover is under way")?.run;
+                let successor = self.successor(to)?;
+                self.locals.entry(asker).and_modify(|local| local.switchover = Some((self.now_ms, writer)));
+                (writer, Some(successor))
+            }
+            Change::Restart { id } => {
+                let instance = self.serving().find(|member| member.id == id);
+                let run = instance.ok_or(format!("instance-{id} is not running"))?.run;
+                self.tell(asker, &Order::Members(self.members()), &[]);
+                (run, None)
+            }
+        };
+        self.deliver(run, Call::StepDown { run, successor }, Vec::new(), Sender::Asker(asker));
+        Ok(())
+    }
+
+    /// Carries out [`Call::StepDown`].
+    pub(super) fn step_down(&mut self, run: u64, successor: Option<u64>) -> bool {
+        let member = self.serving().find(|member| member.run == run && !self.is_store_down);
+        let Some(member) = member.filter(|_| self.tell(run, &Order::StepDown, &[])) else { return false };
+        let returns_at = match member.role {
+            Role::Writer => 0,
+            _ => Address::of_reader(&mut self.addresses, member.id),
+        };
+        self.locals.entry(run).and_modify(|local| local.returns_at = Some(returns_at));
+        self.election.withdraw(run);
+        successor.into_iter().for_each(|successor| self.election.prefer(successor));
+        true
+    }
+
+    fn answer_switchovers(&mut self) {
+        let writer = self.serving_writer();
+        for local in self.locals.values_mut() {
+            let Some((asked_ms, before)) = local.switchover else { continue };
+            let answer = match &writer {
+                Some(writer) if writer.run != before => Order::Promoted(writer.clone()),
+                _ if self.now_ms <= asked_ms + self.failover_wait_ms => continue,
+                _ => Order::Refused("no writer within redoubt.failover_wait_s".into()),
+            };
+            local.switchover = None;
+            let _gone = local.link.send(&answer, &[]);
+        }
+    }
+}

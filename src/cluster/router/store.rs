@@ -1,0 +1,118 @@
+//! The router's calls to the metadata store, which may block for seconds, on threads of their own.
+
+use super::events::{Event, EventSender};
+use super::peers::Peers;
+use super::roles::Change;
+use crate::datadir::joining::Machine;
+use crate::error::Result;
+use redoubt_client::{MetadataStore, Placement};
+use redoubt_protocol::{Appointment, ElectionRecord, ElectionRequest};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use std::{io, thread};
+
+const ELECTION_KEY: &str = "instances/election";
+/// Where each router listens for the others.
+const ROUTERS_KEY: &str = "instances/routers";
+const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) enum Job {
+    Election(ElectionRequest),
+    /// See [`Event::Checked`].
+    Check(u64, Change),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Appointment")]
+pub(super) struct AppointmentJson {
+    term: u64,
+    writer: Option<u64>,
+    router: u16,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct RecordJson {
+    #[serde(with = "AppointmentJson")]
+    appointment: Appointment,
+    is_challenged: bool,
+}
+
+struct Store {
+    metadata: Arc<dyn MetadataStore>,
+    /// On several machines, until there are enough nodes for a volume.
+    awaits_nodes: Option<Machine>,
+}
+
+/// Does jobs one after the other, until the sender is dropped.
+pub(super) fn spawn(
+    metadata: Arc<dyn MetadataStore>,
+    machine: Option<Machine>,
+    events: EventSender,
+) -> io::Result<mpsc::Sender<Job>> {
+    let ((sender, jobs), mut store) = (mpsc::channel(), Store { metadata, awaits_nodes: machine });
+    thread::Builder::new().name("redoubt-election".into()).spawn(move || {
+        for job in jobs {
+            events.send(match job {
+                Job::Election(request) => Event::Stored(store.ask(request)),
+                Job::Check(key, change) => {
+                    Event::Checked(key, change, store.ask(ElectionRequest::Read).map(drop))
+                }
+            });
+        }
+    })?;
+    Ok(sender)
+}
+
+impl Store {
+    fn ask(&mut self, request: ElectionRequest) -> Result<Option<(u64, ElectionRecord)>> {
+        if let Some(machine) = &self.awaits_nodes
+            && !machine.registry(&*self.metadata)?.has_all_zones()
+            && !Placement::exists(&*self.metadata)?
+        {
+            return Err("the volume needs two storage nodes in each of the zones a, b and c".into());
+        }
+        self.awaits_nodes = None;
+        match request {
+            ElectionRequest::Read => Ok(self.metadata.read(ELECTION_KEY)?.map(|stored| {
+                // A damaged record is overwritten as a lost one is.
+                let RecordJson { appointment, is_challenged } =
+                    serde_json::from_slice(&stored.value).unwrap_or_default();
+                (stored.revision, ElectionRecord { appointment, is_challenged })
+            })),
+            ElectionRequest::Write(expected, record @ ElectionRecord { appointment, is_challenged }) => {
+                let value = serde_json::to_vec(&RecordJson { appointment, is_challenged })?;
+                Ok(Some((self.metadata.compare_and_set(ELECTION_KEY, expected, &value)?, record)))
+            }
+        }
+    }
+}
+
+/// Keeps this router's address in the store, and introduces the others, for as long as it runs.
+pub(super) fn keep_registered(
+    metadata: Arc<dyn MetadataStore>,
+    id: u16,
+    peers: &Arc<Peers>,
+) -> io::Result<()> {
+    let peers = Arc::downgrade(peers);
+    let run = move || {
+        // The election reports a store that fails.
+        while peers.upgrade().map(|peers| register(&*metadata, id, &peers)).is_some() {
+            thread::park_timeout(REGISTRATION_INTERVAL);
+        }
+    };
+    thread::Builder::new().name("redoubt-routers".into()).spawn(run).map(drop)
+}
+
+fn register(metadata: &dyn MetadataStore, id: u16, peers: &Arc<Peers>) -> Result<()> {
+    let (revision, value) = metadata.read(ROUTERS_KEY)?.map(|stored| (stored.revision, stored.value)).unzip();
+    let mut routers: BTreeMap<u16, SocketAddr> =
+        serde_json::from_slice(&value.unwrap_or_default()).unwrap_or_default();
+    routers.values().for_each(|address| peers.introduce(*address));
+    if routers.insert(id, peers.address) != Some(peers.address) {
+        metadata.compare_and_set(ROUTERS_KEY, revision, &serde_json::to_vec(&routers)?)?;
+    }
+    Ok(())
+}

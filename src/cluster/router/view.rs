@@ -1,0 +1,140 @@
+//! The cluster's instances as one router sees them: its own, and those that the other routers have told of.
+
+use super::Router;
+use super::store::AppointmentJson;
+use crate::cluster::link::Order;
+use crate::cluster::state::NEWS_MS;
+use redoubt_protocol::{Announcement, Appointment, Candidate};
+use redoubt_session::cluster::{Member, Role};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Seen {
+    pub(super) member: Member,
+    /// It is alive, and neither steps down nor is drained.
+    is_available: bool,
+    /// It has been given a stream, so that the next writer has to expect it.
+    pub(super) has_followed: bool,
+}
+
+/// What a router tells each of the others: its [`Announcement`], and its instances.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Gossip {
+    router: u16,
+    pub(super) address: SocketAddr,
+    #[serde(with = "AppointmentJson")]
+    appointment: Appointment,
+    has_writer: bool,
+    fenced_epoch: u64,
+    candidate: Option<u64>,
+    instances: Vec<Seen>,
+    /// Readers that its writer has given up.
+    evicted: Vec<u64>,
+}
+
+impl Gossip {
+    /// Whether they differ in more than positions and counts, which can wait for the next heartbeat.
+    pub(super) fn is_news_after(&self, before: &Self) -> bool {
+        let head = |said: &Self| (said.appointment, said.has_writer, said.fenced_epoch, said.candidate);
+        let role = |seen: &Seen| (seen.member.run, seen.member.role, seen.is_available, seen.has_followed);
+        head(self) != head(before)
+            || self.evicted != before.evicted
+            || self.instances.iter().map(role).ne(before.instances.iter().map(role))
+    }
+}
+
+impl Router {
+    pub(super) fn announce(&self) {
+        let Some(peers) = &self.peers else { return };
+        let Announcement { appointment, has_writer, fenced_epoch, candidate } =
+            self.election.announcement(self.now_ms);
+        peers.publish(Gossip {
+            router: self.id,
+            address: peers.address,
+            appointment,
+            has_writer,
+            fenced_epoch,
+            candidate: candidate.map(|candidate| candidate.run),
+            instances: self.own_instances().collect(),
+            evicted: self.evicted.iter().copied().collect(),
+        });
+    }
+
+    pub(super) fn on_gossip(&mut self, said: Gossip) {
+        let Gossip { router, appointment, has_writer, fenced_epoch, .. } = said;
+        let candidate =
+            said.instances.iter().map(|seen| &seen.member).find(|member| Some(member.run) == said.candidate);
+        let candidate =
+            candidate.map(|member| Candidate { run: member.run, id: member.id, applied: member.lsn });
+        let announcement = Announcement { appointment, has_writer, fenced_epoch, candidate };
+        self.election.on_announcement(router, &announcement, self.now_ms);
+        // A deposed writer gives up the readers that have left it for the next.
+        if has_writer && appointment == self.election.appointment() {
+            said.evicted.iter().for_each(|reader| self.expel(*reader));
+        }
+        let is_news = self.others.get(&router).is_none_or(|(before, _)| said.is_news_after(before));
+        self.others.insert(router, (said, self.now_ms));
+        if is_news {
+            self.tell_all(&Order::Members(self.members()));
+        }
+    }
+
+    pub(super) fn own_instances(&self) -> impl Iterator<Item = Seen> {
+        self.locals.iter().filter_map(|(key, local)| {
+            let member = local.member.clone()?;
+            let is_available = local.returns_at.is_none()
+                && self.election.is_alive(*key, self.now_ms)
+                && self.scaler.as_ref().is_none_or(|scaler| scaler.takes_clients(&member));
+            Some(Seen { member, is_available, has_followed: local.follows.is_some() })
+        })
+    }
+
+    /// What the routers have said that are not silent.
+    fn heard(&self) -> impl Iterator<Item = &Gossip> {
+        let oldest_ms = self.now_ms.saturating_sub(self.admission.lease_ms.max(NEWS_MS));
+        self.others.values().filter(move |(_, heard_ms)| *heard_ms >= oldest_ms).map(|(said, _)| said)
+    }
+
+    /// Without deposed writers and evicted readers whose routers do not know yet.
+    pub(super) fn instances(&self) -> impl Iterator<Item = Seen> {
+        let all = self.own_instances().chain(self.heard().flat_map(|said| said.instances.iter().cloned()));
+        all.filter(|Seen { member, .. }| {
+            self.is_appointed(member.run)
+                || member.role != Role::Writer && !self.evicted.contains(&member.run)
+        })
+    }
+
+    pub(super) fn members(&self) -> Vec<Member> {
+        let mut members: Vec<_> = self.instances().map(|seen| seen.member).collect();
+        members.sort_by_key(|member| member.id);
+        members
+    }
+
+    /// Those that take clients now.
+    pub(super) fn serving(&self) -> impl Iterator<Item = Member> {
+        let available = self.instances().filter(|seen| seen.is_available).map(|seen| seen.member);
+        available.filter(|member| {
+            member.role == if self.is_appointed(member.run) { Role::Writer } else { Role::Reader }
+        })
+    }
+
+    pub(super) fn serving_writer(&self) -> Option<Member> {
+        self.serving().find(|member| member.role == Role::Writer)
+    }
+
+    pub(super) fn is_appointed(&self, run: u64) -> bool {
+        self.election.appointment().writer == Some(run)
+    }
+
+    /// Where the router of another machine's instance listens.
+    pub(super) fn address_of_run(&self, run: u64) -> Option<SocketAddr> {
+        self.heard()
+            .find(|said| said.instances.iter().any(|seen| seen.member.run == run))
+            .map(|said| said.address)
+    }
+
+    pub(super) fn address_of_router(&self, router: u16) -> Option<SocketAddr> {
+        self.heard().find(|said| said.router == router).map(|said| said.address)
+    }
+}

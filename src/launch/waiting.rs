@@ -1,0 +1,57 @@
+//! Members start in any order: each waits for what it needs.
+
+use crate::datadir::joining::{Joining, Machine, Part};
+use crate::datadir::members::Cluster;
+use crate::error::{Error, Result};
+use redoubt_client::{MetadataError, OpenError};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// As [`Joining::enter`]. A member of a cluster on several machines returns only when etcd answers.
+pub(super) fn for_metadata(joining: &Joining, directory: &Path, part: Part) -> Result<Option<Machine>> {
+    retry(
+        "the metadata store",
+        |error| matches!(error, Error::Metadata(MetadataError::Failed(_))),
+        || {
+            joining
+                .enter(directory, part)?
+                .map(|machine| Cluster::read(directory).map(|_| machine))
+                .transpose()
+        },
+    )
+}
+
+/// Opens a volume as soon as enough of its nodes run.
+pub(super) fn for_nodes<T>(open: impl FnMut() -> Result<T>) -> Result<T> {
+    retry("the storage nodes", |error| matches!(error, Error::Open(OpenError::Unavailable(_))), open)
+}
+
+fn retry<T>(
+    awaited: &str,
+    may_pass: fn(&Error) -> bool,
+    mut attempt: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    let mut log_at = Instant::now();
+    loop {
+        match attempt() {
+            Err(error) if may_pass(cause(&error)) => {
+                if Instant::now() >= log_at {
+                    tracing::warn!(%error, "waiting for {awaited}");
+                    log_at = Instant::now() + LOG_INTERVAL;
+                }
+                std::thread::park_timeout(RETRY_AFTER);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn cause(error: &Error) -> &Error {
+    match error {
+        Error::Context { source, .. } => cause(source),
+        other => other,
+    }
+}

@@ -1,0 +1,358 @@
+//! Which instance is the writer: one router's part in the election.
+//!
+//! Each machine has a router, which hears its own instances' heartbeats and the other routers' announcements. The appointment
+//! is one record in the metadata store, changed by compare-and-set. Nothing is written while all is well.
+//!
+//! - The writer's own router replaces a writer that has ended or is silent.
+//! - Another router that hears nothing of the writer first *challenges* it in the record. The writer's router answers by
+//!   clearing the challenge. One that stands for a whole lease lets the challenger appoint an instance of its own.
+//! - Terms only rise. A record older than one that a router has seen is overwritten, never obeyed.
+//!
+//! A wrong appointment costs a failover, never an answer: epochs fence records, and `lease.rs` fences reads.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use crate::lease::{Renewal, heartbeat_interval_ms};
+use crate::planted::{Bugs, Planted};
+
+/// Who is to be the writer. The greater of two is in force; terms are equal only after the store has gone back in time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Appointment {
+    /// Counts the appointments.
+    pub term: u64,
+    /// The writer's run: a number that each start of an instance draws anew.
+    pub writer: Option<u64>,
+    /// The router of its machine.
+    pub router: u16,
+}
+
+/// What the metadata store holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ElectionRecord {
+    /// The last appointment.
+    pub appointment: Appointment,
+    /// Some router doubts that the writer is alive.
+    pub is_challenged: bool,
+}
+
+/// An instance that could become the writer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    /// Its run.
+    pub run: u64,
+    /// The number in its name.
+    pub id: u16,
+    /// The LSN up to which it has followed the writer; zero before it has attached.
+    pub applied: u64,
+}
+
+/// What a router tells the others, at every heartbeat interval and when it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Announcement {
+    /// The newest that it knows to have been stored.
+    pub appointment: Appointment,
+    /// That writer is its own, and has its lease.
+    pub has_writer: bool,
+    /// See [`Renewal::fenced_epoch`].
+    pub fenced_epoch: u64,
+    /// The best of its own instances.
+    pub candidate: Option<Candidate>,
+}
+
+/// For the metadata store. Each is answered by [`Election::on_stored`] or [`Election::on_store_failed`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElectionRequest {
+    /// Read the record.
+    Read,
+    /// Set the record if it is still at this revision, or absent.
+    Write(Option<u64>, ElectionRecord),
+}
+
+/// For one of the router's own instances, by its run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleChange {
+    /// Open the volume.
+    Lead(u64),
+    /// Another is the writer: start again.
+    Depose(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    Eligible,
+    Withdrawn,
+    Leading,
+    Deposed,
+}
+
+#[derive(Debug)]
+struct Instance {
+    candidate: Candidate,
+    standing: Standing,
+    /// Its last heartbeat. For a deposed writer, the last that renewed its lease.
+    heard_ms: u64,
+    /// Its volume epoch, once its takeover is complete.
+    epoch: u64,
+}
+
+/// The record as it was last read or written.
+#[derive(Clone, Copy, Debug, Default)]
+struct Stored {
+    revision: Option<u64>,
+    record: ElectionRecord,
+    first_seen_ms: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Election {
+    router: u16,
+    lease_ms: u64,
+    instances: BTreeMap<u64, Instance>,
+    /// By router: its candidate, and when it was announced.
+    peers: BTreeMap<u16, (Option<Candidate>, u64)>,
+    appointment: Appointment,
+    /// Until then another router's writer is not challenged.
+    trusted_until_ms: u64,
+    successor: Option<u64>,
+    fenced_epoch: u64,
+    stored: Stored,
+    /// Whether a write may build on `stored`.
+    is_stored_current: bool,
+    request: Option<ElectionRequest>,
+    next_read_ms: u64,
+    bugs: Bugs,
+}
+
+impl Election {
+    /// A router that has just started.
+    pub fn new(router: u16, lease_ms: u64) -> Self {
+        Self { router, lease_ms, ..Self::default() }
+    }
+
+    /// Plants a wrong variant, for the tests that must notice it.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, planted: Planted) {
+        self.bugs = Bugs::planted(planted);
+    }
+
+    /// The appointment in force, as far as this router knows.
+    pub fn appointment(&self) -> Appointment {
+        self.appointment
+    }
+
+    /// An instance of this machine has started.
+    pub fn on_joined(&mut self, run: u64, id: u16, now_ms: u64) {
+        let candidate = Candidate { run, id, applied: 0 };
+        self.instances
+            .insert(run, Instance { candidate, standing: Standing::Eligible, heard_ms: now_ms, epoch: 0 });
+    }
+
+    /// It was alive at `sent_ms` of its own clock. `epoch` is zero until it has completed a takeover.
+    pub fn on_heartbeat(
+        &mut self,
+        run: u64,
+        sent_ms: u64,
+        applied: u64,
+        epoch: u64,
+        now_ms: u64,
+    ) -> Option<Renewal> {
+        let instance = self.instances.get_mut(&run)?;
+        let renewal = Renewal { sent_ms, fenced_epoch: self.fenced_epoch };
+        if instance.standing == Standing::Deposed {
+            return self.bugs.has(Planted::DeposedRenewed).then_some(renewal);
+        }
+        (instance.candidate.applied, instance.epoch, instance.heard_ms) = (applied, epoch, now_ms);
+        (instance.standing == Standing::Leading && self.appointment.writer == Some(run)).then_some(renewal)
+    }
+
+    /// It is known to answer no client any more, so its lease need not be waited for.
+    pub fn on_ended(&mut self, run: u64) {
+        if let Some(instance) = self.instances.remove(&run) {
+            self.fenced_epoch = self.fenced_epoch.max(instance.epoch);
+        }
+    }
+
+    /// It is about to end, and is not to be appointed.
+    pub fn withdraw(&mut self, run: u64) {
+        if let Some(instance) =
+            self.instances.get_mut(&run).filter(|found| found.standing == Standing::Eligible)
+        {
+            instance.standing = Standing::Withdrawn;
+        }
+    }
+
+    /// This run follows the router's own writer, if it is a candidate then.
+    pub fn prefer(&mut self, run: u64) {
+        self.successor = Some(run);
+    }
+
+    /// Whether an instance of this machine was heard within half a lease. After a pause of the whole machine none was.
+    pub fn is_alive(&self, run: u64, now_ms: u64) -> bool {
+        self.instances.get(&run).is_some_and(|instance| self.is_recent(instance.heard_ms, now_ms))
+    }
+
+    /// Whom this router would appoint now, and that one's router.
+    pub fn next_writer(&self, now_ms: u64) -> Option<(u16, Candidate)> {
+        let heard = self.peers.iter().filter(|(_, (_, heard_ms))| self.is_recent(*heard_ms, now_ms));
+        let others = heard.filter_map(|(router, (candidate, _))| Some((*router, (*candidate)?)));
+        let all = others.chain(self.own_candidate(now_ms).map(|own| (self.router, own)));
+        all.filter(|(_, candidate)| Some(candidate.run) != self.appointment.writer)
+            .max_by_key(|(_, candidate)| self.rank(candidate))
+    }
+
+    /// What the other routers are to be told.
+    pub fn announcement(&self, now_ms: u64) -> Announcement {
+        Announcement {
+            appointment: self.appointment,
+            has_writer: self.has_writer(now_ms),
+            fenced_epoch: self.fenced_epoch,
+            candidate: self.own_candidate(now_ms),
+        }
+    }
+
+    /// Another router has spoken.
+    pub fn on_announcement(&mut self, router: u16, said: &Announcement, now_ms: u64) {
+        self.peers.insert(router, (said.candidate, now_ms));
+        self.fenced_epoch = self.fenced_epoch.max(said.fenced_epoch);
+        if said.appointment > self.appointment {
+            self.adopt(said.appointment, now_ms);
+            (self.is_stored_current, self.next_read_ms) = (false, now_ms);
+        }
+        if said.has_writer && said.appointment == self.appointment {
+            self.trusted_until_ms = now_ms + self.lease_ms / 2;
+        }
+    }
+
+    /// The next request, unless one is under way.
+    pub fn poll_request(&mut self, now_ms: u64) -> Option<ElectionRequest> {
+        if self.request.is_some() {
+            return None;
+        }
+        let wanted = self
+            .wanted_record(now_ms)
+            .filter(|record| self.is_stored_current && *record != self.stored.record);
+        let write = wanted.map(|record| ElectionRequest::Write(self.stored.revision, record));
+        self.request = write.or((now_ms >= self.next_read_ms).then_some(ElectionRequest::Read));
+        self.request
+    }
+
+    /// The record and its revision, as read or as written.
+    pub fn on_stored(&mut self, stored: Option<(u64, ElectionRecord)>, now_ms: u64) {
+        let (revision, record) = stored.unzip();
+        let record = record.unwrap_or_default();
+        if (revision, record) != (self.stored.revision, self.stored.record) {
+            if self.stored.record.is_challenged
+                && !record.is_challenged
+                && record.appointment == self.appointment
+            {
+                // The writer lives, out of this router's hearing. Each challenge costs two writes.
+                self.trusted_until_ms = now_ms + 2 * self.lease_ms;
+            }
+            self.stored = Stored { revision, record, first_seen_ms: now_ms };
+        }
+        (self.request, self.is_stored_current) = (None, true);
+        self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms);
+        let is_believed =
+            self.bugs.has(Planted::OldAppointmentBelieved) && record.appointment < self.appointment;
+        if record.appointment > self.appointment || is_believed {
+            self.adopt(record.appointment, now_ms);
+        }
+    }
+
+    /// A conflict, or no answer. The next read tells what has become of a write.
+    pub fn on_store_failed(&mut self, now_ms: u64) {
+        if let Some(ElectionRequest::Write(_, record)) = self.request.take()
+            && self.bugs.has(Planted::AppointedWithoutAnswer)
+        {
+            self.adopt(record.appointment, now_ms);
+        }
+        self.is_stored_current = false;
+        self.next_read_ms = now_ms + heartbeat_interval_ms(self.lease_ms) / 2;
+    }
+
+    /// What the appointment means for this machine's instances now.
+    pub fn poll_roles(&mut self, now_ms: u64) -> Vec<RoleChange> {
+        let (mut changes, mut may_lead, lease_ms) = (Vec::new(), true, self.granted_ms());
+        for (run, instance) in &mut self.instances {
+            if instance.standing == Standing::Leading && self.appointment.writer != Some(*run) {
+                instance.standing = Standing::Deposed;
+                changes.push(RoleChange::Depose(*run));
+            }
+            match instance.standing {
+                // It may have woken up and renewed its lease while the record was being written.
+                Standing::Deposed if now_ms <= instance.heard_ms + lease_ms => may_lead = false,
+                Standing::Deposed => self.fenced_epoch = self.fenced_epoch.max(instance.epoch),
+                _ => {}
+            }
+        }
+        let appointed = self.appointment.writer.and_then(|run| self.instances.get_mut(&run));
+        if let Some(instance) =
+            appointed.filter(|instance| may_lead && instance.standing == Standing::Eligible)
+        {
+            instance.standing = Standing::Leading;
+            changes.push(RoleChange::Lead(instance.candidate.run));
+        }
+        changes
+    }
+
+    fn wanted_record(&self, now_ms: u64) -> Option<ElectionRecord> {
+        let appointment = self.appointment;
+        let next = |router, writer| ElectionRecord {
+            appointment: Appointment { term: appointment.term.saturating_add(1), writer, router },
+            is_challenged: false,
+        };
+        if self.has_writer(now_ms) {
+            return Some(ElectionRecord { appointment, is_challenged: false });
+        }
+        if appointment.writer.is_some() && appointment.router == self.router {
+            return match self.next_writer(now_ms) {
+                Some((router, candidate)) => Some(next(router, Some(candidate.run))),
+                // A silent writer is better than none.
+                None => self.own_writer().is_none().then(|| next(self.router, None)),
+            };
+        }
+        let takeover = next(self.router, Some(self.own_candidate(now_ms)?.run));
+        if appointment.writer.is_none() {
+            return Some(takeover);
+        }
+        let challenge = ElectionRecord { appointment, is_challenged: true };
+        let has_stood = self.stored.record == challenge && now_ms > self.stored.first_seen_ms + self.lease_ms;
+        let may_take_over = has_stood || self.bugs.has(Planted::DeposedWithoutChallenge);
+        (now_ms > self.trusted_until_ms).then_some(if may_take_over { takeover } else { challenge })
+    }
+
+    fn adopt(&mut self, appointment: Appointment, now_ms: u64) {
+        (self.appointment, self.successor) = (appointment, None);
+        self.trusted_until_ms = now_ms + self.lease_ms / 2;
+    }
+
+    fn own_writer(&self) -> Option<&Instance> {
+        let appointed = self.instances.get(&self.appointment.writer?);
+        appointed.filter(|instance| matches!(instance.standing, Standing::Eligible | Standing::Leading))
+    }
+
+    fn has_writer(&self, now_ms: u64) -> bool {
+        self.own_writer().is_some_and(|writer| now_ms <= writer.heard_ms + self.granted_ms())
+    }
+
+    fn own_candidate(&self, now_ms: u64) -> Option<Candidate> {
+        let eligible = self.instances.values().filter(|instance| instance.standing == Standing::Eligible);
+        let alive = eligible.filter(|instance| self.is_recent(instance.heard_ms, now_ms));
+        alive.map(|instance| instance.candidate).max_by_key(|candidate| self.rank(candidate))
+    }
+
+    fn rank(&self, candidate: &Candidate) -> (bool, u64, Reverse<u16>) {
+        (Some(candidate.run) == self.successor, candidate.applied, Reverse(candidate.id))
+    }
+
+    fn is_recent(&self, heard_ms: u64, now_ms: u64) -> bool {
+        now_ms <= heard_ms + self.lease_ms / 2
+    }
+
+    fn granted_ms(&self) -> u64 {
+        self.lease_ms / if self.bugs.has(Planted::LeaseCutShort) { 2 } else { 1 }
+    }
+}
