@@ -3,6 +3,7 @@
 
 use crate::analyzer::{Analyzer, Place};
 use crate::equal;
+use crate::params::ParamValues;
 use crate::query::CallForm;
 use crate::query::{Expr, OnConflict, RteKind};
 use crate::scope::NsItem;
@@ -270,7 +271,15 @@ impl Analyzer<'_> {
             None => Ok(true),
             Some(text) => {
                 let predicate = self.index_expression(text, relation)?;
-                Ok(condition.as_ref().is_some_and(|condition| implies(condition, &predicate)))
+                let Some(condition) = condition else { return Ok(false) };
+                Ok(implies(condition, &predicate)
+                    || match &self.params.values {
+                        ParamValues::Any => false,
+                        ParamValues::Later => {
+                            crate::visit::any(condition, &mut |node, _| matches!(node, Expr::Param { .. }))
+                        }
+                        ParamValues::Known(values) => implies(&with_values(condition, values), &predicate),
+                    })
             }
         }
     }
@@ -340,4 +349,19 @@ fn is_tighter(given: &Expr, wanted: &Expr) -> bool {
         Some((value, least, most))
     }
     room(given).zip(room(wanted)).is_some_and(|(a, b)| equal::same(a.0, b.0) && a.1 >= b.1 && a.2 <= b.2)
+}
+
+/// A condition with constants in the places of its parameters.
+fn with_values(condition: &Expr, values: &[redoubt_functions::Datum]) -> Expr {
+    let mut condition = condition.clone();
+    crate::visit::rewrite(&mut condition, 0, &mut |node, _| {
+        let inner = if let Expr::Relabel { arg, .. } = &*node { &**arg } else { &*node };
+        if let Expr::Param { number, .. } = inner
+            && let Some(value) = values.get(number - 1)
+        {
+            *node = Expr::Const { value: value.clone(), ty: node.ty() };
+        }
+        true
+    });
+    condition
 }

@@ -87,6 +87,7 @@ pub use references::{References, references_of, references_of_policy, references
 pub use routine::{analyze_call, call_parameter_types, coerce_results, fits_parameter, output_types};
 pub use row_security::{RowSecurity, is_under_policies};
 pub use rule::{NO_CONDITION, Rule};
+pub use scope::SYSTEM_COLUMNS;
 pub use statement::{
     AnalyzeContext, CalledFunction, analyze_copied_row, analyze_for_names, analyze_statement,
     resolve_collation, resolve_function, resolve_operator, resolve_type_name,

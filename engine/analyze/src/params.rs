@@ -1,9 +1,9 @@
 //! The parameters of a prepared statement: types declared by the client, or found out by use
 //! (PostgreSQL's src/backend/parser/parse_param.c).
 
-use crate::variables::VariableNames;
+use crate::variables::{NameConflict, VariableNames};
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_functions::{Oid, types};
+use redoubt_functions::{Datum, Oid, types};
 use std::sync::Arc;
 
 /// The types of `$1`, `$2`, ...
@@ -13,17 +13,48 @@ pub struct Params {
     /// Types may still be found out; otherwise a number beyond the list is an error.
     variable: bool,
     names: Option<Arc<VariableNames>>,
+    pub(crate) values: ParamValues,
+}
+
+/// What is known of the parameters' values. Only ON CONFLICT asks, to match its predicate with a partial index.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum ParamValues {
+    /// The query must be good for any.
+    #[default]
+    Any,
+    /// The query is not going to be planned.
+    Later,
+    Known(Arc<[Datum]>),
 }
 
 impl Params {
     /// Exactly these parameters.
     pub fn fixed(types: Vec<Oid>) -> Params {
-        Params { types, variable: false, names: None }
+        Params { types, variable: false, ..Params::default() }
     }
 
     /// Exactly these parameters, which have names.
     pub fn named(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
-        Params { types, variable: false, names: Some(names) }
+        Params { types, variable: false, names: Some(names), values: ParamValues::Any }
+    }
+
+    /// For an analysis that is only asked for the types of parameters and columns.
+    pub fn only_described(self) -> Params {
+        Params { values: ParamValues::Later, ..self }
+    }
+
+    /// For an analysis that is used with these values alone.
+    pub fn with_values(self, values: &[Datum]) -> Params {
+        Params { values: ParamValues::Known(values.into()), ..self }
+    }
+
+    /// A name that is both a column's and a variable's means the column, unless variables were asked to come first. It is
+    /// for queries in utility statements, which saw no variables in earlier releases.
+    pub fn preferring_columns(mut self) -> Params {
+        if let Some(names) = self.names.as_mut().filter(|names| names.conflict == NameConflict::Error) {
+            Arc::make_mut(names).conflict = NameConflict::UseColumn;
+        }
+        self
     }
 
     /// Their names, if they have any.
@@ -33,7 +64,7 @@ impl Params {
 
     /// Parameters of a Parse message: 0 or `unknown` means that use decides.
     pub fn variable(types: Vec<Oid>) -> Params {
-        Params { types, variable: true, names: None }
+        Params { types, variable: true, ..Params::default() }
     }
 
     /// The collation of `$number`; 0 for that of its type.

@@ -90,7 +90,7 @@ enum Column {
 }
 
 /// System columns: name, attribute number, type.
-pub(crate) const SYSTEM_COLUMNS: [(&str, i16, Oid); 6] = [
+pub const SYSTEM_COLUMNS: [(&str, i16, Oid); 6] = [
     ("ctid", -1, types::TID),
     ("xmin", -2, types::XID),
     ("cmin", -3, types::CID),

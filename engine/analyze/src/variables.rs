@@ -3,6 +3,7 @@
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Expr};
+use crate::scope::SYSTEM_COLUMNS;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
@@ -48,6 +49,11 @@ pub struct VariableName {
 }
 
 impl VariableName {
+    /// A record with the system columns of a trigger's row, in the order of [`SYSTEM_COLUMNS`]. It has no name of its own.
+    pub fn system_columns_of(row: &str) -> VariableName {
+        VariableName { qualifier: row.into(), qualified_only: true, ..VariableName::default() }
+    }
+
     fn has_field(&self, name: &str) -> bool {
         matches!(&self.fields, RecordFields::Known(fields) if fields.iter().any(|(field, _)| **field == *name))
     }
@@ -158,14 +164,26 @@ impl Analyzer<'_> {
         let Some(field) = field else { return Ok(Some(value)) };
         let found = self.field_of(value, field)?;
         let variable = &variables.names[at];
+        let is_system_row = |other: &VariableName| {
+            other.qualified_only && other.name.is_empty() && other.qualifier == variable.name
+        };
+        if found.is_none()
+            && let Some((name, attno, type_oid)) =
+                SYSTEM_COLUMNS.into_iter().find(|(name, ..)| *name == field)
+            && let Some(at) = variables.names.iter().position(is_system_row)
+        {
+            let arg = Box::new(Expr::Param {
+                number: at + 1,
+                ty: self.plain_type(redoubt_functions::types::RECORD)?,
+            });
+            return Ok(Some(Expr::FieldSelect {
+                name: name.into(),
+                arg,
+                field: -attno,
+                ty: self.plain_type(type_oid)?,
+            }));
+        }
         match &variable.fields {
-            RecordFields::Known(_) | RecordFields::Row
-                if found.is_none()
-                    && ["new", "old"].contains(&&*variable.name)
-                    && crate::scope::SYSTEM_COLUMNS.iter().any(|(name, ..)| *name == field) =>
-            {
-                Err(PgError::unsupported(format!("system column \"{field}\" of a trigger's row")))
-            }
             RecordFields::Known(_) if found.is_none() => {
                 let message = format!("record \"{}\" has no field \"{field}\"", variable.name);
                 Err(PgError::new(code::UNDEFINED_COLUMN, message))

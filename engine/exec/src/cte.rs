@@ -55,9 +55,10 @@ impl Exec<'_> {
         Ok(())
     }
 
-    /// Runs the data-modifying WITH queries to their ends, whether or not anybody read them.
+    /// Runs the data-modifying WITH queries to their ends, whether or not anybody read them. The last comes first, as
+    /// in PostgreSQL.
     pub(crate) fn finish_ctes(&mut self) -> PgResult<()> {
-        for cte in 0..self.plan.ctes.len() {
+        for cte in (0..self.plan.ctes.len()).rev() {
             let changes =
                 self.plan.ctes[cte].as_ref().is_some_and(|plan| plan.command != CommandType::Select);
             if changes {

@@ -132,6 +132,14 @@ impl<'a> Exec<'a> {
     }
 }
 
+/// The output of a SELECT that is a rule's action.
+pub enum Selected<'a> {
+    /// Its rows follow.
+    Begins(&'a Plan),
+    /// One of them.
+    Row(&'a [Datum]),
+}
+
 /// An execution of a plan: a portal's state. It holds no borrow, so it may be kept between calls.
 pub struct Execution {
     plan: Arc<Plan>,
@@ -217,8 +225,8 @@ impl Execution {
     /// # Errors
     /// Those of the statement. After an error the execution must be dropped.
     pub fn next(&mut self, ctx: &ExecContext<'_>) -> PgResult<bool> {
-        if let Some(params) = self.for_rules.take() {
-            self.run_rewritten(ctx, &params)?;
+        if self.for_rules.is_some() {
+            self.run_rewritten(ctx, &mut |_| Ok(()))?;
         }
         let Some(mut kept) = self.kept.take() else { return self.step(ctx) };
         let (rows, at) = &mut *kept;
@@ -236,14 +244,27 @@ impl Execution {
     }
 
     /// Runs all plans of the statement, each to its end, and keeps the rows of this one.
+    ///
+    /// # Errors
+    /// Those of the plans and of `selected`.
     #[cold]
-    fn run_rewritten(&mut self, ctx: &ExecContext<'_>, params: &[Datum]) -> PgResult<()> {
+    pub fn run_rewritten(
+        &mut self,
+        ctx: &ExecContext<'_>,
+        selected: &mut dyn FnMut(Selected<'_>) -> PgResult<()>,
+    ) -> PgResult<()> {
         let plan = self.plan.clone();
-        let Some(rewritten) = &plan.rewritten else { return Ok(()) };
+        let (Some(rewritten), Some(params)) = (&plan.rewritten, &self.for_rules.take()) else {
+            return Ok(());
+        };
         let mut rows = TupleStore::new(&ctx.storage.work, plan.columns.len());
         let (mut others, mut processed) = (rewritten.others.iter(), 0);
         for place in 0..=others.len() {
             let other = if rewritten.place == Some(place) { None } else { others.next() };
+            let query = other.filter(|other| !other.columns.is_empty());
+            if let Some(query) = query {
+                selected(Selected::Begins(query))?;
+            }
             let mut started = other.map(|other| {
                 Execution::new(other.clone(), params).crosschecked(self.runtime.crosscheck.clone())
             });
@@ -252,6 +273,8 @@ impl Execution {
                 while execution.step(ctx)? {
                     if other.is_none() {
                         rows.push_row(&ctx.storage.work, execution.row().iter().cloned())?;
+                    } else if query.is_some() {
+                        selected(Selected::Row(execution.row()))?;
                     }
                 }
                 Ok(())

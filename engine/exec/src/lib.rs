@@ -37,7 +37,7 @@ mod triggers;
 
 pub use context::{ExecContext, OpenTable, Relations, Storage};
 pub use exclusion::{Rival, find_rival, value_type};
-pub use exec::Execution;
+pub use exec::{Execution, Selected};
 pub use foreign::{ForeignChange, ForeignRead};
 pub use index_key::{encode_key, encode_payload};
 pub use instrument::shown_usage;
@@ -52,4 +52,4 @@ pub use referential::{DeferredEvents, Event};
 pub use row_evaluator::RowEvaluator;
 pub use spill::{Account, ExternalSort, Sortable, TempFile, Work, WorkSpace};
 pub use tally::Changes;
-pub use triggers::{ChangedRows, Fired};
+pub use triggers::{ChangedRows, Fired, RowPlaces, system_columns_at};

@@ -16,7 +16,7 @@ pub(crate) use queue::EventQueue;
 
 use crate::context::ExecContext;
 use crate::exec::Exec;
-use crate::triggers::Touched;
+use crate::triggers::{RowPlaces, Touched};
 use redoubt_access::Tid;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
@@ -38,8 +38,7 @@ pub struct Event {
     /// The changed table's.
     pub(crate) rules: Arc<TableRules>,
     pub(crate) source: Source,
-    /// The new version of the row, if there is one.
-    pub(crate) tid: Tid,
+    pub(crate) places: RowPlaces,
     /// The values before, where they matter.
     pub(crate) old: Option<Vec<Datum>>,
     /// The values now, unless the row is deleted.
@@ -71,8 +70,13 @@ pub(crate) struct Firing<'a> {
 impl Firing<'_> {
     fn finish(mut self) -> PgResult<()> {
         let storage = self.ctx.storage;
-        let mut position = 0;
-        while let Some(event) = self.events.take(&mut position)? {
+        // What the actions of foreign keys add behind `own_end` comes before the last AFTER STATEMENT triggers.
+        let (mut position, own_end) = (0, self.events.end());
+        loop {
+            if position < own_end {
+                self.after_statement(position)?;
+            }
+            let Some(event) = self.events.take(&mut position)? else { break };
             self.ctx.check_for_interrupts()?;
             let due = storage.relations.deferred().borrow_mut().keep_if_deferred(&storage.work, event)?;
             if let Some(event) = due {
@@ -80,7 +84,7 @@ impl Firing<'_> {
             }
         }
         storage.txn.advance_command()?;
-        self.after_statement()
+        self.after_statement(u64::MAX)
     }
 
     /// Handles one event, unless its trigger or index has been dropped since.
@@ -90,14 +94,14 @@ impl Firing<'_> {
         let (rules, old, new) = (&event.rules, event.old.as_deref(), event.new.as_deref());
         let trigger = match event.source {
             Source::Index(index) => {
-                return self.check_index(rules, index, event.tid, new.unwrap_or_default());
+                return self.check_index(rules, index, event.places.new, new.unwrap_or_default());
             }
             Source::Trigger(oid) => trigger_of(rules, oid),
         };
         let Some(trigger) = trigger else { return Ok(()) };
         match (key_of(rules, trigger), old) {
-            (None, _) => self.fire_after_row(trigger, old, new),
-            (Some(key), None) => self.check_referencing(key, event.tid, new.unwrap_or_default()),
+            (None, _) => self.fire_after_row(trigger, old, new, event.places),
+            (Some(key), None) => self.check_referencing(key, event.places.new, new.unwrap_or_default()),
             (Some(key), Some(old)) => self.act_on_referenced(key, old, new),
         }
     }

@@ -4,6 +4,7 @@
 use crate::context::Relations;
 use crate::exec::Exec;
 use crate::referential::Firing;
+use redoubt_access::{FetchBuf, Tid};
 use redoubt_analyze::query::{CommandType, MergeCommand};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Attribute, Datum, Oid, TupleDesc};
@@ -26,9 +27,43 @@ pub struct Fired<'a> {
     pub new: Option<&'a [Datum]>,
     /// What the statement has done, for triggers that ask for transition tables.
     pub changed: Option<&'a ChangedRows>,
+    /// Where the two rows are stored.
+    pub places: RowPlaces,
 }
 
-impl Fired<'_> {
+/// Where the versions of a changed row are. [`Tid::INVALID`] stands for one that is not stored.
+#[derive(Clone, Copy)]
+pub struct RowPlaces {
+    /// The version before.
+    pub old: Tid,
+    /// The new version.
+    pub new: Tid,
+}
+
+impl RowPlaces {
+    pub(crate) const NONE: RowPlaces = RowPlaces { old: Tid::INVALID, new: Tid::INVALID };
+}
+
+/// The system columns of a row version. One that is not stored has zeros, and PostgreSQL's invalid `ctid`.
+///
+/// # Errors
+/// Those of reading pages.
+pub fn system_columns_at(relations: &dyn Relations, relid: Oid, tid: Tid) -> PgResult<[Datum; 6]> {
+    let mut row = FetchBuf::default();
+    let is_stored = tid != Tid::INVALID && relations.open(relid)?.heap.fetch_any(tid, &mut row)?;
+    Ok(redoubt_analyze::SYSTEM_COLUMNS.map(|(name, attno, _)| match name {
+        _ if is_stored => crate::table::system_column(attno, relid, tid, row.tuple()),
+        "ctid" => Datum::Tid(redoubt_functions::TidValue { block: u32::MAX, slot: 0 }),
+        _ => Datum::Oid(0),
+    }))
+}
+
+impl<'a> Fired<'a> {
+    /// Without rows, as for a statement.
+    pub fn new(trigger: &'a Arc<PgTrigger>, event: TriggerEvent) -> Self {
+        Fired { trigger, event, assigned: &[], old: None, new: None, changed: None, places: RowPlaces::NONE }
+    }
+
     /// Whether the trigger is enabled and its condition holds.
     ///
     /// # Errors
@@ -54,6 +89,8 @@ pub(crate) struct Touched {
     is_named: bool,
     /// What is done in it. An INSERT that may update does two things.
     done: Vec<Done>,
+    /// The end of the event queue when its part of the statement ended: where its AFTER STATEMENT triggers belong.
+    ended_at: u64,
 }
 
 /// One event of a statement in a table.
@@ -186,8 +223,7 @@ impl<'a> Exec<'a> {
             }
             for trigger in &node.rules.triggers {
                 if is_wanted(trigger, *event, TriggerTiming::Before, false, assigned) {
-                    let fired =
-                        Fired { trigger, event: *event, old: None, new: None, changed: None, assigned: &[] };
+                    let fired = Fired::new(trigger, *event);
                     if fired.applies(self.ctx.storage.relations)? {
                         self.ctx.storage.relations.fire(&fired)?;
                     }
@@ -206,7 +242,12 @@ impl<'a> Exec<'a> {
     }
 
     /// BEFORE ... FOR EACH ROW. What the triggers make of the new row takes its place; false leaves the row alone.
-    pub(crate) fn before_row(&mut self, node: &'a ModifyTable, event: TriggerEvent) -> PgResult<bool> {
+    pub(crate) fn before_row(
+        &mut self,
+        node: &'a ModifyTable,
+        event: TriggerEvent,
+        old_tid: Tid,
+    ) -> PgResult<bool> {
         if !self.has_before_row(node, event) {
             return Ok(true);
         }
@@ -230,6 +271,7 @@ impl<'a> Exec<'a> {
                 new: new.as_deref(),
                 changed: None,
                 assigned: &columns,
+                places: RowPlaces { old: old_tid, ..RowPlaces::NONE },
             };
             if !fired.applies(self.ctx.storage.relations)? {
                 continue;
@@ -263,25 +305,32 @@ impl<'a> Exec<'a> {
         )))
     }
 
+    /// A part of the statement has changed its last row.
+    pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) {
+        let is_it = |part: &Touched| {
+            part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.rules)
+        };
+        if let Some(at) = self.touched.iter().rposition(is_it) {
+            let part = Touched { ended_at: self.events.end(), ..self.touched.remove(at) };
+            let behind =
+                self.touched.iter().rposition(|other| other.ended_at != u64::MAX).map_or(0, |at| at + 1);
+            self.touched.insert(behind, part);
+        }
+    }
+
     /// Whether a user's trigger is to fire after the change of the current row.
     pub(crate) fn wants_after_row(
         &self,
         node: &ModifyTable,
         trigger: &Arc<PgTrigger>,
         event: TriggerEvent,
+        places: RowPlaces,
     ) -> PgResult<bool> {
         if !is_wanted(trigger, event, TriggerTiming::After, true, &self.assigned_in(node, event)) {
             return Ok(false);
         }
         let (old, new) = self.rows_of(node, event);
-        self.ctx.storage.relations.condition_holds(&Fired {
-            trigger,
-            event,
-            old,
-            new,
-            changed: None,
-            assigned: &[],
-        })
+        self.ctx.storage.relations.condition_holds(&Fired { old, new, places, ..Fired::new(trigger, event) })
     }
 
     /// Keeps a changed row if a trigger of the table that the statement names has asked for them.
@@ -317,6 +366,12 @@ impl Firing<'_> {
     /// Takes over what a part of the statement has done: AFTER STATEMENT triggers fire once for a table and an event.
     pub(crate) fn absorb(&mut self, tables: Vec<Touched>) {
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
+            for earlier in &mut self.touched {
+                let is_repeated = |done: &Done| touched.done.iter().any(|later| later.event == done.event);
+                if earlier.rules.relid == touched.rules.relid && earlier.done.iter().any(is_repeated) {
+                    earlier.ended_at = earlier.ended_at.max(touched.ended_at);
+                }
+            }
             touched.done.retain_mut(|done| {
                 let Some(known) = self.done_in(touched.rules.relid, done.event) else { return true };
                 known.changed.old.append(&mut done.changed.old);
@@ -337,6 +392,7 @@ impl Firing<'_> {
         trigger: &Arc<PgTrigger>,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
+        places: RowPlaces,
     ) -> PgResult<()> {
         let event = match (old, new) {
             (None, _) => TriggerEvent::Insert,
@@ -345,26 +401,23 @@ impl Firing<'_> {
         };
         let relations = self.ctx.storage.relations;
         let changed = self.done_in(trigger.tgrelid, event).map(|done| &done.changed);
-        relations.fire(&Fired { trigger, event, old, new, changed, assigned: &[] }).map(drop)
+        relations.fire(&Fired { trigger, event, old, new, changed, assigned: &[], places }).map(drop)
     }
 
     /// AFTER ... FOR EACH STATEMENT, of the tables that the statement names.
-    pub(crate) fn after_statement(&mut self) -> PgResult<()> {
-        for touched in std::mem::take(&mut self.touched).iter().filter(|touched| touched.is_named) {
+    /// They fire for the parts that had ended when the queue reached `position`.
+    pub(crate) fn after_statement(&mut self, position: u64) -> PgResult<()> {
+        let mut ended = Vec::from_iter(self.touched.extract_if(.., |touched| touched.ended_at <= position));
+        ended.sort_by_key(|touched| touched.ended_at);
+        for touched in ended.iter().filter(|touched| touched.is_named) {
+            self.ctx.storage.txn.advance_command()?;
             // What an INSERT has updated comes before what it has inserted.
             for Done { event, assigned, changed } in touched.done.iter().rev() {
                 for trigger in &touched.rules.triggers {
                     if !is_wanted(trigger, *event, TriggerTiming::After, false, assigned) {
                         continue;
                     }
-                    let fired = Fired {
-                        trigger,
-                        event: *event,
-                        old: None,
-                        new: None,
-                        changed: Some(changed),
-                        assigned: &[],
-                    };
+                    let fired = Fired { changed: Some(changed), ..Fired::new(trigger, *event) };
                     if fired.applies(self.ctx.storage.relations)? {
                         self.ctx.storage.relations.fire(&fired)?;
                     }
@@ -378,6 +431,11 @@ impl Firing<'_> {
 impl Touched {
     fn new(node: &ModifyTable, is_named: bool) -> Touched {
         let done = |event| Done { event, assigned: assigned(node, event), changed: ChangedRows::default() };
-        Touched { rules: node.rules.clone(), is_named, done: events_of(node).into_iter().map(done).collect() }
+        Touched {
+            rules: node.rules.clone(),
+            is_named,
+            ended_at: u64::MAX,
+            done: events_of(node).into_iter().map(done).collect(),
+        }
     }
 }

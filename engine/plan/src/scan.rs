@@ -173,10 +173,6 @@ pub struct FunctionScan {
     pub functions: Vec<ScanFunction>,
     /// WITH ORDINALITY: where the row number goes.
     pub ordinality: Option<Slot>,
-    /// Whether a second call might give other rows, or have effects.
-    pub volatile: bool,
-    /// Whether the arguments come from other rows.
-    pub correlated: bool,
 }
 
 /// One function of a FunctionScan.
@@ -184,6 +180,10 @@ pub struct FunctionScan {
 pub struct ScanFunction {
     /// The call; its value is the whole row for a function of several columns.
     pub call: ScanCall,
+    /// Whether a second call might give other rows, or have effects.
+    pub volatile: bool,
+    /// Whether the arguments come from other rows.
+    pub correlated: bool,
     /// The call, for EXPLAIN.
     pub expr: Expr,
     /// Where each column goes; a column that nobody reads has no slot.

@@ -1,12 +1,13 @@
 //! What a routine is given by the session that calls it.
 
 use crate::routine::Routines;
+use redoubt_analyze::Params;
+use redoubt_analyze::query::ColumnType;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Env};
-use redoubt_plan::Plan;
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::client::Client;
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -21,6 +22,18 @@ pub struct Caller<'a> {
     pub host: &'a dyn RoutineHost,
 }
 
+/// The names and types of a statement's columns.
+pub type Columns = Arc<[(Arc<str>, ColumnType)]>;
+
+/// What a cursor reads.
+#[derive(Clone)]
+pub enum CursorQuery {
+    /// A query, or a change with RETURNING.
+    Planned(Planned),
+    /// EXECUTE, SHOW, EXPLAIN, FETCH or CALL. It runs at the first fetch.
+    Utility(Box<UtilityStatement>, Params, Columns),
+}
+
 /// Takes the rows that a FETCH delivers.
 pub type Sink<'a> = &'a mut dyn FnMut(&[Datum], &dyn Env) -> PgResult<()>;
 
@@ -31,32 +44,27 @@ pub trait RoutineHost {
         &self,
         utility: &UtilityStatement,
         text: &str,
+        bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String>;
-    /// DECLARE, with a function's arguments.
-    fn declare_cursor(
-        &self,
-        declare: &redoubt_sql::tree::DeclareCursor,
-        text: &str,
-        params: &redoubt_analyze::Params,
-        values: &[Datum],
-    ) -> PgResult<()>;
+    /// The columns of a utility statement, if it returns rows. It is not run.
+    fn describe_utility(&self, utility: &UtilityStatement, params: &Params) -> PgResult<Option<Columns>>;
     /// Opens a cursor, which may outlive the call.
     fn open_cursor(
         &self,
         name: &str,
-        planned: Planned,
+        query: CursorQuery,
         params: Vec<Datum>,
         scroll: Option<bool>,
         text: &str,
     ) -> PgResult<()>;
-    /// Moves a cursor; gives its plan and how many rows were passed.
+    /// Moves a cursor; gives its columns and how many rows were passed.
     fn advance_cursor(
         &self,
         name: &str,
         direction: FetchDirection,
         sink: Sink<'_>,
-    ) -> PgResult<(Arc<Plan>, u64)>;
+    ) -> PgResult<(Columns, u64)>;
     /// Lets a cursor outlive its transaction, however that ends.
     fn hold_cursor(&self, name: &str) -> PgResult<()>;
     /// Closes a cursor.

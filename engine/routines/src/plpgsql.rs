@@ -18,6 +18,7 @@ mod run;
 mod trigger;
 
 pub(crate) use cast::Casts;
+pub(crate) use machine::Frame;
 pub(crate) use program::Function;
 pub use trigger::{call_event_trigger, call_trigger};
 
@@ -112,7 +113,12 @@ fn run_body<T>(
     finish: impl FnOnce(&mut Machine<'_>, bool) -> PgResult<T>,
 ) -> PgResult<T> {
     let function = machine.function.clone();
-    machine.caller.routines.stack.borrow_mut().push((function.clone(), 0, ""));
+    machine.caller.routines.stack.borrow_mut().push(Frame {
+        function: function.clone(),
+        line: 0,
+        doing: "",
+        statement: None,
+    });
     let result = machine.block(&function.body).and_then(|flow| {
         (machine.line, machine.doing) = (0, "during function exit");
         finish(machine, matches!(flow, Flow::Return))

@@ -17,13 +17,16 @@ pub use procedure::{
     FoundCall, columns_of_call, do_block, find_call, output_columns, parameters_of_call, run_call,
 };
 pub use query_text::read_query;
-pub(crate) use result::{Shape, may_stop_early, same_columns, shape_of_result};
+pub use result::may_stop_early;
+pub(crate) use result::{Shape, same_columns, shape_of_result};
 pub use sql::{argument_names, body_to_inline};
 
+use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_catalog::rows::PgProc;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{CallContext, Datum, Oid};
 use redoubt_statement::env::StatementEnv;
+use redoubt_statement::settings::Parameter;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -42,9 +45,9 @@ pub(crate) fn called(env: &StatementEnv<'_>, context: &CallContext<'_>) -> PgRes
 }
 
 /// Runs a function's body or a DO block, within `max_stack_depth`.
-fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
+pub fn on_stack<T>(tx: Transaction<'_>, run: impl FnOnce() -> PgResult<T>) -> PgResult<T> {
     let depth = &tx.state.call_depth;
-    let limit_kb = tx.settings.int(redoubt_statement::settings::Parameter::MaxStackDepth);
+    let limit_kb = tx.settings.int(Parameter::MaxStackDepth);
     if i64::from(depth.get()) * CALL_KB >= limit_kb {
         return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded").hint(format!(
             "Increase the configuration parameter \"max_stack_depth\" (currently {limit_kb}kB), after ensuring the \
@@ -110,3 +113,17 @@ pub(crate) fn argument_types(row: &PgProc, context: &CallContext<'_>, args: &[Da
 
 /// `pg_language.lanname`.
 pub const PLPGSQL: &str = "plpgsql";
+
+/// Whether backslashes begin escapes in the plain constants of a body, or of text made at run time.
+pub(crate) fn has_escapes(tx: Transaction<'_>, row: Option<&PgProc>) -> bool {
+    if row.is_some_and(|row| (1..FIRST_NORMAL_OID).contains(&row.oid)) {
+        return false;
+    }
+    let mut own = row.and_then(|row| row.proconfig.as_ref()).into_iter().flatten();
+    match own.find_map(|setting| setting.strip_prefix("standard_conforming_strings=")) {
+        Some(value) => {
+            ["off", "false", "no", "0"].iter().any(|word| word.starts_with(&value.to_ascii_lowercase()))
+        }
+        None => !tx.settings.bool(Parameter::StandardConformingStrings),
+    }
+}

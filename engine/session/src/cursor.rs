@@ -5,7 +5,7 @@
 //! run its plan backward: the rows and their order are the same then.
 
 pub(crate) mod current_of;
-mod looping;
+mod in_routines;
 
 use crate::functions::{SetFamily, all_rows, columns, row, session_sets};
 use crate::session::Session;
@@ -13,7 +13,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Storage};
 use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
 use redoubt_plan::{NodeId, NodeKind, Plan};
-use redoubt_routines::caller::Sink;
+use redoubt_routines::caller::{CursorQuery, Sink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Client, Format, OutputColumn};
@@ -37,7 +37,9 @@ enum Scroll {
 
 /// A declared cursor.
 pub(crate) struct Cursor {
-    planned: Planned,
+    query: CursorQuery,
+    /// Its columns in text format.
+    text_columns: Arc<[OutputColumn]>,
     params: Vec<Datum>,
     /// The text of the message that declared it.
     pub(crate) text: Arc<str>,
@@ -80,7 +82,10 @@ impl Session {
         }
         self.tx().ensure_transaction()?;
         let planned = self.plan_cursor(declare, &bound.params())?;
-        if !declare.hold && !matches!(self.block.state(), State::Block | State::Implicit) {
+        if !declare.hold
+            && self.state.call_depth.get() == 0
+            && !matches!(self.block.state(), State::Block | State::Implicit)
+        {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(PgError::new(code::NO_ACTIVE_SQL_TRANSACTION, message));
         }
@@ -104,7 +109,7 @@ impl Session {
         Ok(planned)
     }
 
-    pub(crate) fn declare_with(
+    fn declare_with(
         &self,
         declare: &DeclareCursor,
         text: &str,
@@ -122,7 +127,7 @@ impl Session {
         let format = if declare.binary { Format::Binary } else { Format::Text };
         let columns =
             planned.columns.iter().map(|column| OutputColumn { format, ..column.clone() }).collect();
-        let cursor = self.new_cursor(planned, values.to_vec(), scroll, text)?;
+        let cursor = self.new_cursor(CursorQuery::Planned(planned), values.to_vec(), scroll, text)?;
         let cursor = Cursor { binary: declare.binary, columns, hold: declare.hold, ..cursor };
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         Ok(())
@@ -130,16 +135,18 @@ impl Session {
 
     fn new_cursor(
         &self,
-        planned: Planned,
+        query: CursorQuery,
         params: Vec<Datum>,
         scroll: Scroll,
         text: &str,
     ) -> PgResult<Cursor> {
+        let (execution, columns) = self.begin_cursor(&query, &params)?;
         Ok(Cursor {
-            execution: Some(Execution::new(planned.plan.clone(), &params)),
+            execution,
             snapshot: Some(self.tx().txn().statement_snapshot()?),
-            columns: planned.columns.clone(),
-            planned,
+            text_columns: columns.clone(),
+            columns,
+            query,
             params,
             text: text.into(),
             declared_us: self.facts.statement_timestamp_us,
@@ -157,48 +164,14 @@ impl Session {
         })
     }
 
-    /// Opens a cursor for a function (`SPI_cursor_open`).
-    ///
-    /// # Errors
-    /// `42P03` when there is one of this name.
-    pub(crate) fn open_cursor(
-        &self,
-        name: &str,
-        planned: Planned,
-        params: Vec<Datum>,
-        scroll: Option<bool>,
-        text: &str,
-    ) -> PgResult<()> {
-        if self.cursors.borrow().contains_key(name) {
-            return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
-        }
-        let locks = planned.plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::LockRows(_)));
-        let scroll = how_to_scroll(scroll, &planned.plan, locks);
-        let cursor = self.new_cursor(planned, params, scroll, text)?;
-        self.cursors.borrow_mut().insert(name.to_string(), cursor);
-        Ok(())
-    }
-
-    /// Moves a cursor for a function; gives its plan and how many rows were passed.
-    ///
-    /// # Errors
-    /// `34000` when there is none of this name; those of the query.
-    pub(crate) fn advance_cursor(
-        &self,
-        name: &str,
-        direction: FetchDirection,
-        sink: Sink<'_>,
-    ) -> PgResult<(Arc<Plan>, u64)> {
-        self.with_cursor(name, |cursor| Ok((cursor.planned.plan.clone(), cursor.go(self, direction, sink)?)))
-    }
-
     /// Does something with a cursor, which is nobody else's meanwhile.
     fn with_cursor<T>(&self, name: &str, f: impl FnOnce(&mut Cursor) -> PgResult<T>) -> PgResult<T> {
         let found = self.cursors.borrow_mut().remove(name);
         let mut cursor = found.ok_or_else(|| no_cursor(name))?;
-        self.state.running.borrow_mut().push(cursor.planned.plan.clone());
+        let depth = self.state.running.borrow().len();
+        self.state.running.borrow_mut().extend(cursor.plan().cloned());
         let result = if cursor.failed { Err(cannot_be_run(name)) } else { f(&mut cursor) };
-        self.state.running.borrow_mut().pop();
+        self.state.running.borrow_mut().truncate(depth);
         cursor.failed |= result.is_err();
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         result
@@ -239,7 +212,10 @@ impl Session {
         columns: Arc<[OutputColumn]>,
         text: &str,
     ) -> PgResult<()> {
-        let cursor = Cursor { columns, ..self.new_cursor(planned, params, Scroll::Never, text)? };
+        let cursor = Cursor {
+            columns,
+            ..self.new_cursor(CursorQuery::Planned(planned), params, Scroll::Never, text)?
+        };
         self.cursors.borrow_mut().insert(name.to_string(), cursor);
         Ok(())
     }
@@ -248,16 +224,17 @@ impl Session {
     pub(crate) fn execute_cursor(&self, name: &str, limit: u64, client: &mut dyn Client) -> PgResult<u64> {
         let direction = FetchDirection::Forward(limit.try_into().unwrap_or(i64::MAX));
         self.with_cursor(name, |cursor| {
-            self.count_plan(&cursor.planned.plan);
+            if let Some(plan) = cursor.plan() {
+                self.count_plan(plan);
+            }
             self.send_from(cursor, direction, &cursor.columns.clone(), client)
         })
     }
 
     /// Whether a cursor or a portal has rows of a relation still to give.
     pub(crate) fn has_portal_on(&self, relation: Oid) -> bool {
-        let reads = |cursor: &Cursor| {
-            cursor.execution.is_some() && redoubt_statement::run::reads(&cursor.planned.plan, relation)
-        };
+        let reads =
+            |cursor: &Cursor| cursor.plan().is_some_and(|plan| redoubt_statement::run::reads(plan, relation));
         self.cursors.borrow().values().any(reads)
             || self.portals.values().any(|portal| portal.reads(relation))
     }
@@ -268,7 +245,7 @@ impl Session {
         cursors
             .get(fetch.cursor.as_str())
             .filter(|_| !fetch.is_move)
-            .map(|cursor| cursor.planned.columns.clone())
+            .map(|cursor| cursor.text_columns.clone())
     }
 
     /// CLOSE; without a name, of all.
@@ -399,9 +376,14 @@ fn runs_backward(plan: &Plan, id: NodeId) -> bool {
 }
 
 impl Cursor {
+    /// The plan that it is running.
+    fn plan(&self) -> Option<&Arc<Plan>> {
+        self.execution.as_ref().map(Execution::plan)
+    }
+
     /// The columns of a FETCH. BINARY counts in the simple protocol; in the extended one the FETCH's Bind decides.
     fn fetched_columns(&self, session: &Session) -> &Arc<[OutputColumn]> {
-        if self.binary && session.portal_formats.is_none() { &self.columns } else { &self.planned.columns }
+        if self.binary && session.portal_formats.is_none() { &self.columns } else { &self.text_columns }
     }
 
     /// Moves, delivering the rows passed to FETCH's rules; says how many.
@@ -435,7 +417,7 @@ impl Cursor {
     fn go_back(&mut self, delivered: u64) {
         self.delivered = delivered;
         if !self.execution.as_mut().is_some_and(|execution| execution.go_back(delivered as usize)) {
-            self.execution = Some(Execution::new(self.planned.plan.clone(), &self.params));
+            self.execution = self.plan().map(|plan| Execution::new(plan.clone(), &self.params));
             self.delivered = 0;
         }
     }
@@ -498,6 +480,7 @@ impl Cursor {
 
     /// Delivers the rows from `first` to `last`, as far as there are any, and says how many.
     fn pass(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
+        self.run_utility(session)?;
         let scope = match &self.snapshot {
             Some(snapshot) => StatementScope::new(session.tx(), snapshot.clone())?,
             None => StatementScope::current(session.tx())?,
@@ -553,7 +536,7 @@ impl Cursor {
             Scroll::Again => self.go_back(0),
         }
         let scroll = std::mem::replace(&mut self.scroll, Scroll::Kept);
-        self.count = None;
+        self.count.take_if(|_| self.execution.is_some());
         let read = self.pass(session, u64::MAX, u64::MAX, &mut |_, _| Ok(()));
         self.scroll = scroll;
         read?;

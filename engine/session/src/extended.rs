@@ -73,7 +73,7 @@ pub(crate) struct Portal {
 
 impl Portal {
     fn bound(&self) -> Bound<'_> {
-        Bound { types: &self.prepared.param_types, values: &self.params }
+        Bound::numbered(&self.prepared.param_types, &self.params)
     }
 
     /// Whether it has rows of this relation still to give.
@@ -205,12 +205,14 @@ impl Session {
                         if [
                             code::INSUFFICIENT_PRIVILEGE,
                             code::DIVISION_BY_ZERO,
+                            // ON CONFLICT may find its partial index once the parameters have values.
+                            code::INVALID_COLUMN_REFERENCE,
                             code::NUMERIC_VALUE_OUT_OF_RANGE,
                             code::READ_ONLY_SQL_TRANSACTION,
                         ]
                         .contains(&error.code()) =>
                     {
-                        self.describe_unplanned(dml, params)?
+                        self.describe_unplanned(dml, params.only_described())?
                     }
                     Err(error) => return Err(error),
                 };
@@ -239,10 +241,7 @@ impl Session {
         self.unnamed.borrow_mut().forget(&prepared.text);
         let params = Params::fixed(prepared.param_types.to_vec());
         let (planned, cached) = self.tx().plan_to_keep(|| self.plan_prepared(prepared, &params, &[]))?;
-        if !prepared.has_columns(&planned.columns) {
-            let message = "cached plan must not change result type";
-            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"));
-        }
+        prepared.check_columns(&planned)?;
         *prepared.planned.lock() = cached;
         Ok(planned)
     }
@@ -254,7 +253,8 @@ impl Session {
         columns: &Arc<[OutputColumn]>,
         client: &mut dyn Client,
     ) -> PgResult<Arc<[OutputColumn]>> {
-        match &self.portal_formats {
+        // The portal's formats are not for the statements of a routine that it calls.
+        match self.portal_formats.as_ref().filter(|_| self.state.call_depth.get() == 0) {
             Some(formats) => with_formats(columns, formats),
             None => {
                 client.row_description(columns);

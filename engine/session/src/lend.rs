@@ -10,19 +10,18 @@ use redoubt_commands::steps::Steps;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ForeignChange, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
-use redoubt_routines::caller::{Caller, RoutineHost, Sink};
+use redoubt_routines::caller::{Caller, Columns, CursorQuery, RoutineHost, Sink};
 use redoubt_sql::tree::{FetchDirection, UtilityStatement};
 use redoubt_statement::client::{Client, OutputColumn};
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::host::{Connection, Functions, Host};
 use redoubt_statement::nested::Spent;
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::Bound;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_statement::triggers::Occasion;
 use redoubt_txn::Interrupt;
 use std::any::Any;
-use std::sync::Arc;
 use std::time::Duration;
 
 impl Session {
@@ -152,30 +151,29 @@ impl RoutineHost for Session {
         &self,
         utility: &UtilityStatement,
         text: &str,
+        bound: Bound<'_>,
         client: &mut dyn Client,
     ) -> PgResult<String> {
-        Session::run_utility(self, utility, text, client)
+        self.run_bound_utility(utility, text, bound, client)
     }
 
-    fn declare_cursor(
+    fn describe_utility(
         &self,
-        declare: &redoubt_sql::tree::DeclareCursor,
-        text: &str,
+        utility: &UtilityStatement,
         params: &redoubt_analyze::Params,
-        values: &[Datum],
-    ) -> PgResult<()> {
-        self.declare_with(declare, text, self.plan_cursor(declare, params)?, values)
+    ) -> PgResult<Option<Columns>> {
+        Session::describe_utility(self, utility, params)
     }
 
     fn open_cursor(
         &self,
         name: &str,
-        planned: Planned,
+        query: CursorQuery,
         params: Vec<Datum>,
         scroll: Option<bool>,
         text: &str,
     ) -> PgResult<()> {
-        Session::open_cursor(self, name, planned, params, scroll, text)
+        Session::open_cursor(self, name, query, params, scroll, text)
     }
 
     fn advance_cursor(
@@ -183,7 +181,7 @@ impl RoutineHost for Session {
         name: &str,
         direction: FetchDirection,
         sink: Sink<'_>,
-    ) -> PgResult<(Arc<redoubt_plan::Plan>, u64)> {
+    ) -> PgResult<(Columns, u64)> {
         Session::advance_cursor(self, name, direction, sink)
     }
 

@@ -71,7 +71,11 @@ impl Session {
             UtilityStatement::Fetch(fetch) => Ok(self.columns_of_fetch(fetch)),
             UtilityStatement::Call(call) => {
                 self.block.check_not_failed()?;
-                routine::columns_of_call(self.tx(), call, &prepared.param_types)
+                routine::columns_of_call(
+                    self.tx(),
+                    call,
+                    &redoubt_analyze::Params::fixed(prepared.param_types.to_vec()),
+                )
             }
             UtilityStatement::Show { name } => Ok(Some(crate::show::columns(name.as_deref()).into())),
             UtilityStatement::Explain(explain) => Ok(Some(crate::explain::columns(explain).into())),

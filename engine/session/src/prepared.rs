@@ -31,21 +31,25 @@ impl Session {
         dml: &ast::DmlStatement,
         params: redoubt_analyze::Params,
     ) -> PgResult<Description> {
+        let (types, columns) = self.analyzed_columns(dml, params)?;
+        let attrs =
+            columns.iter().map(|(name, ty)| Attribute::new(name.clone(), ty.type_oid).with_typmod(ty.typmod));
+        let desc = redoubt_functions::TupleDesc::new(Vec::from_iter(attrs));
+        Ok((types, redoubt_routines::routine::output_columns(&StatementScope::current(self.tx())?, &desc)?))
+    }
+
+    /// The types of a statement's parameters, and its columns.
+    pub(crate) fn analyzed_columns(
+        &self,
+        dml: &ast::DmlStatement,
+        params: redoubt_analyze::Params,
+    ) -> PgResult<(Arc<[Oid]>, redoubt_routines::caller::Columns)> {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let (query, params) =
             analyze_statement(dml, redoubt_analyze::AnalyzeContext { params, ..analysis(&scope, &env) })?;
         let shown = query.outputs().iter().filter(|target| !target.junk);
-        let attrs: Vec<_> = shown
-            .map(|target| {
-                Attribute::new(target.name.clone(), target.expr.ty().type_oid)
-                    .with_typmod(target.expr.ty().typmod)
-            })
-            .collect();
-        Ok((
-            params.types().into(),
-            redoubt_routines::routine::output_columns(&scope, &redoubt_functions::TupleDesc::new(attrs))?,
-        ))
+        Ok((params.types().into(), shown.map(|target| (target.name.clone(), target.expr.ty())).collect()))
     }
 
     /// PREPARE.
@@ -132,7 +136,7 @@ impl Session {
         let scope = StatementScope::current(self.tx())?;
         let env = scope.env();
         let mut context = analysis(&scope, &env);
-        context.params = bound.params();
+        context.params = bound.params().with_values(bound.values);
         let (mut query, params) = analyze_statement(dml, context)?;
         visit::params_to_constants(&mut query, bound.values);
         let again = query.clone();
@@ -200,13 +204,33 @@ impl Session {
             |scope| match &prepared.analysis {
                 Some(analysis) => analysis.plan(scope, dml, params, values),
                 None if values.is_empty() => self.tx().plan_under(scope, dml, params, Origin::Client),
-                None => self.plan_with_values(dml, Bound { types: &prepared.param_types, values }),
+                None => self.plan_with_values(dml, Bound::numbered(&prepared.param_types, values)),
             },
         )
     }
 
     /// The plan to run a prepared statement by with these values: its own, or one made for them.
     pub(crate) fn plan_to_bind(
+        &self,
+        scope: StatementScope<'_>,
+        prepared: &Prepared,
+        values: &[Datum],
+    ) -> PgResult<Planned> {
+        self.generic_or_custom_plan(scope, prepared, values).or_else(|error| match &prepared.dml {
+            // The predicate of ON CONFLICT has parameters: even the analysis depends on their values.
+            Some(dml) if error.code() == code::INVALID_COLUMN_REFERENCE && !values.is_empty() => {
+                let bound = Bound::numbered(&prepared.param_types, values);
+                let planned = self.tx().plan_locked(
+                    || StatementScope::current(self.tx()),
+                    |_| self.plan_with_values(dml, bound),
+                )?;
+                prepared.check_columns(&planned).map(|()| planned)
+            }
+            _ => Err(error),
+        })
+    }
+
+    fn generic_or_custom_plan(
         &self,
         scope: StatementScope<'_>,
         prepared: &Prepared,
@@ -227,7 +251,7 @@ impl Session {
         if needs_values {
             let planned = self.plan_prepared(
                 prepared,
-                &Bound { types: &prepared.param_types, values }.params(),
+                &Bound::numbered(&prepared.param_types, values).params(),
                 values,
             )?;
             if prepared.has_columns(&planned.columns) {
@@ -288,6 +312,15 @@ pub(crate) fn missing(name: &str) -> PgError {
 }
 
 impl Prepared {
+    /// Refuses a new plan whose columns are not those that the client was told.
+    pub(crate) fn check_columns(&self, planned: &Planned) -> PgResult<()> {
+        if self.has_columns(&planned.columns) {
+            return Ok(());
+        }
+        let message = "cached plan must not change result type";
+        Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).routine("RevalidateCachedQuery"))
+    }
+
     /// Whether running it delivers rows.
     pub(crate) fn returns_rows(&self) -> bool {
         let selects = matches!(self.statement.as_ref().map(|s| &s.kind), Some(StatementKind::Query(_)));

@@ -58,14 +58,7 @@ impl Session {
         if memchr::memchr2(b'\\', b'&', text.as_bytes()).is_none() {
             return Ok(Cow::Borrowed(text));
         }
-        let rules = redoubt_sql::lexer::Backslashes {
-            escape_everywhere: !self.settings.bool(Parameter::StandardConformingStrings),
-            may_quote: match &*self.settings.text(Parameter::BackslashQuote) {
-                "safe_encoding" => !self.client_encoding().embeds_ascii(),
-                other => other == "on",
-            },
-        };
-        rules.standardize(text, |warning| {
+        self.tx().backslashes().standardize(text, |warning| {
             if self.settings.bool(Parameter::EscapeStringWarning) {
                 self.notice_in(&warning, text);
             }
@@ -213,7 +206,10 @@ impl Session {
         if !columns.is_empty() || planned.plan.command == CommandType::Select {
             client.row_description(&columns);
         }
-        let tag = self.tx().run_plan(scope, planned, params, &columns, client)?;
+        let tag = match planned.plan.rewritten.is_some() && columns.is_empty() {
+            true => self.tx().run_rule_actions(scope, &planned.plan, params, client)?,
+            false => self.tx().run_plan(scope, planned, params, &columns, client)?,
+        };
         self.tx().txn().advance_command()?;
         Ok(tag)
     }

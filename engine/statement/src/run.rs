@@ -12,7 +12,7 @@ use redoubt_analyze::{AnalyzeContext, Params, RowSecurity, analyze_statement};
 use redoubt_catalog::Relation;
 use redoubt_catalog::memory::FIRST_NORMAL_OID;
 use redoubt_error::{PgError, PgResult, code};
-use redoubt_exec::{ExecContext, Execution, Storage};
+use redoubt_exec::{ExecContext, Execution, Selected, Storage};
 use redoubt_functions::{Datum, Oid};
 use redoubt_plan::facts::{PlannerContext, PlannerSettings};
 use redoubt_plan::node::{NodeKind, Plan};
@@ -221,20 +221,7 @@ impl<'s> Transaction<'s> {
         began: Instant,
     ) -> PgResult<Planned> {
         plan.planning = Some(began..Instant::now()).into();
-        let mut columns = Vec::with_capacity(plan.columns.len());
-        for column in &plan.columns {
-            // Clients are told of the type under a domain.
-            let (type_oid, typmod) = scope.catalog().base_type(column.ty.type_oid, column.ty.typmod)?;
-            columns.push(OutputColumn {
-                name: column.name.clone(),
-                table_oid: column.origin.0,
-                attribute: column.origin.1,
-                type_oid,
-                type_length: scope.catalog().type_info_must(type_oid)?.len,
-                typmod,
-                format: Format::Text,
-            });
-        }
+        let columns = output_columns(scope, &plan)?;
         let (plan, param_types) = (Arc::new(plan), params.types().into());
         Ok(Planned {
             plan,
@@ -317,6 +304,31 @@ impl<'s> Transaction<'s> {
             LockOutcome::Acquired => Ok(true),
             LockOutcome::AlreadyHeld => Ok(false),
         }
+    }
+
+    /// Runs a statement without RETURNING that rules have rewritten. Each SELECT among the actions sends a result of its
+    /// own, which only the simple protocol can carry.
+    pub fn run_rule_actions(
+        self,
+        scope: &StatementScope<'_>,
+        plan: &Arc<Plan>,
+        params: &[Datum],
+        client: &mut dyn Client,
+    ) -> PgResult<String> {
+        let (mut execution, mut columns) = (Execution::new(plan.clone(), params), Vec::new());
+        self.state.running.borrow_mut().push(plan.clone());
+        let result = scope.with_executor(|context| {
+            execution.run_rewritten(context, &mut |selected| match selected {
+                Selected::Begins(action) => {
+                    columns = output_columns(scope, action)?;
+                    client.row_description(&columns);
+                    Ok(())
+                }
+                Selected::Row(row) => client.data_row(&columns, row, context.env),
+            })
+        });
+        self.state.running.borrow_mut().pop();
+        result.map(|()| tag(plan, 0, execution.processed()))
     }
 
     /// Runs a plan to its end, sending its rows, and gives the command tag.
@@ -403,12 +415,24 @@ pub struct Bound<'a> {
     pub types: &'a [Oid],
     /// One value for each type.
     pub values: &'a [Datum],
+    /// In a routine: the same parameters with their names.
+    variables: Option<&'a Params>,
 }
 
-impl Bound<'_> {
+impl<'a> Bound<'a> {
+    /// Parameters that have numbers only.
+    pub fn numbered(types: &'a [Oid], values: &'a [Datum]) -> Self {
+        Bound { types, values, variables: None }
+    }
+
+    /// A routine's variables.
+    pub fn named(params: &'a Params, values: &'a [Datum]) -> Self {
+        Bound { types: params.types(), values, variables: Some(params) }
+    }
+
     /// The parameters as the analyzer takes them.
     pub fn params(self) -> Params {
-        Params::fixed(self.types.to_vec())
+        self.variables.cloned().unwrap_or_else(|| Params::fixed(self.types.to_vec()))
     }
 }
 
@@ -430,4 +454,22 @@ fn check_populated(relation: &Relation) -> PgResult<()> {
     let message = format!("materialized view \"{}\" has not been populated", relation.name);
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .hint("Use the REFRESH MATERIALIZED VIEW command."))
+}
+
+/// A plan's columns as clients are told of them: with the type under a domain.
+fn output_columns(scope: &StatementScope<'_>, plan: &Plan) -> PgResult<Vec<OutputColumn>> {
+    let mut columns = Vec::with_capacity(plan.columns.len());
+    for column in &plan.columns {
+        let (type_oid, typmod) = scope.catalog().base_type(column.ty.type_oid, column.ty.typmod)?;
+        columns.push(OutputColumn {
+            name: column.name.clone(),
+            table_oid: column.origin.0,
+            attribute: column.origin.1,
+            type_oid,
+            type_length: scope.catalog().type_info_must(type_oid)?.len,
+            typmod,
+            format: Format::Text,
+        });
+    }
+    Ok(columns)
 }

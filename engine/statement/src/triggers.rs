@@ -14,7 +14,8 @@ use redoubt_analyze::{
 use redoubt_catalog::rows::PgTrigger;
 use redoubt_catalog::{Relation, TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult};
-use redoubt_exec::{DeferredEvents, Fired, Relations, RowEvaluator};
+use redoubt_exec::{DeferredEvents, Fired, Relations, RowEvaluator, RowPlaces};
+use redoubt_functions::types::RECORD;
 use redoubt_functions::{ArrayValue, Attribute, Datum, Oid, RecordValue, TupleDesc};
 use redoubt_sql::tree as ast;
 use rustc_hash::FxHashMap;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct TriggerState {
     /// The compiled conditions of those that it has met, by trigger and by the role that may compute them.
-    conditions: RefCell<FxHashMap<(Oid, Oid), (Circumstances, RowEvaluator)>>,
+    conditions: RefCell<FxHashMap<(Oid, Oid), (Circumstances, Condition)>>,
     /// The rules of tables that have had deferred events.
     rules: RefCell<Option<deferred::KnownRules>>,
     /// How many of their functions are running, inside each other.
@@ -54,6 +55,8 @@ pub struct Occasion<'a> {
     pub old: Datum,
     /// `NEW`, or NULL.
     pub new: Datum,
+    /// Where the two are stored.
+    pub places: RowPlaces,
     /// The transition tables that the trigger has named: arrays of rows.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
 }
@@ -90,6 +93,7 @@ impl Transaction<'_> {
             schema,
             event: fired.event,
             assigned: fired.assigned,
+            places: fired.places,
             old,
             new,
             tables,
@@ -113,15 +117,20 @@ impl Transaction<'_> {
         let table = &*scope.relation(trigger.tgrelid)?;
         let (conditions, key) = (&self.state.triggers.conditions, (trigger.oid, self.facts.user_oid()));
         let known = conditions.borrow_mut().remove(&key);
-        let mut evaluator = match known.filter(|(made_under, _)| made_under.hold(scope)) {
-            Some((_, evaluator)) => evaluator,
-            None => self.compile_condition(scope, trigger, table)?,
-        };
-        let rows = [fired.old, fired.new].map(|values| record(table, values));
+        let Condition { mut evaluator, reads_system_columns } =
+            match known.filter(|(made_under, _)| made_under.hold(scope)) {
+                Some((_, condition)) => condition,
+                None => self.compile_condition(scope, trigger, table)?,
+            };
+        let mut rows = [fired.old, fired.new, None, None].map(|values| record(table, values));
+        if reads_system_columns {
+            let system = system_rows(scope, table.oid, [&rows[0], &rows[1]], fired.places)?;
+            rows[2..].clone_from_slice(&system);
+        }
         let computed = scope.with_executor(|context| evaluator.evaluate(context, &rows));
         let holds = matches!(evaluator.output(0), Datum::Bool(true));
         if let Some(made_under) = Circumstances::now(scope) {
-            conditions.borrow_mut().insert(key, (made_under, evaluator));
+            conditions.borrow_mut().insert(key, (made_under, Condition { evaluator, reads_system_columns }));
         }
         computed.map(|()| holds)
     }
@@ -131,12 +140,15 @@ impl Transaction<'_> {
         scope: &StatementScope<'_>,
         trigger: &PgTrigger,
         table: &Relation,
-    ) -> PgResult<RowEvaluator> {
+    ) -> PgResult<Condition> {
         let mut expr = read_condition(&scope.env(), table, trigger.tgqual.as_deref().unwrap_or("true"))?;
+        let reads_system_columns =
+            visit::any(&expr, &mut |node, _| matches!(node, Expr::Param { number: 3.., .. }));
         visit::params_to_columns(&mut expr);
-        let row_type = table.class.reltype;
-        let desc = TupleDesc::new(vec![Attribute::new("old", row_type), Attribute::new("new", row_type)]);
-        scope.compile(&expr, &desc)
+        let columns =
+            ROWS.iter().zip(row_types(table)).map(|(name, type_oid)| Attribute::new(*name, type_oid));
+        let evaluator = scope.compile(&expr, &TupleDesc::new(Vec::from_iter(columns)))?;
+        Ok(Condition { evaluator, reads_system_columns })
     }
 }
 
@@ -147,8 +159,37 @@ fn record(table: &Relation, values: Option<&[Datum]>) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
 }
 
-/// What a condition calls the rows that are its parameters.
-pub const ROWS: &[&str] = &["old", "new"];
+/// What a condition calls the rows that are its parameters. The last two hold the system columns of the first two.
+pub const ROWS: &[&str] = &["old", "new", "old", "new"];
+
+fn row_types(table: &Relation) -> Vec<Oid> {
+    vec![table.class.reltype, table.class.reltype, RECORD, RECORD]
+}
+
+/// A compiled WHEN.
+struct Condition {
+    evaluator: RowEvaluator,
+    reads_system_columns: bool,
+}
+
+/// The system columns of OLD and NEW, as two records.
+pub fn system_rows(
+    scope: &StatementScope<'_>,
+    table: Oid,
+    rows: [&Datum; 2],
+    places: RowPlaces,
+) -> PgResult<Vec<Datum>> {
+    let columns = redoubt_analyze::SYSTEM_COLUMNS.map(|(name, _, type_oid)| Attribute::new(name, type_oid));
+    let desc = TupleDesc::new(columns.to_vec());
+    let system_row = |(row, place): (&Datum, _)| {
+        if row.is_null() {
+            return Ok(Datum::Null);
+        }
+        let fields = redoubt_exec::system_columns_at(scope, table, place)?.into();
+        Ok(Datum::Record(Arc::new(RecordValue { type_oid: RECORD, desc: desc.clone(), fields })))
+    };
+    rows.into_iter().zip([places.old, places.new]).map(system_row).collect()
+}
 
 /// Analyzes the condition of a trigger: `old` and `new` are its parameters, two rows of the table.
 ///
@@ -165,8 +206,12 @@ pub fn analyze_when(
         fields: RecordFields::Row,
         ..VariableName::default()
     };
-    let names = VariableNames { names: ROWS.iter().map(name).collect(), ..VariableNames::default() };
-    let params = Params::named(vec![table.class.reltype; ROWS.len()], Arc::new(names));
+    let system_rows = ROWS[2..].iter().map(|row| VariableName::system_columns_of(row));
+    let names = VariableNames {
+        names: ROWS[..2].iter().map(name).chain(system_rows).collect(),
+        ..VariableNames::default()
+    };
+    let params = Params::named(row_types(table), Arc::new(names));
     let context = AnalyzeContext { catalog: env.catalog, env, path, params };
     analyze_expression(raw, Place::TriggerWhen, None, context)
 }

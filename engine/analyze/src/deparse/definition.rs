@@ -52,8 +52,16 @@ impl<'a> DeparseContext<'a> {
         if let Some(bound) = StoredBound::read(text, self.reading(&[]))? {
             return Printer::new(self.again()).aside(|p| p.partition_bound(&bound));
         }
-        let expr = self.read_expression(text, table)?;
-        self.print_expression(&expr, table)
+        let error = match self.read_expression(text, table) {
+            Ok(expr) => return self.print_expression(&expr, table),
+            Err(error) => error,
+        };
+        // A domain's VALUE is stored as a column, though of no table.
+        let of_domains: Vec<PgConstraint> = self
+            .catalog
+            .probe(redoubt_catalog::index_oids::CONSTRAINT_CONRELID, &[redoubt_functions::Datum::Oid(0)])?;
+        let constraint = of_domains.iter().find(|row| row.conbin.as_deref() == Some(text)).ok_or(error)?;
+        self.domain_condition(text, constraint.contypid)
     }
 
     fn read_expression(&self, text: &str, table: Option<&Relation>) -> PgResult<Expr> {

@@ -153,7 +153,8 @@ impl Analyzer<'_> {
         query.target_list.push(TargetEntry {
             expr,
             name: "pg_notify".into(),
-            junk: false,
+            // NOTIFY has no result to send.
+            junk: true,
             target_attno: 0,
             origin: (0, 0),
         });

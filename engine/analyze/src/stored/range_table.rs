@@ -241,7 +241,8 @@ impl Analyzer<'_> {
         }
         query.rtable = std::mem::take(&mut self.level().rtable);
         for rt in 0..query.rtable.len() {
-            for (last, added) in self.restore_function_columns(&mut query.rtable[rt], &joins)? {
+            let grown = self.restore_function_columns(&mut query.rtable[rt], &joins)?;
+            for &(last, added) in &grown {
                 // The columns of later functions, and the ordinality, make room for new fields.
                 let shift = |(of, attno): Origin| attno + if of == rt && attno > last { added } else { 0 };
                 visit::rewrite_query(query, 0, &mut |node, depth| {
@@ -253,6 +254,10 @@ impl Analyzer<'_> {
                     true
                 });
                 origins.iter_mut().flat_map(|(_, own)| own).for_each(|origin| origin.1 = shift(*origin));
+            }
+            // A definition that is only shown stays as it was written.
+            if !grown.is_empty() && !self.allows_circles {
+                keep_whole_rows(query, rt, &grown);
             }
         }
         restore_joins(query, &origins);
@@ -428,4 +433,30 @@ fn locking_of(alias: &Arc<str>, strength: LockStrength, wait: LockWait) -> ast::
             LockWait::Skip => ast::LockWait::Skip,
         },
     }
+}
+
+/// The whole row of ROWS FROM or WITH ORDINALITY is of no named type, and does not get the fields that a function gains.
+fn keep_whole_rows(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
+    let entry = &query.rtable[rt];
+    let is_new = |attno: i16| grown.iter().any(|(last, added)| (last + 1..=last + added).contains(&attno));
+    let (columns, names): (Vec<_>, Vec<_>) = (1..)
+        .zip(entry.columns.clone())
+        .zip(entry.column_names.clone())
+        .filter(|((attno, _), name)| !is_new(*attno) && !name.is_empty())
+        .unzip();
+    visit::rewrite_query(query, 0, &mut |node, depth| {
+        let Expr::Var(var) = &*node else { return true };
+        if (var.rt, var.levels_up, var.attno, var.type_oid) == (rt, depth, 0, types::RECORD) {
+            let field = |&(attno, ColumnType { type_oid, typmod, collation }): &(i16, ColumnType)| {
+                Expr::Var(Var { attno, type_oid, typmod, collation, ..*var })
+            };
+            let ty = node.ty();
+            let row = Expr::Row { fields: columns.iter().map(field).collect(), ty, names: names.clone() };
+            // An outer join makes the row NULL, not its fields.
+            let exists = Expr::IsNull { arg: Box::new(node.clone()), negated: true, row: false };
+            let otherwise = Box::new(Expr::Const { value: redoubt_functions::Datum::Null, ty });
+            *node = Expr::Case { arg: None, whens: vec![(exists, row)], otherwise, ty };
+        }
+        false
+    });
 }

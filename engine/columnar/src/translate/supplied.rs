@@ -46,7 +46,9 @@ impl Translator<'_> {
     fn supplied_columns(&self, kind: &NodeKind) -> Translated<(usize, Vec<(usize, Slot)>)> {
         let verify = |program: &Program| Translator::new(&self.around, None, None, 1).learn(program);
         match kind {
-            NodeKind::FunctionScan(scan) if scan.volatile => refuse("volatile functions in FROM"),
+            NodeKind::FunctionScan(scan) if scan.functions.iter().any(|function| function.volatile) => {
+                refuse("volatile functions in FROM")
+            }
             NodeKind::FunctionScan(scan) => {
                 let slots = scan.functions.iter().flat_map(|function| &function.columns);
                 let slots = slots.chain([&scan.ordinality]).enumerate();

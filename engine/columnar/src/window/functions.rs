@@ -108,8 +108,14 @@ fn builtin(kind: BuiltinWindow, args: &[ArrayRef], frames: &Frames<'_>) -> Resul
         }
         BuiltinWindow::CumeDist => shares(|peers, all| (peers.end - all.start) as f64 / all.len() as f64),
         BuiltinWindow::Ntile => {
-            let tiles =
-                peers.places().map(|place| tile(&place, integer(&args[0], place.partition_rows().start)));
+            // Counting begins in the partition's first row whose argument is not NULL.
+            let mut first = 0;
+            let tiles = peers.places().map(|place| {
+                if first < place.partition_rows().start || !args[0].is_valid(first) {
+                    first = place.row;
+                }
+                tile(&place, first, integer(&args[0], first))
+            });
             Arc::new(tiles.collect::<PgResult<Int32Array>>().map_err(to_datafusion)?)
         }
         BuiltinWindow::Lag => shifted(args, peers, -1)?,
@@ -127,7 +133,7 @@ fn integer(array: &ArrayRef, row: usize) -> Option<isize> {
     array.is_valid(row).then(|| array.as_primitive::<Int32Type>().value(row) as isize)
 }
 
-fn tile(place: &Place<'_>, buckets: Option<isize>) -> PgResult<Option<i32>> {
+fn tile(place: &Place<'_>, first: usize, buckets: Option<isize>) -> PgResult<Option<i32>> {
     let buckets = match buckets {
         None => return Ok(None),
         Some(buckets @ 1..) => buckets as usize,
@@ -140,7 +146,7 @@ fn tile(place: &Place<'_>, buckets: Option<isize>) -> PgResult<Option<i32>> {
     };
     let all = place.partition_rows();
     // The first buckets have one row more.
-    let (row, size, larger) = (place.row - all.start, all.len() / buckets, all.len() % buckets);
+    let (row, size, larger) = (place.row - first, all.len() / buckets, all.len() % buckets);
     let bucket = if row < larger * (size + 1) { row / (size + 1) } else { (row - larger) / size };
     Ok(Some(bucket as i32 + 1))
 }

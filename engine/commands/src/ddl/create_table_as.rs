@@ -9,6 +9,7 @@ use super::place_for;
 use super::storage_options::table_options;
 use redoubt_access::form_tuple;
 use redoubt_analyze::query::ColumnType;
+use redoubt_analyze::{AnalyzeContext, Params, analyze_statement};
 use redoubt_catalog::ddl::{Ddl, NewColumn, NewRelation};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::{ExecContext, Execution, Relations, Storage};
@@ -18,6 +19,7 @@ use redoubt_sql::tree::{
 };
 use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::StatementScope;
+use redoubt_statement::stored_text::with_analysis;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
@@ -43,6 +45,7 @@ pub fn create_table_as(
     let into = &create.into;
 
     if create.materialized_view {
+        check_no_parameters(tx, create, bound)?;
         return create_materialized_view(tx, create, explained);
     }
     if relation_is_there(tx, create)? {
@@ -157,4 +160,21 @@ pub(super) fn new_columns(
         NewColumn::new(name, type_oid, ty.typmod, ty.collation)
     };
     Ok(columns.enumerate().map(column).collect())
+}
+
+/// A materialized view's query is run again when the values are gone.
+fn check_no_parameters(tx: Transaction<'_>, create: &CreateTableAs, bound: Bound<'_>) -> PgResult<()> {
+    let (CreateTableAsSource::Query(query), [_, ..]) = (&create.source, bound.types) else { return Ok(()) };
+    let (scope, select) = (StatementScope::current(tx)?, DmlStatement::Select(query.clone()));
+    let is_valid = |params| {
+        with_analysis(&scope, |context| analyze_statement(&select, AnalyzeContext { params, ..context }))
+            .is_ok()
+    };
+    if is_valid(Params::default()) || !is_valid(bound.params()) {
+        return Ok(());
+    }
+    Err(PgError::new(
+        code::FEATURE_NOT_SUPPORTED,
+        "materialized views may not be defined using bound parameters",
+    ))
 }

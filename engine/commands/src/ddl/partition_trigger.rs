@@ -120,7 +120,7 @@ fn condition_for(
 ) -> PgResult<Expr> {
     let (mut expr, mut has_whole_row) = (read_condition(&scope.env(), parent, text)?, false);
     redoubt_analyze::visit::rewrite(&mut expr, 0, &mut |node, _| {
-        has_whole_row |= matches!(node, Expr::Param { .. });
+        has_whole_row |= matches!(node, Expr::Param { number: ..=2, .. });
         if let Expr::FieldSelect { arg, field, name, .. } = node
             && let Expr::Param { ty, .. } = &mut **arg
             && let Some(at) = table.desc.position(name)

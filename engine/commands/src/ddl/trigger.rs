@@ -400,7 +400,7 @@ fn condition(
     let mut error = None;
     visit::visit(&expr, 0, &mut |node, _| {
         let Expr::Param { number, .. } = node else { return true };
-        let is_new = *number == 2;
+        let is_new = number.is_multiple_of(2);
         let written = create.rows.iter().find(|(new, _)| *new == is_new).map(|(_, at)| *at);
         let refuse = |message: &str| Some(invalid(message).at(written));
         error = match (create.for_each_row, is_new) {
@@ -411,12 +411,20 @@ fn condition(
             (true, false) if tgtype & Event::Insert as i16 != 0 => {
                 refuse("INSERT trigger's WHEN condition cannot reference OLD values")
             }
+            _ if *number == ROWS.len() && create.timing == TriggerTiming::Before => {
+                let message = "BEFORE trigger's WHEN condition cannot reference NEW system columns";
+                Some(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(written))
+            }
             _ => None,
         };
         error.is_none()
     });
     if let Some(error) = error {
         return Err(error);
+    }
+    if create.timing == TriggerTiming::Before {
+        let written = create.rows.iter().find(|(is_new, _)| *is_new).map(|(_, at)| *at);
+        check_no_new_generated(&expr, table).map_err(|error| error.at(written))?;
     }
     Ok((store_expression(scope, &expr)?, condition_references(&expr, table.oid)))
 }
@@ -434,7 +442,7 @@ pub(super) fn condition_references(expr: &Expr, table: Oid) -> Vec<ObjectAddress
     let mut objects = references_of(expr).objects;
     visit::visit(expr, 0, &mut |node, _| {
         if let Expr::FieldSelect { arg, field, .. } = node
-            && matches!(**arg, Expr::Param { .. })
+            && matches!(**arg, Expr::Param { number: ..=2, .. })
         {
             objects.push(ObjectAddress::column(table, *field));
         }
@@ -454,6 +462,20 @@ fn drop_replaced(tx: Transaction<'_>, create: &CreateTrigger, table: &Relation) 
         super::inheritance::locked_children(tx, table.oid)?
             .iter()
             .try_for_each(|partition| drop_replaced(tx, create, partition))?;
+    }
+    Ok(())
+}
+
+/// Generated columns are computed after the BEFORE triggers, so a condition on one would never hold.
+fn check_no_new_generated(condition: &Expr, table: &Relation) -> PgResult<()> {
+    for (attnum, column) in (1..).zip(table.desc.attrs.iter()).filter(|(_, column)| column.generated != 0) {
+        if visit::any(condition, &mut |node, _| {
+            let Expr::FieldSelect { arg, field, .. } = node else { return false };
+            *field == attnum && matches!(**arg, Expr::Param { number: 2, .. })
+        }) {
+            return Err(invalid("BEFORE trigger's WHEN condition cannot reference NEW generated columns")
+                .detail(format!("Column \"{}\" is a generated column.", column.name)));
+        }
     }
     Ok(())
 }

@@ -72,7 +72,7 @@ fn fire_truncate(tx: Transaction<'_>, tables: &[Arc<Relation>], timing: TriggerT
         };
         for trigger in table.triggers.iter().filter(fires) {
             tx.txn().advance_command()?;
-            let fired = Fired { trigger, event, old: None, new: None, changed: None, assigned: &[] };
+            let fired = Fired::new(trigger, event);
             if fired.applies(&StatementScope::current(tx)?)? {
                 tx.fire_trigger(&fired)?;
             }

@@ -10,11 +10,16 @@ use redoubt_plan::{NodeId, NodeKind, SlotSet};
 
 pub(crate) struct FunctionScanState {
     id: NodeId,
-    /// Per function, once started; `None` inside when it has no more rows.
-    sources: Vec<Option<Source>>,
+    calls: Vec<CallState>,
+    row: usize,
+}
+
+#[derive(Default)]
+struct CallState {
     started: bool,
-    row: i64,
-    /// The rows so far, of volatile functions: those run once, however often they are scanned with the same arguments.
+    /// `None` when it has no more rows.
+    source: Option<Source>,
+    /// The rows so far, of a volatile function: it runs once, however often it is scanned with the same arguments.
     kept: TupleStore,
     slots: Vec<redoubt_plan::Slot>,
 }
@@ -26,74 +31,22 @@ enum Source {
 
 impl FunctionScanState {
     pub(crate) fn new(id: NodeId, functions: usize) -> Self {
-        let mut sources = Vec::new();
-        sources.resize_with(functions, || None);
-        FunctionScanState {
-            id,
-            sources,
-            started: false,
-            row: 0,
-            kept: TupleStore::default(),
-            slots: Vec::new(),
-        }
+        FunctionScanState { id, calls: (0..functions).map(|_| CallState::default()).collect(), row: 0 }
     }
 }
 
 impl Node for FunctionScanState {
     fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let NodeKind::FunctionScan(node) = &x.plan.nodes[self.id.index()].kind else { unreachable!() };
-        if node.volatile && !self.started {
-            self.slots = node
-                .functions
-                .iter()
-                .flat_map(|function| &function.columns)
-                .chain([&node.ordinality])
-                .flatten()
-                .copied()
-                .collect();
-        }
-        let slots = &self.slots;
-        if (self.row as usize) < self.kept.len() {
-            self.kept.load(x, slots, self.row as usize)?;
-            self.row += 1;
-            return Ok(true);
-        }
-        if !self.started {
-            for (source, function) in self.sources.iter_mut().zip(&node.functions) {
-                *source = Some(match &function.call {
-                    ScanCall::Set(call) => Source::Set(x.start_set(call)?),
-                    ScanCall::Scalar(value) => Source::Value(x.value(value)?.clone()),
-                });
-            }
-            self.started = true;
-        }
         x.ctx.check_for_interrupts()?;
         let mut any = false;
-        for (source, function) in self.sources.iter_mut().zip(&node.functions) {
-            let value = match source.take() {
-                None => None,
-                Some(Source::Value(value)) => Some(value),
-                Some(Source::Set(mut rows)) => match rows.next() {
-                    Some(value) => {
-                        *source = Some(Source::Set(rows));
-                        Some(value?)
-                    }
-                    None => None,
-                },
-            };
-            any |= value.is_some();
-            deliver(x, function, value)?;
+        for (call, function) in self.calls.iter_mut().zip(&node.functions) {
+            any |= call.fetch(x, function, self.row)?;
         }
         if any {
             self.row += 1;
             if let Some(slot) = node.ordinality {
-                x.set(slot, Datum::Int8(self.row));
-            }
-            if node.volatile {
-                if self.kept.len() == 0 {
-                    self.kept = TupleStore::new(&x.ctx.storage.work, slots.len());
-                }
-                self.kept.push(x, slots)?;
+                x.set(slot, Datum::Int8(self.row as i64));
             }
         }
         Ok(any)
@@ -101,15 +54,48 @@ impl Node for FunctionScanState {
 
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         let node = &x.plan.nodes[self.id.index()];
-        if matches!(&node.kind, NodeKind::FunctionScan(scan) if scan.volatile && !(scan.correlated && node.external.intersects(changed)))
-        {
-            self.row = 0;
-            return Ok(());
+        let NodeKind::FunctionScan(scan) = &node.kind else { unreachable!() };
+        for (call, function) in self.calls.iter_mut().zip(&scan.functions) {
+            if !function.volatile || function.correlated && node.external.intersects(changed) {
+                *call = CallState::default();
+            }
         }
-        self.kept.clear();
-        self.sources.iter_mut().for_each(|source| *source = None);
-        (self.started, self.row) = (false, 0);
+        self.row = 0;
         Ok(())
+    }
+}
+
+impl CallState {
+    /// Writes a row, counted from 0, into the function's columns; false, and NULLs, behind the last.
+    fn fetch<'a>(&mut self, x: &mut Exec<'a>, function: &'a ScanFunction, row: usize) -> PgResult<bool> {
+        if row < self.kept.len() {
+            return self.kept.load(x, &self.slots, row).map(|()| true);
+        }
+        if !std::mem::replace(&mut self.started, true) {
+            self.source = Some(match &function.call {
+                ScanCall::Set(call) => Source::Set(x.start_set(call)?),
+                ScanCall::Scalar(value) => Source::Value(x.value(value)?.clone()),
+            });
+            if function.volatile {
+                self.slots = function.columns.iter().flatten().copied().collect();
+                self.kept = TupleStore::new(&x.ctx.storage.work, self.slots.len());
+            }
+        }
+        let value = match self.source.take() {
+            None => None,
+            Some(Source::Value(value)) => Some(value),
+            Some(Source::Set(mut rows)) => {
+                let value = rows.next().transpose()?;
+                self.source = value.is_some().then_some(Source::Set(rows));
+                value
+            }
+        };
+        let found = value.is_some();
+        deliver(x, function, value)?;
+        if found && function.volatile {
+            self.kept.push(x, &self.slots)?;
+        }
+        Ok(found)
     }
 }
 

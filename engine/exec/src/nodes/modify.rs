@@ -185,6 +185,21 @@ impl Node for ModifyTableState {
             x.ctx.storage.txn.command_for_write();
             x.before_statement(node)?;
         }
+        let found = self.next_changed(x, node)?;
+        if !found {
+            x.end_statement_part(node);
+        }
+        Ok(found)
+    }
+
+    fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
+        Err(PgError::internal("a ModifyTable node cannot be rescanned"))
+    }
+}
+
+impl ModifyTableState {
+    /// Changes rows until one is to be returned; false at the end.
+    fn next_changed<'a>(&mut self, x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<bool> {
         if node.rules.relation.kind == 'v' {
             return self.next_in_view(x, node);
         }
@@ -218,9 +233,5 @@ impl Node for ModifyTableState {
                 return Ok(true);
             }
         }
-    }
-
-    fn rescan(&mut self, _: &mut Exec<'_>, _: &SlotSet) -> PgResult<()> {
-        Err(PgError::internal("a ModifyTable node cannot be rescanned"))
     }
 }

@@ -42,8 +42,8 @@ pub(crate) struct Partition {
     aggregates: Vec<Option<Running>>,
     /// The aggregates' states and the numbers of peer groups.
     held: Reservation,
-    /// NTILE's argument, taken from the first row.
-    ntile: Vec<Option<i64>>,
+    /// NTILE's argument, and the first row in which it is not NULL.
+    ntile: Vec<Option<(i64, usize)>>,
     /// The run condition has failed.
     is_spent: bool,
 }

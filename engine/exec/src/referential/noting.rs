@@ -2,7 +2,7 @@
 
 use super::{Event, Source, key_of};
 use crate::exec::Exec;
-use crate::triggers::row_as;
+use crate::triggers::{RowPlaces, row_as};
 use redoubt_access::{Tid, value};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, TupleDesc, compare};
@@ -16,12 +16,12 @@ use std::sync::Arc;
 pub(crate) enum Change {
     /// It is new, and here.
     Inserted(Tid),
-    /// Its new version is at `tid`; `old_xmin` made the one before.
-    Updated { tid: Tid, old_xmin: Xid },
-    /// It is gone.
-    Deleted,
+    /// Its new version is at `tid`; `old_xmin` made the one before, at `old_tid`.
+    Updated { tid: Tid, old_tid: Tid, old_xmin: Xid },
+    /// It is gone from here.
+    Deleted(Tid),
     /// It has left this partition for another; [`row_moved`] follows.
-    MovedAway,
+    MovedAway(Tid),
 }
 
 /// The values before and after that an event carries.
@@ -29,10 +29,12 @@ type Values = (Option<Vec<Datum>>, Option<Vec<Datum>>);
 
 /// Notes a changed row, whose values are in the node's slots.
 pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) -> PgResult<()> {
-    let (event, tid) = match change {
-        Change::Inserted(tid) => (TriggerEvent::Insert, tid),
-        Change::Updated { tid, .. } => (TriggerEvent::Update, tid),
-        Change::Deleted | Change::MovedAway => (TriggerEvent::Delete, Tid::INVALID),
+    let (event, places) = match change {
+        Change::Inserted(new) => (TriggerEvent::Insert, RowPlaces { new, ..RowPlaces::NONE }),
+        Change::Updated { tid, old_tid, .. } => (TriggerEvent::Update, RowPlaces { old: old_tid, new: tid }),
+        Change::Deleted(old) | Change::MovedAway(old) => {
+            (TriggerEvent::Delete, RowPlaces { old, ..RowPlaces::NONE })
+        }
     };
     if node.has_triggers() {
         x.keep_for_transitions(node, event);
@@ -49,7 +51,7 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
         let (old, new) = x.rows_of(node, event);
         let values = match (key_of(&node.rules, trigger), change) {
             (None, _) => x
-                .wants_after_row(node, trigger, event)?
+                .wants_after_row(node, trigger, event, places)?
                 .then(|| (old.map(<[_]>::to_vec), new.map(<[_]>::to_vec))),
             (Some(key), _) if trigger.checks_foreign_key() => {
                 // The check of the version before may still be waiting, and will pass because that version is gone.
@@ -57,10 +59,10 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: Change) 
                     matches!(change, Change::Updated { old_xmin, .. } if storage.txn.is_own(old_xmin));
                 referencing(key, old.filter(|_| !unchecked), new)
             }
-            (Some(_), Change::MovedAway) if trigger.tgparentid != 0 => None,
+            (Some(_), Change::MovedAway(_)) if trigger.tgparentid != 0 => None,
             (Some(key), _) => referenced(key, old, new),
         };
-        note(x, &node.rules, trigger, tid, values)?;
+        note(x, &node.rules, trigger, places, values)?;
     }
     Ok(())
 }
@@ -84,7 +86,7 @@ pub(crate) fn row_moved(
         if trigger.is_for(event) && x.ctx.storage.relations.is_enabled(trigger) {
             let new = x.rows_of(root, TriggerEvent::Insert).1.filter(|_| arrived);
             let values = key_of(&root.rules, trigger).and_then(|key| referenced(key, old.as_deref(), new));
-            note(x, &root.rules, trigger, Tid::INVALID, values)?;
+            note(x, &root.rules, trigger, RowPlaces::NONE, values)?;
         }
     }
     Ok(())
@@ -115,11 +117,11 @@ fn note(
     x: &mut Exec<'_>,
     rules: &Arc<TableRules>,
     trigger: &PgTrigger,
-    tid: Tid,
+    places: RowPlaces,
     values: Option<Values>,
 ) -> PgResult<()> {
     let Some((old, new)) = values else { return Ok(()) };
-    x.note_event(Event { rules: rules.clone(), source: Source::Trigger(trigger.oid), tid, old, new })
+    x.note_event(Event { rules: rules.clone(), source: Source::Trigger(trigger.oid), places, old, new })
 }
 
 /// The key that a referencing row has to find, unless it had it before or is exempt by its NULLs.

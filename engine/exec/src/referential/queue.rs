@@ -4,6 +4,7 @@ use super::{Event, Source};
 use crate::spill::block_file::{BlockFile, Cursor, Stream};
 use crate::spill::row_format::RowFormat;
 use crate::spill::{Reservation, Work, row_bytes};
+use crate::triggers::RowPlaces;
 use redoubt_access::Tid;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
@@ -38,8 +39,8 @@ struct Spilled {
     scratch: Vec<u8>,
 }
 
-/// What a record begins with: the subject's number, the row's place, how many values before and after.
-const HEADER_BYTES: usize = 14;
+/// What a record begins with: the subject's number, the row's two places, how many values before and after.
+const HEADER_BYTES: usize = 20;
 /// What a stream puts before each record.
 const LENGTH_BYTES: u64 = 4;
 /// There are no such values.
@@ -47,7 +48,7 @@ const NONE: u16 = u16::MAX;
 
 impl EventQueue {
     /// The position of the next event to be added.
-    pub(super) fn end(&self) -> Position {
+    pub(crate) fn end(&self) -> Position {
         self.events.len() as u64 + self.spilled.as_ref().map_or(0, |spilled| spilled.end)
     }
 
@@ -137,8 +138,10 @@ impl Spilled {
             });
         self.scratch.clear();
         self.scratch.extend((number as u32).to_le_bytes());
-        self.scratch.extend(event.tid.block.to_le_bytes());
-        self.scratch.extend(event.tid.slot.to_le_bytes());
+        for tid in [event.places.old, event.places.new] {
+            self.scratch.extend(tid.block.to_le_bytes());
+            self.scratch.extend(tid.slot.to_le_bytes());
+        }
         for values in [&event.old, &event.new] {
             self.scratch.extend(values.as_ref().map_or(NONE, |values| values.len() as u16).to_le_bytes());
         }
@@ -160,16 +163,19 @@ impl Spilled {
         self.cursor.1 += LENGTH_BYTES + bytes.len() as u64;
         let damaged = || PgError::new(code::DATA_CORRUPTED, "an event in a temporary file is damaged");
         let (header, values) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(damaged)?;
-        let [n0, n1, n2, n3, t0, t1, t2, t3, s0, s1, b0, b1, a0, a1] = *header;
+        let [n0, n1, n2, n3, tids @ .., b0, b1, a0, a1] = *header;
         let subject = self.subjects.get(u32::from_le_bytes([n0, n1, n2, n3]) as usize);
         let (source, rules) = subject.ok_or_else(damaged)?.clone();
-        let tid = Tid::new(u32::from_le_bytes([t0, t1, t2, t3]), u16::from_le_bytes([s0, s1]));
+        let tid = |t: &[u8]| {
+            Tid::new(u32::from_le_bytes([t[0], t[1], t[2], t[3]]), u16::from_le_bytes([t[4], t[5]]))
+        };
+        let places = RowPlaces { old: tid(&tids[..6]), new: tid(&tids[6..]) };
         let count = |bytes| Some(u16::from_le_bytes(bytes)).filter(|count| *count != NONE).map(usize::from);
         let (before, after) = (count([b0, b1]), count([a0, a1]));
         let mut old: Vec<Datum> = Vec::new();
         self.format.read(values, before.unwrap_or(0) + after.unwrap_or(0), &mut old)?;
         let new = after.map(|_| old.split_off(before.unwrap_or(0)));
-        Ok(Some(Event { rules, source, tid, old: before.map(|_| old), new }))
+        Ok(Some(Event { rules, source, places, old: before.map(|_| old), new }))
     }
 }
 

@@ -74,6 +74,9 @@ struct Compiler<'a> {
 /// PostgreSQL's, with positions in the body.
 pub(super) fn compile(scope: &StatementScope<'_>, source: &Source<'_>) -> PgResult<Function> {
     let line = Cell::new(1);
+    let has_escapes = crate::routine::has_escapes(scope.tx, source.row.map(|row| &**row));
+    let text = scope.tx.standard_source(source.text, has_escapes)?;
+    let source = &Source { text: &text, signature: source.signature.clone(), ..*source };
     let compiled = match redoubt_sql::plpgsql::parse_body(source.text) {
         Ok(body) => compile_body(scope, source, &body, &line),
         Err((error, at)) => {
@@ -152,6 +155,7 @@ fn compile_body(
         body: block,
         print_strict_params,
         rows,
+        reads_system_columns: rows.is_some() && super::expression::names_system_column(&words(source.text)),
         looks_up: compiler.looks_up || scope.catalog().type_info_must(source.result)?.typtype == 'c',
         made_under: scope.catalog().state(),
     })

@@ -6,6 +6,7 @@ use super::machine::Machine;
 use super::program::*;
 use super::query::TEXT;
 use super::run::Flow;
+use crate::caller::CursorQuery;
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::Datum;
 use redoubt_sql::tree::FetchDirection;
@@ -52,13 +53,12 @@ impl Machine<'_> {
     }
 
     fn open_query(&mut self, slot: Slot, scroll: Option<bool>, query: &Expression) -> PgResult<()> {
-        if query.utility().is_some() {
-            let message = "cannot open a utility statement as cursor";
-            return Err(PgError::new(code::INVALID_CURSOR_DEFINITION, message));
-        }
         let name = self.new_cursor_name(slot)?;
         self.begin_statement()?;
-        let (planned, _) = query.plan(self).map_err(|error| query.blame(error))?;
+        let planned = match query.utility() {
+            Some(utility) => self.utility_for_cursor(utility, query.params(self))?,
+            None => CursorQuery::Planned(query.plan(self).map_err(|error| query.blame(error))?.0),
+        };
         let values = query.values(self);
         let host = self.caller.host;
         let variable = &self.function.variables[slot];
@@ -134,11 +134,11 @@ impl Machine<'_> {
     ) -> PgResult<(Columns, Option<Vec<Datum>>, u64)> {
         self.forget_scope();
         let mut row = None;
-        let (plan, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {
+        let (columns, passed) = self.caller.host.advance_cursor(name, direction, &mut |values, _| {
             row = Some(values.to_vec());
             Ok(())
         })?;
-        Ok((plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect(), row, passed))
+        Ok((columns, row, passed))
     }
 
     /// FOR over a declared cursor, which is opened for the loop.

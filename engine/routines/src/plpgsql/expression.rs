@@ -5,6 +5,7 @@
 use super::direct::Direct;
 use super::machine::Machine;
 use super::program::{Slot, Step, Target, VariableType};
+pub(super) use crate::caller::Columns;
 use crate::routine::same_columns;
 use parking_lot::Mutex;
 use redoubt_analyze::query::{ColumnType, CommandType, Expr, Query};
@@ -24,7 +25,7 @@ use std::sync::Arc;
 
 /// What a piece of SQL is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(crate) enum Form {
     /// An expression.
     Value,
     /// An assignment; its value begins at this byte.
@@ -45,7 +46,7 @@ pub(super) struct Input {
 
 /// The text that an error is about.
 #[derive(Clone, Debug)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     /// As it was written.
     pub text: Arc<str>,
     pub form: Form,
@@ -58,12 +59,11 @@ pub(super) struct Expression {
     inputs: Vec<Input>,
     /// The names in the text.
     words: Vec<String>,
+    /// One of them is a system column's.
+    names_system_column: bool,
     conflict: NameConflict,
     ready: Mutex<Option<Ready>>,
 }
-
-/// The names and types of a query's columns.
-pub(super) type Columns = Arc<[(Arc<str>, ColumnType)]>;
 
 /// A plan, and what it was made for.
 struct Ready {
@@ -161,6 +161,7 @@ impl Expression {
             origin: Origin { text: text.into(), form },
             statement,
             inputs,
+            names_system_column: names_system_column(&words),
             words,
             conflict,
             ready,
@@ -207,6 +208,11 @@ impl Expression {
         machine: &'m Machine<'_>,
     ) -> impl Iterator<Item = &'m (Arc<str>, ColumnType, Datum)> {
         machine.tables.iter().filter(|(name, _, _)| self.words.iter().any(|word| **word == **name))
+    }
+
+    /// The system columns of a trigger's OLD and NEW, if the text may want them. They are the last parameters.
+    fn system_rows<'m>(&self, machine: &'m Machine<'_>) -> &'m [Datum] {
+        if self.names_system_column { &machine.system_rows } else { &[] }
     }
 
     /// Whether the variables are what they were when a plan was made.
@@ -260,6 +266,10 @@ impl Expression {
             names.push(VariableName::default());
             tables.push((name.clone(), oids.len() as u32));
         }
+        for (row, _) in ["old", "new"].into_iter().zip(self.system_rows(machine)) {
+            oids.push(types::RECORD);
+            names.push(VariableName::system_columns_of(row));
+        }
         Params::named(oids, Arc::new(VariableNames { names, conflict: self.conflict, tables }))
     }
 
@@ -283,7 +293,8 @@ impl Expression {
     /// The variables' values.
     pub fn values(&self, machine: &Machine<'_>) -> Vec<Datum> {
         let variables = self.inputs.iter().map(|input| machine.values[input.slot].clone());
-        variables.chain(self.tables(machine).map(|(_, _, rows)| rows.clone())).collect()
+        let tables = self.tables(machine).map(|(_, _, rows)| rows);
+        variables.chain(tables.chain(self.system_rows(machine)).cloned()).collect()
     }
 
     /// The variables that have a part in it, with their values: what `print_strict_params` shows.
@@ -379,7 +390,10 @@ impl Expression {
             Attribute { collation: ty.collation, ..attribute }
         };
         let tables = self.tables(machine).map(|(name, ty, _)| Attribute::new(name.clone(), ty.type_oid));
-        let row = TupleDesc::new(self.inputs.iter().map(attribute).chain(tables).collect::<Vec<_>>());
+        let system_rows = self.system_rows(machine).iter().map(|_| Attribute::new("", types::RECORD));
+        let row = TupleDesc::new(
+            self.inputs.iter().map(attribute).chain(tables).chain(system_rows).collect::<Vec<_>>(),
+        );
         let simple_of = |expr: &Expr, appends| Simple {
             made_under: made_under.clone(),
             expr: expr.clone(),
@@ -498,4 +512,8 @@ fn appended(expr: &Expr) -> Option<(usize, &Expr)> {
     let Expr::Call(call) = expr else { return None };
     let [Expr::Var(array), element] = &call.args[..] else { return None };
     (call.proc_oid == ARRAY_APPEND).then(|| (array.attno as usize - 1, element))
+}
+
+pub(super) fn names_system_column(words: &[String]) -> bool {
+    redoubt_analyze::SYSTEM_COLUMNS.iter().any(|(name, ..)| words.iter().any(|word| word == name))
 }

@@ -16,6 +16,15 @@ use redoubt_txn::Snapshot;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// Where a call has got to, for the context that its callees report.
+pub(crate) struct Frame {
+    pub function: Arc<Function>,
+    pub line: u32,
+    pub doing: &'static str,
+    /// The SQL that it is running.
+    pub statement: Option<Origin>,
+}
+
 /// One call of a function.
 pub(super) struct Machine<'s> {
     pub caller: Caller<'s>,
@@ -27,6 +36,8 @@ pub(super) struct Machine<'s> {
     pub table_row: Option<(Oid, TupleDesc)>,
     /// Tables that only this call has: the transition tables of a trigger, as arrays of rows.
     pub tables: Vec<(Arc<str>, ColumnType, Datum)>,
+    /// The system columns of a trigger's OLD and NEW, if the function names any.
+    pub system_rows: Vec<Datum>,
     /// What the caller sees, which a function sees too that changes nothing.
     pub callers: Option<Snapshot>,
     /// Kept while nothing happens that the next expression must see.
@@ -67,6 +78,7 @@ impl<'s> Machine<'s> {
             tested: Vec::new(),
             table_row: None,
             tables: Vec::new(),
+            system_rows: Vec::new(),
             callers,
             scope: None,
             atomic,
@@ -197,6 +209,13 @@ impl<'s> Machine<'s> {
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message))
     }
 
+    /// Shows callees which SQL has called them.
+    pub fn publish_statement(&self, statement: Option<&Origin>) {
+        if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
+            frame.statement = statement.cloned();
+        }
+    }
+
     /// Begins to run a plan.
     pub fn run_plan(
         &mut self,
@@ -205,6 +224,7 @@ impl<'s> Machine<'s> {
         columns: Columns,
         origin: Origin,
     ) -> PgResult<Running<'s>> {
+        self.publish_statement(Some(&origin));
         if !plan.read_only {
             let tag = match plan.command {
                 CommandType::Select => "SELECT FOR UPDATE",
@@ -218,7 +238,7 @@ impl<'s> Machine<'s> {
         let scope = self.new_access()?;
         let meter = NestedMeter::new(self.caller.tx, Some(&plan));
         let execution = Execution::new(plan, values);
-        Ok(Running { scope, execution, columns, origin, meter, fetched: 0 })
+        Ok(Running { scope, execution, columns, origin, meter, fetched: 0, is_looped_over: false })
     }
 }
 
@@ -230,6 +250,8 @@ pub(super) struct Running<'s> {
     pub origin: Origin,
     meter: NestedMeter,
     fetched: u64,
+    /// A FOR loop reads it as it would a cursor: errors do not name the statement.
+    pub is_looped_over: bool,
 }
 
 impl Running<'_> {
@@ -239,7 +261,11 @@ impl Running<'_> {
         let storage = machine.storage(&self.scope);
         let context = ExecContext { env: &env, storage: &storage };
         let next = self.meter.around(|| self.execution.next(&context));
-        let has_row = next.map_err(|error| self.origin.blame(error))?;
+        let has_row =
+            next.map_err(|error| match self.is_looped_over && error.fields().position.is_none() {
+                true => error,
+                false => self.origin.blame(error),
+            })?;
         self.fetched += u64::from(has_row);
         Ok(has_row)
     }
@@ -261,6 +287,7 @@ impl Running<'_> {
                 Form::Value | Form::Perform => format!("SELECT {}", text.trim_start()),
             });
         }
+        machine.publish_statement(None);
         machine.forget_scope();
     }
 }

@@ -32,6 +32,8 @@ pub(crate) struct Function {
     pub(super) print_strict_params: bool,
     /// `new` and `old` of a trigger function.
     pub(super) rows: Option<(Slot, Slot)>,
+    /// Whether a trigger function may ask for `new.ctid` or the like.
+    pub(super) reads_system_columns: bool,
     /// Whether it has types of tables' rows or columns.
     pub(super) looks_up: bool,
     /// The state of the catalogs that its types were looked up in; nothing while others were changing them.

@@ -5,7 +5,8 @@ use super::extra_checks::{report, severity_of};
 use super::machine::{Machine, Running, look};
 use super::program::*;
 use super::run::Flow;
-use crate::routine::{do_block, find_call, may_stop_early, run_call};
+use crate::caller::CursorQuery;
+use crate::routine::{do_block, find_call, has_escapes, may_stop_early, run_call};
 use redoubt_analyze::query::{ColumnType, CommandType};
 use redoubt_analyze::{AnalyzeContext, Params, VariableNames, analyze_statement};
 use redoubt_error::Severity;
@@ -14,7 +15,7 @@ use redoubt_functions::{Datum, types};
 use redoubt_sql::tree::{self as ast, DmlStatement, FuncCall, StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
 use redoubt_statement::nested::NestedMeter;
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::{Bound, Planned};
 use std::sync::Arc;
 
 /// The rows of a statement: of a query that runs, or all there already.
@@ -106,6 +107,14 @@ impl<'s> RowStream<'s> {
     }
 }
 
+/// The text of an EXECUTE, parsed, with the values of USING.
+struct Dynamic {
+    origin: Origin,
+    statements: Vec<ast::Statement>,
+    params: Params,
+    values: Vec<Datum>,
+}
+
 impl<'s> Machine<'s> {
     /// A statement of SQL in the body.
     pub fn sql(&mut self, query: &Expression, into: Option<&Destination>) -> PgResult<()> {
@@ -119,7 +128,7 @@ impl<'s> Machine<'s> {
                 }
                 _ => {}
             }
-            return match (self.utility(utility, &query.origin)?, into) {
+            return match (self.static_utility(utility, query)?, into) {
                 (Some(rows), Some(_)) => self.deliver(rows, into, Some(query)).map(drop),
                 (Some(_), None) => Err(no_destination()),
                 (None, Some(_)) => Err(no_rows_to_give()),
@@ -245,9 +254,7 @@ impl<'s> Machine<'s> {
         query: &Expression,
         using: &[Expression],
     ) -> PgResult<Option<RowStream<'s>>> {
-        let (text, using) = self.dynamic_text(query, using)?;
-        let origin = Origin { text, form: Form::Statement };
-        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.blame(error))?;
+        let Dynamic { origin, statements, params, values } = self.read_dynamic(query, using)?;
         let mut result = None;
         for statement in statements {
             if let Some(rows) = result.take() {
@@ -268,42 +275,43 @@ impl<'s> Machine<'s> {
                         }
                         _ => {}
                     }
-                    match &**utility {
-                        UtilityStatement::Call(call) if !using.is_empty() => {
-                            self.call_using(call, &using).map_err(|error| origin.blame(error))?
-                        }
-                        _ => self.utility(utility, &origin)?,
-                    }
+                    self.utility(utility, &origin, Bound::named(&params, &values))?
                 }
                 kind => {
                     let dml = kind.as_dml().ok_or_else(|| PgError::internal("a statement is either"))?;
-                    Some(RowStream::Running(self.start_dml(&dml, &using, &origin)?))
+                    let (planned, columns) = self.plan_dml(&dml, &params, &origin)?;
+                    Some(RowStream::Running(self.run_plan(planned.plan, &values, columns, origin.clone())?))
                 }
             };
         }
         Ok(result)
     }
 
-    /// The plan of the query that an expression gives, with its parameters' values, and its text.
+    /// For a cursor: the statement that an expression gives, with its parameters' values, and its text.
     pub fn plan_dynamic(
         &mut self,
         query: &Expression,
         using: &[Expression],
-    ) -> PgResult<(Planned, Vec<Datum>, Arc<str>)> {
-        let (text, using) = self.dynamic_text(query, using)?;
-        let origin = Origin { text, form: Form::Statement };
-        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.blame(error))?;
-        let dml = match &statements[..] {
-            [statement] => statement.kind.as_dml(),
-            _ => None,
+    ) -> PgResult<(CursorQuery, Vec<Datum>, Arc<str>)> {
+        let Dynamic { origin, statements, params, values } = self.read_dynamic(query, using)?;
+        let [statement] = &statements[..] else { return Err(cannot_open("multi-query plan")) };
+        let query = match (&statement.kind, statement.kind.as_dml()) {
+            (StatementKind::Utility(utility), _) => self.utility_for_cursor(utility, params)?,
+            (_, Some(dml)) => CursorQuery::Planned(self.plan_dml(&dml, &params, &origin)?.0),
+            (_, None) => return Err(PgError::internal("a statement is either planned or a utility")),
         };
-        let (planned, _) = self.plan_dml(&dml.ok_or_else(cannot_open)?, &using, &origin)?;
-        let given = using.into_iter().map(|value| value.datum);
-        let values = given.chain(self.tables.iter().map(|(_, _, rows)| rows.clone())).collect();
-        Ok((planned, values, origin.text))
+        Ok((query, values, origin.text))
     }
 
-    fn dynamic_text(&mut self, query: &Expression, using: &[Expression]) -> PgResult<(Arc<str>, Vec<Value>)> {
+    /// Refuses a utility statement that has no rows.
+    pub fn utility_for_cursor(&self, utility: &UtilityStatement, params: Params) -> PgResult<CursorQuery> {
+        let columns = self.caller.host.describe_utility(utility, &params)?;
+        let columns = columns.ok_or_else(|| cannot_open(&format!("{} query", utility.tag())))?;
+        self.check_volatile(&utility.tag())?;
+        Ok(CursorQuery::Utility(Box::new(utility.clone()), params, columns))
+    }
+
+    fn read_dynamic(&mut self, query: &Expression, using: &[Expression]) -> PgResult<Dynamic> {
         let value = self.value(query)?;
         if value.datum.is_null() {
             let message = "query string argument of EXECUTE is null";
@@ -311,23 +319,14 @@ impl<'s> Machine<'s> {
         }
         let text = self.text(&value.datum, value.ty.type_oid)?;
         let using = using.iter().map(|value| self.value(value)).collect::<PgResult<Vec<Value>>>()?;
-        Ok((text.into(), using))
-    }
-
-    fn start_dml(&mut self, dml: &DmlStatement, using: &[Value], origin: &Origin) -> PgResult<Running<'s>> {
-        let (planned, columns) = self.plan_dml(dml, using, origin)?;
-        let given = using.iter().map(|value| value.datum.clone());
-        let values: Vec<Datum> = given.chain(self.tables.iter().map(|(_, _, rows)| rows.clone())).collect();
-        self.run_plan(planned.plan, &values, columns, origin.clone())
-    }
-
-    fn plan_dml(
-        &mut self,
-        dml: &DmlStatement,
-        using: &[Value],
-        origin: &Origin,
-    ) -> PgResult<(Planned, Columns)> {
-        self.begin_statement()?;
+        let (tx, mut origin) = (self.caller.tx, Origin { text: text.as_str().into(), form: Form::Statement });
+        if has_escapes(tx, None) {
+            origin.text = tx.standard_source(&text, true).map_err(|error| origin.blame(error))?.into();
+        }
+        let statements = redoubt_sql::parse(&origin.text).map_err(|error| origin.blame(error))?;
+        for notice in statements.iter().flat_map(|statement| &statement.notices) {
+            tx.notice(origin.blame(notice.clone()));
+        }
         // The tables of the call come behind the values.
         let given = using.iter().map(|value| value.ty.type_oid);
         let oids = given.chain(self.tables.iter().map(|(_, ty, _)| ty.type_oid)).collect();
@@ -338,6 +337,18 @@ impl<'s> Machine<'s> {
             true => Params::fixed(oids),
             false => Params::named(oids, Arc::new(VariableNames { tables, ..VariableNames::default() })),
         };
+        let given = using.into_iter().map(|value| value.datum);
+        let values = given.chain(self.tables.iter().map(|(_, _, rows)| rows.clone())).collect();
+        Ok(Dynamic { origin, statements, params, values })
+    }
+
+    fn plan_dml(
+        &mut self,
+        dml: &DmlStatement,
+        params: &Params,
+        origin: &Origin,
+    ) -> PgResult<(Planned, Columns)> {
+        self.begin_statement()?;
         let (caller, callers) = (self.caller, self.callers.clone());
         let mut columns: Columns = Arc::new([]);
         let planned = caller.tx.plan_locked(
@@ -355,11 +366,22 @@ impl<'s> Machine<'s> {
         Ok((planned.map_err(|error| origin.blame(error))?, columns))
     }
 
+    /// Runs a utility statement of the body, with the variables that it names.
+    fn static_utility(
+        &mut self,
+        utility: &UtilityStatement,
+        query: &Expression,
+    ) -> PgResult<Option<RowStream<'s>>> {
+        let (params, values) = (query.params(self).preferring_columns(), query.values(self));
+        self.utility(utility, &query.origin, Bound::named(&params, &values))
+    }
+
     /// Runs a utility statement; gives its rows if it is of a kind that has some.
     pub fn utility(
         &mut self,
         utility: &UtilityStatement,
         origin: &Origin,
+        bound: Bound<'_>,
     ) -> PgResult<Option<RowStream<'s>>> {
         match utility {
             UtilityStatement::Transaction(_) => {
@@ -375,24 +397,24 @@ impl<'s> Machine<'s> {
         }
         self.begin_statement()?;
         self.caller.routines.utilities_run.update(|count| count + 1);
+        let columns = self
+            .caller
+            .host
+            .describe_utility(utility, &bound.params())
+            .map_err(|error| origin.blame(error))?;
+        self.publish_statement(Some(origin));
         let mut client = Captured::default();
         let mut meter = NestedMeter::new(self.caller.tx, None);
-        let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, &mut client));
+        let tag = meter.around(|| self.caller.host.run_utility(utility, &origin.text, bound, &mut client));
         self.forget_scope();
         let tag = tag.map_err(|error| origin.blame(error))?;
         // The tag of what copies or makes rows ends in their number.
-        let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
+        let is_counted = matches!(utility, UtilityStatement::Copy(_) | UtilityStatement::CreateTableAs(_));
+        let counted = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).filter(|_| is_counted);
         let processed = counted.unwrap_or(client.rows.len() as u64);
         meter.finish(self.caller.tx, processed, || origin.text.to_string());
         self.row_count = processed;
-        let column = |column: &redoubt_statement::client::OutputColumn| {
-            let ty = ColumnType { type_oid: column.type_oid, typmod: column.typmod, collation: 0 };
-            (column.name.clone(), ty)
-        };
-        let columns: Columns = client.columns.iter().map(column).collect();
-        if columns.is_empty() {
-            return Ok(None);
-        }
+        let Some(columns) = columns else { return Ok(None) };
         let rows = client.rows.into_iter();
         Ok(Some(RowStream::Kept { columns, rows, current: Vec::new(), processed }))
     }
@@ -404,6 +426,7 @@ impl<'s> Machine<'s> {
         let (params, values) = (query.params(self), query.values(self));
         let found = find_call(self.caller.tx, call, params, &values).map_err(|error| query.blame(error))?;
         self.forget_scope();
+        self.publish_statement(Some(&query.origin));
         let result = run_call(self.caller, &found, self.atomic).map_err(|error| query.blame(error))?;
         let Datum::Record(record) = result else { return Ok(()) };
         let modes = found.row.proargmodes.clone().unwrap_or_default();
@@ -438,34 +461,24 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// EXECUTE of a CALL with parameters. Its output parameters are its one row.
-    fn call_using(&mut self, call: &FuncCall, using: &[Value]) -> PgResult<Option<RowStream<'s>>> {
-        self.check_volatile("CALL")?;
-        self.begin_statement()?;
-        let (oids, values): (Vec<_>, Vec<_>) =
-            using.iter().map(|value| (value.ty.type_oid, value.datum.clone())).unzip();
-        let found = find_call(self.caller.tx, call, Params::fixed(oids), &values)?;
-        let Datum::Record(record) = run_call(self.caller, &found, true)? else { return Ok(None) };
-        let columns =
-            record.desc.attrs.iter().map(|output| (output.name.clone(), super::cast::column_type(output)));
-        let rows = vec![record.fields.to_vec()].into_iter();
-        Ok(Some(RowStream::Kept { columns: columns.collect(), rows, current: Vec::new(), processed: 1 }))
-    }
-
     /// The rows of a query that is known or made.
     pub fn open_stream(&mut self, rows: &Rows) -> PgResult<RowStream<'s>> {
         match rows {
             Rows::Query(query) => match query.utility() {
                 None => Ok(RowStream::Running(self.start(query)?)),
-                Some(utility) => self.utility(utility, &query.origin)?.ok_or_else(cannot_open),
+                Some(utility) => self.static_utility(utility, query)?.ok_or_else(without_rows),
             },
-            Rows::Execute(query, using) => self.start_dynamic(query, using)?.ok_or_else(cannot_open),
+            Rows::Execute(query, using) => self.start_dynamic(query, using)?.ok_or_else(without_rows),
         }
     }
 
     /// FOR over the rows of a query.
     pub fn for_rows(&mut self, targets: &[Target], rows: &Rows, body: &Loop) -> PgResult<Flow> {
         let mut rows = self.open_stream(rows)?;
+        if let RowStream::Running(running) = &mut rows {
+            running.is_looped_over = true;
+            self.publish_statement(None);
+        }
         let writes = !rows.is_select();
         if writes || body.commits {
             // What changes rows does so before the body runs; a transaction's end would take the query along.
@@ -492,8 +505,12 @@ impl<'s> Machine<'s> {
     }
 }
 
-fn cannot_open() -> PgError {
-    PgError::new(code::INVALID_CURSOR_DEFINITION, "cannot open a statement without rows as cursor")
+fn cannot_open(what: &str) -> PgError {
+    PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"))
+}
+
+fn without_rows() -> PgError {
+    cannot_open("a statement without rows")
 }
 
 fn no_destination() -> PgError {

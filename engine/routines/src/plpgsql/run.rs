@@ -61,9 +61,19 @@ impl Machine<'_> {
     }
 
     fn publish_place(&self) {
-        if let Some((_, line, doing)) = self.caller.routines.stack.borrow_mut().last_mut() {
-            (*line, *doing) = (self.line, self.doing);
+        if let Some(frame) = self.caller.routines.stack.borrow_mut().last_mut() {
+            (frame.line, frame.doing, frame.statement) = (self.line, self.doing, None);
         }
+    }
+
+    /// A context that ends in this function, continued through those that have called it.
+    fn with_callers(&self, context: String) -> String {
+        let mut lines = vec![context];
+        for frame in self.caller.routines.stack.borrow().iter().rev().skip(1) {
+            lines.extend(frame.statement.as_ref().map(|statement| statement.described()));
+            lines.push(Self::place_in(&frame.function.signature, frame.line, frame.doing));
+        }
+        lines.join("\n")
     }
 
     fn place_in(signature: &str, line: u32, doing: &str) -> String {
@@ -404,20 +414,13 @@ impl Machine<'_> {
         let text = |text: &str| value(Datum::text(text), types::TEXT);
         match item {
             I::RowCount => return value(Datum::Int8(self.row_count as i64), types::INT8),
-            I::Context => {
-                let stack = self.caller.routines.stack.borrow();
-                let places = stack
-                    .iter()
-                    .rev()
-                    .map(|(function, line, doing)| Self::place_in(&function.signature, *line, doing));
-                return text(&Vec::from_iter(places).join("\n"));
-            }
+            I::Context => return text(&self.with_callers(self.place())),
             _ => {}
         }
         let fields = self.handled.last().expect("the caller has looked").fields();
         let field = |field: &Option<String>| text(field.as_deref().unwrap_or_default());
         match item {
-            I::ErrorContext => field(&fields.context),
+            I::ErrorContext => text(&self.with_callers(fields.context.clone().unwrap_or_default())),
             I::ErrorDetail => field(&fields.detail),
             I::ErrorHint => field(&fields.hint),
             I::ReturnedSqlstate => text(fields.code.as_str()),

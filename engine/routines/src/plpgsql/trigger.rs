@@ -8,7 +8,7 @@ use crate::routine::{CallShape, deeper};
 use redoubt_catalog::{TriggerEvent, TriggerTiming};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{ArrayValue, Datum, types};
-use redoubt_statement::triggers::Occasion;
+use redoubt_statement::triggers::{Occasion, system_rows};
 use std::sync::Arc;
 
 /// Calls a trigger's function; gives the row that it returns, or NULL.
@@ -36,6 +36,11 @@ pub fn call_trigger(caller: Caller<'_>, occasion: &Occasion<'_>) -> PgResult<Dat
         let mut machine = Machine::new(caller, function, None, true);
         machine.tables.clone_from(&occasion.tables);
         machine.set_occasion(occasion)?;
+        if machine.function.reads_system_columns {
+            let scope = machine.kept_access()?;
+            let rows = [&occasion.old, &occasion.new];
+            machine.system_rows = system_rows(&scope, occasion.table.oid, rows, occasion.places)?;
+        }
         run_body(&mut machine, |machine, returned| machine.trigger_result(returned, occasion))
     })
 }

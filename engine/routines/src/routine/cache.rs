@@ -40,7 +40,7 @@ pub struct Routines {
     /// Whether `set_ttdummy` has turned the keeping of history off.
     pub history_off: Cell<bool>,
     /// Where each PL/pgSQL function that is running has got to, the outermost first.
-    pub(crate) stack: RefCell<Vec<(Arc<Function>, u32, &'static str)>>,
+    pub(crate) stack: RefCell<Vec<crate::plpgsql::Frame>>,
 }
 
 impl Routines {

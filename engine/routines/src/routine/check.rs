@@ -40,7 +40,7 @@ pub fn check_sql_body(scope: &StatementScope<'_>, row: &PgProc) -> PgResult<()> 
         Some(_) => error,
         None => error.context(format!("SQL function \"{}\"", row.proname)),
     };
-    let statements = statements_of(row).map_err(in_body)?;
+    let statements = statements_of(scope.tx, row).map_err(in_body)?;
     // What polymorphic arguments are is known only when the function is called.
     if polymorphic {
         return Ok(());

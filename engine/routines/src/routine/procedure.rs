@@ -47,17 +47,13 @@ pub fn parameters_of_call(tx: Transaction<'_>, call: &FuncCall, declared: Params
 pub fn columns_of_call(
     tx: Transaction<'_>,
     call: &FuncCall,
-    types: &[Oid],
+    params: &Params,
 ) -> PgResult<Option<Arc<[OutputColumn]>>> {
     tx.ensure_transaction()?;
     let scope = StatementScope::current(tx)?;
     let env = scope.env();
-    let context = || AnalyzeContext {
-        catalog: scope.catalog(),
-        env: &env,
-        path: &scope.path,
-        params: Params::fixed(types.to_vec()),
-    };
+    let context =
+        || AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params: params.clone() };
     let found = analyze_call(&*without_outputs(&scope, call)?, context())?;
     let row = scope.catalog().proc_by_oid(found.proc_oid)?;
     let row = row.ok_or_else(|| PgError::internal("a procedure that was found is there"))?;

@@ -26,7 +26,8 @@ pub fn read_query(
     };
     let refused =
         |what: &str| PgError::new(code::INVALID_CURSOR_DEFINITION, format!("cannot open {what} as cursor"));
-    let statements = redoubt_sql::parse(text).map_err(placed)?;
+    let standard = env.tx.standard_source(text, super::has_escapes(env.tx, None)).map_err(placed)?;
+    let statements = redoubt_sql::parse(&standard).map_err(placed)?;
     let [statement] = statements.as_slice() else { return Err(refused("multi-query plan")) };
     let no_query = || refused(&format!("{} query", statement.kind.tag()));
     let dml = statement.kind.as_dml().ok_or_else(no_query)?;

@@ -135,7 +135,7 @@ pub(crate) fn same_columns(one: &TupleDesc, other: &TupleDesc) -> bool {
 }
 
 /// Whether a statement may be left before its last row: it changes nothing, though it may lock the rows that it gives.
-pub(crate) fn may_stop_early(plan: &Plan) -> bool {
+pub fn may_stop_early(plan: &Plan) -> bool {
     plan.read_only
         || plan.rewritten.is_none()
             && !plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::ModifyTable(_)))

@@ -2,9 +2,8 @@
 //! after the other; the rows of the last are the value.
 
 use super::cache::CallShape;
-use super::procedure::{find_call, run_call};
-use super::result::{Shape, may_stop_early, mismatch, shape_of_result};
-use super::{argument_types, called, deeper};
+use super::result::{Shape, may_stop_early, mismatch, same_columns, shape_of_result};
+use super::{argument_types, called, deeper, has_escapes};
 use crate::caller::Caller;
 use parking_lot::Mutex;
 use redoubt_analyze::query::{CommandType, Query};
@@ -17,14 +16,14 @@ use redoubt_catalog::rows::PgProc;
 use redoubt_error::code;
 use redoubt_error::{PgError, PgResult};
 use redoubt_exec::{ExecContext, Execution};
-use redoubt_functions::{CallContext, Datum, Oid, Rows};
+use redoubt_functions::{CallContext, Datum, Oid, Rows, TupleDesc, types};
 use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::tree::{StatementKind, UtilityStatement};
 use redoubt_statement::captured::Captured;
 use redoubt_statement::env::StatementEnv;
 use redoubt_statement::nested::NestedMeter;
 use redoubt_statement::plan_cache::CachedPlan;
-use redoubt_statement::run::Planned;
+use redoubt_statement::run::{Bound, Planned};
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::Snapshot;
@@ -40,6 +39,10 @@ pub(crate) struct SqlFunction {
     shape: Shape,
     /// How messages call what it returns.
     declared: String,
+    /// The caller's column definition list, if it returns `record`.
+    expected: Option<TupleDesc>,
+    /// The body was read with `standard_conforming_strings` off.
+    has_escapes: bool,
 }
 
 /// One statement of a body.
@@ -64,13 +67,14 @@ type Columns = Arc<[(Arc<str>, Oid)]>;
 ///
 /// # Errors
 /// Those of syntax; `0A000` for what is no query.
-pub(crate) fn statements_of(row: &PgProc) -> PgResult<Vec<BodyStatement>> {
+pub(crate) fn statements_of(tx: Transaction<'_>, row: &PgProc) -> PgResult<Vec<BodyStatement>> {
     if let Some(stored) = &row.prosqlbody {
         let statement =
             |dml| BodyStatement { action: Action::Query(Box::new(dml)), text: None, ready: Mutex::new(None) };
         return Ok(redoubt_analyze::RoutineBody::statements_of(stored)?.into_iter().map(statement).collect());
     }
-    let (statements, source) = (redoubt_sql::parse(&row.prosrc)?, &*row.prosrc);
+    let source = &*tx.standard_source(&row.prosrc, has_escapes(tx, Some(row)))?;
+    let statements = redoubt_sql::parse(source)?;
     let read = |statement: redoubt_sql::tree::Statement| {
         let (tag, range) = (statement.kind.tag(), &statement.text_range);
         let text = source.get(range.clone());
@@ -150,13 +154,16 @@ fn prepare(
     let shape = CallShape { function: row.oid, arguments, result, collation: context.collation };
     if let Some(known) = caller.routines.find(&shape, &row)
         && known.shape.is_current(&env.catalog)?
+        && known.has_escapes == has_escapes(env.tx, Some(&row))
+        && known.is_for(context.result_desc)
     {
         return Ok(known);
     }
     let startup = |error: PgError| {
         in_body(error, &row).context(format!("SQL function \"{}\" during startup", row.proname))
     };
-    let function = Arc::new(SqlFunction::new(env, &row, &shape).map_err(startup)?);
+    let function = SqlFunction::new(env, &row, &shape).map_err(startup)?;
+    let function = Arc::new(SqlFunction { expected: context.result_desc.cloned(), ..function });
     caller.routines.keep(shape, row.clone(), function.clone());
     Ok(function)
 }
@@ -170,7 +177,7 @@ impl SqlFunction {
     fn new(env: &StatementEnv<'_>, row: &Arc<PgProc>, call: &CallShape) -> PgResult<SqlFunction> {
         let context =
             AnalyzeContext { catalog: env.catalog, env, path: env.path, params: Params::fixed(Vec::new()) };
-        if call.result == redoubt_functions::types::ANYARRAY {
+        if call.result == types::ANYARRAY {
             return Err(PgError::new(
                 code::INVALID_FUNCTION_DEFINITION,
                 "return type anyarray is not supported for SQL functions",
@@ -181,12 +188,45 @@ impl SqlFunction {
         names.names.resize(call.arguments.len(), VariableName::default());
         names.names.iter_mut().for_each(|name| name.collation = call.collation);
         Ok(SqlFunction {
-            statements: statements_of(row)?,
+            statements: statements_of(env.tx, row)?,
+            expected: None,
+            has_escapes: has_escapes(env.tx, Some(row)),
             params: Params::named(call.arguments.clone(), Arc::new(names)),
             shape: shape_of_result(&env.catalog, row, call.result, outputs)?,
             declared: env.catalog.format_type(call.result, None, env.path)?,
             row: row.clone(),
         })
+    }
+
+    /// Whether its plans serve a caller with this column definition list.
+    fn is_for(&self, expected: Option<&TupleDesc>) -> bool {
+        match (&self.shape, &self.expected, expected) {
+            (Shape::AnyRow, Some(own), Some(other)) => same_columns(own, other),
+            (Shape::AnyRow, own, other) => own.is_none() && other.is_none(),
+            _ => true,
+        }
+    }
+
+    /// Casts the last statement's columns to what is declared, or to what the caller has defined, and gives them.
+    fn convert_result(&self, query: &mut Query, context: AnalyzeContext<'_>) -> PgResult<Columns> {
+        let is_whole_row = match columns_of(query)[..] {
+            [(_, only)] => {
+                only == types::RECORD
+                    || context.catalog.type_info_must(context.catalog.base_type(only, -1)?.0)?.typtype == 'c'
+            }
+            _ => false,
+        };
+        let (Shape::AnyRow, Some(desc), false) = (&self.shape, &self.expected, is_whole_row) else {
+            check_result(query, &self.shape, &self.declared, context)?;
+            return Ok(columns_of(query));
+        };
+        check_result(
+            query,
+            &Shape::Row { type_oid: types::RECORD, desc: desc.clone() },
+            &self.declared,
+            context,
+        )?;
+        Ok(desc.attrs.iter().map(|column| (column.name.clone(), column.type_oid)).collect())
     }
 
     /// How the body sees the catalogs. A function that changes nothing sees what its caller sees.
@@ -223,9 +263,8 @@ impl SqlFunction {
                 |params| AnalyzeContext { catalog: scope.catalog(), env: &env, path: &scope.path, params };
             let (mut query, params) = analyze_statement(dml, context(self.params.clone()))?;
             if is_last {
-                check_result(&mut query, &self.shape, &self.declared, context(self.params.clone()))?;
+                columns = self.convert_result(&mut query, context(self.params.clone()))?;
             }
-            columns = columns_of(&query);
             tx.plan_by_rows(scope, query, &params)
         })?;
         let cached = tx.to_keep(&look()?, &planned);
@@ -267,6 +306,17 @@ pub(crate) fn check_result(
     }
     let found: Vec<Oid> = columns.iter().map(|(_, oid)| *oid).collect();
     let Some(wanted) = shape.wanted(&found) else { return Ok(()) };
+    let again = || AnalyzeContext { params: context.params.clone(), ..context };
+    // A lone `ROW(...)` is the result, or else the only field of the result.
+    if let (Shape::Row { type_oid, .. }, [types::RECORD]) = (shape, &found[..])
+        && *type_oid != types::RECORD
+    {
+        match coerce_results(query, &[(*type_oid, -1)], again()) {
+            Ok(None) => return Ok(()),
+            Err(error) if wanted.len() != 1 => return Err(error),
+            _ => {}
+        }
+    }
     let shown = |oid| context.catalog.format_type(oid, None, context.path);
     match shape {
         Shape::Scalar(_) if found.len() != 1 => {
@@ -280,19 +330,15 @@ pub(crate) fn check_result(
         }
         _ => {}
     }
-    let again = AnalyzeContext {
-        catalog: context.catalog,
-        env: context.env,
-        path: context.path,
-        params: context.params.clone(),
-    };
+
     let typmods = match shape {
         Shape::Row { type_oid, desc } if wanted != [*type_oid] => &desc.attrs[..],
         _ => &[],
     };
     let typmods =
         typmods.iter().filter(|field| !field.dropped).map(|field| field.typmod).chain(std::iter::repeat(-1));
-    let Some(at) = coerce_results(query, &Vec::from_iter(wanted.iter().copied().zip(typmods)), again)? else {
+    let Some(at) = coerce_results(query, &Vec::from_iter(wanted.iter().copied().zip(typmods)), again())?
+    else {
         return Ok(());
     };
     let actual = shown(found[at])?;
@@ -366,13 +412,10 @@ fn run_utility(
         _ if function.row.provolatile != 'v' => {
             refuse(format!("{} is not allowed in a non-volatile function", utility.tag()))
         }
-        UtilityStatement::DeclareCursor(declare) => {
-            caller.host.declare_cursor(declare, &function.row.prosrc, &function.params, args)
+        _ => {
+            let bound = Bound::named(&function.params, args);
+            caller.host.run_utility(utility, &function.row.prosrc, bound, &mut Captured::default()).map(drop)
         }
-        UtilityStatement::Call(call) => {
-            run_call(caller, &find_call(caller.tx, call, function.params.clone(), args)?, true).map(drop)
-        }
-        _ => caller.host.run_utility(utility, &function.row.prosrc, &mut Captured::default()).map(drop),
     }
 }
 

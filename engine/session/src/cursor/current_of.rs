@@ -35,6 +35,9 @@ impl Cursor {
         relid: Oid,
         table: &str,
     ) -> PgResult<Result<Option<Tid>, String>> {
+        if matches!(self.query, redoubt_routines::caller::CursorQuery::Utility(..)) {
+            return Ok(Err("is not a SELECT query".into()));
+        }
         let is_on_row = self.at > 0 && self.count.is_none_or(|count| self.at <= count);
         if is_on_row
             && self.scroll == Scroll::Again

@@ -43,7 +43,7 @@ impl ModifyTableState {
                 }
             }
             self.fetch_old(x, node, target, tid)?;
-            if !self.assign(x, node, target)? {
+            if !self.assign(x, node, target, tid)? {
                 return Ok(false);
             }
             if node.named.is_some() && !x.belongs_to_partition(node)? {
@@ -55,7 +55,7 @@ impl ModifyTableState {
                         continue;
                     }
                 }
-                if !x.before_row(node, TriggerEvent::Delete)? {
+                if !x.before_row(node, TriggerEvent::Delete, tid)? {
                     return Ok(false);
                 }
                 let heap = target.table.table.heap.clone();
@@ -64,7 +64,7 @@ impl ModifyTableState {
                     crosscheck(x, &heap, tid)?;
                     x.count_changes(&heap, Changes::deleted(1));
                     x.is_moving = true;
-                    row_changed(x, node, Change::MovedAway)?;
+                    row_changed(x, node, Change::MovedAway(tid))?;
                     return Ok(true);
                 }
                 match self.after_failure(x, node, target, tid, result, RowLockMode::Update)? {
@@ -95,7 +95,7 @@ impl ModifyTableState {
                     index_entries::insert_all(x, node, target, updated.tid, None)?;
                 }
                 let old_xmin = target.old.tuple().xmin();
-                row_changed(x, node, Change::Updated { tid: updated.tid, old_xmin })?;
+                row_changed(x, node, Change::Updated { tid: updated.tid, old_tid: tid, old_xmin })?;
                 deliver_system(x, node, updated.tid, &target.tuple)?;
                 return Ok(true);
             }
@@ -126,7 +126,7 @@ impl ModifyTableState {
             }
             if x.has_before_row(node, TriggerEvent::Delete) {
                 self.fetch_old(x, node, target, tid)?;
-                if !x.before_row(node, TriggerEvent::Delete)? {
+                if !x.before_row(node, TriggerEvent::Delete, tid)? {
                     return Ok(false);
                 }
             }
@@ -142,7 +142,7 @@ impl ModifyTableState {
                 {
                     self.fetch_old(x, node, target, tid)?;
                 }
-                row_changed(x, node, Change::Deleted)?;
+                row_changed(x, node, Change::Deleted(tid))?;
                 let bytes =
                     if node.returning_system.is_empty() { Vec::new() } else { target.old.bytes().to_vec() };
                 deliver_system(x, node, tid, &bytes)?;
@@ -192,7 +192,13 @@ impl ModifyTableState {
     }
 
     /// Makes the new row: the old one with the assigned columns. False if a trigger will not have it.
-    fn assign<'a>(&self, x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target) -> PgResult<bool> {
+    fn assign<'a>(
+        &self,
+        x: &mut Exec<'a>,
+        node: &'a ModifyTable,
+        target: &mut Target,
+        tid: Tid,
+    ) -> PgResult<bool> {
         let old = node.old_row.expect("UPDATE keeps the old row");
         let count = target.table.desc.len();
         for at in 0..count {
@@ -203,7 +209,7 @@ impl ModifyTableState {
             let value = x.get(slot).clone();
             x.set(node.new_row.plus(attno as usize - 1), value);
         }
-        if !x.before_row(node, TriggerEvent::Update)? {
+        if !x.before_row(node, TriggerEvent::Update, tid)? {
             return Ok(false);
         }
         x.run(&node.generated)?;

@@ -186,7 +186,7 @@ fn update_existing<'a>(
 
 /// Stores the new row in the place of a locked one; false if a trigger will not have it.
 fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid: Tid) -> PgResult<bool> {
-    if !x.before_row(node, TriggerEvent::Update)? {
+    if !x.before_row(node, TriggerEvent::Update, tid)? {
         return Ok(false);
     }
     x.run(&node.generated)?;
@@ -221,7 +221,11 @@ fn replace<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target, tid
     if !updated.hot {
         index_entries::insert_all(x, node, target, updated.tid, None)?;
     }
-    row_changed(x, node, Change::Updated { tid: updated.tid, old_xmin: target.old.tuple().xmin() })?;
+    row_changed(
+        x,
+        node,
+        Change::Updated { tid: updated.tid, old_tid: tid, old_xmin: target.old.tuple().xmin() },
+    )?;
     deliver_system(x, node, updated.tid, &target.tuple)?;
     Ok(true)
 }

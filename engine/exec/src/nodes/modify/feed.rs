@@ -112,7 +112,7 @@ impl Feed {
                 formed.complete(&mut x, &mut child, &target, tuple, batch.next_tuple())?;
             } else {
                 if !compute_row(&mut x, node, &mut child, &mut params)?
-                    || !x.before_row(node, TriggerEvent::Insert)?
+                    || !x.before_row(node, TriggerEvent::Insert, Tid::INVALID)?
                 {
                     continue;
                 }

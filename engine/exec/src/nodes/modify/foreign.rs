@@ -30,13 +30,13 @@ pub(super) fn change_row<'a>(
         }
         CommandType::Update => (
             TriggerEvent::Update,
-            Change::Updated { tid: Tid::INVALID, old_xmin: Xid::INVALID },
+            Change::Updated { tid: Tid::INVALID, old_tid: Tid::INVALID, old_xmin: Xid::INVALID },
             Some(CheckedRow::Updated),
         ),
-        _ => (TriggerEvent::Delete, Change::Deleted, None),
+        _ => (TriggerEvent::Delete, Change::Deleted(Tid::INVALID), None),
     };
     let place = if event == TriggerEvent::Insert { Datum::Null } else { unpack(x, node)? };
-    if !x.before_row(node, event)? {
+    if !x.before_row(node, event, Tid::INVALID)? {
         return Ok(false);
     }
     let mut written = vec![

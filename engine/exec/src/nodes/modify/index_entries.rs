@@ -115,7 +115,8 @@ pub(super) fn check_later(
     tid: Tid,
 ) -> PgResult<()> {
     let (source, new) = (Source::Index(index.index.oid), Some(values(x, index)));
-    x.note_event(Event { rules: node.rules.clone(), source, tid, old: None, new })
+    let places = crate::RowPlaces { old: Tid::INVALID, new: tid };
+    x.note_event(Event { rules: node.rules.clone(), source, places, old: None, new })
 }
 
 /// Makes the new row's key for an index; nothing if the index has no entry for the row: it is partial, or knows no

@@ -12,7 +12,7 @@ use redoubt_plan::modify::ModifyTable;
 
 /// Inserts the new row; false if ON CONFLICT made nothing of it.
 pub(super) fn insert<'a>(x: &mut Exec<'a>, node: &'a ModifyTable, target: &mut Target) -> PgResult<bool> {
-    if !x.before_row(node, TriggerEvent::Insert)? {
+    if !x.before_row(node, TriggerEvent::Insert, redoubt_access::Tid::INVALID)? {
         return Ok(false);
     }
     x.run(&node.generated)?;

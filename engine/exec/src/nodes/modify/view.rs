@@ -47,7 +47,7 @@ pub(super) fn instead_of_row(x: &mut Exec<'_>, node: &ModifyTable) -> PgResult<b
             continue;
         }
         let new = has_new.then_some(&row[..]);
-        match relations.fire(&Fired { trigger, event, old, new, changed: None, assigned: &[] })? {
+        match relations.fire(&Fired { old, new, ..Fired::new(trigger, event) })? {
             None => return Ok(false),
             Some(returned) if has_new => row = returned,
             Some(_) => {}

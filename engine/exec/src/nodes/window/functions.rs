@@ -172,7 +172,7 @@ impl<'a> Window<'a, '_> {
         }
     }
 
-    /// NTILE: the bucket count is the first row's argument.
+    /// NTILE: the bucket count is the first argument that is not NULL, and counting begins in its row.
     fn ntile(
         &self,
         x: &mut Exec<'a>,
@@ -182,22 +182,22 @@ impl<'a> Window<'a, '_> {
         args: Slot,
         row: usize,
     ) -> PgResult<Datum> {
-        if row == 0 {
-            partition.rows.load(x, self.slots, 0)?;
+        if row == 0 || partition.ntile[call].is_none() {
+            partition.rows.load(x, self.slots, row)?;
             x.run(program)?;
             partition.ntile[call] = match x.get(args) {
-                Datum::Int4(buckets) => Some(i64::from(*buckets)),
+                Datum::Int4(buckets) => Some((i64::from(*buckets), row)),
                 _ => None,
             };
         }
-        let Some(buckets) = partition.ntile[call] else { return Ok(Datum::Null) };
+        let Some((buckets, first)) = partition.ntile[call] else { return Ok(Datum::Null) };
         if buckets <= 0 {
             return Err(PgError::new(
                 code::INVALID_ARGUMENT_FOR_NTILE,
                 "argument of ntile must be greater than zero",
             ));
         }
-        let (rows, row) = (partition.len() as i64, row as i64);
+        let (rows, row) = (partition.len() as i64, (row - first) as i64);
         // The first buckets get one row more until the remainder is used up.
         let (size, larger) = (rows / buckets, rows % buckets);
         let in_larger = larger * (size + 1);

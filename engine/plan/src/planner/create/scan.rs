@@ -287,22 +287,15 @@ impl Builder<'_> {
                 composite,
                 expected,
                 expr: function.call.clone(),
+                volatile: is_volatile(&function.call),
+                correlated: redoubt_analyze::visit::any(&function.call, &mut |node, _| {
+                    matches!(node, Expr::Var(_) | Expr::SubLink(_))
+                }),
             });
         }
         let ordinality = with_ordinality.then(|| wanted.get(&next_column).copied()).flatten();
-        let correlated = functions.iter().any(|function| {
-            redoubt_analyze::visit::any(&function.call, &mut |node, _| {
-                matches!(node, Expr::Var(_) | Expr::SubLink(_))
-            })
-        });
-        let volatile = functions.iter().any(|function| is_volatile(&function.call));
-        Ok(self.node(NodeKind::FunctionScan(FunctionScan {
-            range,
-            volatile,
-            correlated,
-            functions: scan_functions,
-            ordinality,
-        })))
+
+        Ok(self.node(NodeKind::FunctionScan(FunctionScan { range, functions: scan_functions, ordinality })))
     }
 
     /// Compiles a call of a set-returning function.

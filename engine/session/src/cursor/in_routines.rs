@@ -1,0 +1,161 @@
+//! Cursors that routines open. They may read any statement that returns rows, and that of a FOR loop outlives the
+//! transactions that the loop's body ends.
+
+use super::{Cursor, Scroll, how_to_scroll};
+use crate::session::Session;
+use redoubt_analyze::Params;
+use redoubt_analyze::query::ColumnType;
+use redoubt_error::{PgError, PgResult, code};
+use redoubt_exec::Execution;
+use redoubt_functions::{Attribute, Datum, TupleDesc};
+use redoubt_plan::{NodeKind, Plan};
+use redoubt_routines::caller::{Columns, CursorQuery, Sink};
+use redoubt_routines::routine::{columns_of_call, may_stop_early, output_columns};
+use redoubt_sql::tree::{FetchDirection, UtilityStatement};
+use redoubt_statement::captured::Captured;
+use redoubt_statement::client::OutputColumn;
+use redoubt_statement::run::Bound;
+use redoubt_statement::scope::StatementScope;
+use std::sync::Arc;
+
+impl Session {
+    /// Opens a cursor for a function (`SPI_cursor_open`).
+    ///
+    /// # Errors
+    /// `42P03` when there is one of this name.
+    pub(crate) fn open_cursor(
+        &self,
+        name: &str,
+        query: CursorQuery,
+        params: Vec<Datum>,
+        scroll: Option<bool>,
+        text: &str,
+    ) -> PgResult<()> {
+        if self.cursors.borrow().contains_key(name) {
+            return Err(PgError::new(code::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
+        }
+        let scroll = match &query {
+            CursorQuery::Planned(planned) if may_stop_early(&planned.plan) => {
+                let locks = planned.plan.nodes.iter().any(|node| matches!(node.kind, NodeKind::LockRows(_)));
+                how_to_scroll(scroll, &planned.plan, locks)
+            }
+            // What has effects must not run twice.
+            _ if scroll == Some(true) => Scroll::Kept,
+            _ => Scroll::Never,
+        };
+        let cursor = self.new_cursor(query, params, scroll, text)?;
+        self.cursors.borrow_mut().insert(name.to_string(), cursor);
+        Ok(())
+    }
+
+    /// A new cursor's execution and columns. A change runs to its end at the first fetch.
+    pub(super) fn begin_cursor(
+        &self,
+        query: &CursorQuery,
+        params: &[Datum],
+    ) -> PgResult<(Option<Execution>, Arc<[OutputColumn]>)> {
+        match query {
+            CursorQuery::Planned(planned) => {
+                let execution = match may_stop_early(&planned.plan) {
+                    true => Execution::new(planned.plan.clone(), params),
+                    false => Execution::at_once(planned.plan.clone(), params, &self.tx().work()),
+                };
+                Ok((Some(execution), planned.columns.clone()))
+            }
+            CursorQuery::Utility(_, _, columns) => {
+                let attributes = columns
+                    .iter()
+                    .map(|(name, ty)| Attribute::new(name.clone(), ty.type_oid).with_typmod(ty.typmod));
+                let desc = TupleDesc::new(Vec::from_iter(attributes));
+                Ok((None, output_columns(&StatementScope::current(self.tx())?, &desc)?))
+            }
+        }
+    }
+
+    /// Moves a cursor for a function; gives its columns and how many rows were passed.
+    ///
+    /// # Errors
+    /// `34000` when there is none of this name; those of the query.
+    pub(crate) fn advance_cursor(
+        &self,
+        name: &str,
+        direction: FetchDirection,
+        sink: Sink<'_>,
+    ) -> PgResult<(Columns, u64)> {
+        self.with_cursor(name, |cursor| Ok((cursor.typed_columns(), cursor.go(self, direction, sink)?)))
+    }
+
+    /// The columns of a utility statement that returns rows. Unlike a client, a routine is told of domains.
+    pub(crate) fn describe_utility(
+        &self,
+        utility: &UtilityStatement,
+        params: &Params,
+    ) -> PgResult<Option<Columns>> {
+        let typed = |columns: &[OutputColumn]| -> Columns {
+            let ty = |column: &OutputColumn| ColumnType {
+                type_oid: column.type_oid,
+                typmod: column.typmod,
+                collation: 0,
+            };
+            columns.iter().map(|column| (column.name.clone(), ty(column))).collect()
+        };
+        Ok(match utility {
+            UtilityStatement::Execute(execute) => {
+                let prepared = self.find_prepared(execute.name.as_str())?;
+                let Some(dml) = prepared.dml.as_ref().filter(|_| prepared.returns_rows()) else {
+                    return Ok(None);
+                };
+                let params = Params::fixed(prepared.param_types.to_vec()).only_described();
+                Some(self.analyzed_columns(dml, params).map_err(redoubt_analyze::without_position)?.1)
+            }
+            UtilityStatement::Fetch(fetch) if !fetch.is_move => {
+                self.cursors.borrow().get(fetch.cursor.as_str()).map(Cursor::typed_columns)
+            }
+            UtilityStatement::Call(call) => columns_of_call(self.tx(), call, params)?.as_deref().map(typed),
+            UtilityStatement::Show { name } => Some(typed(&crate::show::columns(name.as_deref()))),
+            UtilityStatement::Explain(explain) => Some(typed(&crate::explain::columns(explain))),
+            _ => None,
+        })
+    }
+
+    /// Reads what is left of a cursor, which is one WITH HOLD from then on.
+    pub(crate) fn hold_cursor(&self, name: &str) -> PgResult<()> {
+        // It is taken out while it runs: its query may use other cursors.
+        let Some(mut cursor) = self.cursors.borrow_mut().remove(name) else { return Ok(()) };
+        if cursor.snapshot.is_some() {
+            cursor.keep_all(self)?;
+        }
+        cursor.hold = true;
+        self.cursors.borrow_mut().insert(name.to_string(), cursor);
+        Ok(())
+    }
+}
+
+impl Cursor {
+    fn typed_columns(&self) -> Columns {
+        let of_plan =
+            |plan: &Plan| plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+        match &self.query {
+            CursorQuery::Planned(planned) => of_plan(&planned.plan),
+            CursorQuery::Utility(_, _, columns) => columns.clone(),
+        }
+    }
+
+    /// Runs its utility statement, if it has one that has not run, and keeps the rows.
+    pub(super) fn run_utility(&mut self, session: &Session) -> PgResult<()> {
+        let (CursorQuery::Utility(utility, params, columns), None) = (&self.query, self.count) else {
+            return Ok(());
+        };
+        if session.describe_utility(utility, params)?.as_ref() != Some(columns) {
+            return Err(PgError::new(code::FEATURE_NOT_SUPPORTED, "cached plan must not change result type"));
+        }
+        session.tx().txn().advance_command()?;
+        let (mut captured, bound) = (Captured::default(), Bound::named(params, &self.params));
+        // Whoever fetches, it is a routine's statement and may not end the transaction.
+        redoubt_routines::routine::on_stack(session.tx(), || {
+            session.run_bound_utility(utility, &self.text, bound, &mut captured)
+        })?;
+        (self.count, self.rows) = (Some(captured.rows.len() as u64), captured.rows);
+        Ok(())
+    }
+}

@@ -1,0 +1,29 @@
+//! `standard_conforming_strings` and `backslash_quote`. The parser knows neither: text is rewritten before it is read.
+
+use crate::settings::Parameter;
+use crate::transaction::Transaction;
+use redoubt_error::PgResult;
+use redoubt_sql::lexer::Backslashes;
+use std::borrow::Cow;
+
+impl Transaction<'_> {
+    /// What a backslash means in string constants now.
+    pub fn backslashes(self) -> Backslashes {
+        Backslashes {
+            escape_everywhere: !self.settings.bool(Parameter::StandardConformingStrings),
+            may_quote: match &*self.settings.text(Parameter::BackslashQuote) {
+                "safe_encoding" => !self.client_encoding().embeds_ascii(),
+                other => other == "on",
+            },
+        }
+    }
+
+    /// The standard form of SQL that a routine contains or makes.
+    pub fn standard_source(self, text: &str, escape_everywhere: bool) -> PgResult<Cow<'_, str>> {
+        Backslashes { escape_everywhere, may_quote: true }.standardize(text, |warning| {
+            if self.settings.bool(Parameter::EscapeStringWarning) {
+                self.notice(warning.in_internal_query(text));
+            }
+        })
+    }
+}
